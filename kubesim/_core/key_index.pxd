@@ -29,6 +29,13 @@ cdef class KeyIndex:
     cdef Py_ssize_t slot_count
     cdef Py_ssize_t slot_max
     cdef Py_ssize_t free_count
+    cdef Py_ssize_t live_count
+
+    cdef uint32_t* loose            # the slots that are not in the order yet
+    cdef uint32_t* loose_place      # slot -> 1 + its place among them; 0: it is in the order
+    cdef Py_ssize_t loose_count
+    cdef bytes loose_min            # none of their keys is below the one or above the other
+    cdef bytes loose_max
 
     cdef Entry* table
     cdef Py_ssize_t table_size
@@ -43,7 +50,9 @@ cdef class KeyIndex:
     cdef Py_ssize_t leaf_hint
 
     cdef Entry* find(self, object key) noexcept
-    cdef Py_ssize_t add(self, object key, object newest) except -1
+    cdef void expect(self, object key) noexcept
+    cdef Py_ssize_t add(self, object key, object newest, bint is_loose) except -1
+    cdef int settle(self, bytes start, bytes stop) except -1
     cdef void set_live(self, Py_ssize_t slot, bint live) noexcept
     cdef int remove(self, Py_ssize_t slot) except -1
     cdef Cursor seek(self, const char* text, Py_ssize_t size) noexcept
@@ -51,6 +60,8 @@ cdef class KeyIndex:
     cdef Py_ssize_t live_between(self, Cursor start, Cursor stop) noexcept
     cdef Py_ssize_t key_count(self) noexcept
 
+    cdef void loose_insert(self, Py_ssize_t slot) noexcept
+    cdef void loose_remove(self, Py_ssize_t slot) noexcept
     cdef int grow_slots(self) except -1
     cdef int grow_table(self) except -1
     cdef int grow_leaves(self) except -1

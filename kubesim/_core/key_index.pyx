@@ -9,6 +9,9 @@ A search does not touch the keys, which lie anywhere in memory: each would be a 
 the same bytes (``/registry/pods/default/web-``); their next eight bytes are kept in the leaf as an integer each, a *fragment*, so the search
 compares integers in one array and looks at keys only where those are equal. The first keys of all leaves have fragments too.
 
+To find its place is most of what a new key costs, and most keys of a cluster are Events, which expire before anybody lists them. So a key can be added
+*loose*: it is found by its hash, and gets its place when somebody is about to read a range that it may be in (``settle``).
+
 A key stays in the index after its delete, as not live, because reads at old revisions still need it; ``remove`` is for
 compaction. Nothing that a caller sees depends on hash values.
 """
@@ -19,6 +22,7 @@ from libc.stdint cimport int32_t, uint8_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy, memmove, memset
 
 from kubesim._core.arenas cimport prefer_large_pages
+from kubesim._core.lines cimport prefetch
 
 
 cdef extern from "Python.h":
@@ -47,6 +51,10 @@ cdef inline int compare(const char* a, Py_ssize_t a_size, const char* b, Py_ssiz
     if order:
         return order
     return (a_size > b_size) - (a_size < b_size)
+
+
+cdef inline bint is_below(bytes key, bytes other) noexcept:
+    return compare(text_of(<PyObject*> key), size_of(<PyObject*> key), text_of(<PyObject*> other), size_of(<PyObject*> other)) < 0
 
 
 cdef inline uint64_t fragment_at(const char* text, Py_ssize_t size, Py_ssize_t offset) noexcept nogil:
@@ -111,7 +119,7 @@ cdef class KeyIndex:
     def __cinit__(self):
         self.keys = NULL
         self.live = NULL
-        self.free_slots = NULL
+        self.free_slots = self.loose = self.loose_place = NULL
         self.table = NULL
         self.leaves = NULL
         self.first = NULL
@@ -132,6 +140,8 @@ cdef class KeyIndex:
         PyMem_Free(self.keys)
         PyMem_Free(self.live)
         PyMem_Free(self.free_slots)
+        PyMem_Free(self.loose)
+        PyMem_Free(self.loose_place)
         PyMem_Free(self.table)
         PyMem_Free(self.leaves)
         PyMem_Free(self.first)
@@ -156,16 +166,18 @@ cdef class KeyIndex:
             entry = &self.table[at]
         return NULL
 
-    cdef Py_ssize_t add(self, object key, object newest) except -1:
-        """Give ``key``, which must be absent, a slot, live, and note its newest record. O(log n)."""
+    cdef void expect(self, object key) noexcept:
+        """Fetch from memory what a ``find`` of the key is going to look at first."""
+        prefetch(&self.table[<uint32_t> hash_of(key) & (self.table_size - 1)])
+
+    cdef Py_ssize_t add(self, object key, object newest, bint is_loose) except -1:
+        """Give ``key``, which must be absent, a slot, live, and note its newest record. O(log n), O(1) for a loose one."""
         cdef Py_ssize_t slot
         cdef Entry entry
         if self.free_count == 0 and self.slot_count == self.slot_max:
             self.grow_slots()
         if 3 * (self.key_count() + 1) > 2 * self.table_size:
             self.grow_table()
-        if self.leaf_count + 2 > self.leaf_max:
-            self.grow_leaves()
         if self.free_count:
             self.free_count -= 1
             slot = self.free_slots[self.free_count]
@@ -175,24 +187,34 @@ cdef class KeyIndex:
         Py_INCREF(key)
         self.keys[slot] = <PyObject*> key
         self.live[slot] = 1
+        self.live_count += 1
         entry.key = <PyObject*> key
         entry.newest = <PyObject*> newest
         entry.hash = <uint32_t> hash_of(key)
         entry.slot = <uint32_t> slot
         self.table_insert(entry)
-        self.order_insert(slot)
+        if is_loose:
+            self.loose_insert(slot)
+        else:
+            self.order_insert(slot)
         return slot
 
     cdef void set_live(self, Py_ssize_t slot, bint live) noexcept:
         """Count the key as existing at the head, or not. O(log n)."""
         cdef PyObject* key = self.keys[slot]
-        self.leaf_live[self.leaf_of(text_of(key), size_of(key))] += <int32_t> live - self.live[slot]
+        if not self.loose_place[slot]:
+            self.leaf_live[self.leaf_of(text_of(key), size_of(key))] += <int32_t> live - self.live[slot]
+        self.live_count += <int32_t> live - self.live[slot]
         self.live[slot] = live
 
     cdef int remove(self, Py_ssize_t slot) except -1:
         """Forget the key of ``slot``. O(log n)."""
         cdef object key = <object> self.keys[slot]
-        self.order_remove(slot)
+        if self.loose_place[slot]:
+            self.loose_remove(slot)
+        else:
+            self.order_remove(slot)
+        self.live_count -= self.live[slot]
         self.table_remove(<uint32_t> hash_of(key), slot)
         self.keys[slot] = NULL
         self.live[slot] = 0
@@ -251,8 +273,37 @@ cdef class KeyIndex:
         self.keys = <PyObject**> resized(self.keys, size * sizeof(PyObject*))
         self.live = <uint8_t*> resized(self.live, size)
         self.free_slots = <uint32_t*> resized(self.free_slots, size * sizeof(uint32_t))
+        self.loose = <uint32_t*> resized(self.loose, size * sizeof(uint32_t))
+        self.loose_place = <uint32_t*> resized(self.loose_place, size * sizeof(uint32_t))
         self.slot_max = size
         return 0
+
+    # -- not in order yet -----------------------------------------------------------------------------------------------------
+
+    cdef int settle(self, bytes start, bytes stop) except -1:
+        """Have all keys from ``start`` up to, without, ``stop`` (None: to the end) in the order. O(log n) for each loose key, once."""
+        if self.loose_count and not is_below(self.loose_max, start) and (stop is None or is_below(self.loose_min, stop)):
+            while self.loose_count:
+                self.order_insert(self.loose[self.loose_count - 1])
+                self.loose_count -= 1
+        return 0
+
+    cdef void loose_insert(self, Py_ssize_t slot) noexcept:
+        cdef bytes key = <bytes> self.keys[slot]
+        if not self.loose_count or is_below(key, self.loose_min):
+            self.loose_min = key
+        if not self.loose_count or is_below(self.loose_max, key):
+            self.loose_max = key
+        self.loose[self.loose_count] = <uint32_t> slot
+        self.loose_count += 1
+        self.loose_place[slot] = <uint32_t> self.loose_count
+
+    cdef void loose_remove(self, Py_ssize_t slot) noexcept:
+        """The last one takes its place."""
+        cdef uint32_t last = self.loose[self.loose_count - 1]
+        self.loose[self.loose_place[slot] - 1] = last
+        self.loose_place[last] = self.loose_place[slot]
+        self.loose_count -= 1
 
     # -- in order -------------------------------------------------------------------------------------------------------------
 
@@ -362,11 +413,13 @@ cdef class KeyIndex:
         return low
 
     cdef int order_insert(self, Py_ssize_t slot) except -1:
-        """Put a slot, whose key is set, at its place. ``add`` has made room for one more leaf."""
+        """Put a slot, whose key is set, at its place."""
         cdef PyObject* key = self.keys[slot]
         cdef const char* text = text_of(key)
         cdef Py_ssize_t size = size_of(key), at, position
         cdef Leaf* leaf
+        if self.leaf_count + 2 > self.leaf_max:
+            self.grow_leaves()
         if self.leaf_count == 0:
             self.split(-1, 0)
         at = self.leaf_of(text, size)
@@ -383,7 +436,8 @@ cdef class KeyIndex:
         memmove(&leaf.fragment[position + 1], &leaf.fragment[position], (leaf.count - position) * sizeof(uint64_t))
         leaf.slot[position] = <uint32_t> slot
         leaf.count += 1
-        self.leaf_live[at] += 1
+        self.loose_place[slot] = 0
+        self.leaf_live[at] += self.live[slot]
         if leaf.count == 1 or size < leaf.shared or memcmp(text, text_of(self.sample(at)), leaf.shared) != 0:
             self.refit(leaf)
         else:
@@ -527,9 +581,15 @@ cdef class KeyIndex:
                 check_fragment(key, <bytes> self.first[i], leaf.shared, leaf.fragment[j])
                 entry = self.find(key)
                 assert entry is not NULL and entry.slot == leaf.slot[j], f"{key!r} is not found by its hash"
+                assert not self.loose_place[leaf.slot[j]], f"{key!r} is in the order, and loose"
                 before = key
                 seen += 1
-        assert seen == self.key_count(), f"{seen} keys in order, {self.key_count()} by hash"
+        for i in range(self.loose_count):
+            key = <bytes> self.keys[self.loose[i]]
+            assert self.loose_place[self.loose[i]] == i + 1 and self.loose_min <= key <= self.loose_max, f"the loose {key!r} is misplaced"
+            seen += 1
+        assert self.live_count == sum(self.live[i] for i in range(self.slot_count)), "the live keys are miscounted"
+        assert seen == self.key_count(), f"{seen} keys in order or loose, {self.key_count()} by hash"
         assert seen == sum(1 for i in range(self.table_size) if self.table[i].key is not NULL), "the hash table has entries without a key"
         for i in range(self.free_count):
             assert self.keys[self.free_slots[i]] is NULL, "a free slot has a key"

@@ -2,7 +2,8 @@
 
 Keys are non-empty bytes, values any Python object, never looked into. One write is one record (``records.pyx``), and all there is.
 
-- ``KeyIndex`` gives each key a slot, by hash and in order; ``heads[slot]`` is the newest record of the key.
+- ``KeyIndex`` gives each key a slot, by hash and in order; ``heads[slot]`` is the newest record of the key. A key with a lease
+  is put in order only when a range asks for it: most are gone before.
 - ``log`` is the records in (revision, sub) order; a watch cursor is a place in it.
 - A read at an old revision walks back from the head over ``older`` and ``skip``. The skip links are those of Myers' "An applicative
   random-access stack" (1983): one per record, chosen so that any record is found in O(log n) steps.
@@ -22,6 +23,7 @@ from cpython.ref cimport PyObject
 from libc.stdint cimport int64_t
 
 from kubesim._core.key_index cimport Cursor, Entry, KeyIndex, Leaf
+from kubesim._core.lines cimport LINE_BYTES, prefetch_block
 from kubesim._core.records cimport DeleteResult, Draft, KeyValue, RangeResult
 
 
@@ -100,8 +102,8 @@ cdef class RevisionStore:
         self.sub = 0
 
     def __len__(self):
-        """The number of keys at the head. O(1) per 256 keys."""
-        return self.index.live_between(self.index.seek(b"", 0), self.index.end())
+        """The number of keys at the head. O(1)."""
+        return self.index.live_count
 
     # -- reads ----------------------------------------------------------------------------------------------------------------
 
@@ -146,6 +148,22 @@ cdef class RevisionStore:
             result.count = self.index.live_between(start, stop)
         result.more = not count_only and result.count > PyList_GET_SIZE(result.kvs)
         return result
+
+    def leased(self, list keys not None, int64_t lease):
+        """Return those of ``keys`` that exist now with a lease, in their order. O(keys).
+
+        They were written long ago; so each pass asks the memory for all that the next one looks at.
+        """
+        cdef bytes key
+        cdef Entry* entry
+        cdef KeyValue record
+        for key in keys:
+            self.index.expect(key)
+        for key in keys:
+            entry = self.index.find(key)
+            if entry is not NULL:
+                prefetch_block(entry.newest, 2 * LINE_BYTES)
+        return [key for key in keys if (record := self.head(key)) is not None and record.version and record.lease == lease]
 
     def changes(self, int64_t after_revision, Py_ssize_t limit=0):
         """Return the changes after a revision in (revision, sub) order: whole revisions, so the last may exceed ``limit`` (0: none).
@@ -291,8 +309,11 @@ cdef class RevisionStore:
         """Call who is armed; ``value`` is what was written, None for a delete and for several writes."""
         cdef list armed = self.armed
         cdef Listener listener
-        self.armed = []
-        if isinstance(value, Draft):
+        if not isinstance(value, Draft):
+            self.armed = []
+        elif len(armed) == 1 and (<Listener> armed[0]).skips_drafts:
+            return 0
+        else:
             self.armed = [listener for listener in armed if listener.skips_drafts]
             armed = [listener for listener in armed if not listener.skips_drafts]
         for listener in armed:
@@ -382,7 +403,7 @@ cdef class RevisionStore:
             entry.newest = <PyObject*> record
             self.heads[entry.slot] = record
         else:
-            slot = self.index.add(key, record)
+            slot = self.index.add(key, record, lease != 0)
             if slot == PyList_GET_SIZE(self.heads):
                 self.heads.append(record)
             else:
@@ -437,11 +458,10 @@ cdef class RevisionStore:
     cdef int bounds(self, object key, object range_end, Cursor* start, Cursor* stop) except -1:
         if PyBytes_GET_SIZE(key) == 0:
             raise ValueError("the key is empty: a range over everything starts at b'\\0'")
+        cdef bint to_end = PyBytes_GET_SIZE(range_end) == 1 and PyBytes_AS_STRING(range_end)[0] == 0
+        self.index.settle(key, None if to_end else range_end)
         start[0] = self.index.seek(PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key))
-        if PyBytes_GET_SIZE(range_end) == 1 and PyBytes_AS_STRING(range_end)[0] == 0:
-            stop[0] = self.index.end()
-        else:
-            stop[0] = self.index.seek(PyBytes_AS_STRING(range_end), PyBytes_GET_SIZE(range_end))
+        stop[0] = self.index.end() if to_end else self.index.seek(PyBytes_AS_STRING(range_end), PyBytes_GET_SIZE(range_end))
         return 0
 
     cdef list collect_head(self, Cursor start, Cursor stop, Py_ssize_t limit):
@@ -530,7 +550,7 @@ cdef class RevisionStore:
             entry = self.index.find(source.key)
             older = None if entry is NULL else <KeyValue> entry.newest
             if older is None:
-                slot = self.index.add(source.key, record)
+                slot = self.index.add(source.key, record, source.lease != 0)
                 record.key = source.key
                 if slot == PyList_GET_SIZE(self.heads):
                     self.heads.append(record)
@@ -561,6 +581,7 @@ cdef class RevisionStore:
 
     cdef list collect_slots(self):
         """The heads in order of keys, deleted ones too."""
+        self.index.settle(b"", None)
         cdef Cursor at = self.index.seek(b"", 0)
         cdef Leaf* leaf
         cdef Py_ssize_t i

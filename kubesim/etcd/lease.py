@@ -94,8 +94,7 @@ class Leases:
         lease = self.by_id.get(lease_id)
         if lease is None:
             return []
-        get = self._store.get
-        return sorted({key for key in lease.keys if (record := get(key)) is not None and record.lease == lease_id})
+        return sorted(dict.fromkeys(self._store.leased(lease.keys, lease_id)))
 
     def revoke(self, lease_id: int) -> int:
         """End a lease and delete its keys, in key order, as one revision; return the store's revision. Raises LeaseNotFound."""

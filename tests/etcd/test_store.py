@@ -111,6 +111,23 @@ def test_which_compactions_are_refused(name: str, compacted, asked: int, error, 
     assert str(caught.value) == message, name
 
 
+@pytest.mark.parametrize(
+    ("range_", "expected"),
+    [((b"a", b"c"), b"a"), ((b"a", b"c\0"), b"ac"), ((b"d", b"g"), b"f"), ((b"g", b"z"), b"gx"), ((b"b", b"\0"), b"cfgx")],
+)
+def test_the_first_range_finds_keys_with_a_lease(range_, expected: bytes) -> None:
+    """They had no place in the order until then; one is deleted, another one is forgotten."""
+    store = written((b"a", 0), (b"x", 0))
+    for key in (b"e", b"d", b"g", b"c", b"f"):
+        store.put(key, 0, lease=7)
+    store.delete(b"d")
+    store.compact(store.delete(b"e"))
+    store.check()
+    found = store.range(*range_)
+    assert (b"".join(record.key for record in found.kvs), found.count, len(store)) == (expected, len(expected), 5)
+    store.check()
+
+
 def test_a_fresh_store() -> None:
     store = RevisionStore()
     assert (store.revision, store.compact_revision, len(store), store.changes(0)) == (1, -1, 0, [])

@@ -78,12 +78,18 @@ class StoreMachine(RuleBasedStateMachine):
         result = self.store.delete_range(key, range_end)
         assert (revision, len(previous), previous) == (result.revision, result.deleted, [plain(record) for record in result.previous])
 
-    @rule(key=KEYS, count=st.integers(1, 300))
-    def put_many(self, key, count) -> None:
+    @rule(key=KEYS, count=st.integers(1, 300), lease=LEASES)
+    def put_many(self, key, count, lease) -> None:
         """Enough keys below one prefix to split leaves."""
         for i in range(count):
             name = key + b"%03d" % (i * 7919 % 1000)
-            assert self.twin.put(name, i) == self.store.put(name, i)
+            assert self.twin.put(name, i, lease) == self.store.put(name, i, lease)
+
+    @rule(lease=LEASES, others=st.lists(KEYS, max_size=3))
+    def leased(self, lease, others) -> None:
+        leases = {record.key: record.lease for record in self.twin.range(b"\0", b"\0", 0, 0)[0]}
+        keys = [*others, *leases]
+        assert self.store.leased(keys, lease) == [key for key in keys if leases.get(key) == lease]
 
     @precondition(lambda self: self.twin.open is None)
     @rule()
