@@ -11,6 +11,7 @@ Upstream: pkg/apis/core/v1/helper/qos, k8s.io/component-helpers/resource (PodReq
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
+from kubesim.api.memo import make_room
 from kubesim.api.quantity import milli_value, value
 from kubesim.apiserver.requests import Object
 from kubesim.kernel.time import SECOND
@@ -254,7 +255,7 @@ def _host_ports(spec: Object) -> tuple[tuple[str, str, int], ...]:
 
 
 class TemplateFacts:
-    """Everything about a template; ``memo`` keeps the status fragments that its Pods share."""
+    """Everything about a template; ``memo`` keeps the conditions that its Pods share, also with those of other templates."""
 
     __slots__ = (
         "active_deadline_ns", "all_indexes", "app_order", "containers", "cpu", "creating_status", "empty_dirs", "ephemeral",
@@ -339,10 +340,11 @@ def _containers(init: Any, ordinary: Any, ephemeral: Any, restart_policy: str) -
 class FactsCache:
     """Facts by the identity of the ``containers`` list; the cached facts keep that list alive, so an id is never another's."""
 
-    __slots__ = ("_entries",)
+    __slots__ = ("_entries", "_memos")
 
     def __init__(self) -> None:
         self._entries: dict[int, TemplateFacts] = {}
+        self._memos: dict[tuple[str, ...], dict[Any, Any]] = {}  # by the names of the containers: usual conditions tell of nothing else
 
     def of(self, spec: Object, known: Sequence[str] = ()) -> TemplateFacts:
         """The facts of a Pod's spec; ``known`` are the names of ephemeral containers that it has already, in their order.
@@ -359,8 +361,9 @@ class FactsCache:
             if twin == spec or facts.matches(spec):
                 return facts
         facts = TemplateFacts(spec)
+        make_room(self._memos, FACTS_MAX)
+        facts.memo = self._memos.setdefault(tuple(each.name for each in facts.containers), facts.memo)
         self._entries.pop(id(containers), None)
+        make_room(self._entries, FACTS_MAX)
         self._entries[id(containers)] = facts
-        if len(self._entries) > FACTS_MAX:
-            del self._entries[next(iter(self._entries))]
         return facts

@@ -1,13 +1,14 @@
 """The status that a kubelet reports for a Pod, in upstream's shape, built from the machine's state.
 
 Pods of one template in the same step of their life share what is equal: the container statuses before anything ran are one list per
-template, the conditions one list per (template, times). A condition's transition time moves only with its status; conditions that
+template, the conditions one list per (names, times). A condition's transition time moves only with its status; conditions that
 others own (readiness gates, DisruptionTarget) are kept as they stand in the object, before the kubelet's own.
 
 Upstream: pkg/kubelet/status/generate.go, kubelet_pods.go (generateAPIPodStatus, getPhase, convertToAPIContainerStatuses).
 """
 
 from collections.abc import Sequence
+from functools import lru_cache
 
 from kubesim.api.memo import make_room
 from kubesim.apiserver.requests import Object
@@ -129,7 +130,7 @@ def _disrupted(state: PodState, others: Sequence[Object], now: str) -> list[Obje
 
 
 def _remembered(state: PodState, known: Sequence[Object], step: str, now: str) -> list[Object]:
-    """The conditions of this step after those last rendered, which all Pods of the template that came by them share."""
+    """The conditions of this step after those last rendered, which all Pods with such containers that came by them share."""
     before = state.conditions
     memo = state.facts.memo
     key = (step, state.generation, now, id(before), id(known))
@@ -251,13 +252,18 @@ def container_status(container: Container) -> Object:
     facts = container.facts
     if container.status == RUNNING and container.history is None and container.ready:
         status = facts.running.copy()
-        status["state"] = {"running": {"startedAt": format_time(container.started_ns)}}
+        status["state"] = _running_since(format_time(container.started_ns))
         status["imageID"] = container.image_id
         status["containerID"] = container.container_id
         return status
     if not container.attempt and container.history is None:
         return facts.creating
     return _general_status(container)
+
+
+@lru_cache(MEMO_MAX)  # thousands of containers start in one second
+def _running_since(time: str) -> Object:
+    return {"running": {"startedAt": time}}
 
 
 def _general_status(container: Container) -> Object:
@@ -276,7 +282,7 @@ def _general_status(container: Container) -> Object:
 def _state(container: Container) -> Object:
     history = container.history
     if container.status == RUNNING:
-        return {"running": {"startedAt": format_time(container.started_ns)}}
+        return _running_since(format_time(container.started_ns))
     if container.status == EXITED:
         return {"terminated": terminated(container)}
     assert container.status == WAITING

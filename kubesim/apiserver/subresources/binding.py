@@ -66,13 +66,13 @@ def check_binding(request: Request, binding: Object) -> None:
 
 
 class Binder:
-    """Makes bound Pods. Those that shared their labels or their status before share them again, at one place or one time."""
+    """Makes bound Pods. Those that shared their labels share them again at one place, those of equal status share it in one second."""
 
     def __init__(self, server: "ApiServer") -> None:
         self._kernel, self._store, self._nodes = server.kernel, server.store, server.registry.resource("nodes")
         # By the id of a Pod's labels and the topology of its node; the labels are kept, so that their id is not used again.
         self._labels: dict[tuple[int, str | None, str | None], tuple[Object, Object]] = {}
-        self._last: tuple[Object, int, Object] = ({}, -1, {})  # a status, when a Pod with it was bound, and what became of it
+        self._last: tuple[Object, str, Object] = ({}, "", {})  # a status, when a Pod with it was bound, and what became of it
 
     def bound(self, pod: Object, binding: Object, key: bytes) -> Object:
         """The Pod on its node. Raises 409 when it cannot be bound."""
@@ -107,14 +107,13 @@ class Binder:
 
     def _scheduled(self, status: Object) -> Object:
         """The status of a Pod that is bound now: it waits for no node any more."""
-        now_ns = self._kernel.now_ns
-        before, at_ns, after = self._last
-        if before is not status or at_ns != now_ns:
-            now = format_time(now_ns)
+        now = format_time(self._kernel.now_ns)
+        before, then, after = self._last
+        if then != now or (before is not status and before != status):
             condition = {"type": "PodScheduled", "status": "True", "lastProbeTime": None, "lastTransitionTime": now}
             after = {name: value for name, value in status.items() if name != "nominatedNodeName"}
             after["conditions"] = set_condition(status.get("conditions"), condition, now)
-            self._last = (status, now_ns, after)
+            self._last = (status, now, after)
         return after
 
 

@@ -7,6 +7,7 @@ are hashes of (Pod, container, attempt): the same in every run, whatever else ha
 
 from collections.abc import Mapping, Sequence
 from fnmatch import fnmatchcase
+from functools import lru_cache
 from hashlib import blake2b
 
 from kubesim.apiserver.requests import Object
@@ -22,13 +23,16 @@ from kubesim.kubelet.models.contract import Model, PodBehaviour
 RUNTIME_NAME = "containerd"
 TERM_GRACE_NS_MIN = 2 * SECOND  # upstream gives every container this long between TERM and KILL
 KILLED = 137
+RECORDS_MAX = 4096
+
+_record = lru_cache(RECORDS_MAX)(ImageRecord)  # the nodes of a cluster have the same few images
 
 
 class SimulatedImages:
     """ImageService: what is on the node and until when the puller is busy."""
 
     __slots__ = (
-        "_busy_until_ns", "_errors", "_last_used_ns", "_model", "_ready_ns", "_refs", "_serialize", "_sizes", "_stream", "changed",
+        "_busy_until_ns", "_errors", "_last_used_ns", "_model", "_ready_ns", "_records", "_refs", "_serialize", "_stream", "changed",
         "slowness", "total_bytes",
     )  # fmt: skip
 
@@ -42,7 +46,7 @@ class SimulatedImages:
         self._errors = {} if errors is None else errors  # by pattern of names; shared too
         self.slowness = 1
         self._ready_ns: dict[str, int] = {}
-        self._sizes: dict[str, int] = {}
+        self._records: dict[str, ImageRecord] = {}
         self._busy_until_ns = 0
         self._last_used_ns: dict[str, int] = {}
         self.total_bytes = 0  # of the images on the node and of those under way
@@ -77,7 +81,7 @@ class SimulatedImages:
         self._busy_until_ns = max(self._busy_until_ns, end_ns)
         if not found.error and ready_ns is None:
             self._ready_ns[image] = end_ns
-            self._sizes[image] = found.size_bytes
+            self._records[image] = _record(image, found.size_bytes)
             self.total_bytes += found.size_bytes
             self.changed = True
         return found.error, found.size_bytes, start_ns - now_ns, end_ns - start_ns
@@ -85,7 +89,7 @@ class SimulatedImages:
     def remove_image(self, image: str) -> None:
         """Remove an image; one that is not there is not an error."""
         if self._ready_ns.pop(image, None) is not None:
-            self.total_bytes -= self._sizes.pop(image)
+            self.total_bytes -= self._records.pop(image).size_bytes
             self._last_used_ns.pop(image, None)
             self.changed = True
 
@@ -96,7 +100,7 @@ class SimulatedImages:
     def unused(self, now_ns: int) -> list[Unused]:
         """All images on the node with the times that garbage collection goes by; which of them are in use it must know. O(images)."""
         return [
-            Unused(name, self._sizes[name], self._last_used_ns.get(name, 0), ready_ns)
+            Unused(name, self._records[name].size_bytes, self._last_used_ns.get(name, 0), ready_ns)
             for name, ready_ns in self._ready_ns.items()
             if ready_ns <= now_ns
         ]
@@ -104,11 +108,11 @@ class SimulatedImages:
     @property
     def image_count(self) -> int:
         """How many images there are, those under way included."""
-        return len(self._sizes)
+        return len(self._records)
 
     def list_images(self, now_ns: int) -> Sequence[ImageRecord]:
         """By size, then name."""
-        present = [ImageRecord(name, size) for name, size in self._sizes.items() if self._ready_ns[name] <= now_ns]
+        present = [record for name, record in self._records.items() if self._ready_ns[name] <= now_ns]
         return sorted(present, key=lambda record: (-record.size_bytes, record.name))
 
     def abort(self, now_ns: int) -> None:
