@@ -128,7 +128,7 @@ class OwnedPods:
         self.changed: tuple[PodGroup, ...] = ()
         self.orphan: Object | None = None
         self._group_of: dict[str, PodGroup] = {}
-        self._looked_at: dict[str, PodGroup] = {}  # the groups, by owner uid, whose controllers look at the Pods, too
+        self._looked_at: dict[str, PodGroup] = {}  # the same, of those Pods that their controllers look at, too
         self._pods = caches.informer("pods")
         self._belonging = self._pods.part("metadata.ownerReferences") | self._pods.part("metadata.labels")
         self._pods.add_keyed_handler(self.on_detail, while_any=self._looked_at)
@@ -157,8 +157,8 @@ class OwnedPods:
     )
     def on_detail(self, key: str, old: Object | None, new: Object | None) -> None:
         """Tell those who look at their Pods of a change that may count for nothing; ``on_pod`` has the last word."""
-        group = self._group_of.get(key)
-        if group is not None and group.owner["uid"] in self._looked_at:
+        group = self._looked_at.get(key)
+        if group is not None:
             if group.changes is not None:
                 group.changes[key] = None
             self.changed, self.orphan = (group,), None
@@ -214,8 +214,8 @@ class OwnedPods:
         group = self.groups.get(owner["uid"])
         if group is None:
             group = self.groups[owner["uid"]] = PodGroup(owner, metadata.get("namespace", ""), self._pods.objects)
-            if owner["kind"] not in COUNTED_ONLY:
-                self._looked_at[owner["uid"]] = group
+        if group.owner["kind"] not in COUNTED_ONLY:
+            self._looked_at[key] = group
         if group is before and old is not None:
             group.leave(key, old)
         self._group_of[key] = group
@@ -233,9 +233,9 @@ class OwnedPods:
         group.leave(key, old)
         del group.states[key]
         del self._group_of[key]
+        self._looked_at.pop(key, None)
         if not group.states:
             del self.groups[group.owner["uid"]]
-            self._looked_at.pop(group.owner["uid"], None)
         self.changed = (group,)
 
     def _forget_orphan(self, key: str, old: Object) -> None:

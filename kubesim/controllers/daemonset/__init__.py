@@ -8,6 +8,7 @@ Upstream: pkg/controller/daemon (daemon_controller.go, update.go).
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from itertools import islice
 from typing import Any
 
 from kubesim.api.errors import ApiError
@@ -200,7 +201,7 @@ class _Sync:
         """Bring the standings up to date and do what they ask for."""
         self.refresh()
         state = self.state
-        nodes = list(state.create)[:BURST_REPLICAS]
+        nodes = list(islice(state.create, BURST_REPLICAS))
         doomed = [key for keys in state.delete.values() for key in keys][:BURST_REPLICAS]
         if not nodes and not doomed and self.rolling is not None:
             nodes, doomed = self.rolled()
@@ -370,7 +371,7 @@ class _Sync:
 
         if nodes:
             requests = [create("pods", self.namespace, self.template.pod_for(node)) for node in nodes]
-            intents.append(Burst(requests, self.said("Create", "Created"), self.failed("Create", "creating"), after))
+            intents.append(Burst(requests, None, self.failed("Create", "creating"), after, event=self.said("Create", "Created")))
         if doomed:
             deletes: list[Request] = []
             for key in doomed:
@@ -378,17 +379,12 @@ class _Sync:
                 pod = self.view.get("pods", key)
                 options = {"preconditions": {"uid": pod["metadata"]["uid"]}} if pod is not None else {}
                 deletes.append(delete("pods", namespace, name, **options))
-            intents.append(Burst(deletes, self.said("Delete", "Deleted"), self.failed("Delete", "deleting"), after))
+            intents.append(Burst(deletes, None, self.failed("Delete", "deleting"), after, event=self.said("Delete", "Deleted")))
         return intents
 
-    def said(self, verb: str, done: str) -> Callable[[Object], Sequence[Intent]]:
-        """Upstream's event about a success."""
-
-        def on_success(outcome: Object) -> Sequence[Intent]:
-            name = outcome["metadata"].get("name") or outcome.get("details", {}).get("name", "")
-            return [EventIntent(self.set, "Normal", f"Successful{verb}", f"{done} pod: {name}")]
-
-        return on_success
+    def said(self, verb: str, done: str) -> EventIntent:
+        """Upstream's event about a success, but for the name of the Pod."""
+        return EventIntent(self.set, "Normal", f"Successful{verb}", f"{done} pod: ")
 
     def failed(self, verb: str, doing: str) -> Callable[[ApiError], Sequence[Intent]]:
         """Upstream's event about a failure."""

@@ -120,6 +120,14 @@ class DaemonPods:
         if state is not None and not state.pods_on:
             del self.states[uid]
 
+    @looks_at(
+        "metadata.labels",
+        "metadata.ownerReferences",
+        "metadata.deletionTimestamp",
+        "spec",
+        "status.phase=Succeeded|Failed",
+        "status.conditions.Ready=True",
+    )
     def on_pod(self, key: str, old: Object | None, new: Object | None) -> None:
         """A Pod came, changed or went. O(1)."""
         known = self._owner_of.get(key)
