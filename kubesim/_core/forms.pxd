@@ -21,6 +21,7 @@ cdef class Form:
     cdef tuple fields               # the names of those to fill in
     cdef tuple what                 # what a tally counts
     cdef bytes start                # of the keys; from the server
+    cdef object permit              # from the server that admitted it last
     # For the fingerprint: words of what is the same in all objects, and of what the last one spoke of. 0: nobody has asked yet.
     cdef uint64_t entries
     cdef uint64_t namespace_entry
@@ -77,7 +78,7 @@ cdef class Office(Desk):
     cdef dict holders               # number -> lease, with a list of its keys
     cdef object compactor
     cdef list followers
-    cdef set admitted               # forms, for membership only
+    cdef object permit              # what a form bears that was admitted since the last change
 
     cdef bint takes(self, Form form) except -1
     cdef bytes key_of(self, Filled sheet)

@@ -208,11 +208,11 @@ cdef class Office(Desk):
         self.holders = {} if leases is None else leases.by_id
         self.compactor = compactor
         self.followers = followers
-        self.admitted = set()
+        self.permit = object()
 
     def changed(self):
         """Ask ``admits`` again for each form: what is admitted may have changed."""
-        self.admitted.clear()
+        self.permit = object()
 
     def admits(self, Form form not None):
         """Whether objects of a form are stored just as they are filled in, until something changes."""
@@ -224,11 +224,11 @@ cdef class Office(Desk):
 
     cdef bint takes(self, Form form) except -1:
         """``admits``, remembered."""
-        if form not in self.admitted:
+        if form.permit is not self.permit:
             if not self.admits(form):
                 return False
             form.start = f"{self.prefix}{form.namespace}/".encode()
-            self.admitted.add(form)
+            form.permit = self.permit
         return True
 
     cdef bint put(self, Filled sheet) except -1:
