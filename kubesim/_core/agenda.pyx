@@ -13,11 +13,14 @@ The plain twin, a ``heapq`` of tuples, is in ``tests/kernel/agenda_twin.py``.
 """
 
 from cpython.exc cimport PyErr_CheckSignals
+from cpython.list cimport PyList_GET_ITEM
 from cpython.long cimport PyLong_CheckExact
 from cpython.mem cimport PyMem_Free, PyMem_Realloc
 from cpython.number cimport PyNumber_Index
 from cpython.object cimport PyCallable_Check
 from libc.stdint cimport INT64_MAX, UINT64_MAX, int32_t, int64_t, uint32_t, uint64_t
+
+from kubesim._core.lines cimport LINE_BYTES, prefetch, prefetch_block
 
 cdef extern from *:
     """
@@ -106,6 +109,16 @@ cdef inline void pop(Agenda agenda) noexcept:
     if agenda.heap_count:
         agenda.heap[0] = agenda.heap[agenda.heap_count]
         sift_down(agenda.heap, agenda.heap_count, 0)
+
+
+cdef inline void fetch_next(Agenda agenda) noexcept:
+    # What was scheduled long ago has left the processor's caches: it comes back while the present call runs.
+    cdef size_t index, slot
+    for index in range(min(agenda.heap_count, <size_t>1 + (1 << ARITY_SHIFT))):
+        slot = agenda.heap[index].slot
+        prefetch(&agenda.slots[slot])
+        prefetch(PyList_GET_ITEM(agenda.calls, 2 * slot))
+        prefetch_block(PyList_GET_ITEM(agenda.calls, 2 * slot + 1), LINE_BYTES)
 
 
 cdef inline bint drop_cancelled(Agenda agenda) noexcept:
@@ -332,6 +345,7 @@ cdef class Agenda:
                 arguments = self.calls[2 * index + 1]
                 pop(self)
                 release(self, index)
+                fetch_next(self)
                 self.dispatched_count += 1
                 count += 1
                 function(*arguments)

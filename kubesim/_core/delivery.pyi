@@ -55,4 +55,5 @@ def distribute(
     on_unstamped: Callable[[Any], object],
     noted: dict[Any, Callable[[Any], object]],
     woken: dict[Any, None],
+    skips_drafts: bool = False,
 ) -> None: ...

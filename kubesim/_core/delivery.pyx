@@ -12,6 +12,8 @@ cimport cython
 from cpython.dict cimport PyDict_GetItemWithError
 from cpython.ref cimport PyObject
 
+from kubesim._core.lines cimport LINE_BYTES, prefetch, prefetch_block
+from kubesim._core.prefetch cimport TOGETHER, Prefetcher
 from kubesim._core.records cimport Draft, KeyValue, value_of
 
 cdef extern from "Python.h":
@@ -24,8 +26,13 @@ cdef enum:
     GONE = 4
     FIRST = 8
     LAST = 39
+    FRESH_MAX = 64  # so few changes were written just now, and are still in the processor's caches
 
 PARTS_MAX = LAST - 2  # the bits from FIRST to 1 << LAST
+
+cdef Prefetcher STAMPS = Prefetcher("metadata.resourceVersion")
+cdef Prefetcher NEW_STATES = Prefetcher("metadata.uid", "spec.nodeName", "status")
+cdef Prefetcher OLD_STATES = Prefetcher("metadata", "spec", "status")
 
 
 cdef class Event:
@@ -176,6 +183,24 @@ cdef int64_t _change_of(Event event, Parts parts) except -1:
     return event.changed
 
 
+cdef void fetch_events(list events, Py_ssize_t start) noexcept:
+    """Fetch the objects of the next few events, and the events after them."""
+    cdef Py_ssize_t index
+    cdef PyObject *event
+    for index in range(start, min(start + 2 * TOGETHER, PyList_GET_SIZE(events))):
+        event = PyList_GET_ITEM(events, index)
+        if index >= start + TOGETHER:
+            prefetch_block(event, 2 * LINE_BYTES)
+        elif type(<object> event) is Event:
+            prefetch(<PyObject *> (<Event> event).key)
+            prefetch(<PyObject *> (<Event> event).old)
+            NEW_STATES.want(<PyObject *> (<Event> event).obj)
+            if (<Event> event).parts is None:  # they are yet to be compared
+                OLD_STATES.want(<PyObject *> (<Event> event).old)
+    NEW_STATES.run()
+    OLD_STATES.run()
+
+
 @cython.final
 cdef class Listener:
     """A function that is called for changes that have one of the bits of ``wanted``: of objects whose ``spec`` has a ``field`` (None: of
@@ -223,6 +248,8 @@ cdef class Cache:
         cdef Event event
         cdef object key, old
         for index in range(start, count):
+            if count > FRESH_MAX and index % TOGETHER == 0:
+                fetch_events(events, index)
             event = events[index]
             if not event.is_plain:
                 return index
@@ -260,14 +287,40 @@ cdef class Cache:
         return 0
 
 
+cdef void fetch_changes(list changes, Py_ssize_t start) noexcept:
+    """Fetch the values of the next few changes, what the changes after them replaced, and the changes after those."""
+    cdef Py_ssize_t index
+    cdef PyObject *change
+    for index in range(start, min(start + 3 * TOGETHER, PyList_GET_SIZE(changes))):
+        change = PyList_GET_ITEM(changes, index)
+        if index >= start + 2 * TOGETHER or type(<object> change) is not KeyValue:
+            prefetch_block(change, 2 * LINE_BYTES)
+        elif index >= start + TOGETHER:
+            prefetch_block(<PyObject *> (<KeyValue> change).older, 2 * LINE_BYTES)
+        else:
+            STAMPS.want(<PyObject *> (<KeyValue> change).held)
+            if (<KeyValue> change).older is not None:
+                prefetch(<PyObject *> (<KeyValue> change).older.held)
+                prefetch(<PyObject *> (<KeyValue> change).older.cache_key)
+    STAMPS.run()
+
+
+cdef str cache_key_of(KeyValue change, object obj):
+    """The key of an object: one text for all its states, which every table finds without a look at its letters."""
+    if change.cache_key is None:
+        change.cache_key = _key_of(obj) if change.older is None or change.older.cache_key is None else change.older.cache_key
+    return change.cache_key
+
+
 def distribute(
     list changes not None, dict by_type not None, tuple type_fields not None, dict selections_of not None,
-    object event_of, object on_unstamped, dict noted not None, dict woken not None,
+    object event_of, object on_unstamped, dict noted not None, dict woken not None, bint skips_drafts=False,
 ):
     """Give the changes of a revision store's log to the selections of their kind, in order, each as an ``Event`` shared by all watches.
 
     A change's kind is ``by_type[value[type_fields[0]], value[type_fields[1]]]``, of its value or, when that is gone, the one before; without
-    such an entry it is nobody's. ``on_unstamped(change)`` is called for a value whose ``["metadata"]["resourceVersion"]`` is empty, and
+    such an entry it is nobody's, and so is a draft for who ``skips_drafts``.
+    ``on_unstamped(change)`` is called for a value whose ``["metadata"]["resourceVersion"]`` is empty, and
     ``noted[kind](change)`` for kinds that have an entry there. ``selections_of[kind]`` are selections by their keys: one whose ``matches`` is
     None takes every change, another one, and the end of an object, what ``event_of(change, matches, tombstone)`` makes of it (None:
     nothing). Each selection with news becomes a key of ``woken``. O(changes x selections of their kind). The plain twin is in ``tests/client``.
@@ -276,13 +329,16 @@ def distribute(
     cdef str first = type_fields[0], second = type_fields[1]
     cdef object value, typed, kind, old, selection, matches, event, tombstone
     cdef dict selections
-    for change in changes:
+    cdef Py_ssize_t index
+    for index, change in enumerate(changes):
+        if len(changes) > FRESH_MAX and index % TOGETHER == 0:
+            fetch_changes(changes, index)
         previous = change.older
         if previous is not None and previous.version == 0:
             previous = None
         typed = change.held if change.held is not None or previous is None else previous.held
         if isinstance(typed, Draft):
-            kind = by_type.get(((<Draft> typed).constant(first), (<Draft> typed).constant(second)))
+            kind = None if skips_drafts else by_type.get(((<Draft> typed).constant(first), (<Draft> typed).constant(second)))
         elif isinstance(typed, dict):
             kind = by_type.get(((<dict> typed).get(first), (<dict> typed).get(second)))
         else:
@@ -309,5 +365,6 @@ def distribute(
                     continue
                 if (<Event?> event).type == "DELETED":
                     tombstone = (<Event> event).obj
+            (<Event> event).key = cache_key_of(change, (<Event> event).obj)
             selection.events.append(event)
             woken[selection] = None

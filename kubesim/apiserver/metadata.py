@@ -7,6 +7,7 @@ that is written after the store knows the revision.
 
 from typing import Any
 
+from kubesim._core.prefetch import Prefetcher
 from kubesim.api import field
 from kubesim.api.errors import ApiError, bad_request, invalid
 from kubesim.api.kinds import KINDS
@@ -17,6 +18,7 @@ Object = dict[str, Any]
 GENERATED_BASE_SIZE_MAX = 58  # 63 for the name, 5 for the suffix
 KEPT_AT_CREATE = ("labels", "annotations", "ownerReferences", "finalizers", "managedFields")
 IMMUTABLE = ("name", "namespace", "uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds")
+_STAMPS = Prefetcher("*.metadata.resourceVersion")  # of key-values
 
 
 def stamped(found: Any) -> Object:
@@ -25,6 +27,11 @@ def stamped(found: Any) -> Object:
     if not obj["metadata"]["resourceVersion"]:
         stamp(obj, found.mod_revision)
     return obj
+
+
+def all_stamped(found: list[Any]) -> list[Object]:
+    """The same for many."""
+    return [stamped(each) for each in _STAMPS.each(found)]
 
 
 def stamp(obj: Object, revision: int) -> None:

@@ -28,7 +28,7 @@ from kubesim.apiserver.event_forms import EventForms
 from kubesim.apiserver.event_leases import EventLeases
 from kubesim.apiserver.frozen import freeze
 from kubesim.apiserver.managed_fields import FieldTracker
-from kubesim.apiserver.metadata import stamped
+from kubesim.apiserver.metadata import all_stamped, stamped
 from kubesim.apiserver.outside import Callables, Outside, Suspended, answer
 from kubesim.apiserver.quota import RESOURCE as QUOTAS
 from kubesim.apiserver.registry import CONFIGURED, Registry, Resource, no_such_method, no_such_resource
@@ -210,7 +210,7 @@ class ApiServer(Ledger):
     def peek_all(self, resource: str, namespace: str = "") -> list[Object]:
         """All objects of a resource as this server's etcd member has them, in key order."""
         found = self._resources.get(resource)
-        return [] if found is None else [stamped(kv) for kv in self.store.range(*found.range(namespace)).kvs]
+        return [] if found is None else all_stamped(self.store.range(*found.range(namespace)).kvs)
 
     def sealed(self, obj: Object) -> Object:
         """The object as it goes into the store: frozen when debugging."""

@@ -259,8 +259,8 @@ class WatchCache:
             self._listener.arm()
             return
         woken = self._woken = {}
-        changes = self._store.changes(self.revision)
-        distribute(changes, self._by_type, TYPE_FIELDS, self._selections, _event_of, stamped, self._told, woken)
+        changes, skips_drafts = self._store.changes(self.revision), self._listener.skips_drafts
+        distribute(changes, self._by_type, TYPE_FIELDS, self._selections, _event_of, stamped, self._told, woken, skips_drafts)
         self.revision = self._store.revision
         self._listener.arm()
         for selection in woken:

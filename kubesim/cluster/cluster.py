@@ -12,6 +12,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self
 
 from kubesim._core.fingerprint import Fingerprint
+from kubesim._core.prefetch import Prefetcher
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.outside import Callables
 from kubesim.apiserver.requests import Object, Request
@@ -44,6 +45,8 @@ Source = str | Path | Mapping[str, Any] | Sequence[Any]
 Predicate = Callable[["Cluster"], bool]
 Waits = list[Wait]
 Entries = list[Entry]
+# Of the records of the store, what a Pod shares with no other.
+STORED = Prefetcher("*.metadata.*", "*.spec", "*.status.*", "*.status.podIPs.*.ip", "*.status.containerStatuses.*.containerID")
 
 
 class NotConverged(TimeoutError):
@@ -312,7 +315,7 @@ class Cluster(Failing):
         state = Fingerprint()
         state.update(self.kernel.trace.digest().encode())
         start, stop = self.apiserver.registry.resource("events").range("")
-        for pair in chain(*(self.parts.etcd.store.range(*bounds).kvs for bounds in ((b"\0", start), (stop, b"\0")))):
+        for pair in chain(*(STORED.each(self.parts.etcd.store.range(*bounds).kvs) for bounds in ((b"\0", start), (stop, b"\0")))):
             state.add(pair.key)
             state.add(pair.value)
         return state.hexdigest()

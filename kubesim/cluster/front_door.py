@@ -10,7 +10,7 @@ from typing import Any
 from kubesim._core.revision_store import RevisionStore
 from kubesim.api.errors import ApiError
 from kubesim.api.kinds import KINDS
-from kubesim.apiserver.metadata import stamped
+from kubesim.apiserver.metadata import all_stamped, stamped
 from kubesim.apiserver.outside import Outside
 from kubesim.apiserver.registry import Registry
 from kubesim.apiserver.requests import Object, Request
@@ -79,7 +79,7 @@ class FrontDoor:
     def peek_all(self, resource: str, namespace: str = "") -> list[Object]:
         """All objects of a resource as etcd has them, in key order."""
         found = self.registry.by_name.get(resource)
-        return [] if found is None else [stamped(kv) for kv in self._store().range(*found.range(namespace)).kvs]
+        return [] if found is None else all_stamped(self._store().range(*found.range(namespace)).kvs)
 
 
 Door = ApiServer | FrontDoor  # what a cluster's user talks to

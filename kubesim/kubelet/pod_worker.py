@@ -8,7 +8,7 @@ Upstream: pkg/kubelet/pod_workers.go, status/status_manager.go, kuberuntime (Syn
 """
 
 from collections.abc import Callable
-from functools import lru_cache, partial
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from kubesim.api.curve import Curve, first_at_least
@@ -45,6 +45,7 @@ from kubesim.kubelet.pod_state import (
     PodState,
     StartResult,
 )
+from kubesim.kubelet.prefetching import BEFORE_PULL, BEFORE_START
 from kubesim.kubelet.status import render
 
 if TYPE_CHECKING:
@@ -58,7 +59,6 @@ MOUNT_RETRY_FIRST_NS = 500 * MILLISECOND
 MOUNT_RETRY_NS_MAX = 122 * SECOND
 MOUNT_TIMEOUT_NS = 123 * SECOND
 WRITE_RETRY_NS = SECOND
-SHOWN_MAX = 16_384
 
 
 class PodWorker:
@@ -289,6 +289,7 @@ class PodWorker:
         node.kernel.at(time_ns, self._finish, self.sync_id, ip, results)
 
     def _resume(self, sync_id: int, ip: str | None, due: tuple[int, ...], position: int, results: list[StartResult]) -> None:
+        BEFORE_PULL.fetch(self)
         if sync_id == self.sync_id and self.node.alive:
             if results:
                 self.handle((SYNC, False, ip, results, ""))
@@ -299,6 +300,7 @@ class PodWorker:
             self._walk(ip, due, position, self.node.kernel.now_ns, [])
 
     def _finish(self, sync_id: int, ip: str | None, results: list[StartResult]) -> None:
+        BEFORE_START.fetch(self)
         if sync_id == self.sync_id and self.node.alive:
             if came_up(self.state, ip, results):
                 self._queue()
@@ -595,10 +597,11 @@ def _pulled(image: str, duration_ns: int, waited_ns: int, size_bytes: int) -> st
     return f'Successfully pulled image "{image}" in {took} ({total} including waiting). Image size: {size_bytes} bytes.'
 
 
-@lru_cache(SHOWN_MAX)  # thousands of nodes pull the same images
 def _shown(milliseconds: int) -> str:
     """Go's notation of a duration; the usual ones without the general way."""
-    return f"{milliseconds / 1000:g}s" if 1000 <= milliseconds < 60_000 else format_duration(milliseconds * MILLISECOND)
+    if not 0 < milliseconds < 60_000:
+        return format_duration(milliseconds * MILLISECOND)
+    return f"{milliseconds}ms" if milliseconds < 1000 else f"{milliseconds / 1000:g}s"
 
 
 _CALLS: tuple[Callable[[PodWorker, Call], None], ...] = (

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from kubesim.observe.metrics import Metrics
-from kubesim.observe.waits import Lister, Wait, endpoint_counts
+from kubesim.observe.waits import POD_STATES, Lister, Wait, endpoint_counts
 
 Object = dict[str, Any]
 
@@ -32,14 +32,14 @@ def condition_is_true(obj: Object, type_: str) -> bool:
     return any(condition["type"] == type_ and condition["status"] == "True" for condition in conditions)
 
 
-def _pods(pods: Sequence[Object], node_count: int) -> Object:
+def _pods(pods: list[Object], node_count: int) -> Object:
     """The number of Pods in each phase, in alphabetical order, and how they lie on the nodes: those used, the fewest, most and mean Pods.
 
     A Pod that is being deleted counts as Terminating. One pass, for there may be very many.
     """
     phases: Counter[str] = Counter()
     nodes: Counter[str] = Counter()
-    for pod in pods:
+    for pod in POD_STATES.each(pods):
         phases["Terminating" if "deletionTimestamp" in pod["metadata"] else (pod.get("status") or {}).get("phase", "Pending")] += 1
         if node := pod["spec"].get("nodeName"):
             nodes[node] += 1

@@ -8,8 +8,11 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from kubesim._core.prefetch import Prefetcher
+
 Object = dict[str, Any]
 Lister = Callable[[str], Iterable[Object]]  # resource -> its objects, in all namespaces
+POD_STATES = Prefetcher("metadata", "spec.nodeName", "status")
 
 # Kinds that do nothing by themselves: upstream's controller that brings them to life.
 CONTROLLERS = {
@@ -88,7 +91,7 @@ def _claims(objects: Lister, controllers: Collection[str]) -> Iterable[Wait]:
 def _pods(objects: Lister, drivers: Collection[str]) -> Iterable[Wait]:
     counts: dict[tuple[str, str], int] = {}
     owners = _Owners(objects)
-    for pod in objects("pods"):
+    for pod in POD_STATES.each(list(objects("pods"))):
         reason = pod_reason(pod, drivers)
         if reason:
             key = (owners.of(pod), reason)

@@ -158,6 +158,7 @@ def plain_distribute(changes: list[Any], by_type: dict[Any, str], selections_of:
             event = _event_of(change, selection.matches, tombstone)
             if event is not None:
                 tombstone = event.obj if event.type == "DELETED" else tombstone
+                event.key = key_of(event.obj)
                 selection.events.append(event)
                 woken[selection] = None
 
@@ -166,12 +167,12 @@ kinds = st.sampled_from(("Pod", "Node", "Lease", "?", ""))  # "?": a record that
 writes = st.lists(st.tuples(st.integers(0, 2), kinds, st.integers(0, 3), st.booleans()), max_size=20)
 
 
-@given(writes)
-def test_changes_are_distributed_as_by_the_twin(drawn: list[tuple[int, str, int, bool]]) -> None:
+@given(writes, st.sampled_from((1, 9)))
+def test_changes_are_distributed_as_by_the_twin(drawn: list[tuple[int, str, int, bool]], times: int) -> None:
     store = RevisionStore()
-    for key, kind, number, is_stamped in drawn:
-        version = "5" if is_stamped else ""
-        value: Any = b"raw" if kind == "?" else {"kind": kind, "apiVersion": "v1", "n": number, "metadata": {"resourceVersion": version}}
+    for key, kind, number, is_stamped in drawn * times:  # many are fetched ahead
+        metadata = {"name": f"n{key}", "resourceVersion": "5" if is_stamped else ""}
+        value: Any = b"raw" if kind == "?" else {"kind": kind, "apiVersion": "v1", "n": number, "metadata": metadata}
         if kind:
             store.put(b"%s/%d" % (b"raw" if kind == "?" else b"obj", key), value)
         else:
@@ -188,7 +189,7 @@ def test_changes_are_distributed_as_by_the_twin(drawn: list[tuple[int, str, int,
         else:
             distribute(store.changes(1), by_type, TYPE_FIELDS, selected, _event_of, unstamped, noted, woken)
         all_selections = [selection for of_kind in selected.values() for selection in of_kind.values()]
-        events = [[(event.type, event.obj, event.old, event.revision) for event in selection.events] for selection in all_selections]
+        events = [[(each.type, each.key, each.obj, each.old, each.revision) for each in selection.events] for selection in all_selections]
         results.append((log, events, [all_selections.index(selection) for selection in woken]))
     assert results[0] == results[1]
 
