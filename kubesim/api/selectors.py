@@ -49,6 +49,11 @@ class Selector:
         """Whether it selects everything."""
         return self.requirements == ()
 
+    @property
+    def pairs(self) -> list[tuple[str, str]]:
+        """Labels that everything has that it selects, each with its value."""
+        return [(key, values[0]) for key, operator, values in self.requirements or () if _is_exact(operator, values)]
+
     def __str__(self) -> str:
         return ",".join(_text(requirement) for requirement in self.requirements or ())
 

@@ -24,6 +24,7 @@ from kubesim.scheduler.waiting_pods import WaitingPod
 
 Bound = Callable[[QueuedPod, str], object]  # (Pod, node name)
 Failed = Callable[[QueuedPod, str, bool, tuple[str, ...]], object]  # (Pod, message, is an error, plugins that said no)
+ANYTHING = ("", "")  # in place of a resource and a key
 
 
 class Flight:
@@ -53,6 +54,7 @@ class BindingCycles:
         self._on_bound = bound
         self._on_failed = failed
         self._flights: dict[str, Flight] = {}  # those that wait for something
+        self._blocked: dict[tuple[str, str], dict[Flight, None]] = {}  # those in a PreBind, by the objects that they wait for
         engine.waiting.on_settled = self._settled
 
     def begin(self, queued: QueuedPod, node_name: str) -> None:
@@ -105,7 +107,7 @@ class BindingCycles:
         flight = self._flights.pop(pod.info.uid, None)
         if flight is None:
             return
-        self._stop_timer(flight)
+        self._stop_waiting(flight)
         if pod.refusal is not None:
             plugin, why = pod.refusal
             self._undo(flight, "Permit", plugin, Rejection(UNSCHEDULABLE, (why,)))
@@ -143,19 +145,20 @@ class BindingCycles:
             self._advance(flight, True)
         else:
             flight.blocked_on = step
+            for about in step.about or (ANYTHING,):
+                self._blocked.setdefault(about, {})[flight] = None
             deadline_ns = self._kernel.now_ns + step.timeout_ns
             flight.timer = self._kernel.at(deadline_ns, self._unblock, flight, False, priority=PRIORITY_STANDING)
 
     def _unblock(self, flight: Flight, holds: bool) -> None:
         if not holds:
             flight.timer = 0  # it has fired
-        self._stop_timer(flight)
-        flight.blocked_on = None
+        self._stop_waiting(flight)
         self._advance(flight, holds)
 
-    def poke(self) -> None:
-        """An object changed: ask every PreBind that waits. O(Pods that wait)."""
-        for flight in list(self._flights.values()) if self._flights else ():
+    def poke(self, resource: str, key: str) -> None:
+        """An object changed: ask the PreBinds that wait for it, or for anything."""
+        for flight in (*self._blocked.get((resource, key), ()), *self._blocked.get(ANYTHING, ())):
             if flight.blocked_on is not None and flight.blocked_on.holds():
                 self._unblock(flight, True)
 
@@ -194,7 +197,7 @@ class BindingCycles:
         flight = self._flights.pop(uid, None) if self._flights else None
         if flight is not None:
             self._engine.waiting.remove(uid)
-            self._stop_timer(flight)
+            self._stop_waiting(flight)
             flight.framework.run_unreserve(flight.info, flight.row)
 
     def _undo(self, flight: Flight, point: str, plugin: str, rejection: Rejection, *, is_reserved: bool = True) -> None:
@@ -208,10 +211,16 @@ class BindingCycles:
         else:
             self._on_failed(flight.queued, refusal_message(rejection), False, (plugin,))
 
-    def _stop_timer(self, flight: Flight) -> None:
+    def _stop_waiting(self, flight: Flight) -> None:
         if flight.timer:
             self._kernel.cancel(flight.timer)
             flight.timer = 0
+        if flight.blocked_on is not None:
+            for about in dict.fromkeys(flight.blocked_on.about or (ANYTHING,)):
+                del self._blocked[about][flight]
+                if not self._blocked[about]:
+                    del self._blocked[about]
+            flight.blocked_on = None
 
 
 def refusal_message(rejection: Rejection) -> str:

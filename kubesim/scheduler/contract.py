@@ -91,10 +91,14 @@ class Wait(NamedTuple):
 
 
 class Until(NamedTuple):
-    """What a PreBind waits for: asked when it says so and after every change of an object that the scheduler watches."""
+    """What a PreBind waits for: asked when it says so and after every change of an object that the scheduler watches.
+
+    ``about``: only after changes of these objects, (resource, key) each.
+    """
 
     holds: Callable[[], bool]
     timeout_ns: int
+    about: tuple[tuple[str, str], ...] = ()
 
 
 # What a PreBind does, one step after the other: a Request is sent and its outcome (an object or an ApiError) sent back in; an Until

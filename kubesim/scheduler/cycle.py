@@ -175,7 +175,7 @@ class SignatureState:
 
         Deployments differ in labels, owner and images, seldom in what their Pods request.
         """
-        if self.is_plain or self._answers:
+        if self.is_plain or self._answers or self.pre_filter is not None:
             return None, []
         plugins = [plugin for plugin, _, _ in self.kernels_of_filters] + [plugin for plugin, _, _, _ in self.kernels]
         kernels = tuple((plugin.name, plugin.signature(self.pod)) for plugin in plugins)
@@ -214,7 +214,7 @@ class SignatureState:
         self._even: list[Scored] = []  # normalized by their maximum, which is zero: the same for all rows
         self._late_plugins: list[Plugin] = []
         self._late: list[Scored] = []
-        for plugin in self.framework.score:
+        for plugin in self.framework.score if self.pre_filter is None else ():  # else no row is open until it is built anew
             if plugin.score_scope is Scope.CLUSTER:
                 found = None if self.is_plain else plugin.group_scores(self.pod, self._domains, self.framework.weights[plugin.name])
                 if found is None:

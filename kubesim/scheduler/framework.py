@@ -80,8 +80,12 @@ class Framework:
 
     def signature(self, pod: PodInfo) -> Hashable | None:
         """What decides this Pod's masks and scores; None when it must not share them. O(plugins)."""
-        parts = tuple([plugin.signature(pod) for plugin in self._signing])
-        return None if UNSIGNABLE in parts else parts
+        parts = []
+        for plugin in self._signing:
+            parts.append(plugin.signature(pod))
+            if parts[-1] is UNSIGNABLE:
+                return None
+        return tuple(parts)
 
     def gate(self, pod: PodInfo) -> tuple[str, str] | None:
         """(plugin, message) of the first plugin that keeps the Pod out of the queue, or None."""

@@ -93,6 +93,7 @@ class NodeTable:
         self.nominal_used_N2 = np.zeros((self.capacity, 2), np.int64)
         self.pod_count_N = np.zeros(self.capacity, np.int64)
         self.pod_count_max_N = np.zeros(self.capacity, np.int64)
+        self.volume_count_N = np.zeros(self.capacity, np.int64)  # the sum of ``PodFacts.volume_count``
         self.unschedulable_N = np.zeros(self.capacity, np.uint8)
         self.taint_set_N = np.zeros(self.capacity, np.int32)
         self.taint_sets: Interner[tuple[Taint, ...]] = Interner([_NO_TAINTS])
@@ -281,6 +282,8 @@ class NodeTable:
         self.priorities[facts.priority] = self.priorities.get(facts.priority, 0) + 1
         if facts.host_ports:
             self.ports.add(row, facts.host_ports)
+        if facts.volume_count:
+            self.volume_count_N[row] += facts.volume_count
         if facts.claims:
             self.claims.add(info.namespace, facts.claims)
         self.pod_log.append(row)
@@ -296,6 +299,8 @@ class NodeTable:
             info.counted_as = key
         self.index_of_pods.enter(rows, key, facts.terms(infos[0].namespace))
         self.priorities[facts.priority] = self.priorities.get(facts.priority, 0) + len(rows)
+        if facts.volume_count:
+            np.add.at(self.volume_count_N, rows, facts.volume_count)
         self.pod_log.extend(rows)
 
     def remove_pod(self, info: PodInfo) -> None:
@@ -312,6 +317,8 @@ class NodeTable:
             del self.priorities[priority]
         if info.facts.host_ports:
             self.ports.remove(row, info.facts.host_ports)
+        if info.facts.volume_count:
+            self.volume_count_N[row] -= info.facts.volume_count
         if info.facts.claims:
             self.claims.add(info.namespace, info.facts.claims, -1)
         self.pod_log.append(row)
@@ -376,6 +383,7 @@ class NodeTable:
             "nominal_used_N2",
             "pod_count_N",
             "pod_count_max_N",
+            "volume_count_N",
             "unschedulable_N",
             "taint_set_N",
         ):
@@ -419,6 +427,7 @@ class NodeTable:
             "used": {name: int(self.used_NR[row, i]) for i, name in enumerate(names) if self.used_NR[row, i]},
             "nominal": tuple(int(amount) for amount in self.nominal_used_N2[row]),
             "pods": (int(self.pod_count_N[row]), int(self.pod_count_max_N[row])),
+            "volumes": int(self.volume_count_N[row]),
             "unschedulable": bool(self.unschedulable_N[row]),
             "taints": self.taint_sets[self.taint_set_N[row]],
             "labels": dict(self.labels[row]),
@@ -442,6 +451,7 @@ def plain_row(node: Object | None, pods: list[PodInfo]) -> dict[str, Any]:
         "used": {name: amount for name, amount in used.items() if amount},
         "nominal": tuple(sum(info.facts.requests.nominal_used[i] for info in pods) for i in (0, 1)),
         "pods": (len(pods), pod_count_max),
+        "volumes": sum(info.facts.volume_count for info in pods),
         "unschedulable": bool(spec.get("unschedulable")),
         "taints": tuple((taint["key"], taint.get("value") or "", taint["effect"]) for taint in spec.get("taints") or ()),
         "labels": dict(source["metadata"].get("labels") or {}),

@@ -3,10 +3,14 @@
 Kept as they came, by resource and key; a version per resource tells who derived something that it must look again.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Hashable, Iterator, Mapping
 from typing import Any
 
+from kubesim.api.selector_index import SelectorIndex
+from kubesim.api.selectors import from_labels
+
 Object = dict[str, Any]
+Groups = dict[Hashable, dict[str, Object]]  # objects by what they have in common, then by key
 NOTHING: dict[str, Object] = {}
 # What the default topology constraints and namespace selectors read: signatures of Pods depend on them.
 SIGNATURE_RESOURCES = ("namespaces", "services", "replicationcontrollers", "replicasets", "statefulsets")
@@ -30,12 +34,14 @@ NAMESPACE_LABEL = "kubernetes.io/metadata.name"
 class Objects:
     """Objects by resource and "namespace/name" (or name); every operation is O(1)."""
 
-    __slots__ = ("_assumed", "_by_resource", "_version", "signature_version")
+    __slots__ = ("_assumed", "_by_resource", "_groups", "_version", "services", "signature_version")
 
     def __init__(self) -> None:
         self._by_resource: dict[str, dict[str, Object]] = {}
         self._version: dict[str, int] = {}
         self._assumed: dict[tuple[str, str], tuple[Object, Object]] = {}  # (resource, key) -> (as assumed, as it was)
+        self._groups: dict[str, dict[Callable[[Object], Hashable], Groups]] = {}  # by resource, and what they are grouped by
+        self.services: SelectorIndex[str] = SelectorIndex()  # by key
         self.signature_version = 0  # moves when a Pod's signature may have changed
 
     def set(self, resource: str, obj: Object) -> None:
@@ -46,6 +52,7 @@ class Objects:
         key = key_of(resource, obj)
         before = known.get(key)
         known[key] = obj
+        self._index(resource, key, before, obj)
         if before is None or _seen(resource, before) != _seen(resource, obj):
             self._moved(resource)
 
@@ -66,8 +73,24 @@ class Objects:
 
     def remove(self, resource: str, obj: Object) -> None:
         """Take an object away; unknown ones are ignored."""
-        if self._by_resource.get(resource, {}).pop(key_of(resource, obj), None) is not None:
+        key = key_of(resource, obj)
+        before = self._by_resource.get(resource, {}).pop(key, None)
+        if before is not None:
+            self._index(resource, key, before, None)
             self._moved(resource)
+
+    def _index(self, resource: str, key: str, old: Object | None, new: Object | None) -> None:
+        for group_of, groups in self._groups.get(resource, {}).items():
+            if old is not None and (new is None or group_of(old) != group_of(new)):
+                del groups[group_of(old)][key]
+                if not groups[group_of(old)]:
+                    del groups[group_of(old)]
+            if new is not None:
+                groups.setdefault(group_of(new), {})[key] = new
+        if resource == "services":
+            self.services.remove(key)
+            if new is not None and (selector := _seen(resource, new)):
+                self.services.set(key, from_labels(selector), (key.partition("/")[0],))
 
     def _moved(self, resource: str) -> None:
         self._version[resource] = self._version.get(resource, 0) + 1
@@ -81,6 +104,15 @@ class Objects:
     def all(self, resource: str) -> Iterator[Object]:
         """Every object of a resource, in the order they came."""
         return iter(self._by_resource.get(resource, NOTHING).values())
+
+    def grouped(self, resource: str, group_of: Callable[[Object], Hashable]) -> Mapping[Hashable, Mapping[str, Object]]:
+        """The objects of a resource by what a function says of them. O(objects) the first time; from then on it is kept by difference."""
+        known = self._groups.setdefault(resource, {})
+        if group_of not in known:
+            groups = known[group_of] = {}
+            for key, obj in self._by_resource.get(resource, NOTHING).items():
+                groups.setdefault(group_of(obj), {})[key] = obj
+        return known[group_of]
 
     def version(self, resource: str) -> int:
         """A number that moves with every change of the resource."""

@@ -20,6 +20,7 @@ DEFAULT_SCHEDULER_NAME = "default-scheduler"
 ANY_ADDRESS = "0.0.0.0"
 NO_LABELS: Mapping[str, str] = {}
 FACTS_MAX = 16384
+NEVER_ATTACHED = frozenset(("configMap", "downwardAPI", "emptyDir", "hostPath", "projected", "secret"))
 TERMINAL_PHASES = ("Succeeded", "Failed")
 # What any plugin may read of a spec. hostname, volumes of ConfigMaps and the like differ between Pods without a difference here.
 PARTS = (
@@ -61,6 +62,7 @@ class PodFacts:
         "scheduler_name",
         "spec",
         "state",
+        "volume_count",
     )
 
     def __init__(self, spec: Object, like: "PodFacts | None" = None) -> None:
@@ -78,6 +80,7 @@ class PodFacts:
         volumes = spec.get("volumes") or ()
         self.claims = tuple(v["persistentVolumeClaim"]["claimName"] for v in volumes if "persistentVolumeClaim" in v)
         self.has_claims = any("persistentVolumeClaim" in v or "ephemeral" in v for v in volumes)
+        self.volume_count = sum(map(NEVER_ATTACHED.isdisjoint, volumes))  # those that a driver may have to attach
         self.has_pod_terms = has_pod_terms(spec)
         self.names_nodes = _names_nodes(spec)
         self._terms: dict[str, tuple[AffinityTerm, ...]] = {}

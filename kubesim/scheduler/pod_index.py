@@ -13,7 +13,8 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from kubesim.api.selectors import DOUBLE_EQUALS, EQUALS, IN, Requirement, Selector
+from kubesim.api.selector_index import SelectorIndex
+from kubesim.api.selectors import Requirement, Selector
 from kubesim.scheduler.arrays import grown
 
 Labels = Mapping[str, str]
@@ -43,15 +44,6 @@ class Question(NamedTuple):
     counts_terminating: bool = True
 
 
-def needed_pair(question: Question) -> Pair | None:
-    """A label that every Pod must have to count; None: there is none. Nearly all questions are about one workload and have one."""
-    for selector in question.selectors:
-        for key, operator, values in selector.requirements or ():
-            if operator in (EQUALS, DOUBLE_EQUALS, IN) and len(values) == 1:
-                return key, values[0]
-    return None
-
-
 class AffinityTerm(NamedTuple):
     """One PodAffinityTerm of an existing Pod; ``kind`` says what it means, ``weight`` (signed) how much."""
 
@@ -64,9 +56,11 @@ class AffinityTerm(NamedTuple):
 
     def matches(self, namespace: str, labels: Labels, namespace_labels: Labels) -> bool:
         """Whether a Pod, in a namespace with these labels, is meant."""
-        if namespace not in self.namespaces and not Selector(self.namespace_requirements).matches(namespace_labels):
-            return False
-        return Selector(self.requirements).matches(labels)
+        return self.reaches(namespace, namespace_labels) and Selector(self.requirements).matches(labels)
+
+    def reaches(self, namespace: str, namespace_labels: Labels) -> bool:
+        """Whether Pods of a namespace with these labels may be meant."""
+        return namespace in self.namespaces or Selector(self.namespace_requirements).matches(namespace_labels)
 
 
 class Counter:
@@ -117,7 +111,7 @@ class PodGroup:
 class PodIndex:
     """All groups, counters and carriers of one node table.
 
-    Counters and groups find each other by a label that both name (``needed_pair``), so that a workload more does not look at all others.
+    Counters, carriers and groups find each other by a label that both name, so that a workload more does not look at all others.
     """
 
     def __init__(self, capacity: int) -> None:
@@ -127,7 +121,8 @@ class PodIndex:
         self._groups: dict[GroupKey, PodGroup] = {}
         self._groups_by_pair: dict[Pair, dict[GroupKey, PodGroup]] = {}
         self._counters: dict[Question, Counter] = {}
-        self._counters_by_pair: dict[Pair | None, list[Counter]] = {}  # by the label that they need
+        self._asking: SelectorIndex[Counter] = SelectorIndex()  # by the first selector of their question
+        self._meaning: SelectorIndex[Carrier] = SelectorIndex()
         self._counters_epoch = 0
         self._carriers_by_terms: dict[int, tuple[tuple[AffinityTerm, ...], list[Carrier]]] = {}
 
@@ -185,8 +180,7 @@ class PodIndex:
     def _counters_of(self, group: PodGroup) -> list[Counter]:
         """The counters that a group feeds; worked out when a counter was made since the last time."""
         if group.counters_epoch != self._counters_epoch:
-            found = self._counters_by_pair
-            group.counters = [counter for pair in (None, *group.key[1]) for counter in found.get(pair, ()) if counter.counts(group)]
+            group.counters = [counter for counter in self._asking.selecting(group.namespace, group.labels) if counter.counts(group)]
             group.counters_epoch = self._counters_epoch
         return group.counters
 
@@ -203,18 +197,24 @@ class PodIndex:
         carrier = self.carriers.get(term)
         if carrier is None:
             carrier = self.carriers[term] = Carrier(term, self.capacity)
+            self._meaning.set(carrier, Selector(term.requirements), term.namespaces if term.namespace_requirements is None else None)
             self.term_epoch += 1
         return carrier
 
+    def meaning(self, namespace: str, labels: Labels, namespace_labels: Labels) -> list[Carrier]:
+        """The carriers of the terms that mean a Pod, the oldest first."""
+        return [each for each in self._meaning.selecting(namespace, labels) if each.term.reaches(namespace, namespace_labels)]
+
     def counter(self, question: Question) -> Counter:
-        """The counter of a question; O(groups with the label that it needs, and their rows) the first time, else O(1)."""
+        """The counter of a question; O(groups with the rarest label that it needs, and their rows) the first time, else O(1)."""
         counter = self._counters.get(question)
         if counter is None:
             counter = self._counters[question] = Counter(question, self.capacity)
-            pair = needed_pair(question)
-            self._counters_by_pair.setdefault(pair, []).append(counter)
+            namespaces, requirements = question.selectors[0]
+            selector = Selector(requirements)
+            self._asking.set(counter, selector, namespaces)
             self._counters_epoch += 1
-            for group in (self._groups if pair is None else self._groups_by_pair.get(pair, {})).values():
+            for group in min([self._groups, *(self._groups_by_pair.get(pair, {}) for pair in selector.pairs)], key=len).values():
                 if counter.counts(group):
                     for row, count in group.rows.items():
                         counter.count_N[row] += count

@@ -10,7 +10,7 @@ errors. Events that happen while a Pod is in flight are recorded and count when 
 minutes is tried anyway; that is looked at every 30 s, and only while somebody waits.
 
 Waiting Pods that no hint can tell apart (one template, namespace and labels, one set of rejecting plugins) form a group, so that an event
-asks each hint once per group.
+asks each hint once per group, and only of the groups that its plugin rejected; about a claim, only of those that use it.
 
 Upstream: pkg/scheduler/backend/queue (scheduling_queue.go, active_queue.go, backoff_queue.go).
 """
@@ -22,9 +22,11 @@ from typing import Any
 
 from kubesim.kernel.time import SECOND
 from kubesim.scheduler.contract import ClusterEvent, Hint
+from kubesim.scheduler.objects import key_of
 from kubesim.scheduler.pod_facts import PodFacts, PodInfo
 from kubesim.scheduler.pod_index import GroupKey
 from kubesim.scheduler.profile import SchedulerConfig
+from kubesim.scheduler.volumes import OWN_CLAIM_HINTS, claim_keys
 
 GONE, ACTIVE, BACKOFF, ERROR_BACKOFF = "gone", "active", "backoff", "error-backoff"
 WAITING, GATED, IN_FLIGHT = "waiting", "gated", "in-flight"
@@ -82,6 +84,7 @@ class SchedulingQueue:
         self._error_backoff: list[tuple[int, Any, int, QueuedPod]] = []
         self._waiting: dict[str, QueuedPod] = {}  # in the order of their timestamps
         self._groups: dict[Group, dict[str, QueuedPod]] = {}
+        self._listening: dict[str, dict[Group, int]] = {}  # by ``_topics_of``: the groups, each with the ticket of its making
         self._gated: dict[str, dict[str, QueuedPod]] = {}  # by the plugin that keeps them out
         self._in_flight: dict[str, int] = {}  # uid -> position in the recorded events, ascending
         self._events: list[tuple[str, Event]] = []  # (uid, or "" for everybody; event)
@@ -128,8 +131,7 @@ class SchedulingQueue:
         queued = self._pods.pop(uid, None)
         if queued is not None:
             if queued.place == WAITING:
-                del self._waiting[uid]
-                self._leave_group(queued, queued.info)
+                self._end_wait(queued)
             elif queued.place == IN_FLIGHT:
                 self._land(uid)
             elif queued.gate is not None:
@@ -195,25 +197,28 @@ class SchedulingQueue:
     # ---- events --------------------------------------------------------------------------------------------------------------
 
     def event(self, event: ClusterEvent, old: Any, new: Any, now_ns: int, but: str = "") -> int:
-        """Something happened: move the waiting Pods that it may help, ``but`` one (its uid); how many. O(groups + moved Pods)."""
+        """Something happened: move the waiting Pods that it may help, ``but`` one (its uid); how many. O(groups asked + moved Pods)."""
         if not (self._in_flight or self._groups or self._gated) or event not in self._events_of_interest:
             return 0
         if self._in_flight:
             self._events.append(("", (event, old, new)))
         moved = 0
         happened = (event, old, new)
-        for group, pods in list(self._groups.items()) if self._groups else ():
+        for pods in self._concerned(event, new) if self._groups else ():
             if self._is_worth(next(iter(pods.values())), happened):
-                stays = pods.pop(but, None)
-                for queued in pods.values():
-                    del self._waiting[queued.info.uid]
+                for queued in [queued for uid, queued in pods.items() if uid != but]:
+                    self._end_wait(queued)
                     self._requeue(queued, now_ns)
-                moved += len(pods)
-                if stays is None:
-                    del self._groups[group]
-                else:
-                    self._groups[group] = {but: stays}
+                    moved += 1
         return moved + self._reconsider(happened)
+
+    def _concerned(self, event: ClusterEvent, new: Any) -> list[dict[str, QueuedPod]]:
+        """The groups of which a hint for the event may say yes, the oldest first."""
+        found: dict[Group, int] = {}
+        for hints in self._hints.values():
+            for plugin, hint in hints.get(event, ()):
+                found.update(self._listening.get(key_of("persistentvolumeclaims", new) if hint in OWN_CLAIM_HINTS else plugin, ()))
+        return [self._groups[group] for group in sorted(found, key=found.__getitem__)]
 
     def _reconsider(self, happened: Event) -> int:
         """Ask the gates again about the Pods that an event may let in; how many entered. O(Pods of the gates with a hint for it)."""
@@ -231,8 +236,7 @@ class SchedulingQueue:
             if queued is None or queued.place not in (WAITING, BACKOFF, ERROR_BACKOFF):
                 continue
             if queued.place == WAITING:
-                del self._waiting[uid]
-                self._leave_group(queued, queued.info)
+                self._end_wait(queued)
             self._activate(queued)
 
     def flush(self, now_ns: int) -> None:
@@ -245,8 +249,7 @@ class SchedulingQueue:
             queued = next(iter(self._waiting.values()))
             if self._flush_ns(queued) > now_ns:
                 return
-            del self._waiting[queued.info.uid]
-            self._leave_group(queued, queued.info)
+            self._end_wait(queued)
             self._requeue(queued, now_ns)
 
     @property
@@ -342,8 +345,17 @@ class SchedulingQueue:
         self._waiting[queued.info.uid] = queued
         self._join_group(queued)
 
+    def _end_wait(self, queued: QueuedPod) -> None:
+        del self._waiting[queued.info.uid]
+        self._leave_group(queued, queued.info)
+
     def _join_group(self, queued: QueuedPod) -> None:
-        self._groups.setdefault(_group_of(queued.info, queued.plugins), {})[queued.info.uid] = queued
+        group = _group_of(queued.info, queued.plugins)
+        if group not in self._groups:
+            self._ticket += 1
+            for topic in _topics_of(queued.info, queued.plugins):
+                self._listening.setdefault(topic, {})[group] = self._ticket
+        self._groups.setdefault(group, {})[queued.info.uid] = queued
 
     def _leave_group(self, queued: QueuedPod, known_as: PodInfo) -> None:
         group = _group_of(known_as, queued.plugins)
@@ -351,6 +363,10 @@ class SchedulingQueue:
         del pods[queued.info.uid]
         if not pods:
             del self._groups[group]
+            for topic in _topics_of(known_as, queued.plugins):
+                del self._listening[topic][group]
+                if not self._listening[topic]:
+                    del self._listening[topic]
 
     # ---- in flight -----------------------------------------------------------------------------------------------------------
 
@@ -395,9 +411,16 @@ class SchedulingQueue:
         assert gated == {uid: queued for uid, queued in self._pods.items() if queued.place == GATED}
         grouped = {uid: queued for pods in self._groups.values() for uid, queued in pods.items()}
         assert grouped == self._waiting
+        topics = {(topic, _group_of(each.info, each.plugins)) for each in grouped.values() for topic in _topics_of(each.info, each.plugins)}
+        assert topics == {(topic, group) for topic, groups in self._listening.items() for group in groups}
         times = [queued.timestamp_ns for queued in self._waiting.values()]
         assert times == sorted(times), times
         assert self._events == [] or self._in_flight
+
+
+def _topics_of(info: PodInfo, plugins: tuple[str, ...]) -> Iterable[str]:
+    """What a waiting Pod is found by: the plugins that rejected it, and the keys of its claims."""
+    return dict.fromkeys((*plugins, *claim_keys(info)))
 
 
 def _group_of(info: PodInfo, plugins: tuple[str, ...]) -> Group:

@@ -26,7 +26,7 @@ from kubesim.scheduler.contract import ASSIGNED_POD_ADD, ASSIGNED_POD_DELETE, NO
 from kubesim.scheduler.engine import FAILED, Decision, SchedulingEngine
 from kubesim.scheduler.eviction import evictions, preempted_message, take_back
 from kubesim.scheduler.extender import Door, nobody
-from kubesim.scheduler.objects import SIGNATURE_RESOURCES
+from kubesim.scheduler.objects import SIGNATURE_RESOURCES, key_of
 from kubesim.scheduler.pod_facts import PodInfo, is_terminal
 from kubesim.scheduler.preemption import Candidate
 from kubesim.scheduler.profile import SchedulerConfig
@@ -141,7 +141,7 @@ class Scheduler:
             self.engine.remove_object(resource, old)
         action = "Add" if old is None else "Update" if new is not None else "Delete"
         self._happened(ClusterEvent(resource, action), old, new)
-        self.bindings.poke()
+        self.bindings.poke(resource, key_of(resource, new or old or {}))
 
     @told_by(POD_JUDGED)
     def _on_pod(self, old: Object | None, new: Object | None) -> None:

@@ -76,15 +76,9 @@ def defaults(constraints: Sequence[Mapping[str, Any]], action: str, pod: PodInfo
 
 
 def default_selector(pod: PodInfo, objects: Objects) -> tuple[Requirement, ...]:
-    """The labels of all Services that select the Pod, and the selector of its owner. O(Services)."""
-    labels = pod.labels
-    merged: dict[str, str] = {}
-    for service in objects.all("services"):
-        wanted = (service.get("spec") or {}).get("selector")
-        if wanted is None or (service["metadata"].get("namespace") or "default") != pod.namespace:
-            continue
-        if all(labels.get(key) == value for key, value in wanted.items()):
-            merged.update(wanted)
+    """The labels of all Services that select the Pod, and the selector of its owner. O(labels)."""
+    services = objects.services
+    merged = dict([pair for key in services.selecting(pod.namespace, pod.labels) for pair in services.selectors[key].pairs])
     requirements = [Requirement(key, EQUALS, (merged[key],)) for key in sorted(merged)]
     kind, name = pod.owner() or ("", "")
     owner = objects.get(OWNERS[kind], f"{pod.namespace}/{name}") if kind in OWNERS else None

@@ -9,7 +9,7 @@ Upstream: plugins/volumebinding/binder.go (bindAPIUpdate, checkBindings).
 from typing import Any
 
 from kubesim.api.errors import ApiError
-from kubesim.apiserver.requests import Request, update
+from kubesim.apiserver.requests import update
 from kubesim.kernel.time import SECOND
 from kubesim.scheduler.contract import ERROR, Rejection, Steps, Until
 from kubesim.scheduler.objects import Objects
@@ -71,10 +71,11 @@ class VolumeWrites:
     def steps(self) -> Steps:
         """Write, then wait until every claim is bound."""
         for resource, obj in self.writes:
-            outcome: Object | ApiError = yield _update(resource, obj)
+            outcome: Object | ApiError = yield update(resource, obj)
             if isinstance(outcome, ApiError):
                 return Rejection(ERROR, (outcome.message,))
-        is_done = yield Until(self._is_settled, self._timeout_seconds * SECOND)
+        claims = tuple(("persistentvolumeclaims", key) for key in self.claims)
+        is_done = yield Until(self._is_settled, self._timeout_seconds * SECOND, claims)
         if self._problem:
             return Rejection(ERROR, (f"binding volumes: {self._problem}",))
         return None if is_done else Rejection(ERROR, ("binding volumes: context deadline exceeded",))
@@ -104,10 +105,6 @@ class VolumeWrites:
         if volume is not None and not node_matches(volume, self._labels):
             return f'pv "{volume["metadata"]["name"]}" node affinity doesn\'t match node "{self._node_name}"'
         return ""
-
-
-def _update(resource: str, obj: Object) -> Request:
-    return update(resource, obj)
 
 
 def _key(claim: Object) -> str:

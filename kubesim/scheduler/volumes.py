@@ -3,16 +3,18 @@
 Upstream: component-helpers/storage/{volume,ephemeral}, pkg/scheduler/framework/plugins/volumebinding.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
 from kubesim.api import quantity, selectors
 from kubesim.api.memo import IdentityMemo
-from kubesim.scheduler.node_selector import compile_terms, term_matches
-from kubesim.scheduler.objects import Objects
+from kubesim.scheduler.node_selector import Requirement, Term, compile_labels, compile_term, compile_terms, requirements_match
+from kubesim.scheduler.objects import Objects, key_of
 from kubesim.scheduler.pod_facts import PodInfo
 
 Object = dict[str, Any]
+Reach = tuple[Term, ...]  # some nodes: those whose labels fulfil all requirements of one of the terms
+EVERYWHERE: Reach = ((),)
 BIND_COMPLETED = "pv.kubernetes.io/bind-completed"
 SELECTED_NODE = "volume.kubernetes.io/selected-node"
 CLASS_ANNOTATION = "volume.beta.kubernetes.io/storage-class"
@@ -49,12 +51,22 @@ def claim_uses(pod: PodInfo) -> list[ClaimUse]:
     return found
 
 
-def is_used(pod: PodInfo, claim: Mapping[str, Any], *, also_ephemeral: bool = True) -> bool:
-    """Whether a claim is one of the Pod's."""
-    metadata = claim["metadata"]
-    if (metadata.get("namespace") or "default") != pod.namespace:
-        return False
-    return any(use.name == metadata["name"] and (also_ephemeral or not use.is_ephemeral) for use in claim_uses(pod))
+def uses_claim(pod: PodInfo, old: Any, new: Object) -> bool:
+    """A hint: the claim that came or changed is one of the Pod's."""
+    return key_of("persistentvolumeclaims", new) in claim_keys(pod)
+
+
+def names_claim(pod: PodInfo, old: Any, new: Object) -> bool:
+    """The same, but not for those that are made for the Pod."""
+    return new["metadata"]["name"] in pod.facts.claims and uses_claim(pod, old, new)
+
+
+OWN_CLAIM_HINTS = (uses_claim, names_claim)  # the queue asks these about the users of a claim only
+
+
+def claim_keys(pod: PodInfo) -> list[str]:
+    """The claims of a Pod, as "namespace/name"."""
+    return [f"{pod.namespace}/{use.name}" for use in claim_uses(pod)]
 
 
 @IdentityMemo
@@ -103,9 +115,22 @@ def requested_bytes(claim: Mapping[str, Any]) -> int:
 
 
 def node_matches(volume: Mapping[str, Any], labels: Mapping[str, str]) -> bool:
-    """Whether a volume's node affinity admits a node with these labels; a node's name is never asked for."""
+    """Whether a volume's node affinity admits a node with these labels."""
+    return reaches(reach_of(volume), labels)
+
+
+def reaches(reach: Reach, labels: Mapping[str, str]) -> bool:
+    """Whether a node with these labels is in a reach."""
+    return any(requirements_match(term, labels, "") for term in reach)
+
+
+def reach_of(volume: Mapping[str, Any]) -> Reach:
+    """Where a volume can be used. A node's name is never asked for: it counts as empty."""
     terms = compile_terms((volume["spec"].get("nodeAffinity") or {}).get("required"))
-    return terms is None or any(term_matches(term, labels, "") for term in terms)
+    if terms is None:
+        return EVERYWHERE
+    possible = [term for term in terms if term and requirements_match(tuple(each for each in term if each.is_field), {}, "")]
+    return tuple(tuple(each for each in term if not each.is_field) for term in possible)
 
 
 def is_promised_to(volume: Mapping[str, Any], claim: Mapping[str, Any]) -> bool:
@@ -119,31 +144,35 @@ def is_promised_to(volume: Mapping[str, Any], claim: Mapping[str, Any]) -> bool:
     return not reference.get("uid") or reference["uid"] == metadata.get("uid")
 
 
-def matching_volume(claim: Mapping[str, Any], volumes: Iterable[Object], labels: Mapping[str, str], taken: Iterable[str]) -> Object | None:
-    """The volume of its class promised to the claim, else the smallest that fits it and the node; the first of equals. O(volumes)."""
-    spec, class_name = claim["spec"], class_name_of(claim)
-    wanted = requested_bytes(claim)
-    smallest: Object | None = None
-    smallest_bytes = 0
-    for volume in volumes:
-        promised = is_promised_to(volume, claim)
-        if class_name_of(volume) != class_name or volume["metadata"]["name"] in taken:
-            continue
-        if volume["spec"].get("claimRef") and not promised:
-            continue
-        size = quantity.value((volume["spec"].get("capacity") or {}).get("storage") or "0")
-        if size < wanted or _mode(volume["spec"]) != _mode(spec) or volume["metadata"].get("deletionTimestamp"):
-            continue
-        if (volume["spec"].get("volumeAttributesClassName") or "") != (spec.get("volumeAttributesClassName") or ""):
-            continue
-        fits_node = node_matches(volume, labels)
-        if promised:
-            return volume if fits_node else None
-        if not fits_node or not _suits(volume, claim):
-            continue
-        if smallest is None or size < smallest_bytes:
-            smallest, smallest_bytes = volume, size
-    return smallest
+def _offer_of(volume: Object) -> tuple[str, str, str]:
+    """Who may have a volume: its class, and the namespace and name of the claim that it names, if any."""
+    reference = volume["spec"].get("claimRef") or {}
+    return class_name_of(volume), reference.get("namespace") or "", reference.get("name") or ""
+
+
+def volumes_for(objects: Objects, claim: Mapping[str, Any]) -> list[Object]:
+    """The volumes of its class that a claim can have if a node reaches them: the one promised to it, else the free ones that suit it.
+
+    The smallest first, of equals the oldest. O(free volumes of its class).
+    """
+    offers, class_name, metadata = objects.grouped("persistentvolumes", _offer_of), class_name_of(claim), claim["metadata"]
+    for volume in offers.get((class_name, metadata.get("namespace") or "default", metadata["name"]), {}).values():
+        if is_promised_to(volume, claim) and _holds(volume, claim):
+            return [volume]
+    free = offers.get((class_name, "", ""), {}).values()
+    return sorted([volume for volume in free if _holds(volume, claim) and _suits(volume, claim)], key=_size_bytes)
+
+
+def _size_bytes(volume: Mapping[str, Any]) -> int:
+    return quantity.value((volume["spec"].get("capacity") or {}).get("storage") or "0")
+
+
+def _holds(volume: Mapping[str, Any], claim: Mapping[str, Any]) -> bool:
+    """What is asked even of a promised volume."""
+    has, wants = volume["spec"], claim["spec"]
+    if _size_bytes(volume) < requested_bytes(claim) or _mode(has) != _mode(wants) or volume["metadata"].get("deletionTimestamp"):
+        return False
+    return (has.get("volumeAttributesClassName") or "") == (wants.get("volumeAttributesClassName") or "")
 
 
 def _mode(spec: Mapping[str, Any]) -> str:
@@ -162,39 +191,33 @@ def _suits(volume: Mapping[str, Any], claim: Mapping[str, Any]) -> bool:
     return all(mode in modes for mode in spec.get("accessModes") or ())
 
 
-def topology_allows(storage_class: Mapping[str, Any], labels: Mapping[str, str]) -> bool:
-    """Whether a class may provision for a node with these labels."""
-    terms = storage_class.get("allowedTopologies") or ()
-    return not terms or any(_topology_matches(term.get("matchLabelExpressions") or (), labels) for term in terms)
+def provisioning_reach(storage_class: Mapping[str, Any] | None) -> Reach:
+    """For which nodes a class may provision."""
+    if storage_class is None or (storage_class.get("provisioner") or NO_PROVISIONER) == NO_PROVISIONER:
+        return ()
+    allowed = [term.get("matchLabelExpressions") or () for term in storage_class.get("allowedTopologies") or ()]
+    terms = tuple(tuple(Requirement(each["key"], "In", tuple(each.get("values") or ())) for each in term) for term in allowed if term)
+    return terms if allowed else EVERYWHERE
 
 
-def _topology_matches(expressions: Iterable[Mapping[str, Any]], labels: Mapping[str, str]) -> bool:
-    found = [labels.get(expression["key"]) in (expression.get("values") or ()) for expression in expressions]
-    return bool(found) and all(found)
-
-
-def has_capacity(objects: Objects, claim: Mapping[str, Any], storage_class: Mapping[str, Any], labels: Mapping[str, str]) -> bool:
-    """Whether the driver says that it can provision the claim for a node; true of drivers that do not say."""
-    driver = objects.get("csidrivers", storage_class.get("provisioner") or "")
+def capacity_reach(objects: Objects, claim: Mapping[str, Any]) -> Reach:
+    """For which nodes the driver says that it can provision a claim; for all where it does not say. O(capacities)."""
+    driver = objects.get("csidrivers", (class_of(objects, claim) or {}).get("provisioner") or "")
     if driver is None or not (driver.get("spec") or {}).get("storageCapacity"):
-        return True
-    return any(
-        capacity.get("storageClassName") == storage_class["metadata"]["name"]
-        and (largest_volume(capacity) or -1) >= requested_bytes(claim)
-        and _reaches(capacity, labels)
+        return EVERYWHERE
+    class_name, wanted = class_name_of(claim), requested_bytes(claim)
+    topologies = [
+        capacity.get("nodeTopology")
         for capacity in objects.all("csistoragecapacities")
-    )
+        if capacity.get("storageClassName") == class_name and (largest_volume(capacity) or -1) >= wanted
+    ]
+    return tuple((*compile_labels(each.get("matchLabels")), *compile_term(each)) for each in topologies if each is not None)
 
 
 def largest_volume(capacity: Mapping[str, Any]) -> int | None:
     """The bytes of the largest volume that a CSIStorageCapacity allows; None when it does not say."""
     limit = capacity.get("maximumVolumeSize") or capacity.get("capacity")
     return None if limit is None else quantity.value(limit)
-
-
-def _reaches(capacity: Mapping[str, Any], labels: Mapping[str, str]) -> bool:
-    topology = capacity.get("nodeTopology")
-    return topology is not None and selectors.from_object(topology).matches(labels)
 
 
 def claim_is_for(claim: Mapping[str, Any], pod: PodInfo) -> bool:

@@ -114,12 +114,9 @@ class InterPodAffinity(Plugin):
         return own_required(spec, namespace, "podAffinity", objects), own_required(spec, namespace, "podAntiAffinity", objects)
 
     def _carriers(self, pod: PodInfo) -> list[Carrier]:
-        """The terms of existing Pods that mean this one. O(different terms)."""
-        carriers = self.table.index_of_pods.carriers
-        if not carriers:
-            return []
-        labels, namespace_labels = pod.labels, self.objects.namespace_labels(pod.namespace)
-        return [carrier for term, carrier in carriers.items() if term.matches(pod.namespace, labels, namespace_labels)]
+        """The terms of existing Pods that mean this one."""
+        index = self.table.index_of_pods
+        return index.meaning(pod.namespace, pod.labels, self.objects.namespace_labels(pod.namespace)) if index.carriers else []
 
     def version(self, state: Any) -> Hashable:
         if isinstance(state, Required):

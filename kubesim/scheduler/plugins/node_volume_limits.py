@@ -4,6 +4,7 @@ Upstream: plugins/nodevolumelimits/csi.go.
 """
 
 from collections.abc import Hashable, Iterator, Mapping
+from itertools import repeat
 from typing import Any
 
 import numpy as np
@@ -18,6 +19,7 @@ from kubesim.scheduler.contract import (
     UNSCHEDULABLE,
     UNSIGNABLE,
     ClusterEvent,
+    Handle,
     Hint,
     Plugin,
     Prepared,
@@ -26,10 +28,12 @@ from kubesim.scheduler.contract import (
     Skip,
     always,
 )
+from kubesim.scheduler.objects import NOTHING
 from kubesim.scheduler.pod_facts import PodInfo
-from kubesim.scheduler.volumes import claim_of, claim_uses, handles_of, has_storage, is_used, migrated, not_found
+from kubesim.scheduler.volumes import claim_of, claim_uses, handles_of, has_storage, migrated, not_found, uses_claim
 
 ATTACHMENT_DELETE = ClusterEvent("volumeattachments", "Delete")
+NO_LIMIT = 2**62
 REJECTION = Rejection(UNSCHEDULABLE, ("node(s) exceed max volume count",))
 
 
@@ -39,6 +43,10 @@ class NodeVolumeLimits(Plugin):
     name = "NodeVolumeLimits"
     extends = frozenset({"preFilter", "filter"})
     filter_scope = Scope.CLUSTER
+
+    def __init__(self, arguments: Mapping[str, Any], handle: Handle) -> None:
+        super().__init__(arguments, handle)
+        self._limits: dict[str, tuple[tuple[int, ...], Any]] = {}  # by driver: the versions that they are of, and int64 (row_count,)
 
     def signature(self, pod: PodInfo) -> Hashable:
         return UNSIGNABLE if has_storage(pod.facts.spec) else None
@@ -51,9 +59,27 @@ class NodeVolumeLimits(Plugin):
         if missing:
             return np.full(len(self.table.index(rows)), 1 + missing, np.int64)
         new = dict.fromkeys(handles_of(state, self.objects))
-        if not new:
-            return np.zeros(len(self.table.index(rows)), np.int64)
-        return np.array([self._code(new, row) for row in self.table.index(rows).tolist()], np.int64)
+        index = self.table.index(rows)
+        codes_K = np.zeros(len(index), np.int64)
+        if new:
+            crowded_K = self.table.take(self._crowded(new), rows)
+            codes_K[crowded_K] = [self._code(new, row) for row in index[crowded_K].tolist()]
+        return codes_K
+
+    def _crowded(self, new: Mapping[tuple[str, str], None]) -> Any:
+        """The rows that are above a limit if all volumes and attachments there are different ones of its driver: bool (row_count,)."""
+        limit_N = np.min([self._limits_of(driver) for driver, _ in new], axis=0)
+        if (limit_N == NO_LIMIT).all():
+            return np.zeros(len(limit_N), bool)
+        attachments = map(self.objects.grouped("volumeattachments", _node_of).get, self.table.names, repeat(NOTHING))
+        return np.fromiter(map(len, attachments), np.int64) + self.table.take(self.table.volume_count_N, None) + len(new) > limit_N
+
+    def _limits_of(self, driver: str) -> Any:
+        versions = (self.objects.version("csinodes"), self.table.label_epoch, self.table.row_count)
+        if driver not in self._limits or self._limits[driver][0] != versions:
+            limits = [limits_of(self.objects.get("csinodes", name or "")).get(driver, NO_LIMIT) for name in self.table.names]
+            self._limits[driver] = (versions, np.array(limits, np.int64))
+        return self._limits[driver][1]
 
     def _missing(self, pod: PodInfo) -> int:
         """The number (from 1) of the first claim that does not exist, 0 when all do."""
@@ -79,10 +105,8 @@ class NodeVolumeLimits(Plugin):
 
     def _attached(self, row: int) -> Iterator[tuple[str, str]]:
         """(driver, handle) of every VolumeAttachment of the node."""
-        for attachment in self.objects.all("volumeattachments"):
+        for attachment in self.objects.grouped("volumeattachments", _node_of).get(self.table.names[row], NOTHING).values():
             spec = attachment["spec"]
-            if spec.get("nodeName") != self.table.names[row]:
-                continue
             volume = self.objects.get("persistentvolumes", (spec.get("source") or {}).get("persistentVolumeName") or "")
             source = volume["spec"].get("csi") if volume is not None else None
             if source and spec.get("attacher"):
@@ -98,10 +122,14 @@ class NodeVolumeLimits(Plugin):
         return {
             ASSIGNED_POD_DELETE: lambda pod, old, new: _is_attached(old["spec"]),
             ATTACHMENT_DELETE: _may_free,
-            CLAIM_ADD: lambda pod, old, new: is_used(pod, new),
+            CLAIM_ADD: uses_claim,
             CSI_NODE_ADD: always,
             CSI_NODE_UPDATE: _allows_more,
         }
+
+
+def _node_of(attachment: Mapping[str, Any]) -> Hashable:
+    return attachment["spec"].get("nodeName")
 
 
 def limits_of(csi_node: Mapping[str, Any] | None) -> dict[str, int]:

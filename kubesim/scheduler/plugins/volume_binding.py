@@ -33,27 +33,30 @@ from kubesim.scheduler.contract import (
     Steps,
     always,
 )
+from kubesim.scheduler.node_selector import requirements_match_rows
 from kubesim.scheduler.pod_facts import PodInfo
 from kubesim.scheduler.volume_writes import VolumeWrites
 from kubesim.scheduler.volumes import (
-    NO_PROVISIONER,
     SELECTED_NODE,
     Object,
+    Reach,
+    capacity_reach,
     claim_is_for,
     claim_of,
     claim_uses,
     class_of,
-    has_capacity,
     has_storage,
     is_bound,
-    is_used,
     largest_volume,
-    matching_volume,
     migrated_plugins,
     node_matches,
     not_found,
+    provisioning_reach,
+    reach_of,
+    reaches,
     requested_bytes,
-    topology_allows,
+    uses_claim,
+    volumes_for,
     waits_for_consumer,
 )
 
@@ -119,7 +122,45 @@ class VolumeBinding(Plugin):
         return Prepared(Claims(tuple(bound), tuple(sorted(unbound, key=requested_bytes))))
 
     def filter(self, state: Claims, rows: Any) -> Any:
-        return np.array([self.filter_row(state, row) for row in self.table.index(rows).tolist()], np.int64)
+        codes_K = self._bound_codes(state, rows) | self._waiting_codes(state, rows)
+        return np.where(self.table.take(self.table.alive_N, rows), codes_K, NO_VOLUME)
+
+    def _reached(self, reach: Reach, rows: Any) -> Any:
+        """``reaches`` for many rows: bool (K,)."""
+        reached_K = np.zeros(len(self.table.index(rows)), bool)
+        for term in reach:
+            reached_K |= requirements_match_rows(term, self.table, rows)
+        return reached_K
+
+    def _bound_codes(self, state: Claims, rows: Any) -> Any:
+        """``_bound_code`` for many rows: int64 (K,). The first claim has the last word."""
+        codes_K = np.zeros(len(self.table.index(rows)), np.int64)
+        for claim in reversed(state.bound):
+            volume = self.objects.get("persistentvolumes", claim["spec"]["volumeName"])
+            if volume is None:
+                codes_K[:] = GONE
+            else:
+                codes_K[~self._reached(reach_of(volume), rows)] = CONFLICT
+        return codes_K
+
+    def _waiting_codes(self, state: Claims, rows: Any) -> Any:
+        """The code of ``bindings`` for many rows: int64 (K,). O(K) for each volume that a claim could have."""
+        index = self.table.index(rows)
+        codes_K = np.zeros(len(index), np.int64)
+        if selected := next(filter(None, map(_selected_node, state.waiting)), ""):
+            row = self.table.find(selected)
+            return np.where(index == row, self.bindings(state, row).code if row >= 0 else NO_VOLUME, NO_VOLUME)
+        taken: dict[str, Any] = {}  # volume -> the rows where an earlier claim has it
+        for claim in state.waiting:
+            wanting_K = codes_K == 0
+            for volume in volumes_for(self.objects, claim):
+                name = volume["metadata"]["name"]
+                gets_K = wanting_K & self._reached(reach_of(volume), rows) & ~taken.get(name, np.False_)
+                taken[name] = gets_K | taken.get(name, np.False_)
+                wanting_K &= ~gets_K
+            codes_K[wanting_K & ~self._reached(capacity_reach(self.objects, claim), rows)] = NO_SPACE
+            codes_K[wanting_K & ~self._reached(provisioning_reach(class_of(self.objects, claim)), rows)] = NO_VOLUME
+        return codes_K
 
     def filter_row(self, state: Claims, row: int) -> int:
         if self.table.nodes[row] is None:
@@ -140,7 +181,7 @@ class VolumeBinding(Plugin):
         """What one node would give to the claims that wait."""
         labels, name = self.table.labels[row], self.table.names[row] or ""
         matched: list[tuple[Object, Object]] = []
-        chosen = [(claim, (claim["metadata"].get("annotations") or {}).get(SELECTED_NODE)) for claim in state.waiting]
+        chosen = [(claim, _selected_node(claim)) for claim in state.waiting]
         if any(selected and selected != name for _, selected in chosen):
             return Bindings((), (), NO_VOLUME)
         provisioned = [claim for claim, selected in chosen if selected]
@@ -148,7 +189,8 @@ class VolumeBinding(Plugin):
         for claim, selected in chosen:
             if selected:
                 continue
-            volume = matching_volume(claim, self.objects.all("persistentvolumes"), labels, taken)
+            left = (volume for volume in volumes_for(self.objects, claim) if volume["metadata"]["name"] not in taken)
+            volume = next((volume for volume in left if node_matches(volume, labels)), None)
             if volume is None:
                 provisioned.append(claim)
             else:
@@ -158,12 +200,9 @@ class VolumeBinding(Plugin):
 
     def _provision_code(self, claims: Sequence[Object], labels: Mapping[str, str]) -> int:
         for claim in claims:
-            storage_class = class_of(self.objects, claim)
-            if storage_class is None or (storage_class.get("provisioner") or NO_PROVISIONER) == NO_PROVISIONER:
+            if not reaches(provisioning_reach(class_of(self.objects, claim)), labels):
                 return NO_VOLUME
-            if not topology_allows(storage_class, labels):
-                return NO_VOLUME
-            if not has_capacity(self.objects, claim, storage_class, labels):
+            if not reaches(capacity_reach(self.objects, claim), labels):
                 return NO_SPACE
         return 0
 
@@ -218,12 +257,17 @@ class VolumeBinding(Plugin):
         anything = (NODE_ADD, NODE_LABEL, VOLUME_ADD, VOLUME_UPDATE, CLASS_ADD, CSI_NODE_ADD, CAPACITY_ADD)
         return {
             **dict.fromkeys(anything, always),
-            **dict.fromkeys((CLAIM_ADD, CLAIM_UPDATE), lambda pod, old, new: is_used(pod, new)),
+            **dict.fromkeys((CLAIM_ADD, CLAIM_UPDATE), uses_claim),
             CLASS_UPDATE: lambda pod, old, new: (old.get("allowedTopologies") or None) != (new.get("allowedTopologies") or None),
             CSI_NODE_UPDATE: lambda pod, old, new: migrated_plugins(old) != migrated_plugins(new),
             DRIVER_UPDATE: _no_longer_measured,
             CAPACITY_UPDATE: _has_grown,
         }
+
+
+def _selected_node(claim: Object) -> str:
+    """The node for which a claim is being provisioned, or ""."""
+    return (claim["metadata"].get("annotations") or {}).get(SELECTED_NODE) or ""
 
 
 def _has_grown(pod: PodInfo, old: Object, new: Object) -> bool:

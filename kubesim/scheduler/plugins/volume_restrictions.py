@@ -26,7 +26,7 @@ from kubesim.scheduler.contract import (
     always,
 )
 from kubesim.scheduler.pod_facts import PodInfo
-from kubesim.scheduler.volumes import EXCLUSIVE, claim_of, claim_uses, has_storage, is_used, not_found
+from kubesim.scheduler.volumes import EXCLUSIVE, claim_of, claim_uses, has_storage, names_claim, not_found
 
 DISK, CLAIM = 1, 2
 IN_USE = "node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode already in-use by another pod"
@@ -113,7 +113,7 @@ class VolumeRestrictions(Plugin):
         return {
             ASSIGNED_POD_DELETE: _shares_a_disk,
             NODE_ADD: always,
-            CLAIM_ADD: lambda pod, old, new: is_used(pod, new, also_ephemeral=False),
+            CLAIM_ADD: names_claim,
         }
 
 

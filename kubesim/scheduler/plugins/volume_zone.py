@@ -3,7 +3,7 @@
 Upstream: plugins/volumezone/volume_zone.go.
 """
 
-from collections.abc import Hashable, Mapping
+from collections.abc import Hashable, Iterable, Mapping
 from typing import Any
 
 import numpy as np
@@ -28,6 +28,7 @@ from kubesim.scheduler.contract import (
     Skip,
     always,
 )
+from kubesim.scheduler.node_selector import Requirement, requirements_match_rows
 from kubesim.scheduler.pod_facts import PodInfo
 from kubesim.scheduler.volumes import (
     WAIT_FOR_CONSUMER,
@@ -35,7 +36,7 @@ from kubesim.scheduler.volumes import (
     claim_uses,
     class_name_of,
     has_storage,
-    is_used,
+    names_claim,
     not_found,
     waits_for_consumer,
 )
@@ -89,7 +90,13 @@ class VolumeZone(Plugin):
         return "" if waits_for_consumer(self.objects, claim) else "PersistentVolume had no name"
 
     def filter(self, state: tuple[Demand, ...], rows: Any) -> Any:
-        return np.array([self.filter_row(state, row) for row in self.table.index(rows).tolist()], np.int64)
+        def having(key: str, operator: str, values: Iterable[str] = ()) -> Any:
+            return requirements_match_rows((Requirement(key, operator, tuple(sorted(values))),), self.table, rows)
+
+        wrong_K = np.zeros(len(self.table.index(rows)), bool)
+        for key, values in state:
+            wrong_K |= np.where(having(key, "Exists"), having(key, "NotIn", values), having(GENERAL_KEY.get(key, key), "NotIn", values))
+        return (wrong_K & np.any([having(key, "Exists") for key in KEYS], axis=0)).astype(np.int64)
 
     def filter_row(self, state: tuple[Demand, ...], row: int) -> int:
         labels = self.table.labels[row]
@@ -103,7 +110,7 @@ class VolumeZone(Plugin):
     def events(self) -> Mapping[ClusterEvent, Hint]:
         return {
             **dict.fromkeys((NODE_ADD, NODE_LABEL, VOLUME_ADD), always),
-            **dict.fromkeys((CLAIM_ADD, CLAIM_UPDATE), lambda pod, old, new: is_used(pod, new, also_ephemeral=False)),
+            **dict.fromkeys((CLAIM_ADD, CLAIM_UPDATE), names_claim),
             CLASS_ADD: lambda pod, old, new: new.get("volumeBindingMode") == WAIT_FOR_CONSUMER,
             VOLUME_UPDATE: lambda pod, old, new: demands_of(old) != demands_of(new),
         }
