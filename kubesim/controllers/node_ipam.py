@@ -6,9 +6,10 @@ not.
 
 from collections.abc import Iterable, Mapping
 from ipaddress import ip_network
+from itertools import cycle, islice
 
 from kubesim.apiserver.requests import Object, patch
-from kubesim.client.informer import looks_at
+from kubesim.client.informer import IndexFunction, looks_at
 from kubesim.controllers.contract import DONE, Burst, ControllerBase, EventIntent, Mapper, Result, View, own_key
 
 CLUSTER_CIDR, NODE_PREFIX = "10.128.0.0/9", 24  # apart from the ranges that kubelets bring along
@@ -20,6 +21,13 @@ def without_range(view: View, old: Object | None, new: Object | None) -> Iterabl
     return own_key(view, old, new) if new is None or not (new.get("spec") or {}).get("podCIDR") else ()
 
 
+@looks_at("spec.podCIDR")
+def range_of(node: Object) -> tuple[str, ...]:
+    """Index function: the range of a node."""
+    range_ = (node.get("spec") or {}).get("podCIDR")
+    return (range_,) if range_ else ()
+
+
 class NodeIpamController(ControllerBase):
     """Reconciles Nodes by name."""
 
@@ -27,29 +35,32 @@ class NodeIpamController(ControllerBase):
     component = "cidrAllocator"
     resource = "nodes"
     watches: Mapping[str, Mapper] = {"nodes": without_range}
+    indexes: Mapping[str, Mapping[str, IndexFunction]] = {"nodes": {"range": range_of}}
 
     def __init__(self, cluster_cidr: str = CLUSTER_CIDR, node_prefix: int = NODE_PREFIX) -> None:
-        self._cluster = ip_network(cluster_cidr)
-        self._node_prefix = node_prefix
-        self._given: dict[str, str] = {}  # node -> range
+        cluster = ip_network(cluster_cidr)
+        self._range_count = 2 ** (node_prefix - cluster.prefixlen)
+        self._ranges = cycle(map(str, cluster.subnets(new_prefix=node_prefix)))  # none is made before it is asked for
+        self._given: dict[str, str] = {}  # node -> range, also where the caches do not show it yet
+        self._taken: set[str] = set()  # those ranges, for membership only
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Give the node the first free range."""
+        """Give the node the next free range, in a circle: one that was given back rests as long as it can (cidrset.AllocateNext)."""
         node = view.get("nodes", key)
         if node is None:
-            self._given.pop(key, None)
+            self._taken.discard(self._given.pop(key, ""))
             return DONE
         spec = node.get("spec") or {}
         if spec.get("podCIDR"):
             return DONE
         range_ = self._given.get(key)
         if range_ is None:
-            used = {(other.get("spec") or {}).get("podCIDR") for other in view.list("nodes")} | set(self._given.values())
-            ranges = (str(each) for each in self._cluster.subnets(new_prefix=self._node_prefix))  # none is made before it is asked for
-            range_ = next((each for each in ranges if each not in used), None)
+            ranges = islice(self._ranges, self._range_count)
+            range_ = next((each for each in ranges if each not in self._taken and not view.indexed("nodes", "range", each)), None)
         if range_ is None:
             return Result([EventIntent(node, "Normal", "CIDRNotAvailable", f"Node {key} status is now: CIDRNotAvailable")])
         self._given[key] = range_
+        self._taken.add(range_)
         body = {"spec": {"podCIDR": range_, "podCIDRs": [range_]}}
         return Result([Burst([patch("nodes", "", key, body, "strategic")], expected=("NotFound",))])
 

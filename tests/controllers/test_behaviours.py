@@ -562,6 +562,10 @@ def test_a_node_without_addresses_for_pods_gets_a_range() -> None:
     lab.run(1)
     ranges = [lab.call(get("nodes", "", name))["spec"]["podCIDR"] for name in ("a", "b", "node-1")]
     assert len(set(ranges)) == 3
+    lab.call(delete("nodes", "", "a"))
+    lab.call(create("nodes", "", {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "c"}}))
+    lab.run(1)
+    assert lab.call(get("nodes", "", "c"))["spec"]["podCIDR"] not in ranges, "a range that was given back rests"
 
 
 # Load balancers: k8s.io/cloud-provider/controllers/service/controller_test.go
