@@ -56,11 +56,14 @@ def usage_of(resource: str, obj: Object, now_ns: int) -> Usage:
 
 def _is_counted(pod: Object, now_ns: int) -> bool:
     """Whether a Pod still takes part: it has not ended, and has not outlived its grace."""
-    metadata = pod["metadata"]
-    if (pod.get("status") or {}).get("phase") in ("Succeeded", "Failed"):
-        return False
-    deleted, grace = metadata.get("deletionTimestamp"), metadata.get("deletionGracePeriodSeconds")
-    return not (deleted and grace is not None and now_ns > parse_time(deleted) + grace * SECOND)
+    end_ns = counted_until_ns(pod)
+    return (pod.get("status") or {}).get("phase") not in ("Succeeded", "Failed") and (end_ns is None or now_ns <= end_ns)
+
+
+def counted_until_ns(pod: Object) -> int | None:
+    """The last moment at which a Pod that is being deleted takes part; None for any other."""
+    deleted, grace = pod["metadata"].get("deletionTimestamp"), pod["metadata"].get("deletionGracePeriodSeconds")
+    return parse_time(deleted) + grace * SECOND if deleted and grace is not None else None
 
 
 def _pod_usage(pod: Object) -> Usage:
@@ -141,14 +144,6 @@ def _affinity_terms(spec: Object) -> Iterable[Object]:
         yield from rules.get("requiredDuringSchedulingIgnoredDuringExecution") or ()
         for weighted in rules.get("preferredDuringSchedulingIgnoredDuringExecution") or ():
             yield weighted["podAffinityTerm"]
-
-
-def added(total: Mapping[str, str], more: Mapping[str, str]) -> Usage:
-    """The sum by name."""
-    result = dict(total)
-    for name, amount in more.items():
-        result[name] = quantity.add(result[name], amount) if name in result else quantity.canonical(amount)
-    return result
 
 
 def is_charged_update(resource: Resource, subresource: str, obj: Object, old: Object) -> bool:

@@ -183,6 +183,10 @@ class Informer(Cache):
         keys = self._indexes[name].buckets.get(value)
         return EMPTY if keys is None else {key: self.objects[key] for key in keys}
 
+    def indexed_count(self, name: str, value: str) -> int:
+        """How many objects ``indexed`` would give. O(1)."""
+        return len(self._indexes[name].buckets.get(value, ()))
+
     def on_list(self, items: Sequence[Object], revision: int) -> None:
         """Replace everything known; the handlers see the differences: deletes first, then adds and updates in list order."""
         self.revision = revision

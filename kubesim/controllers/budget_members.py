@@ -6,13 +6,13 @@ A Pod that several budgets select is reported to the first of them only, as upst
 from collections.abc import Iterable, Mapping
 
 from kubesim._core.members import state_of
+from kubesim.api.selector_index import SelectorIndex
 from kubesim.api.selectors import Selector, from_object
 from kubesim.apiserver.requests import Object
 from kubesim.client.informer import looks_at
 from kubesim.controllers.view import BUDGET_MEMBERS, Caches
 
 BUDGETS = "poddisruptionbudgets.policy"
-Labels = frozenset[tuple[str, str]]
 NOBODY: Mapping[str, None] = {}
 
 
@@ -25,39 +25,40 @@ def selector_of(budget: Object) -> Selector | None:
 class BudgetMembers:
     """``members[budget key]`` are the keys of its Pods. ``touched`` are the budgets that a Pod event is about (signal BUDGET_MEMBERS)."""
 
-    __slots__ = ("_budgets_of", "_caches", "_memo", "_pods", "_selectors", "members", "touched")
+    __slots__ = ("_budgets_of", "_caches", "_pods", "_selectors", "members", "touched")
 
     def __init__(self, caches: Caches) -> None:
         self.members: dict[str, dict[str, None]] = {}
         self.touched: tuple[str, ...] = ()
         self._caches = caches
-        self._selectors: dict[str, dict[str, Selector]] = {}  # namespace -> budget key -> selector
+        self._selectors: SelectorIndex[str] = SelectorIndex()  # by budget key
         self._budgets_of: dict[str, tuple[str, ...]] = {}  # Pod key -> the budgets that select it
-        self._memo: dict[str, dict[Labels, tuple[str, ...]]] = {}
         caches.informer(BUDGETS).add_keyed_handler(self.on_budget)
         self._pods = caches.informer("pods")
-        self._pods.add_keyed_handler(self.on_pod, while_any=self._selectors)
+        self._pods.add_keyed_handler(self.on_pod, while_any=self._selectors.selectors)
 
     def of(self, budget: str) -> Iterable[str]:
         """The keys of a budget's Pods, in the order first seen."""
         return self.members.get(budget, NOBODY)
 
+    def budgets_of(self, pod: str) -> tuple[str, ...]:
+        """The keys of the budgets that select a Pod, the one that it is reported to first."""
+        return self._budgets_of.get(pod, ())
+
     def on_budget(self, key: str, old: Object | None, new: Object | None) -> None:
-        """A budget came, went or changed its selector: its namespace is looked through. O(Pods of the namespace)."""
+        """A budget came, went or changed its selector. O(Pods that it selected or selects)."""
         if old is not None and new is not None and (old.get("spec") or {}).get("selector") == (new.get("spec") or {}).get("selector"):
             return
         namespace = key.partition("/")[0]
-        selectors = self._selectors.setdefault(namespace, {})
-        selectors.pop(key, None)
-        self.members.pop(key, None)
+        pods = {pod: self._pods.objects[pod] for pod in self.members.pop(key, ())}
         selector = selector_of(new) if new is not None else None
-        if selector is not None:
-            selectors[key] = selector
-        if not selectors:
-            del self._selectors[namespace]
-        self._memo.pop(namespace, None)
-        for pod in list(self._caches.list("pods", namespace)):
-            self._place(f"{namespace}/{pod['metadata']['name']}", pod)
+        if selector is None:
+            self._selectors.remove(key)
+        else:
+            self._selectors.set(key, selector, (namespace,))
+            pods.update(self._caches.selected("pods", namespace, selector))
+        for pod_key, pod in pods.items():
+            self._place(pod_key, pod)
 
     @looks_at("metadata.labels", "metadata.deletionTimestamp", "status.phase", "status.conditions")
     def on_pod(self, key: str, old: Object | None, new: Object | None) -> None:
@@ -81,7 +82,7 @@ class BudgetMembers:
             self.touched = before
 
     def _place(self, key: str, pod: Object) -> None:
-        budgets = self._selecting(pod["metadata"].get("namespace", ""), pod["metadata"].get("labels") or {})
+        budgets = self._selectors.selecting(pod["metadata"].get("namespace", ""), pod["metadata"].get("labels") or {})
         before = self._budgets_of.get(key, ())
         self._leave(key, tuple(budget for budget in before if budget not in budgets))
         for budget in budgets:
@@ -96,14 +97,3 @@ class BudgetMembers:
             members = self.members.get(budget)
             if members is not None:
                 members.pop(key, None)
-
-    def _selecting(self, namespace: str, labels: Mapping[str, str]) -> tuple[str, ...]:
-        selectors = self._selectors.get(namespace)
-        if not selectors:
-            return ()
-        memo = self._memo.setdefault(namespace, {})
-        label_set = frozenset(labels.items())
-        found = memo.get(label_set)
-        if found is None:
-            found = memo[label_set] = tuple(key for key, selector in selectors.items() if selector.matches(labels))
-        return found

@@ -4,11 +4,12 @@
 applies the intents in order, owns the work queue, conflicts, expectations, back-off and slow start, and calls again.
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple, Protocol, TypeVar
 
 from kubesim.api.errors import ApiError
 from kubesim.api.meta import key_of
+from kubesim.api.selectors import Selector
 from kubesim.apiserver.requests import Object, Request
 from kubesim.client.informer import IndexFunction, looks_at
 
@@ -73,8 +74,11 @@ class View(Protocol):
     def get(self, resource: str, key: str) -> Object | None:
         """The object at ``namespace/name`` (or ``name``), or None."""
 
-    def list(self, resource: str, namespace: str = "") -> Iterable[Object]:
+    def list(self, resource: str, namespace: str = "") -> Collection[Object]:
         """All objects of a resource, in one namespace if given, in the order they were first seen."""
+
+    def selected(self, resource: str, namespace: str, selector: Selector) -> Mapping[str, Object]:
+        """The objects of a namespace whose labels match, by key, without a look at all others."""
 
     def indexed(self, resource: str, index: str, value: str) -> Mapping[str, Object]:
         """The objects whose index function gave ``value``, by key, in the order they were first seen."""

@@ -85,8 +85,7 @@ class DisruptionController(ControllerBase):
 def _shared(pod_key: str, view: View) -> Result:
     """Tell a Pod of several budgets which one counts it."""
     pod = view.get("pods", pod_key)
-    members = view.derived(BudgetMembers)
-    budgets = [budget for budget in members.members if pod_key in members.members[budget]]
+    budgets = view.derived(BudgetMembers).budgets_of(pod_key)
     if pod is None or len(budgets) < 2:
         return DONE
     namespace, _, name = pod_key.partition("/")

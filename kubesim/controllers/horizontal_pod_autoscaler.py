@@ -22,11 +22,12 @@ from kubesim.api.conditions import set_condition
 from kubesim.api.curve import Curve, parse_curve
 from kubesim.api.errors import ApiError
 from kubesim.api.kinds import KINDS
-from kubesim.api.meta import key_of
+from kubesim.api.meta import key_of, labels_of
+from kubesim.api.selector_index import SelectorIndex
 from kubesim.api.selectors import Selector, from_labels, from_object
 from kubesim.apiserver.requests import Object, Request, update
-from kubesim.client.informer import looks_at, only_while_any
-from kubesim.controllers.contract import DONE, Burst, ControllerBase, EventIntent, Intent, Mapper, Result, View
+from kubesim.client.informer import IndexFunction, looks_at, only_while_any
+from kubesim.controllers.contract import DONE, Burst, ControllerBase, EventIntent, Intent, Mapper, Result, View, own_key
 from kubesim.controllers.metric_errors import first_words, kind_of, no_usage, not_served
 from kubesim.controllers.owned_pods import ENDED, is_ready
 from kubesim.kernel.time import SECOND, format_time, parse_time
@@ -85,50 +86,28 @@ def changes_later(pod: Object, now_ns: int) -> bool:
     return any(curve.changes_after(offset_ns) for _, _, curve in _curves(pod))
 
 
-def autoscaler_to_neighbours(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """An autoscaler; when it comes, goes, scales something else or has met a rival also the others of its namespace."""
-    autoscaler = new if new is not None else old
-    if autoscaler is None:
-        return ()
-    own = key_of(autoscaler)
-    if old is not None and new is not None and old["spec"] == new["spec"] and _has_rival(old) == _has_rival(new):
-        return (own,)
-    return (own, *(key for other in view.list(RESOURCE, autoscaler["metadata"]["namespace"]) if (key := key_of(other)) != own))
+@looks_at("spec")
+def by_target(autoscaler: Object) -> tuple[str, ...]:
+    """Index function: the kind and key of what an autoscaler scales."""
+    reference = autoscaler["spec"]["scaleTargetRef"]
+    return (f"{reference['kind']} {autoscaler['metadata']['namespace']}/{reference['name']}",)
 
 
-def _has_rival(autoscaler: Object) -> bool:
-    """Whether another autoscaler selects the same Pods, as the status says."""
+@looks_at("status.conditions")
+def rivalled(autoscaler: Object) -> tuple[str, ...]:
+    """Index function: the namespace of an autoscaler whose status says that another one selects the same Pods."""
     conditions = (autoscaler.get("status") or {}).get("conditions") or ()
-    return any(condition.get("reason") == AMBIGUOUS for condition in conditions)
+    return (autoscaler["metadata"]["namespace"],) if any(condition.get("reason") == AMBIGUOUS for condition in conditions) else ()
 
 
 @only_while_any(RESOURCE)
 @looks_at("spec")
 def target_to_autoscalers(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """The autoscalers of a workload whose size has changed."""
+    """The autoscalers of a workload whose size or selector has changed."""
     obj = new if new is not None else old
-    if obj is None or (old is not None and new is not None and old["spec"].get("replicas") == new["spec"].get("replicas")):
+    if obj is None or (old and new and all(old["spec"].get(field) == new["spec"].get(field) for field in ("replicas", "selector"))):
         return ()
-    metadata = obj["metadata"]
-    return [
-        key_of(autoscaler)
-        for autoscaler in view.list(RESOURCE, metadata["namespace"])
-        if (autoscaler["spec"]["scaleTargetRef"]["kind"], autoscaler["spec"]["scaleTargetRef"]["name"]) == (obj["kind"], metadata["name"])
-    ]
-
-
-@only_while_any(RESOURCE)
-@looks_at("metadata.annotations", "status.conditions")
-def pod_to_autoscalers(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """The autoscalers of a namespace, when a Pod came, went, or changed its readiness or what it uses."""
-    pod = new if new is not None else old
-    if pod is None:
-        return ()
-    if old is not None and new is not None:
-        same = old["metadata"].get("annotations") is new["metadata"].get("annotations")
-        if same and is_ready(old) == is_ready(new):
-            return ()
-    return [key_of(autoscaler) for autoscaler in view.list(RESOURCE, pod["metadata"]["namespace"])]
+    return view.indexed(RESOURCE, "target", f"{obj['kind']} {key_of(obj)}")
 
 
 class HorizontalController(ControllerBase):
@@ -138,28 +117,44 @@ class HorizontalController(ControllerBase):
     component = "horizontal-pod-autoscaler"
     resource = RESOURCE
     watches: Mapping[str, Mapper] = {}
-    late_watches: Mapping[str, Mapper] = {
-        RESOURCE: autoscaler_to_neighbours,
-        **dict.fromkeys(SCALED, target_to_autoscalers),
-        "pods": pod_to_autoscalers,
-    }
+    indexes: Mapping[str, Mapping[str, IndexFunction]] = {RESOURCE: {"target": by_target, "rivalled": rivalled}}
     late_ns = PERIOD_NS
 
     def __init__(self, usage: Usage = annotated_usage) -> None:
         self.usage = usage
         self.recommended: dict[str, list[tuple[int, int]]] = {}  # key -> (when, replicas), newest last
         self.scaled: dict[str, list[tuple[int, int]]] = {}  # key -> (when, change), newest last
-        self.selectors: dict[str, Selector] = {}  # key -> what the target selects, once metrics were asked for
+        self.targets: SelectorIndex[str] = SelectorIndex()  # by key what the target selects, once metrics were asked for
+        self.late_watches = {RESOURCE: self._on_autoscaler, **dict.fromkeys(SCALED, target_to_autoscalers), "pods": self._on_pod}
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Look at an autoscaler once."""
+        """Look at an autoscaler once. O(its Pods)."""
         autoscaler = view.get(RESOURCE, key)
         if autoscaler is None:
             self.recommended.pop(key, None)
             self.scaled.pop(key, None)
-            self.selectors.pop(key, None)
+            self.targets.remove(key)
             return DONE
         return _Look(self, key, autoscaler, view, now_ns).result()
+
+    def selecting(self, pods: Iterable[Object]) -> list[str]:
+        """The keys of the autoscalers whose targets select one of these Pods."""
+        different = {id(labels_of(pod)): pod for pod in pods}.values()  # those of a template share their labels
+        return list({key: None for pod in different for key in self.targets.selecting(pod["metadata"]["namespace"], labels_of(pod))})
+
+    def _on_autoscaler(self, view: View, old: Object | None, new: Object | None) -> Iterable[str]:
+        """An autoscaler; when it goes, scales something else or has met a rival also those that are its rivals, or may have been."""
+        (own,) = own_key(view, old, new)
+        selector, namespace = self.targets.selectors.get(own), own.partition("/")[0]
+        if selector is None or (old and new and by_target(old) == by_target(new) and rivalled(old) == rivalled(new)):
+            return (own,)
+        return (own, *self.selecting(view.selected("pods", namespace, selector).values()), *view.indexed(RESOURCE, "rivalled", namespace))
+
+    @only_while_any(RESOURCE)
+    @looks_at("metadata.annotations", "metadata.labels", "metadata.deletionTimestamp", "spec", "status.phase", "status.conditions")
+    def _on_pod(self, view: View, old: Object | None, new: Object | None) -> Iterable[str]:
+        """The autoscalers of a Pod that came, went, or changed its readiness, what it asks for or what it uses."""
+        return self.selecting(filter(None, (old, new)))
 
 
 class _Look:
@@ -239,10 +234,8 @@ class _Look:
         matches: Selector = from_object(selector) if "matchLabels" in selector or "matchExpressions" in selector else from_labels(selector)
         pods = [
             pod
-            for pod in self.view.list("pods", target["metadata"]["namespace"])
-            if matches.matches(pod["metadata"].get("labels") or {})
-            and (pod.get("status") or {}).get("phase") not in ENDED
-            and not pod["metadata"].get("deletionTimestamp")
+            for pod in self.view.selected("pods", target["metadata"]["namespace"], matches).values()
+            if (pod.get("status") or {}).get("phase") not in ENDED and not pod["metadata"].get("deletionTimestamp")
         ]
         if self.is_ambiguous(matches, pods):
             return None
@@ -271,11 +264,8 @@ class _Look:
 
     def is_ambiguous(self, selector: Selector, pods: Sequence[Object]) -> bool:
         """Whether another autoscaler's target selects some of the Pods too; then neither scales, and says so."""
-        known = self.controller.selectors
-        known[self.key] = selector
-        there = [key_of(autoscaler) for autoscaler in self.view.list(RESOURCE, self.autoscaler["metadata"]["namespace"])]
-        labels = list({id(each): each for pod in pods if (each := pod["metadata"].get("labels"))}.values())  # of a template: shared
-        rivals = [key for key in there if key in known and any(map(known[key].matches, labels))]
+        self.controller.targets.set(self.key, selector, (self.autoscaler["metadata"]["namespace"],))
+        rivals = [key for key in self.controller.selecting(pods) if self.view.get(RESOURCE, key) is not None]
         if len(rivals) < 2:
             return False
         text = f"pods by selector {selector} are controlled by multiple HPAs: [{' '.join(sorted(rivals))}]"

@@ -48,8 +48,8 @@ def class_index(obj: Object) -> tuple[str, ...]:
 
 
 def class_of_volume(volume: Object) -> tuple[str, ...]:
-    """Index function: the class of a volume."""
-    return (class_of(volume),)
+    """Index function: the class of a volume that no claim has."""
+    return (class_of(volume),) if volume["spec"].get("claimRef") is None else ()
 
 
 def claim_of_volume(volume: Object) -> tuple[str, ...]:
@@ -146,7 +146,8 @@ def _find_volume(claim: Object, view: View) -> Sequence[Intent]:
     class_name = class_of(claim)
     storage_class = view.get(CLASSES, class_name) if class_name else None
     delayed = waits_for_consumer(claim, storage_class)
-    volumes = {**view.indexed(VOLUMES, "claim", key_of(claim)), **view.indexed(VOLUMES, "class", class_name)}
+    free = {} if delayed else view.indexed(VOLUMES, "class", class_name)
+    volumes = {**view.indexed(VOLUMES, "claim", key_of(claim)), **free}
     volume = best_match(claim, volumes.values(), delayed)
     if volume is not None:
         return bind(volume, claim)

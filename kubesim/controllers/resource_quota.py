@@ -1,27 +1,30 @@
 """The ResourceQuota controller: counts what is used of every quota, from the caches.
 
 Admission charges creates (``apiserver/quota.py``); this controller counts anew when a quota comes or changes, when something that a quota
-counts is deleted, ends or changes its type, and five minutes after a charge: what was charged may have failed in the end. O(objects of the
-counted kinds in the namespace), and nothing where there is no quota.
+counts is deleted, ends or changes its type, and five minutes after a charge: what was charged may have failed in the end. O(objects that
+changed since: ``quota_usage.py``), and nothing where there is no quota.
 
 Upstream: pkg/controller/resourcequota (resource_quota_controller.go, resource_quota_monitor.go).
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import lru_cache
 from typing import Any
 
 from kubesim.api import quantity
 from kubesim.api.kinds import KINDS
-from kubesim.apiserver.quota import PLAIN_COUNTS, RESOURCE, Usage, added, count_name, covers, usage_of
+from kubesim.apiserver.quota import PLAIN_COUNTS, RESOURCE, count_name
 from kubesim.apiserver.requests import Object, update
 from kubesim.client.informer import looks_at, only_while_any
 from kubesim.controllers.contract import DONE, Again, ControllerBase, Mapper, Result, View, own_key
 from kubesim.controllers.discovery import Discovery
 from kubesim.controllers.owned_pods import ENDED
+from kubesim.controllers.quota_usage import QuotaUsage
 from kubesim.kernel.time import MINUTE
 
 IGNORED = frozenset(("events",))
 CLAIMS, SERVICES = "persistentvolumeclaims", "services"
+QUOTA_SHAPES_MAX = 256
 RESYNC_NS = 5 * MINUTE
 CHARGED = "charged "  # the prefix of keys that stand for a quota whose usage somebody has raised
 
@@ -92,22 +95,18 @@ class ResourceQuotaController(ControllerBase):
         if quota is None or quota["metadata"].get("deletionTimestamp"):
             return DONE
         hard = {name: quantity.canonical(quantity.as_text(amount)) for name, amount in (quota["spec"].get("hard") or {}).items()}
-        used = self._used(quota, hard, view, now_ns)
+        resources = (*self.counted, *(known.resource for known in view.derived(Discovery).namespaced()))
+        used = view.derived(QuotaUsage).used(quota, _limited(resources, tuple(hard)), now_ns)
         status = quota.get("status") or {}
         if status.get("hard", {}) == hard and status.get("used", {}) == used:
             return DONE
         return Result([update(RESOURCE, {**quota, "status": {"hard": hard, "used": used}}, "status")])
 
-    def _used(self, quota: Object, hard: Mapping[str, str], view: View, now_ns: int) -> Usage:
-        total: Usage = dict.fromkeys(hard, "0")
-        for resource in (*self.counted, *(known.resource for known in view.derived(Discovery).namespaced())):
-            if not any(_is_about(name, resource) for name in hard):
-                continue
-            for obj in view.list(resource, quota["metadata"]["namespace"]):
-                if covers(quota, resource, obj):
-                    usage = usage_of(resource, obj, now_ns)
-                    total = added(total, {name: amount for name, amount in usage.items() if name in hard})
-        return total
+
+@lru_cache(QUOTA_SHAPES_MAX)
+def _limited(resources: tuple[str, ...], names: tuple[str, ...]) -> list[str]:
+    """The resources of which a quota with these names may count something."""
+    return [resource for resource in resources if any(_is_about(name, resource) for name in names)]
 
 
 def _is_about(name: str, resource: str) -> bool:

@@ -8,14 +8,14 @@ Upstream: endpointslice/{reconciler,utils}.go, endpointslice/trafficdist, endpoi
 podToEndpoint, FindPort).
 """
 
-from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-from kubesim.api.meta import key_of
+from kubesim.api.selector_index import SelectorIndex
 from kubesim.api.selectors import Selector, from_labels
 from kubesim.apiserver.requests import Object
 from kubesim.client.informer import looks_at
 from kubesim.controllers.owned_pods import ENDED, is_ready
+from kubesim.controllers.pods_by_node import PodsByNode
 from kubesim.controllers.view import SERVICE_ENDPOINTS, Caches
 
 SLICES = "endpointslices.discovery.k8s.io"
@@ -25,8 +25,7 @@ ZONE_LABEL = "topology.kubernetes.io/zone"
 TOPOLOGY_ANNOTATIONS = ("service.kubernetes.io/topology-aware-hints", "service.kubernetes.io/topology-mode")
 
 PortsKey = tuple[tuple[str, str, int, str], ...]  # name, protocol, port, appProtocol
-Labels = frozenset[tuple[str, str]]
-Member = tuple[Any, tuple[str, ...], "Facts | None"]  # a Pod's labels (the very dict), the Services that select it, its facts
+Member = tuple[tuple[str, ...], "Facts | None"]  # the Services that select a Pod, and its facts
 
 
 class Endpoint(NamedTuple):
@@ -211,15 +210,14 @@ class ServiceEndpoints:
     The signal SERVICE_ENDPOINTS says that there are such.
     """
 
-    __slots__ = ("_caches", "_members", "_memo", "_missing", "by_key", "by_namespace", "touched")
+    __slots__ = ("_caches", "_members", "_missing", "_selectors", "by_key", "touched")
 
     def __init__(self, caches: Caches) -> None:
         self.by_key: dict[str, ServiceState] = {}
-        self.by_namespace: dict[str, dict[str, ServiceState]] = {}
-        self.touched: tuple[str, ...] = ()
+        self.touched: dict[str, None] = {}
         self._caches = caches
-        self._members: dict[str, dict[str, Member]] = {}  # namespace -> Pod key -> what is known of it
-        self._memo: dict[str, dict[Labels, tuple[str, ...]]] = {}  # namespace -> label set -> Services
+        self._members: dict[str, Member] = {}  # by key, the Pods that some Service selects
+        self._selectors: SelectorIndex[str] = SelectorIndex()  # by Service key
         self._missing: dict[str, dict[str, None]] = {}  # Node that does not exist -> Pods that claim to run there
         for resource, handler in (("nodes", self.on_node), ("services", self.on_service), ("pods", self.on_pod), (SLICES, self.on_slice)):
             caches.informer(resource).add_keyed_handler(handler, while_any=self.by_key if resource == "pods" else None)
@@ -233,39 +231,26 @@ class ServiceEndpoints:
 
     def on_service(self, key: str, old: Object | None, new: Object | None) -> None:
         """A Service came, changed or went: when its selector, ports or publishing changed, all its Pods are looked at again."""
-        self.touched = (key,)
+        self.touched = {key: None}
         self._tell("services")
         known = self.by_key.get(key)
-        namespace = key.partition("/")[0]
-        if new is None or not new["spec"].get("selector") or new["spec"].get("type") == "ExternalName":
-            if known is not None:
-                del self.by_key[key], self.by_namespace[namespace][key]
-                self._forget_members(namespace)
-            return
-        if known is not None and known.service["spec"] == new["spec"] and old is not None:
+        if known is not None and old is not None and new is not None and known.service["spec"] == new["spec"]:
             known.service = new
             return
-        state = self.by_key[key] = ServiceState(new)
-        self.by_namespace.setdefault(namespace, {})[key] = state
-        self._forget_members(namespace)
-        self._adopt_slices(key, state)
-        for pod in self._caches.list("pods", namespace):
-            if state.selector.matches(pod["metadata"].get("labels") or {}):
-                self._refresh(key_of(pod), pod)
-
-    def _adopt_slices(self, key: str, state: ServiceState) -> None:
-        for slice_ in self._caches.list(SLICES, key.partition("/")[0]):
-            if is_managed(slice_) and service_key_of(slice_) == key:
-                state.show(key_of(slice_), slice_, True)
-
-    def _forget_members(self, namespace: str) -> None:
-        """The Services of a namespace have changed: who selects whom is found out again, per label set, when a Pod asks."""
-        self._memo.pop(namespace, None)
-        if not self.by_namespace.get(namespace):
-            self._members.pop(namespace, None)
-        members = self._members.get(namespace, {})
-        for key, (_, services, facts) in members.items():
-            members[key] = (None, services, facts)
+        namespace = key.partition("/")[0]
+        pods = {} if known is None else {**self._caches.selected("pods", namespace, known.selector)}
+        if new is None or not new["spec"].get("selector") or new["spec"].get("type") == "ExternalName":
+            self.by_key.pop(key, None)
+            self._selectors.remove(key)
+        else:
+            state = self.by_key[key] = ServiceState(new)
+            self._selectors.set(key, state.selector, (namespace,))
+            ours = from_labels({SERVICE_LABEL: new["metadata"]["name"], MANAGED_BY: MANAGER})
+            for slice_key, slice_ in self._caches.selected(SLICES, namespace, ours).items():
+                state.show(slice_key, slice_, True)
+            pods.update(self._caches.selected("pods", namespace, state.selector))
+        for pod_key, pod in pods.items():
+            self._refresh(pod_key, pod)
 
     # -- Pods --
 
@@ -275,9 +260,7 @@ class ServiceEndpoints:
     )  # fmt: skip
     def on_pod(self, key: str, old: Object | None, new: Object | None) -> None:
         """A Pod came, changed or went. O(its Services) when something of it that counts has changed."""
-        if not self.by_namespace.get(key.partition("/")[0]):
-            return  # no Service, nothing to know
-        self.touched = ()
+        self.touched = {}
         if new is None:
             self._drop(key)
         else:
@@ -285,50 +268,29 @@ class ServiceEndpoints:
         self._tell("pods")
 
     def _take(self, key: str, old: Object | None, new: Object) -> None:
-        metadata = new["metadata"]
-        labels = metadata.get("labels")
-        members = self._members.get(metadata.get("namespace", ""))
-        member = members.get(key) if members is not None else None
-        if member is None or members is None or member[0] is not labels or labels is None:
+        if old is None or old["metadata"].get("labels") is not new["metadata"].get("labels"):
             self._refresh(key, new)
-            return
-        if not member[1]:
-            return
-        facts = facts_of(new)
-        if facts != member[2] or (old is not None and old["spec"] is not new["spec"]):
-            members[key] = (labels, member[1], facts)
-            self._want_all(key, new, member[1], facts)
+        elif key in self._members:
+            services, before = self._members[key]
+            facts = facts_of(new)
+            if facts != before or old["spec"] is not new["spec"]:
+                self._members[key] = (services, facts)
+                self._want_all(key, new, services, facts)
 
     def _refresh(self, key: str, pod: Object) -> None:
         """Find out which Services select a Pod, and bring all its endpoints up to date."""
-        labels = pod["metadata"].get("labels")
-        namespace = pod["metadata"].get("namespace", "")
-        services = self._selecting(namespace, labels or {})
-        members = self._members.setdefault(namespace, {})
-        before = members.get(key)
-        facts = facts_of(pod) if services else None
-        members[key] = (labels, services, facts)
-        for service in before[1] if before is not None else ():
-            if service not in services:
-                self._want(key, pod, service, None)
-        self._want_all(key, pod, services, facts)
+        services = self._selectors.selecting(pod["metadata"].get("namespace", ""), pod["metadata"].get("labels") or {})
+        self._drop(key, but=services)
+        if services:
+            facts = facts_of(pod)
+            self._members[key] = (services, facts)
+            self._want_all(key, pod, services, facts)
 
-    def _drop(self, key: str) -> None:
-        members = self._members.get(key.partition("/")[0], {})
-        member = members.pop(key, None)
-        for service in member[1] if member is not None else ():
-            self._want(key, None, service, None)
-
-    def _selecting(self, namespace: str, labels: Mapping[str, str]) -> tuple[str, ...]:
-        services = self.by_namespace.get(namespace)
-        if not services:
-            return ()
-        memo = self._memo.setdefault(namespace, {})
-        label_set = frozenset(labels.items())
-        found = memo.get(label_set)
-        if found is None:
-            found = memo[label_set] = tuple(key for key, state in services.items() if state.selector.matches(labels))
-        return found
+    def _drop(self, key: str, but: tuple[str, ...] = ()) -> None:
+        services, _ = self._members.pop(key, ((), None))
+        for service in services:
+            if service not in but:
+                self._want(key, None, service, None)
 
     def _want_all(self, key: str, pod: Object, services: tuple[str, ...], facts: Facts | None) -> None:
         for service in services:
@@ -338,7 +300,7 @@ class ServiceEndpoints:
         state = self.by_key.get(service_key)
         if state is None:
             return
-        self.touched = (*self.touched, service_key)
+        self.touched[service_key] = None
         node = None
         if facts is not None and pod is not None:
             node = self._caches.get("nodes", facts.node) if facts.node else None
@@ -356,21 +318,19 @@ class ServiceEndpoints:
     @looks_at("metadata.labels")
     def on_node(self, name: str, old: Object | None, new: Object | None) -> None:
         """A Node came or changed its zone: the endpoints of Pods on it are made again."""
-        self.touched = ()
+        self.touched = {}
         waiting = self._missing.pop(name, None)
         if old is not None and new is not None and _zone_of(old) == _zone_of(new) and not waiting:
             return
-        pods = self._caches.informer("pods")
-        on_node = [key for key, pod in pods.objects.items() if pod["spec"].get("nodeName") == name] if old is not None else waiting or ()
-        for key in on_node:
-            pod = pods.objects.get(key)
+        for key in self._caches.derived(PodsByNode).on(name) if old is not None else waiting or ():
+            pod = self._caches.get("pods", key)
             if pod is not None:
                 self._refresh(key, pod)
         self._tell("nodes")
 
     def on_slice(self, key: str, old: Object | None, new: Object | None) -> None:
         """A slice of ours shows something else."""
-        self.touched = ()
+        self.touched = {}
         known = new if new is not None else old
         if known is None or not (is_managed(known) or (old is not None and is_managed(old))):
             return
@@ -386,7 +346,7 @@ class ServiceEndpoints:
                 state.show(key, new, True)
             elif old is not None:
                 state.show(key, old, False)
-        self.touched = tuple(keys)
+        self.touched = keys
         self._tell(SLICES)
 
 

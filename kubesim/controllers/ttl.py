@@ -30,7 +30,7 @@ class TtlController(ControllerBase):
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Note the size of the cluster and what it means on the node."""
         node = view.get("nodes", key)
-        count = sum(1 for _ in view.list("nodes"))
+        count = len(view.list("nodes"))
         while count < STEPS[self._step][0]:
             self._step -= 1
         while count > STEPS[self._step][1]:

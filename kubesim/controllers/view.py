@@ -4,9 +4,12 @@ Reads only. A derived view (``OwnedPods``) is built once per manager, feeds on i
 from the caches at any time: it is an index that counts.
 """
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Mapping
+from functools import partial
 from typing import Any, TypeVar
 
+from kubesim.api.meta import labels_of
+from kubesim.api.selectors import Selector
 from kubesim.apiserver.requests import Object
 from kubesim.client.informer import FIRST_SIGNAL, Informer, looks_at
 
@@ -24,6 +27,13 @@ Derived = TypeVar("Derived")
 @looks_at()
 def _namespace_of(obj: Object) -> tuple[str]:
     return (obj["metadata"].get("namespace", ""),)
+
+
+@looks_at("metadata.labels")
+def _places_of(obj: Object) -> list[str]:
+    """Its namespace, and each of its labels in that."""
+    namespace = obj["metadata"].get("namespace", "")
+    return [namespace, *[f"{namespace} {key}={value}" for key, value in labels_of(obj).items()]]
 
 
 class _Asked(dict[str, Informer]):
@@ -51,13 +61,21 @@ class Caches:
         """The object at ``namespace/name`` (or ``name``), or None. O(1)."""
         return self._informers[resource].objects.get(key)
 
-    def list(self, resource: str, namespace: str = "") -> Iterable[Object]:
+    def list(self, resource: str, namespace: str = "") -> Collection[Object]:
         """All objects of a resource, in one namespace if given, in the order they were first seen."""
         informer = self._informers[resource]
         if not namespace:
             return informer.objects.values()
         informer.add_index("namespace", _namespace_of)
         return informer.indexed("namespace", namespace).values()
+
+    def selected(self, resource: str, namespace: str, selector: Selector) -> Mapping[str, Object]:
+        """The objects of a namespace whose labels match, by key. O(objects with the rarest of the labels that it demands)."""
+        informer = self._informers[resource]
+        informer.add_index("labels", _places_of)
+        places = [f"{namespace} {key}={value}" for key, value in selector.pairs]
+        rarest = min(places, key=partial(informer.indexed_count, "labels"), default=namespace)
+        return {key: obj for key, obj in informer.indexed("labels", rarest).items() if selector.matches(labels_of(obj))}
 
     def indexed(self, resource: str, index: str, value: str) -> Mapping[str, Object]:
         """The objects whose index function gave ``value``, by key, in the order they were first seen. O(result)."""
