@@ -1,0 +1,62 @@
+"""The life of many applications (``applications.py``), and that one of them costs the same however many others there are."""
+
+import sys
+import time
+from collections import Counter
+from types import FrameType
+from typing import Any
+
+from bench import applications
+from bench.applications import NAMESPACE, PODS_EACH, STAGES
+from kubesim import Cluster
+from kubesim.testing.scripts import set_image
+
+FEW, MANY = 10, 110
+
+
+def test_life_of_applications(benchmark, scale) -> None:
+    count = scale(10, 1000)
+    cluster = applications.cluster_for(count)
+    start = time.perf_counter()
+    benchmark.pedantic(lambda: [stage(cluster, count) for stage in STAGES], rounds=1)
+    wall_seconds = time.perf_counter() - start
+    operation = f"{count:,} applications with Services, budgets, autoscalers and volumes: installed, updated, moved off nodes, deleted"
+    benchmark.extra_info.update(room="cluster", operation=operation, count=count * PODS_EACH, unit="Pods")
+    benchmark.extra_info.update(digest=cluster.digest, wall_seconds=round(wall_seconds, 3))
+
+
+def test_an_application_costs_the_same_among_many() -> None:
+    """Calls are counted, not time. A loop over all nodes, Services or claims makes hundreds more of them in one function."""
+    few, many = _calls_among(FEW), _calls_among(MANY)
+    assert many.total() > 10_000
+    assert not {name: (few[name], count) for name, count in many.items() if count > 2 * few[name] + (MANY - FEW)}
+
+
+def _calls_among(count: int) -> Counter[str]:
+    """By function, how often it is entered or calls a built-in one in the life of two more applications."""
+    cluster = applications.cluster_for(count)
+    applications.install(cluster, count)
+    cluster.run_for("2h")  # their Events have expired
+    _live(cluster, range(1000, 1002))  # whatever is made at its first use is there
+    calls: Counter[str] = Counter()
+
+    def note(frame: FrameType, event: str, argument: Any) -> None:
+        calls[frame.f_code.co_qualname] += event in ("call", "c_call")
+
+    before = sys.getprofile()
+    sys.setprofile(note)
+    try:
+        _live(cluster, range(1002, 1004))
+    finally:
+        sys.setprofile(before)
+    return calls
+
+
+def _live(cluster: Cluster, numbers: range) -> None:
+    objects = cluster.apply([obj for number in numbers for obj in applications.application(number)])
+    cluster.run_until_converged()
+    set_image(cluster, "Deployment", f"front-{numbers[0]}", applications.NEW_IMAGE, NAMESPACE)
+    cluster.run_until_converged()
+    for obj in objects:
+        cluster.delete(obj["kind"], obj["metadata"]["name"], NAMESPACE)
+    cluster.run_until_converged()
