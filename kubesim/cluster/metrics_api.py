@@ -12,7 +12,7 @@ from kubesim.api import selectors
 from kubesim.api.errors import not_found
 from kubesim.api.meta import labels_of
 from kubesim.apiserver.registry import no_such_method, no_such_resource
-from kubesim.controllers.horizontal_pod_autoscaler import annotated_usage, used_by_containers
+from kubesim.controllers.horizontal_pod_autoscaler.usage import annotated_usage, used_by_containers
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import format_time
 
@@ -79,8 +79,7 @@ class MetricsApi:
 
     def _containers(self, pod: Object) -> list[Object]:
         used, containers = used_by_containers(pod, self._objects.kernel.now_ns), pod["spec"]["containers"]
-        by_name = {containers[0]["name"]: used.get("", {}), **used}
-        return [{"name": each["name"], "usage": quantities(by_name.get(each["name"], {}))} for each in containers]
+        return [{"name": each["name"], "usage": quantities(used.get(each["name"], {}))} for each in containers]
 
     def _used_by_nodes(self) -> Mapping[str, Mapping[str, int]]:
         """What the Pods of each node use. O(Pods)."""

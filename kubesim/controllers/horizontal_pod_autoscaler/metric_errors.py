@@ -21,15 +21,15 @@ def source_of(metric: Object) -> Object:
 
 def kind_of(goal: Object) -> str:
     """What a resource metric with this target is called."""
-    return "utilization" if goal["type"] == "Utilization" else "usage"
+    return "usage" if "averageValue" in goal else "utilization"
 
 
-def no_usage(name: str, goal: Object, view: View) -> str:
+def no_usage(name: str, view: View) -> str:
     """Why nothing is known of the usage of a resource: there is no metrics server, or it knows nothing."""
     why = "no metrics returned from resource metrics API"
     if view.get("apiservices.apiregistration.k8s.io", RESOURCE_API) is None:
         why = f"unable to fetch metrics from resource metrics API: {NOT_SERVED} (get pods.metrics.k8s.io)"
-    return f"failed to get {name} {kind_of(goal)}: unable to get metrics for resource {name}: {why}"
+    return f"unable to get metrics for resource {name}: {why}"
 
 
 def not_served(metric: Object, namespace: str) -> str:

@@ -1,0 +1,326 @@
+"""The HorizontalPodAutoscaler: as many Pods as the usage of those that are there asks for, within bounds, not too fast.
+
+A usage model says what Pods use (``usage.py``), each metric asks for a number of them (``replicas.py``), and the largest is held back by
+the behaviours (``behaviour.py``). Resource and container metrics are served; Pods, Object and External metrics have no source.
+
+Upstream: pkg/controller/podautoscaler (horizontal.go, replica_calculator.go). It looks every 15 s; here a look that can change nothing
+by itself waits for a change of the Pods or the target.
+"""
+
+from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
+from typing import NamedTuple
+
+from kubesim.api.conditions import set_condition
+from kubesim.api.errors import ApiError
+from kubesim.api.kinds import KINDS
+from kubesim.api.meta import key_of, labels_of
+from kubesim.api.selector_index import SelectorIndex
+from kubesim.api.selectors import Selector, from_labels, from_object
+from kubesim.apiserver.requests import Object, Request, update
+from kubesim.client.informer import IndexFunction, looks_at, only_while_any
+from kubesim.controllers.contract import DONE, Burst, ControllerBase, EventIntent, Intent, Mapper, Result, View, own_key
+from kubesim.controllers.horizontal_pod_autoscaler.behaviour import MESSAGES, PERIOD_NS, History, is_tolerated
+from kubesim.controllers.horizontal_pod_autoscaler.metric_errors import first_words, kind_of, no_usage, not_served, source_of
+from kubesim.controllers.horizontal_pod_autoscaler.replicas import (
+    Amounts,
+    NoMetric,
+    asked_for,
+    counts_later,
+    in_thousandths,
+    lasting_containers,
+)
+from kubesim.controllers.horizontal_pod_autoscaler.usage import Usage, changes_later, used_by_containers
+from kubesim.controllers.owned_pods import ENDED
+from kubesim.kernel.time import format_time
+
+RESOURCE = "horizontalpodautoscalers.autoscaling"
+SCALED = ("deployments.apps", "replicasets.apps", "replicationcontrollers", "statefulsets.apps")
+AMBIGUOUS = "AmbiguousSelector"
+UNKNOWN: Object = {"type": ""}  # how the status shows a metric that could not be had
+
+
+class Proposal(NamedTuple):
+    """What a metric asks for, and how it is shown in the status; ``error`` if it cannot be had."""
+
+    replicas: int
+    current: Object
+    error: str = ""
+
+
+@looks_at("spec")
+def by_target(autoscaler: Object) -> tuple[str, ...]:
+    """Index function: the kind and key of what an autoscaler scales."""
+    reference = autoscaler["spec"]["scaleTargetRef"]
+    return (f"{reference['kind']} {autoscaler['metadata']['namespace']}/{reference['name']}",)
+
+
+@looks_at("status.conditions")
+def rivalled(autoscaler: Object) -> tuple[str, ...]:
+    """Index function: the namespace of an autoscaler whose status says that another one selects the same Pods."""
+    conditions = (autoscaler.get("status") or {}).get("conditions") or ()
+    return (autoscaler["metadata"]["namespace"],) if any(condition.get("reason") == AMBIGUOUS for condition in conditions) else ()
+
+
+@only_while_any(RESOURCE)
+@looks_at("spec")
+def target_to_autoscalers(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
+    """The autoscalers of a workload whose size or selector has changed."""
+    obj = new if new is not None else old
+    if obj is None or (old and new and all(old["spec"].get(field) == new["spec"].get(field) for field in ("replicas", "selector"))):
+        return ()
+    return view.indexed(RESOURCE, "target", f"{obj['kind']} {key_of(obj)}")
+
+
+class HorizontalController(ControllerBase):
+    """Reconciles HorizontalPodAutoscalers by ``namespace/name``."""
+
+    name = "horizontal-pod-autoscaler-controller"
+    component = "horizontal-pod-autoscaler"
+    resource = RESOURCE
+    watches: Mapping[str, Mapper] = {}
+    indexes: Mapping[str, Mapping[str, IndexFunction]] = {RESOURCE: {"target": by_target, "rivalled": rivalled}}
+    late_ns = PERIOD_NS
+
+    def __init__(self, usage: Usage = used_by_containers) -> None:
+        self.usage = usage
+        self.histories: dict[str, History] = {}
+        self.targets: SelectorIndex[str] = SelectorIndex()  # by key what the target selects, once metrics were asked for
+        self.late_watches = {RESOURCE: self._on_autoscaler, **dict.fromkeys(SCALED, target_to_autoscalers), "pods": self._on_pod}
+
+    def reconcile(self, key: str, view: View, now_ns: int) -> Result:
+        """Look at an autoscaler, not sooner than a period after the last time. O(its Pods)."""
+        autoscaler = view.get(RESOURCE, key)
+        if autoscaler is None:
+            self.histories.pop(key, None)
+            self.targets.remove(key)
+            return DONE
+        if key in self.histories and (left_ns := self.histories[key].now_ns + PERIOD_NS - now_ns) > 0:
+            return Result((), left_ns)
+        return _Look(self, key, autoscaler, view, now_ns).result()
+
+    def selecting(self, pods: Iterable[Object]) -> list[str]:
+        """The keys of the autoscalers whose targets select one of these Pods."""
+        different = {id(labels_of(pod)): pod for pod in pods}.values()  # those of a template share their labels
+        return list({key: None for pod in different for key in self.targets.selecting(pod["metadata"]["namespace"], labels_of(pod))})
+
+    def _on_autoscaler(self, view: View, old: Object | None, new: Object | None) -> Iterable[str]:
+        """An autoscaler; when it goes, scales something else or has met a rival also those that are its rivals, or may have been."""
+        (own,) = own_key(view, old, new)
+        selector, namespace = self.targets.selectors.get(own), own.partition("/")[0]
+        if selector is None or (old and new and by_target(old) == by_target(new) and rivalled(old) == rivalled(new)):
+            return (own,)
+        return (own, *self.selecting(view.selected("pods", namespace, selector).values()), *view.indexed(RESOURCE, "rivalled", namespace))
+
+    @only_while_any(RESOURCE)
+    @looks_at("metadata.annotations", "metadata.labels", "metadata.deletionTimestamp", "spec", "status.phase", "status.conditions")
+    def _on_pod(self, view: View, old: Object | None, new: Object | None) -> Iterable[str]:
+        """The autoscalers of a Pod that came, went, or changed its readiness, what it asks for or what it uses."""
+        return self.selecting(filter(None, (old, new)))
+
+
+class _Look:
+    """One look at one autoscaler."""
+
+    def __init__(self, controller: HorizontalController, key: str, autoscaler: Object, view: View, now_ns: int) -> None:
+        self.controller = controller
+        self.key = key
+        self.autoscaler = autoscaler
+        self.spec: Object = autoscaler["spec"]
+        self.view = view
+        self.now_ns = now_ns
+        self.status: Object = {**(autoscaler.get("status") or {})}
+        self.conditions: Sequence[Object] = self.status.get("conditions") or []
+        self.intents: list[Intent] = []
+        self.is_moving = False  # time alone may lead to something else
+
+    def result(self) -> Result:
+        """The rescale if there is one, and the status."""
+        reference = self.spec["scaleTargetRef"]
+        target = self._target(reference)
+        if target is None:
+            return Result(self.without_target(reference))
+        self.condition("AbleToScale", "True", "SucceededGetScale", "the HPA controller was able to get the target's current scale")
+        current = target["spec"].get("replicas", 1)
+        self.history = self.controller.histories.setdefault(self.key, History(current, self.now_ns))
+        self.history.look(self.now_ns)
+        self.status |= {"currentReplicas": current, "currentMetrics": None}  # metrics are those of this look, if it gets that far
+        low, high = self.spec.get("minReplicas") or 1, self.spec["maxReplicas"]
+        reason = ""
+        if current == 0:
+            desired = 0
+            self.condition("ScalingActive", "False", "ScalingDisabled", "scaling is disabled since the replica count of the target is zero")
+        elif current > high:
+            desired, reason = high, "Current number of replicas above Spec.MaxReplicas"
+        elif current < low:
+            desired, reason = low, "Current number of replicas below Spec.MinReplicas"
+        else:
+            proposed = self.propose(target, current)
+            if proposed is None:
+                self.status["desiredReplicas"] = self.status.get("desiredReplicas", 0)
+                return self.unchanged()
+            desired, reason = proposed
+        self.status["desiredReplicas"] = desired
+        if desired == current:
+            return self.unchanged()
+        self.intents.append(self.rescale(target, current, desired, reason))
+        return Result(self.intents, PERIOD_NS)
+
+    def unchanged(self) -> Result:
+        """The end of a look that leaves the target as it is."""
+        return Result([*self.intents, *self.written()], PERIOD_NS if self.is_moving else None)
+
+    def _target(self, reference: Object) -> Object | None:
+        namespace = self.autoscaler["metadata"]["namespace"]
+        kind = KINDS.find_gvk(reference["apiVersion"], reference["kind"]) if reference.get("apiVersion") else None
+        if kind is None or kind.resource not in SCALED:
+            return None
+        self.resource = kind.resource
+        return self.view.get(kind.resource, f"{namespace}/{reference['name']}")
+
+    def without_target(self, reference: Object) -> Sequence[Intent]:
+        """Ask the apiserver for the scale that is not there, and tell what it says."""
+        kind = KINDS.find_gvk(reference.get("apiVersion", ""), reference["kind"])
+        if kind is None:
+            group = reference.get("apiVersion", "").rpartition("/")[0]
+            return self.unscaled(f'no matches for kind "{reference["kind"]}" in group "{group}"')
+        request = Request("get", kind.resource, self.autoscaler["metadata"]["namespace"], reference["name"], subresource="scale")
+        return [Burst([request], on_failure=lambda error: self.unscaled(error.message), expected=("NotFound",))]
+
+    def unscaled(self, why: str) -> Sequence[Intent]:
+        """Say why the target has no scale."""
+        self.condition("AbleToScale", "False", "FailedGetScale", f"the HPA controller was unable to get the target's current scale: {why}")
+        return [EventIntent(self.autoscaler, "Warning", "FailedGetScale", why), *self.written()]
+
+    # -- metrics --
+
+    def propose(self, target: Object, current: int) -> tuple[int, str] | None:
+        """The replicas that metrics and behaviours ask for, and why; None when no metric can be had."""
+        selector = target["spec"].get("selector") or {}
+        matches: Selector = from_object(selector) if "matchLabels" in selector or "matchExpressions" in selector else from_labels(selector)
+        pods = list(self.view.selected("pods", target["metadata"]["namespace"], matches).values())
+        if self.is_ambiguous(matches, pods):
+            return None
+        self.is_moving = any(changes_later(pod, self.now_ns) or counts_later(pod, self.now_ns) for pod in pods if not _has_ended(pod))
+        proposals = [(metric, self.by_metric(metric, pods, current)) for metric in self.spec.get("metrics") or ()]
+        good = [(metric, found) for metric, found in proposals if not found.error]
+        self.status["currentMetrics"] = [found.current for _, found in proposals] or None
+        failed = [(metric, f"FailedGet{metric['type']}Metric", found.error) for metric, found in proposals if found.error]
+        self.intents += [EventIntent(self.autoscaler, "Warning", reason, error) for _, reason, error in failed]
+        best = max(good, key=lambda each: each[1].replicas, default=None)
+        if best is None or (failed and best[1].replicas < current):
+            metric, reason, bad = failed[0]
+            text = f"the HPA was unable to compute the replica count: {bad}"
+            self.condition("ScalingActive", "False", reason, text)
+            count = f"{len(failed)} invalid out of {len(proposals)}"
+            text = f"invalid metrics ({count}), first error is: {first_words(metric)}: {bad}"
+            self.intents.append(EventIntent(self.autoscaler, "Warning", "FailedComputeMetricsReplicas", text))
+            return None
+        named = _metric_name(best[0])
+        text = f"the HPA was able to successfully calculate a replica count from {named}"
+        self.condition("ScalingActive", "True", "ValidMetricFound", text)
+        wanted = best[1].replicas
+        reason = f"{named} above target" if wanted > current else "All metrics below target" if wanted < current else ""
+        return self.behave(current, wanted), reason
+
+    def is_ambiguous(self, selector: Selector, pods: Sequence[Object]) -> bool:
+        """Whether another autoscaler's target selects some of the Pods too; then neither scales, and says so."""
+        self.controller.targets.set(self.key, selector, (self.autoscaler["metadata"]["namespace"],))
+        rivals = [key for key in self.controller.selecting(pods) if self.view.get(RESOURCE, key) is not None]
+        if len(rivals) < 2:
+            return False
+        text = f"pods by selector {selector} are controlled by multiple HPAs: [{' '.join(sorted(rivals))}]"
+        self.condition("ScalingActive", "False", AMBIGUOUS, text)
+        for reason in (AMBIGUOUS, "FailedComputeMetricsReplicas"):
+            self.intents.append(EventIntent(self.autoscaler, "Warning", reason, text))
+        return True
+
+    def by_metric(self, metric: Object, pods: Sequence[Object], current: int) -> Proposal:
+        """What one metric asks for."""
+        if metric["type"] not in ("Resource", "ContainerResource"):
+            return Proposal(0, UNKNOWN, not_served(metric, self.autoscaler["metadata"]["namespace"]))
+        source, field = source_of(metric), "resource" if metric["type"] == "Resource" else "containerResource"
+        try:
+            replicas, value = asked_for(source, pods, self.used(source, pods), current, partial(is_tolerated, self.spec), self.now_ns)
+        except NoMetric as why:
+            return Proposal(0, UNKNOWN, f"failed to get {source['name']} {kind_of(source['target'])}: {why}")
+        named = {key: source[key] for key in ("name", "container") if key in source}
+        return Proposal(replicas, {"type": metric["type"], field: {**named, "current": value}})
+
+    def used(self, source: Object, pods: Sequence[Object]) -> Amounts:
+        """What the Pods, or one container of each, use of a resource, as far as they tell of it. Raises NoMetric if none does."""
+        resource, found = source["name"], {}
+        for pod in pods:
+            usage = {} if _has_ended(pod) else self.controller.usage(pod, self.now_ns)
+            meant = [usage.get(each["name"], {}) for each in lasting_containers(pod) if source.get("container") in (None, each["name"])]
+            if meant and any(resource in amounts for amounts in usage.values()):
+                found[pod["metadata"]["name"]] = in_thousandths(resource, sum(amounts.get(resource, 0) for amounts in meant))
+        if not found:
+            raise NoMetric(no_usage(resource, self.view))
+        return found
+
+    def behave(self, current: int, wanted: int) -> int:
+        """The recommendation, stabilized, rate-limited and bounded."""
+        stable, reason = self.history.stabilized(self.spec, current, wanted)
+        self.condition("AbleToScale", "True", reason, MESSAGES[reason])
+        desired, reason = self.history.limited(self.spec, current, stable)
+        self.condition("ScalingLimited", str(desired != stable), reason, MESSAGES[reason])
+        self.is_moving |= stable != wanted or (desired != stable and self.history.counts_changes(self.spec))
+        return desired
+
+    # -- writes --
+
+    def rescale(self, target: Object, current: int, desired: int, reason: str) -> Intent:
+        """Set the target's scale, then say so."""
+        metadata = target["metadata"]
+        scale = {
+            "kind": "Scale",
+            "apiVersion": "autoscaling/v1",
+            "metadata": {"name": metadata["name"], "namespace": metadata["namespace"]},
+        }
+        request = Request(
+            "update", self.resource, metadata["namespace"], metadata["name"], {**scale, "spec": {"replicas": desired}}, "scale"
+        )
+
+        def done(_: Object) -> Sequence[Intent]:
+            message = f"the HPA controller was able to update the target scale to {desired}"
+            self.condition("AbleToScale", "True", "SucceededRescale", message)
+            self.status["lastScaleTime"] = format_time(self.now_ns)
+            self.history.scaled(desired - current)
+            event = EventIntent(self.autoscaler, "Normal", "SuccessfulRescale", f"New size: {desired}; reason: {reason}")
+            return [event, *self.written()]
+
+        def failed(error: ApiError) -> Sequence[Intent]:
+            message = f"the HPA controller was unable to update the target scale: {error.message}"
+            self.condition("AbleToScale", "False", "FailedUpdateScale", message)
+            text = f"New size: {desired}; reason: {reason}; error: {error.message}"
+            return [EventIntent(self.autoscaler, "Warning", "FailedRescale", text), *self.written()]
+
+        return Burst([request], on_success=done, on_failure=failed)
+
+    def condition(self, type_: str, status: str, reason: str, message: str) -> None:
+        """Set a condition."""
+        condition = {"type": type_, "status": status, "reason": reason, "message": message}
+        self.conditions = set_condition(self.conditions, condition, format_time(self.now_ns))
+
+    def written(self) -> list[Intent]:
+        """The status, if it says something else."""
+        fields = ("observedGeneration", "lastScaleTime", "currentReplicas", "desiredReplicas", "currentMetrics")
+        status = {field: self.status[field] for field in fields if field in self.status}
+        status.setdefault("currentMetrics", None)
+        status["conditions"] = list(self.conditions)
+        return [] if status == self.autoscaler.get("status") else [update(RESOURCE, {**self.autoscaler, "status": status}, "status")]
+
+
+def _has_ended(pod: Object) -> bool:
+    return pod["status"].get("phase") in ENDED
+
+
+def _metric_name(metric: Object) -> str:
+    source = source_of(metric)
+    if "averageValue" in source["target"]:
+        return f"{source['name']} resource"
+    return f"{source['name']} {'container ' if 'container' in source else ''}resource utilization (percentage of request)"
+
+
+CONTROLLER = HorizontalController

@@ -1,0 +1,108 @@
+"""What becomes of a recommendation: held back by the recent ones, then by the rate of change, then by the bounds.
+
+Without ``behavior`` the highest recommendation of five minutes counts, and a look at most doubles the Pods (or makes them four). With it
+each direction has a window, and policies of so many Pods or percent in a period.
+
+Upstream: pkg/controller/podautoscaler/horizontal.go (normalizeDesiredReplicas, normalizeDesiredReplicasWithBehaviors).
+"""
+
+from math import ceil
+
+from kubesim.api import quantity
+from kubesim.api.kinds.horizontalpodautoscaler import PERIOD_SECONDS_MAX
+from kubesim.apiserver.requests import Object
+from kubesim.kernel.time import SECOND
+
+PERIOD_NS = 15 * SECOND  # from one look to the next
+DOWN_WINDOW_SECONDS = 300
+TOLERANCE = "0.1"
+UP, DOWN = "scaleUp", "scaleDown"
+MESSAGES = {
+    "ReadyForNewScale": "recommended size matches current size",
+    "ScaleUpStabilized": "recent recommendations were lower than current one, applying the lowest recent recommendation",
+    "ScaleDownStabilized": "recent recommendations were higher than current one, applying the highest recent recommendation",
+    "DesiredWithinRange": "the desired count is within the acceptable range",
+    "ScaleUpLimit": "the desired replica count is increasing faster than the maximum scale rate",
+    "ScaleDownLimit": "the desired replica count is decreasing faster than the maximum scale rate",
+    "TooManyReplicas": "the desired replica count is more than the maximum replica count",
+    "TooFewReplicas": "the desired replica count is less than the minimum replica count",
+}
+
+
+def is_tolerated(spec: Object, ratio: float) -> bool:
+    """Whether a ratio of usage and target is too near to 1 to act on."""
+    down, up = (quantity.parse(quantity.as_text(_rules(spec, way).get("tolerance", TOLERANCE))).nanos / quantity.NANO for way in (DOWN, UP))
+    return 1 - down <= ratio <= 1 + up
+
+
+def _rules(spec: Object, way: str) -> Object:
+    return (spec.get("behavior") or {}).get(way) or {}
+
+
+class History:
+    """What one autoscaler has recommended and changed of late. The size that it finds counts as its first recommendation."""
+
+    __slots__ = ("_changes", "_recommended", "_stands", "now_ns")
+
+    def __init__(self, current: int, now_ns: int) -> None:
+        self.now_ns = now_ns  # of the last look
+        self._recommended = [(now_ns, current)]
+        self._stands = False  # whether the last look came to a recommendation
+        self._changes: list[tuple[int, int]] = []  # when, and by how many
+
+    def look(self, now_ns: int) -> None:
+        """Begin a look. Those that were left out since the last one, because nothing had changed, would have recommended the same."""
+        if self._stands:
+            self._recommended[-1] = (now_ns - PERIOD_NS, self._recommended[-1][1])
+        self.now_ns, self._stands = now_ns, False
+
+    def scaled(self, change: int) -> None:
+        """Note that the target has so many Pods more now."""
+        self._changes = [*self._recent(self._changes, PERIOD_SECONDS_MAX), (self.now_ns, change)]
+
+    def stabilized(self, spec: Object, current: int, wanted: int) -> tuple[int, str]:
+        """Note a recommendation; return what the windows make of it, and the reason of the condition AbleToScale."""
+        up_seconds = _rules(spec, UP).get("stabilizationWindowSeconds", 0)
+        down_seconds = _rules(spec, DOWN).get("stabilizationWindowSeconds", DOWN_WINDOW_SECONDS)
+        lowest = min([wanted, *(count for _, count in self._recent(self._recommended, up_seconds))])
+        highest = max([wanted, *(count for _, count in self._recent(self._recommended, down_seconds))])
+        self._recommended = [*self._recent(self._recommended, max(up_seconds, down_seconds)), (self.now_ns, wanted)]
+        self._stands = True
+        stable = min(max(current, lowest), highest) if spec.get("behavior") else highest
+        return stable, "ReadyForNewScale" if stable == wanted else "ScaleUpStabilized" if stable < wanted else "ScaleDownStabilized"
+
+    def limited(self, spec: Object, current: int, wanted: int) -> tuple[int, str]:
+        """What rates and bounds leave of a size, and the reason of the condition ScalingLimited."""
+        low, high = spec.get("minReplicas") or 1, spec["maxReplicas"]
+        if spec.get("behavior"):
+            least, most = self._farthest(_rules(spec, DOWN), current, -1), self._farthest(_rules(spec, UP), current, 1)
+        else:
+            least, most = 0, max(2 * current, 4)
+        if wanted > min(most, high):
+            return (most, "ScaleUpLimit") if most < high else (high, "TooManyReplicas")
+        if wanted < max(least, low):
+            return (least, "ScaleDownLimit") if least > low else (low, "TooFewReplicas")
+        return wanted, "DesiredWithinRange"
+
+    def counts_changes(self, spec: Object) -> bool:
+        """Whether a policy is going to allow something else, once an earlier change has left its period."""
+        policies = [policy for way in (UP, DOWN) for policy in _rules(spec, way).get("policies", ())]
+        return any(self._recent(self._changes, policy["periodSeconds"]) for policy in policies)
+
+    def _farthest(self, rules: Object, current: int, sign: int) -> int:
+        """The size up to which, or down to which, the policies of a direction let it go now."""
+        if rules["selectPolicy"] == "Disabled":
+            return current
+        steps = [sign * (self._allowed(policy, current, sign) - current) for policy in rules["policies"]]
+        return current + sign * max(0, min(steps) if rules["selectPolicy"] == "Min" else max(steps))
+
+    def _allowed(self, policy: Object, current: int, sign: int) -> int:
+        """From the size at the start of the period: ± Pods, or × (1 ± percent / 100) in float64, rounded away from it."""
+        start = current - sum(change for _, change in self._recent(self._changes, policy["periodSeconds"]))
+        step: int = sign * policy["value"]
+        if policy["type"] == "Pods":
+            return start + step
+        return ceil(start * (1 + step / 100)) if sign > 0 else int(start * (1 + step / 100))
+
+    def _recent(self, entries: list[tuple[int, int]], seconds: int) -> list[tuple[int, int]]:
+        return [entry for entry in entries if entry[0] > self.now_ns - seconds * SECOND]
