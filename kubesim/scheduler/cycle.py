@@ -89,7 +89,7 @@ class SignatureState:
         self._node_position = table.node_log.end
         self._pod_position = table.pod_log.end
         self._diagnosis: tuple[tuple[int, int], Diagnosis] | None = None
-        self.memo: dict[Any, Any] = {}  # what plugins keep with the state; gone when it is built anew
+        self.memo: dict[Any, Any] = {}  # what plugins keep with the state; gone when it is built anew, or a filter asked anew
         self._pre_filter()
         self._domains = Domains(table)
         self._group_filters()
@@ -380,6 +380,7 @@ class SignatureState:
             return NOTHING_CHANGED
         if self.pre_filter is not None:
             return None
+        self.memo.clear()
         for watched in moved:
             outcome = watched.plugin.pre_filter(self.pod)
             if watched.index < 0 or not isinstance(outcome, Prepared) or outcome.node_names is not None:
@@ -528,9 +529,9 @@ class SignatureState:
         rows = list(dict.fromkeys(log.entries[self._diagnosis[0][1] - log.start :]))
         if len(rows) * CHANGED_ROWS_SHARE > self.table.row_count or not all(map(self.is_decided_by_kernels, rows)):
             return None
-        return self._diagnosis[1].changed({row: self._verdict(row) for row in rows})
+        return self._diagnosis[1].changed({row: self.verdict(row) for row in rows})
 
-    def _verdict(self, row: int) -> tuple[int, int]:
+    def verdict(self, row: int) -> tuple[int, int]:
         """(filter, code) of a row that kernels decide about."""
         for index, (plugin, _) in enumerate(self.filters):
             for asked, _, kernel in self.kernels_of_filters:

@@ -16,10 +16,9 @@ from kubesim.scheduler.cycle import SignatureState
 from kubesim.scheduler.nominator import Nominator
 from kubesim.scheduler.objects import Objects
 from kubesim.scheduler.pod_facts import PodInfo
-from kubesim.scheduler.preemption import NO_VICTIMS, Candidate, importance, split_by_budgets
-from kubesim.scheduler.trial import Trial
+from kubesim.scheduler.preemption import BUDGETS, NO_VICTIMS, Candidate, importance, split_by_budgets
+from kubesim.scheduler.trial import Trial, add_amounts
 
-BUDGETS = "poddisruptionbudgets"
 UNKNOWN, CANDIDATE, REJECTED = 0, 1, 2
 CLASSES_MAX = 4096
 WINDOW_FACTOR = 2  # a search looks at so many times the rows that it needs, then at so many times as many
@@ -142,9 +141,13 @@ class DryRuns:
         return kind
 
     def _outcome(self, pod: PodInfo, row: int) -> Candidate | Rejection:
-        name = self._table.names[row] or ""
-        is_promised = bool(len(self._nominator)) and bool(self._nominator.before(pod, name))
-        return self._in_amounts(pod, row) if self._state.is_decided_by_kernels(row) and not is_promised else self._on_table(pod, row)
+        if not self._state.is_decided_by_kernels(row):
+            return self._on_table(pod, row)
+        promised = self._nominator.before(pod, self._table.names[row] or "")
+        add_amounts(self._table, row, promised, 1)
+        outcome = self._in_amounts(pod, row)
+        add_amounts(self._table, row, promised, -1)
+        return outcome
 
     def _lower(self, pod: PodInfo, row: int) -> list[PodInfo]:
         return [info for info in self._table.pods[row].values() if info.facts.priority < pod.facts.priority]
@@ -188,13 +191,11 @@ class DryRuns:
             return NO_VICTIMS
         table, kernels = self._table, self._state.kernels_of_filters
         rows = table.rows
-        for info in lower:
-            rows.add(row, table.demand(info.facts), -1)
+        add_amounts(table, row, lower, -1)
         for plugin, kept, kernel in kernels:
             code = kernel.at(row)
             if code:
-                for info in lower:
-                    rows.add(row, table.demand(info.facts))
+                add_amounts(table, row, lower, 1)
                 return plugin.rejection(kept, code)
         violating, others = split_by_budgets(sorted(lower, key=importance), self._objects)
         victims: list[PodInfo] = []
@@ -207,6 +208,5 @@ class DryRuns:
                     rows.add(row, demand, -1)
                     victims.append(info)
                     violation_count += group is violating
-        for info in victims:
-            rows.add(row, table.demand(info.facts))
+        add_amounts(table, row, victims, 1)
         return self._candidate(row, victims, violation_count)

@@ -30,7 +30,7 @@ from kubesim.scheduler.objects import Objects
 from kubesim.scheduler.pod_facts import FactsMemo, PodInfo
 from kubesim.scheduler.profile import SEEDED, SchedulerConfig, default_profile
 from kubesim.scheduler.sampling import ALL, Sampler
-from kubesim.scheduler.trial import Trial, closed_by_nominated
+from kubesim.scheduler.trial import Trial, closed_by_nominated, is_promised_away
 from kubesim.scheduler.waiting_pods import WaitingPod, WaitingPods
 
 Object = dict[str, Any]
@@ -287,7 +287,7 @@ class SchedulingEngine:
         if failure:
             return Decision(info, FAILED, message=failure)
         plain = state
-        if self._is_promised_away(info, state):
+        if len(self.nominator) and is_promised_away(state, info, self.nominator):
             state = self._with_nominated(info, state)
         percentage = self._percentages.get(info.facts.scheduler_name, ALL) if self._sampler is not None else ALL
         if percentage == ALL or self._sampler is None:
@@ -321,23 +321,10 @@ class SchedulingEngine:
         trial.restore()
         return found is None
 
-    def _is_promised_away(self, info: PodInfo, state: SignatureState) -> bool:
-        """Whether other Pods' nominations close a row that is open otherwise; else they change reasons, but no choice.
-        O(nominated nodes), and a trial for each that is open."""
-        nominator, find, ranking = self.nominator, self.table.find, state.ranking
-        if not len(nominator):
-            return False
-        names = [name for name in nominator.nodes() if (row := find(name)) >= 0 and ranking[row] >= 0]
-        if not names:
-            return False
-        state.update_filters()
-        return bool(closed_by_nominated(state, info, nominator, names))
-
     def _with_nominated(self, info: PodInfo, state: SignatureState) -> SignatureState:
         """The state that respects other Pods' nominations; the same one where they change nothing."""
         if not len(self.nominator):
             return state
-        state.update_filters()
         closed = closed_by_nominated(state, info, self.nominator)
         return SignatureState(state.framework, info, closed) if closed else state
 

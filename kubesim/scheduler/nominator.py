@@ -11,14 +11,16 @@ from kubesim.scheduler.pod_facts import PodInfo
 class Nominator(dict[str, str]):
     """The node of each promise by the Pod's uid, and the Pods by node name; every operation is O(1) or O(the node's nominations)."""
 
-    __slots__ = ("_by_node",)
+    __slots__ = ("_by_node", "version")
 
     def __init__(self) -> None:
         self._by_node: dict[str, dict[str, PodInfo]] = {}
+        self.version = 0  # moves with every change
 
     def add(self, info: PodInfo, node_name: str) -> None:
         """Promise a node to a Pod, in place of another promise."""
         self.remove(info.uid)
+        self.version += 1
         self[info.uid] = node_name
         self._by_node.setdefault(node_name, {})[info.uid] = info
 
@@ -26,6 +28,7 @@ class Nominator(dict[str, str]):
         """Take a promise back; unknown Pods are ignored."""
         node_name = self.pop(uid, None)
         if node_name is not None:
+            self.version += 1
             pods = self._by_node[node_name]
             del pods[uid]
             if not pods:

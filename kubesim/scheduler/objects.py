@@ -7,7 +7,7 @@ from collections.abc import Callable, Hashable, Iterator, Mapping
 from typing import Any
 
 from kubesim.api.selector_index import SelectorIndex
-from kubesim.api.selectors import from_labels
+from kubesim.api.selectors import Selector, from_labels, from_object
 
 Object = dict[str, Any]
 Groups = dict[Hashable, dict[str, Object]]  # objects by what they have in common, then by key
@@ -28,20 +28,21 @@ RESOURCES = (*SIGNATURE_RESOURCES, *STORAGE_RESOURCES, *DEVICE_RESOURCES, "poddi
 CLUSTER_SCOPED = frozenset(
     ("namespaces", "persistentvolumes", "storageclasses", "csinodes", "csidrivers", "volumeattachments", "deviceclasses", "resourceslices")
 )
+SELECTING: dict[str, Callable[[Any], Selector]] = {"services": from_labels, "poddisruptionbudgets": from_object}
 NAMESPACE_LABEL = "kubernetes.io/metadata.name"
 
 
 class Objects:
     """Objects by resource and "namespace/name" (or name); every operation is O(1)."""
 
-    __slots__ = ("_assumed", "_by_resource", "_groups", "_version", "services", "signature_version")
+    __slots__ = ("_assumed", "_by_resource", "_groups", "_version", "selectors", "signature_version")
 
     def __init__(self) -> None:
         self._by_resource: dict[str, dict[str, Object]] = {}
         self._version: dict[str, int] = {}
         self._assumed: dict[tuple[str, str], tuple[Object, Object]] = {}  # (resource, key) -> (as assumed, as it was)
         self._groups: dict[str, dict[Callable[[Object], Hashable], Groups]] = {}  # by resource, and what they are grouped by
-        self.services: SelectorIndex[str] = SelectorIndex()  # by key
+        self.selectors: dict[str, SelectorIndex[str]] = {resource: SelectorIndex() for resource in SELECTING}  # of Pods, by key
         self.signature_version = 0  # moves when a Pod's signature may have changed
 
     def set(self, resource: str, obj: Object) -> None:
@@ -87,10 +88,10 @@ class Objects:
                     del groups[group_of(old)]
             if new is not None:
                 groups.setdefault(group_of(new), {})[key] = new
-        if resource == "services":
-            self.services.remove(key)
-            if new is not None and (selector := _seen(resource, new)):
-                self.services.set(key, from_labels(selector), (key.partition("/")[0],))
+        if resource in SELECTING:
+            self.selectors[resource].remove(key)
+            if new is not None and (selector := (new.get("spec") or {}).get("selector")):
+                self.selectors[resource].set(key, SELECTING[resource](selector), (key.partition("/")[0],))
 
     def _moved(self, resource: str) -> None:
         self._version[resource] = self._version.get(resource, 0) + 1

@@ -4,13 +4,13 @@ Upstream: pkg/scheduler/framework/preemption/preemption.go, plugins/defaultpreem
 """
 
 from collections.abc import Sequence
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
-from kubesim.api import selectors
 from kubesim.scheduler.contract import Rejection
 from kubesim.scheduler.objects import Objects
 from kubesim.scheduler.pod_facts import PodInfo
 
+BUDGETS = "poddisruptionbudgets"
 PRIORITY_OFFSET = 2**31  # makes every priority positive, so that fewer victims have the lower sum
 WHOLE_SECONDS = 19  # characters
 NO_START = "9999-12-31T23:59:59Z"  # a Pod that has not started counts as starting now
@@ -47,33 +47,19 @@ def importance(info: PodInfo) -> tuple[int, str]:
 
 def split_by_budgets(pods: Sequence[PodInfo], objects: Objects) -> tuple[list[PodInfo], list[PodInfo]]:
     """(those whose eviction would violate a disruption budget, the others), each in the given order."""
-    budgets = [_Budget(budget) for budget in objects.all("poddisruptionbudgets")]
+    budgets = objects.selectors[BUDGETS]
+    left: dict[str, int] = {}  # by budget
     violating: list[PodInfo] = []
     others: list[PodInfo] = []
     for info in pods:
-        hurts = [budget.takes(info) for budget in budgets] if info.labels else []
-        (violating if any(hurts) else others).append(info)
+        hurts = False
+        for key in budgets.selecting(info.namespace, info.labels) if info.labels else ():
+            status = (objects.get(BUDGETS, key) or {}).get("status") or {}
+            if not budgets.selectors[key].is_empty and info.obj["metadata"]["name"] not in (status.get("disruptedPods") or ()):
+                left[key] = left.get(key, status.get("disruptionsAllowed") or 0) - 1
+                hurts |= left[key] < 0
+        (violating if hurts else others).append(info)
     return violating, others
-
-
-class _Budget:
-    """One PodDisruptionBudget while victims are counted."""
-
-    def __init__(self, budget: dict[str, Any]) -> None:
-        self._namespace = budget["metadata"].get("namespace") or "default"
-        self._selector = selectors.from_object((budget.get("spec") or {}).get("selector"))
-        status = budget.get("status") or {}
-        self._left: int = status.get("disruptionsAllowed") or 0
-        self._disrupted = status.get("disruptedPods") or {}
-
-    def takes(self, info: PodInfo) -> bool:
-        """Count one eviction; whether it is one too many."""
-        if info.namespace != self._namespace or self._selector.is_empty or not self._selector.matches(info.labels):
-            return False
-        if info.obj["metadata"]["name"] in self._disrupted:
-            return False
-        self._left -= 1
-        return self._left < 0
 
 
 def is_terminating_by_preemption(info: PodInfo) -> bool:

@@ -77,7 +77,7 @@ def defaults(constraints: Sequence[Mapping[str, Any]], action: str, pod: PodInfo
 
 def default_selector(pod: PodInfo, objects: Objects) -> tuple[Requirement, ...]:
     """The labels of all Services that select the Pod, and the selector of its owner. O(labels)."""
-    services = objects.services
+    services = objects.selectors["services"]
     merged = dict([pair for key in services.selecting(pod.namespace, pod.labels) for pair in services.selectors[key].pairs])
     requirements = [Requirement(key, EQUALS, (merged[key],)) for key in sorted(merged)]
     kind, name = pod.owner() or ("", "")

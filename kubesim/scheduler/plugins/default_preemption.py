@@ -54,7 +54,9 @@ class DefaultPreemption(Plugin):
         else:
             key = ("preempts", pod.facts.priority)
         # All of a signature's Pods of one priority find the same until something changes; nominations are no part of a diagnosis.
-        if key not in diagnosis.memo or (key[1] is not None and len(self._nominated)):
+        if key[1] is not None and len(self._nominated):
+            return self._outcome(pod, diagnosis, state, True)
+        if key not in diagnosis.memo:
             diagnosis.memo[key] = self._outcome(pod, diagnosis, state, key[1] is not None)
         outcome: PostFilterResult = diagnosis.memo[key]
         return outcome

@@ -1,0 +1,56 @@
+"""With nodes promised to waiting Pods, an engine that remembers and reckons in amounts decides as a new one that tries all on its table."""
+
+from typing import Any
+
+import pytest
+
+from kubesim.kernel.rng import Stream
+from kubesim.scheduler.cycle import SignatureState
+from kubesim.scheduler.engine import SchedulingEngine
+from kubesim.scheduler.profile import SchedulerConfig
+from tests.scheduler.builders import node, pod
+
+NODES = ("n0", "n1", "n2")
+SEEDS, STEPS = 12, 50
+
+
+def engine_of(bound: dict[str, Any], promised: dict[str, tuple[Any, str]]) -> SchedulingEngine:
+    engine = SchedulingEngine(SchedulerConfig(tie_break="first"))
+    for name in NODES:
+        engine.add_node(node(name, cpu="4", memory="4Gi"))
+    for each in bound.values():
+        engine.add_pod(each)
+    for each, name in promised.values():
+        engine.nominate(each, name)
+    return engine
+
+
+def decided(engine: SchedulingEngine, waiting: Any) -> tuple[str, str, list[str]]:
+    decision = engine.decide(engine.memo.info(waiting))
+    preemption = decision.post_filter and decision.post_filter.preemption
+    return decision.node_name, decision.message, [victim.key for victim in preemption.chosen.victims] if preemption else []
+
+
+@pytest.mark.parametrize("seed", range(SEEDS))
+def test_promises_come_and_go(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    pick = Stream(seed, "promises").choice
+    waiting = [pod(f"w{number}", "3", pick(("1Gi", "3Gi")), priority=pick((5, 9))) for number in range(4)]
+    bound = {name: pod(name, "2", "1Gi", on=name) for name in NODES}
+    promised: dict[str, tuple[Any, str]] = {}
+    engine = engine_of(bound, promised)
+    for _ in range(STEPS):
+        name, one = pick(NODES), pick(waiting)
+        uid = engine.memo.info(one).uid
+        if pick((True, True, True, False)):
+            engine.nominator.remove(uid)
+            if not promised.pop(uid, None):
+                engine.nominate(*promised.setdefault(uid, (one, name)))
+        elif name in bound:
+            engine.remove_pod(bound.pop(name))
+        else:
+            engine.add_pod(bound.setdefault(name, pod(name, "2", "1Gi", on=name, priority=pick((0, 7)))))
+        found = [decided(engine, each) for each in waiting]
+        with monkeypatch.context() as patched:
+            patched.setattr(SignatureState, "is_decided_by_kernels", lambda state, row: False)
+            assert found == [decided(engine_of(bound, promised), each) for each in waiting]
+    engine.check()
