@@ -275,6 +275,8 @@ def _is_mapped(text: str) -> bool:
 
 def check_endpoint_ip(text: str) -> list[str]:
     """An address that traffic can be sent to from elsewhere; ``text`` is an address."""
+    if ":" not in text and not text.startswith(("0.", "127.", "169.254.", "224.")):
+        return []
     address = ipaddress.ip_address(text)
     wrong: list[str] = []
     if address.is_unspecified:

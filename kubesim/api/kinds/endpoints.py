@@ -11,9 +11,11 @@ from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.shape import change_each, fill
 from kubesim.api.kinds.parts.table import NONE
+from kubesim.api.memo import IdentityMemo
 
 Object = dict[str, Any]
 SHOWN_MAX = 3
+JUDGED_MAX = 32_768
 
 
 def _default(endpoints: Object) -> Object:
@@ -27,7 +29,8 @@ def _validate(endpoints: Object) -> Sequence[FieldError]:
         if not subset.get("addresses") and not subset.get("notReadyAddresses"):
             wrong.append(field.required(at, "must specify `addresses` or `notReadyAddresses`"))
         for kind in ("addresses", "notReadyAddresses"):
-            for number, address in enumerate(subset.get(kind) or ()):
+            addresses = subset.get(kind) or ()
+            for number, address in () if all(map(_is_sound, addresses)) else enumerate(addresses):
                 wrong += _address_errors(address, f"{at}.{kind}[{number}]")
         for number, port in enumerate(subset.get("ports") or ()):
             wrong += _port_errors(port, len(subset["ports"]) > 1, f"{at}.ports[{number}]")
@@ -42,6 +45,10 @@ def _address_errors(address: Object, path: str) -> list[FieldError]:
     if address.get("nodeName") is not None:
         wrong += text_errors(address["nodeName"], f"{path}.nodeName", names.check_dns_subdomain)
     return wrong
+
+
+# All addresses but one are the very same as in the last write.
+_is_sound: IdentityMemo[bool] = IdentityMemo(lambda address: not _address_errors(address, ""), JUDGED_MAX)
 
 
 def _port_errors(port: Object, needs_name: bool, path: str) -> list[FieldError]:

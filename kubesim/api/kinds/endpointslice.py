@@ -1,6 +1,7 @@
 """EndpointSlice. Upstream: pkg/apis/discovery/validation/validation.go, pkg/apis/discovery/v1/defaults.go."""
 
 from collections.abc import Sequence
+from functools import partial
 from typing import Any
 
 from kubesim.api import field, names
@@ -10,10 +11,12 @@ from kubesim.api.kinds.parts.checks import text_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.shape import change, change_each, each, fill, without
+from kubesim.api.memo import IdentityMemo
 
 Object = dict[str, Any]
 ADDRESS_TYPES = ("FQDN", "IPv4", "IPv6")
 ENDPOINTS_MAX, ADDRESSES_MAX, PORTS_MAX = 1000, 100, 20000
+JUDGED_MAX = 32_768
 _PROTOCOLS = ("SCTP", "TCP", "UDP")
 _PORT = {"name": "", "protocol": "TCP"}
 _ENDPOINT: Object = {"conditions": {}}
@@ -55,6 +58,10 @@ def _endpoint_errors(endpoint: Object, address_type: str, path: str, known: Sequ
     return wrong if node is None else wrong + text_errors(node, f"{path}.nodeName", names.check_dns_subdomain)
 
 
+# By address type. All endpoints but one are the very same as in the last write.
+_errors_as = {type_: IdentityMemo(partial(_endpoint_errors, address_type=type_, path="", known=()), JUDGED_MAX) for type_ in ADDRESS_TYPES}
+
+
 def _domain_errors(name: str, path: str) -> list[FieldError]:
     """A name of at least two segments (IsFullyQualifiedDomainName)."""
     if not name:
@@ -92,7 +99,7 @@ def _body_errors(endpoint_slice: Object, old: Object | None = None) -> list[Fiel
     endpoints = endpoint_slice.get("endpoints") or ()
     if len(endpoints) > ENDPOINTS_MAX:
         wrong.append(field.too_many("endpoints", len(endpoints), ENDPOINTS_MAX))
-    else:
+    elif address_type not in ADDRESS_TYPES or any(map(_errors_as[address_type], endpoints)):
         known = [endpoint.get("addresses") for endpoint in (old or {}).get("endpoints") or ()]
         for index, endpoint in enumerate(endpoints):
             wrong += _endpoint_errors(endpoint, address_type, f"endpoints[{index}]", known)
