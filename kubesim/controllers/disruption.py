@@ -15,9 +15,8 @@ from kubesim.api.meta import controller_of, key_of
 from kubesim.api.selectors import as_go_prints
 from kubesim.apiserver.requests import Object, update
 from kubesim.client.informer import told_by
-from kubesim.controllers.budget_members import BUDGETS, BudgetMembers
+from kubesim.controllers.budget_members import BUDGETS, BudgetMembers, Members
 from kubesim.controllers.contract import DONE, ControllerBase, EventIntent, Intent, Mapper, Result, View, nobody, own_key
-from kubesim.controllers.owned_pods import is_ready
 from kubesim.controllers.view import BUDGET_MEMBERS
 from kubesim.kernel.time import MINUTE, format_time, parse_time
 
@@ -56,28 +55,30 @@ class DisruptionController(ControllerBase):
     rationed = frozenset((BUDGETS,))
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Count the Pods of a budget. O(its Pods)."""
+        """Count the Pods of a budget. O(their owners + those that are being evicted)."""
         if key.startswith(SHARED):
             return _shared(key.removeprefix(SHARED), view)
         budget = view.get(BUDGETS, key)
         if budget is None:
             return DONE
-        pods = [pod for pod_key in view.derived(BudgetMembers).of(key) if (pod := view.get("pods", pod_key)) is not None]
+        members = view.derived(BudgetMembers).members[key]
         events: list[Intent] = []
-        if not pods:
+        if not members.owners:
             events.append(EventIntent(budget, "Normal", "NoPods", "No matching pods found"))
-        expected, desired, unmanaged, error = expectation(budget, pods, view)
+        expected, desired, unmanaged, error = expectation(budget, members, view)
         if error:
             message = f"Failed to calculate the number of expected pods: {error}"
             events.append(EventIntent(budget, "Warning", "CalculateExpectedPodCountFailed", message))
             return Result([*events, *_written(budget, _failed(budget, error, now_ns))])
         if unmanaged:
             events.append(EventIntent(budget, "Warning", "UnmanagedPods", _unmanaged_text(budget)))
-        disrupted, late, recheck_ns = _disrupted(budget, pods, now_ns)
-        where = f"{budget['metadata']['namespace']}/{budget['metadata']['namespace']}"  # upstream names the namespace twice
+        namespace, noted = budget["metadata"]["namespace"], (budget.get("status") or {}).get("disruptedPods") or {}
+        going = [pod_key for name in noted if (pod_key := f"{namespace}/{name}") in members.owners]
+        disrupted, late, recheck_ns = _disrupted(noted, _pods(going, view), now_ns)
+        where = f"{namespace}/{namespace}"  # upstream names the namespace twice
         for pod in late:
             events.append(EventIntent(pod, "Warning", "NotDeleted", f"Pod was expected by PDB {where} to be deleted but it wasn't"))
-        healthy = sum(1 for pod in pods if _is_healthy(pod, disrupted))
+        healthy = len(members.healthy) - sum(f"{namespace}/{name}" in members.healthy for name in disrupted)
         status = counted_status(budget, healthy, desired, expected, disrupted, now_ns)
         return Result([*events, *_written(budget, status)], recheck_ns)
 
@@ -94,15 +95,19 @@ def _shared(pod_key: str, view: View) -> Result:
     return Result([EventIntent(pod, "Warning", "MultiplePodDisruptionBudgets", text)])
 
 
-def expectation(budget: Object, pods: Sequence[Object], view: View) -> tuple[int, int, list[str], str]:
-    """(expected Pods, desired healthy Pods, names of Pods that nobody controls, what is wrong)."""
+def _pods(keys: Iterable[str], view: View) -> list[Object]:
+    return [pod for key in keys if (pod := view.get("pods", key)) is not None]
+
+
+def expectation(budget: Object, members: Members, view: View) -> tuple[int, int, list[str], str]:
+    """(expected Pods, desired healthy Pods, the name of a Pod that nobody controls if there is one, what is wrong)."""
     spec = budget["spec"]
     unavailable, available = spec.get("maxUnavailable"), spec.get("minAvailable")
     if unavailable is None and isinstance(available, int):
-        return len(pods), available, [], ""
+        return len(members.owners), available, [], ""
     if unavailable is None and available is None:
         return 0, 0, [], ""
-    expected, unmanaged, error = expected_scale(pods, view)
+    expected, unmanaged, error = expected_scale(_pods((next(iter(keys)) for keys in members.by_owner.values()), view), view)
     if error:
         return 0, 0, [], error
     if unavailable is not None:
@@ -150,15 +155,14 @@ def expected_scale(pods: Sequence[Object], view: View) -> tuple[int, list[str], 
     return sum(scales.values()), unmanaged, ""
 
 
-def _disrupted(budget: Object, pods: Sequence[Object], now_ns: int) -> tuple[dict[str, str], list[Object], int | None]:
+def _disrupted(noted: Mapping[str, str], pods: Sequence[Object], now_ns: int) -> tuple[dict[str, str], list[Object], int | None]:
     """The noted Pods that still may go, those that should have gone, and when to look again."""
-    noted = (budget.get("status") or {}).get("disruptedPods") or {}
     kept: dict[str, str] = {}
     late = []
     recheck_ns: int | None = None
-    for pod in pods if noted else ():
+    for pod in pods:
         name = pod["metadata"]["name"]
-        if pod["metadata"].get("deletionTimestamp") or name not in noted:
+        if pod["metadata"].get("deletionTimestamp"):
             continue
         left_ns = parse_time(noted[name]) + DELETION_TIMEOUT_NS - now_ns
         if left_ns < 0:
@@ -167,10 +171,6 @@ def _disrupted(budget: Object, pods: Sequence[Object], now_ns: int) -> tuple[dic
             kept[name] = noted[name]
             recheck_ns = left_ns + 1 if recheck_ns is None else min(recheck_ns, left_ns + 1)
     return kept, late, recheck_ns
-
-
-def _is_healthy(pod: Object, disrupted: Mapping[str, str]) -> bool:
-    return not pod["metadata"].get("deletionTimestamp") and pod["metadata"]["name"] not in disrupted and is_ready(pod)
 
 
 def counted_status(budget: Object, healthy: int, desired: int, expected: int, disrupted: Mapping[str, str], now_ns: int) -> Object:

@@ -6,8 +6,10 @@ what is not ready. At most 1000 addresses.
 Upstream: pkg/controller/endpoint/endpoints_controller.go, pkg/api/v1/endpoints/util.go (RepackSubsets).
 """
 
+from bisect import bisect_left, insort
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from hashlib import md5
+from itertools import chain
 from typing import Any
 
 from kubesim.api.meta import key_of
@@ -16,7 +18,7 @@ from kubesim.client.informer import told_by
 from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View
 from kubesim.controllers.endpoint_slice import HEADLESS_LABEL, TRIGGER_TIME
 from kubesim.controllers.owned_pods import ready_condition
-from kubesim.controllers.service_endpoints import PortsKey, ServiceEndpoints, ServiceState
+from kubesim.controllers.service_endpoints import Endpoint, PortsKey, ServiceEndpoints, ServiceState
 from kubesim.controllers.view import SERVICE_ENDPOINTS
 
 RESOURCE = "endpoints"
@@ -49,21 +51,22 @@ class EndpointsController(ControllerBase):
     rationed = frozenset((RESOURCE,))
 
     def __init__(self) -> None:
-        self._seen: dict[str, dict[str, str]] = {}  # Service key -> Pod key or "" -> the trigger time last written
+        self._listings: dict[str, Listing] = {}  # by Service key
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
-        """Bring the Endpoints of a Service up to date, or delete those of a Service that is gone. O(Pods of the Service)."""
+        """Bring the Endpoints of a Service up to date, or delete those of a Service that is gone. O(Pods that changed)."""
         known = view.get(RESOURCE, key)
         namespace, _, name = key.partition("/")
         if view.get("services", key) is None:
-            self._seen.pop(key, None)
+            self._listings.pop(key, None)
             return DONE if known is None else Result([delete(RESOURCE, namespace, name)])
         state = view.derived(ServiceEndpoints).by_key.get(key)
         if state is None:
             return DONE
         service = state.service
-        subsets, total = subsets_of(state)
-        trigger = self._trigger(key, state, view)
+        listing = self._listings.setdefault(key, Listing())
+        trigger = listing.update(state, view)
+        subsets, total = subsets_of(listing.by_ports)
         metadata = (known or {}).get("metadata") or {"name": name, "namespace": namespace}
         labels = labels_of(service)
         annotations = {field: text for field, text in (metadata.get("annotations") or {}).items() if field != OVER_CAPACITY}
@@ -85,18 +88,52 @@ class EndpointsController(ControllerBase):
             endpoints["subsets"] = subsets
         return Result([update(RESOURCE, endpoints) if known is not None else create(RESOURCE, namespace, endpoints)])
 
-    def _trigger(self, key: str, state: ServiceState, view: View) -> str:
-        """When the oldest change happened that a write will show; as TriggerTimes, but over all Pods."""
-        seen, fresh = self._seen.get(key, {}), {"": state.service["metadata"].get("creationTimestamp", "")}
-        for family in state.families.values():
-            for pod_key in family.desired:
-                pod = view.get("pods", pod_key)
-                if pod is not None and not pod["metadata"].get("deletionTimestamp"):
-                    condition = ready_condition(pod)
-                    fresh[pod_key] = (condition or {}).get("lastTransitionTime") or pod["metadata"].get("creationTimestamp", "")
-            break
-        self._seen[key] = fresh
-        return min((time for pod_key, time in fresh.items() if time > seen.get(pod_key, "")), default="")
+
+class Listing:
+    """The addresses of a Service's first family in their order, kept by difference."""
+
+    __slots__ = ("_listed", "_state", "_times", "by_ports")
+
+    def __init__(self) -> None:
+        self.by_ports: Groups = {}
+        self._state: ServiceState | None = None  # another one after each change of the Service's spec
+        self._listed: dict[str, tuple[PortsKey, bool, Object]] = {}  # Pod key -> its ports, whether it is not ready, its address
+        self._times: dict[str, str] = {}  # Pod key, or "" for the Service -> when it last changed
+
+    def update(self, state: ServiceState, view: View) -> str:
+        """Take in what has changed; return when the oldest of it happened (as TriggerTimes), "" when nothing has."""
+        family, before = next(iter(state.families.values())), self._times
+        if state is not self._state:
+            self._state, self.by_ports, self._listed, self._times = state, {}, {}, {}
+        times = {"": state.service["metadata"].get("creationTimestamp", "")}
+        for key in family.take_changes():
+            self._remove(key)
+            pod = view.get("pods", key) if key in family.desired else None
+            if pod is not None:
+                self._add(key, family.desired[key], state.service["spec"])
+            if pod is None or pod["metadata"].get("deletionTimestamp"):
+                self._times.pop(key, None)
+            else:
+                times[key] = (ready_condition(pod) or {}).get("lastTransitionTime") or pod["metadata"].get("creationTimestamp", "")
+        oldest: str = min((time for key, time in times.items() if time > before.get(key, "")), default="")
+        self._times.update(times)
+        return oldest
+
+    def _add(self, key: str, endpoint: Endpoint, spec: Object) -> None:
+        conditions = endpoint.value["conditions"]
+        if conditions["terminating"] and not spec.get("publishNotReadyAddresses"):
+            return
+        if endpoint.ports or (spec.get("clusterIP") == "None" and not spec.get("ports")):
+            ports, place, address = self._listed[key] = endpoint.ports, not conditions["ready"], _address(endpoint.value)
+            insort(self.by_ports.setdefault(ports, ([], []))[place], address, key=_by_ip)
+
+    def _remove(self, key: str) -> None:
+        if key in self._listed:
+            ports, place, address = self._listed.pop(key)
+            addresses = self.by_ports[ports][place]
+            del addresses[bisect_left(addresses, _by_ip(address), key=_by_ip)]
+            if not any(self.by_ports[ports]):
+                del self.by_ports[ports]
 
 
 def labels_of(service: Object) -> dict[str, str]:
@@ -107,20 +144,8 @@ def labels_of(service: Object) -> dict[str, str]:
     return {**labels, MANAGED_BY: MANAGER}
 
 
-def subsets_of(state: ServiceState) -> tuple[list[Object], int]:
+def subsets_of(by_ports: Groups) -> tuple[list[Object], int]:
     """The subsets, and how many addresses there would be without the limit."""
-    spec = state.service["spec"]
-    publish = bool(spec.get("publishNotReadyAddresses"))
-    headless_without_ports = spec.get("clusterIP") == "None" and not spec.get("ports")
-    by_ports: Groups = {}
-    for family in state.families.values():
-        for endpoint in family.desired.values():
-            conditions = endpoint.value["conditions"]
-            if (conditions["terminating"] and not publish) or not (endpoint.ports or headless_without_ports):
-                continue
-            ready, not_ready = by_ports.setdefault(endpoint.ports, ([], []))
-            (ready if publish or conditions["ready"] else not_ready).append(_address(endpoint.value))
-        break  # the first family only
     found = _packed(by_ports)
     total = sum(len(subset.get(field) or ()) for subset in found for field in ("addresses", "notReadyAddresses"))
     return (found if total <= CAPACITY else _truncated(found)), total
@@ -136,9 +161,14 @@ def _packed(by_ports: Groups) -> list[Object]:
         together.setdefault(tuple(ports for ports in by_ports if port in ports), []).append(port)
     found = []
     for groups, ports in together.items():
-        ready, not_ready = ([address for group in groups for address in by_ports[group][place]] for place in (0, 1))
+        ready, not_ready = (_merged([by_ports[group][place] for group in groups]) for place in (0, 1))
         found.append(_subset(ports, ready, not_ready))
     return sorted(found, key=_hash) if len(found) > 1 else found
+
+
+def _merged(lists: list[list[Object]]) -> list[Object]:
+    """Sorted addresses as one new list."""
+    return lists[0].copy() if len(lists) == 1 else sorted(chain(*lists), key=_by_ip)
 
 
 def _hash(subset: Object) -> bytes:
@@ -157,7 +187,7 @@ def _subset(ports: Sequence[Port], ready: list[Object], not_ready: list[Object])
     subset: Object = {}
     for field, addresses in (("addresses", ready), ("notReadyAddresses", not_ready)):
         if addresses:
-            subset[field] = sorted(addresses, key=_by_ip)
+            subset[field] = addresses
     if ports:
         subset["ports"] = [_port(port) for port in sorted(ports, key=port_hash)]
     return subset

@@ -8,6 +8,7 @@ Upstream: endpointslice/{reconciler,utils}.go, endpointslice/trafficdist, endpoi
 podToEndpoint, FindPort).
 """
 
+from collections.abc import Iterable
 from typing import Any, NamedTuple
 
 from kubesim.api.selector_index import SelectorIndex
@@ -102,7 +103,7 @@ def slice_ports_key(slice_: Object) -> PortsKey:
 class Family:
     """One address family of a Service: should be (``desired``), is (``actual``), and where they differ (``different``), by Pod key."""
 
-    __slots__ = ("actual", "desired", "different", "groups", "odd", "slices", "type")
+    __slots__ = ("actual", "changes", "desired", "different", "groups", "odd", "slices", "type")
 
     def __init__(self, type_: str) -> None:
         self.type = type_  # IPv4 or IPv6
@@ -110,6 +111,7 @@ class Family:
         self.groups: dict[PortsKey, int] = {}  # how many desired endpoints have these ports
         self.actual: dict[str, tuple[str, Endpoint]] = {}  # Pod key -> slice key and what it shows
         self.different: dict[str, None] = {}  # in the order in which they became so
+        self.changes: dict[str, None] | None = None  # see ``take_changes``; None while nobody wants to know
         self.slices: dict[str, Object] = {}
         self.odd: dict[str, None] = {}  # slices that show something twice, or something that is no Pod
 
@@ -125,7 +127,14 @@ class Family:
         if endpoint is not None:
             self.desired[key] = endpoint
             self.groups[endpoint.ports] = self.groups.get(endpoint.ports, 0) + 1
+        if self.changes is not None:
+            self.changes[key] = None
         self.compare(key)
+
+    def take_changes(self) -> Iterable[str]:
+        """The keys of the Pods that were wanted anew, or no more, since the last call; at the first, of all that are. For one reader."""
+        taken, self.changes = self.changes, {}
+        return self.desired if taken is None else taken
 
     def compare(self, key: str) -> None:
         """Note whether should be and is differ for a Pod."""

@@ -13,7 +13,10 @@ from kubesim.api.selectors import Selector, from_labels, from_object
 from kubesim.apiserver.quota import covers, usage_of
 from kubesim.apiserver.requests import WatchEvent
 from kubesim.client.informer import Informer
+from kubesim.client.owners import controller_uid_of
 from kubesim.controllers.budget_members import BUDGETS, BudgetMembers
+from kubesim.controllers.endpoints import Listing, subsets_of
+from kubesim.controllers.owned_pods import is_ready
 from kubesim.controllers.quota_usage import QuotaUsage
 from kubesim.controllers.service_endpoints import ServiceEndpoints
 from kubesim.controllers.view import Caches
@@ -48,6 +51,7 @@ class Views(RuleBasedStateMachine):
         self.caches = Caches(cache(partial(Informer, None)))
         self.budgets, self.services = self.caches.derived(BudgetMembers), self.caches.derived(ServiceEndpoints)
         self.pods = self.caches.informer("pods").objects
+        self.listings: dict[str, Listing] = {}
         self.now_ns = 0
 
     def write(self, resource: str, key: str, metadata: Any = (), **parts: Any) -> None:
@@ -57,23 +61,29 @@ class Views(RuleBasedStateMachine):
         new = {**old, "metadata": {**old["metadata"], **dict(metadata)}, **parts}
         self.caches.informer(resource).on_event(WatchEvent("MODIFIED", new, None, 0))
 
+    def is_dying(self, key: str) -> bool:
+        return "deletionTimestamp" in self.pods[key]["metadata"]
+
     def selected(self, owner: str, selector: Selector) -> set[str]:
         return {key for key, pod in self.pods.items() if key[:3] == owner[:3] and selector.matches(pod["metadata"]["labels"])}
 
-    @rule(key=KEYS, labels=LABELS, memory=st.sampled_from(("0", "1Mi", "3M")))
-    def pod(self, key: str, labels: dict[str, str], memory: str) -> None:
+    @rule(key=KEYS, labels=LABELS, memory=st.sampled_from(("0", "1Mi", "3M")), ready=st.booleans(), host=st.integers(8, 10))
+    def pod(self, key: str, labels: dict[str, str], memory: str, ready: bool, host: int) -> None:
         spec = {"containers": [{"name": "main", "resources": {"requests": {"memory": memory}}}]}
-        self.write("pods", key, {"labels": labels}, spec=spec, status={"phase": "Running", "podIP": "10.0.0.1"})
+        status = {"phase": "Running", "podIP": f"10.0.0.{host}", "conditions": [{"type": "Ready", "status": str(ready)}]}
+        self.write("pods", key, {"labels": labels}, spec=spec, status=status)
 
-    @rule(key=KEYS, labels=LABELS, how=st.integers(0, 2))
+    @rule(key=KEYS, labels=LABELS, how=st.integers(0, 3))
     def change_pod(self, key: str, labels: dict[str, str], how: int) -> None:
         deleted = {"deletionTimestamp": format_time(self.now_ns), "deletionGracePeriodSeconds": 1}
+        adopted = {"ownerReferences": [{"uid": str(labels), "controller": True}]}
+        changes = [{"status": {"phase": "Failed"}}, *({"metadata": each} for each in ({"labels": labels}, deleted, adopted))]
         if key in self.pods:
-            self.write("pods", key, **({"metadata": {"labels": labels}}, {"metadata": deleted}, {"status": {"phase": "Failed"}})[how])
+            self.write("pods", key, **changes[how])
 
     @rule(key=KEYS, labels=LABELS)
     def service(self, key: str, labels: dict[str, str]) -> None:
-        self.write("services", key, spec={"selector": labels})
+        self.write("services", key, spec={"selector": labels, "ports": [{"port": 80}]})
 
     @rule(key=KEYS, selector=SELECTORS)
     def budget(self, key: str, selector: Any) -> None:
@@ -98,10 +108,23 @@ class Views(RuleBasedStateMachine):
                 expected = reduce(quantity.add, [usage_of("pods", pod, self.now_ns).get(name, "0") for pod in pods], "0")
                 assert quantity.compare(used[name], expected) == 0
 
+    @rule()
+    def list_addresses(self) -> None:
+        for key, state in self.services.by_key.items():
+            self.listings.setdefault(key, Listing()).update(state, self.caches)
+            (subset,) = subsets_of(self.listings[key].by_ports)[0] or [{}]
+            living = sorted((self.pods[pod]["status"]["podIP"], pod) for pod in state.families["IPv4"].desired if not self.is_dying(pod))
+            for field, ready in (("addresses", True), ("notReadyAddresses", False)):
+                listed = [(address["ip"], address["targetRef"]["uid"]) for address in subset.get(field, ())]
+                assert listed == [(ip, pod) for ip, pod in living if is_ready(self.pods[pod]) == ready]
+
     @invariant()
     def everybody_has_the_pods_that_match(self) -> None:
         for key, budget in self.caches.informer(BUDGETS).objects.items():
-            assert set(self.budgets.of(key)) == self.selected(key, from_object(budget["spec"]["selector"]))
+            members, pods = self.budgets.members[key], self.selected(key, from_object(budget["spec"]["selector"]))
+            owners = {pod: controller_uid_of(self.pods[pod]) or "" for pod in pods}
+            assert members.owners == owners == {pod: owner for owner, some in members.by_owner.items() for pod in some}
+            assert members.healthy == {pod for pod in pods if is_ready(self.pods[pod]) and not self.is_dying(pod)}
         addressed = {key for key, pod in self.pods.items() if "podIP" in pod["status"]}
         wanted = {key: service["spec"]["selector"] for key, service in self.caches.informer("services").objects.items()}
         expected = {key: self.selected(key, from_labels(labels)) & addressed for key, labels in wanted.items() if labels}
