@@ -1,5 +1,6 @@
 """What a request costs in process: the verbs of a Pod's life, Events, and one change fanned out to many watchers."""
 
+import gc
 from collections.abc import Callable
 from typing import Any
 
@@ -98,6 +99,7 @@ def test_verbs(benchmark, scale, operation: str) -> None:
     def set_up() -> tuple[tuple, dict]:
         server, requests = prepare(count)
         heads.append(server.store.revision)
+        gc.collect()  # else the server of the last round is freed in this one
         return (server, requests), {}
 
     head = benchmark.pedantic(call_all, setup=set_up, rounds=3)
