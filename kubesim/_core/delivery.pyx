@@ -30,7 +30,7 @@ cdef enum:
 
 PARTS_MAX = LAST - 2  # the bits from FIRST to 1 << LAST
 
-cdef Prefetcher STAMPS = Prefetcher("metadata.resourceVersion")
+cdef Prefetcher STAMPS = Prefetcher("metadata.resourceVersion", "metadata.name")
 cdef Prefetcher NEW_STATES = Prefetcher("metadata.uid", "spec.nodeName", "status")
 cdef Prefetcher OLD_STATES = Prefetcher("metadata", "spec", "status")
 
@@ -301,15 +301,7 @@ cdef void fetch_changes(list changes, Py_ssize_t start) noexcept:
             STAMPS.want(<PyObject *> (<KeyValue> change).held)
             if (<KeyValue> change).older is not None:
                 prefetch(<PyObject *> (<KeyValue> change).older.held)
-                prefetch(<PyObject *> (<KeyValue> change).older.cache_key)
     STAMPS.run()
-
-
-cdef str cache_key_of(KeyValue change, object obj):
-    """The key of an object: one text for all its states, which every table finds without a look at its letters."""
-    if change.cache_key is None:
-        change.cache_key = _key_of(obj) if change.older is None or change.older.cache_key is None else change.older.cache_key
-    return change.cache_key
 
 
 def distribute(
@@ -365,6 +357,6 @@ def distribute(
                     continue
                 if (<Event?> event).type == "DELETED":
                     tombstone = (<Event> event).obj
-            (<Event> event).key = cache_key_of(change, (<Event> event).obj)
+            (<Event> event).key = _key_of((<Event> event).obj)  # while the object is at hand
             selection.events.append(event)
             woken[selection] = None

@@ -18,7 +18,6 @@ cdef class KeyValue:                # first what a read looks at, so that it wai
     cdef readonly int64_t create_revision
     cdef readonly int64_t lease
     cdef int64_t place              # in the log, counted from the store's first change
-    cdef str cache_key              # what caches call the key; None until a reader of the log has noted it
 
 cdef object value_of(KeyValue record)
 
