@@ -13,11 +13,11 @@ The plain twin, a ``heapq`` of tuples, is in ``tests/kernel/agenda_twin.py``.
 """
 
 from cpython.exc cimport PyErr_CheckSignals
-from cpython.list cimport PyList_GET_ITEM
 from cpython.long cimport PyLong_CheckExact
 from cpython.mem cimport PyMem_Free, PyMem_Realloc
 from cpython.number cimport PyNumber_Index
-from cpython.object cimport PyCallable_Check
+from cpython.object cimport PyCallable_Check, PyObject
+from cpython.sequence cimport PySequence_Fast_ITEMS
 from libc.stdint cimport INT64_MAX, UINT64_MAX, int32_t, int64_t, uint32_t, uint64_t
 
 from kubesim._core.lines cimport LINE_BYTES, prefetch, prefetch_block
@@ -81,6 +81,7 @@ cdef inline void sift_down(Entry* heap, size_t count, size_t index) noexcept nog
         child = (index << ARITY_SHIFT) + 1
         if child >= count:
             break
+        prefetch_block(heap + (child << ARITY_SHIFT) + 1, sizeof(Entry) << 2 * ARITY_SHIFT)  # the children of all four
         last = child + 4 if child + 4 < count else count
         best = child
         child += 1
@@ -113,12 +114,15 @@ cdef inline void pop(Agenda agenda) noexcept:
 
 cdef inline void fetch_next(Agenda agenda) noexcept:
     # What was scheduled long ago has left the processor's caches: it comes back while the present call runs.
+    cdef PyObject** calls = PySequence_Fast_ITEMS(agenda.calls)
     cdef size_t index, slot
     for index in range(min(agenda.heap_count, <size_t>1 + (1 << ARITY_SHIFT))):
         slot = agenda.heap[index].slot
         prefetch(&agenda.slots[slot])
-        prefetch(PyList_GET_ITEM(agenda.calls, 2 * slot))
-        prefetch_block(PyList_GET_ITEM(agenda.calls, 2 * slot + 1), LINE_BYTES)
+        prefetch(&calls[2 * slot])
+        if index == 0:  # one of the others is first next time
+            prefetch(calls[2 * slot])
+            prefetch_block(calls[2 * slot + 1], LINE_BYTES)
 
 
 cdef inline bint drop_cancelled(Agenda agenda) noexcept:
