@@ -153,7 +153,7 @@ def _offer_of(volume: Object) -> tuple[str, str, str]:
 def volumes_for(objects: Objects, claim: Mapping[str, Any]) -> list[Object]:
     """The volumes of its class that a claim can have if a node reaches them: the one promised to it, else the free ones that suit it.
 
-    The smallest first, of equals the oldest. O(free volumes of its class).
+    The smallest first, of equals the one that has been free for longest. O(free volumes of its class).
     """
     offers, class_name, metadata = objects.grouped("persistentvolumes", _offer_of), class_name_of(claim), claim["metadata"]
     for volume in offers.get((class_name, metadata.get("namespace") or "default", metadata["name"]), {}).values():
