@@ -61,6 +61,7 @@ def suffer(cluster: Cluster, faults: list[Drawn]) -> None:
     cluster.faults.end_all()
     for number in range(1, NODES + 1):
         cluster.restore_node(f"node-{number}")
+    cluster.run_for("5m")  # the kubelet's longest back-off: a Pod that waits it out counts as converged, or crash loops never would
     cluster.run_until_converged("48h")
     for kind, count in cluster.faults.counts().items():
         tally.fault(kind, count)
@@ -70,6 +71,7 @@ def suffer(cluster: Cluster, faults: list[Drawn]) -> None:
 @settings(SLOW, max_examples=12)
 @given(st.integers(0, 2**32), st.lists(ANYTHING, min_size=1, max_size=6))
 @example(0, [("partition", {"at": "0s", "duration": "200s", "nodes": ["node-1"]}), ("crash", {"at": "60s", "component": "kube-scheduler"})])
+@example(0, [("image-pull-error", {"at": "0s", "duration": "314s", "image": "*"})])
 def test_everything_comes_back(seed: int, faults: list[Drawn]) -> None:
     cluster = started(seed)
     suffer(cluster, faults)
