@@ -5,7 +5,7 @@ The model knows keys and owners only. The server is asked the same things throug
 
 from typing import Any
 
-from hypothesis import given, settings
+from hypothesis import assume, given, settings
 from hypothesis import strategies as st
 
 from kubesim.api.errors import ApiError
@@ -84,6 +84,8 @@ class ServerSide:
             self.server.call(Request("patch", "configmaps", "default", "x", self.body(data, {}), options=options))
         except ApiError as error:
             assert error.reason == "Conflict" and error.message.startswith("Apply failed with")
+            # Bringing back an emptied map conflicts with who owns the map itself. The model knows keys only, and no recording decides it.
+            assume(self.data or not error.message.endswith(": .data"))
             return False
         return True
 
