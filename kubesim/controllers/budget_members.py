@@ -75,8 +75,9 @@ class BudgetMembers:
         pods = {pod: self._pods.objects[pod] for pod in self.members.setdefault(key, Members()).owners}
         self._selectors.remove(key)
         if after is not None:
-            self._selectors.set(key, from_object(after), (namespace,))
-            pods.update(self._caches.selected("pods", namespace, from_object(after)))
+            selector = from_object(after)
+            self._selectors.set(key, selector, (namespace,))
+            pods.update(self._caches.selected("pods", namespace, selector))
         for pod_key, pod in pods.items():
             self._place(pod_key, pod, self._selectors.selecting(namespace, labels_of(pod)))
         if new is None:

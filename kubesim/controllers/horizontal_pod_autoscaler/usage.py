@@ -22,8 +22,7 @@ def annotated_usage(pod: Object, now_ns: int) -> Mapping[str, int]:
 
 def used_by_containers(pod: Object, now_ns: int) -> Mapping[str, Mapping[str, int]]:
     """The same by container; what names none is of the first. A curve (api/curve.py) runs from the Pod's start."""
-    start = (pod.get("status") or {}).get("startTime")
-    offset_ns = max(now_ns - parse_time(start), 0) if start else 0
+    offset_ns = _age_ns(pod, now_ns)
     found: dict[str, dict[str, int]] = {}
     for name, container, curve in _curves(pod):
         found.setdefault(container or pod["spec"]["containers"][0]["name"], {})[name] = curve.at(offset_ns)
@@ -41,6 +40,10 @@ def _curves(pod: Object) -> Iterator[tuple[str, str, Curve]]:
 
 def changes_later(pod: Object, now_ns: int) -> bool:
     """Whether a Pod's annotated usage will be another one by itself."""
-    start = (pod.get("status") or {}).get("startTime")
-    offset_ns = max(now_ns - parse_time(start), 0) if start else 0
+    offset_ns = _age_ns(pod, now_ns)
     return any(curve.changes_after(offset_ns) for _, _, curve in _curves(pod))
+
+
+def _age_ns(pod: Object, now_ns: int) -> int:
+    start = (pod.get("status") or {}).get("startTime")
+    return max(now_ns - parse_time(start), 0) if start else 0
