@@ -7,7 +7,7 @@ STAMPS := .build
 # Tests of servers wait for clocks and processes as much as they compute: one worker more than cores keeps these busy.
 JOBS ?= $(shell expr $$(getconf _NPROCESSORS_ONLN) + 1)
 SOAK ?= 600
-CORE := $(wildcard kubesim/_core/*.pyx kubesim/_core/*.pxd)
+CORE := $(wildcard kubesim/_core/*/*.pyx kubesim/_core/*/*.pxd kubesim/_core/*/*.h)
 
 .PHONY: run test soak check bench debug clean data help
 

@@ -29,8 +29,8 @@ SHARED = "kubesim._core._cython"  # what Cython needs in every module, compiled 
 extensions = [
     Extension(SHARED, ["kubesim/_core/_cython.c"], extra_compile_args=COMPILE_ARGS),
     *(
-        Extension(f"kubesim._core.{path.stem}", [str(path)], extra_compile_args=COMPILE_ARGS)
-        for path in sorted(Path("kubesim/_core").glob("*.pyx"))
+        Extension(".".join(path.with_suffix("").parts), [str(path)], extra_compile_args=COMPILE_ARGS)
+        for path in sorted(Path("kubesim/_core").rglob("*.pyx"))
     ),
 ]
 

@@ -7,7 +7,7 @@ number of ``unit`` things that one round does, and the table shows count divided
 
 import pytest
 
-from kubesim._core.arenas import use_large_pages
+from kubesim._core.support.arenas import use_large_pages
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from kubesim._core.random import Stream
+from kubesim._core.kernel.random import Stream
 from kubesim.testing.etcd.actions import FAULTS, OPERATIONS
 from kubesim.testing.etcd.schedules import Knobs, Outcome, Schedule, Step, run_schedule
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from kubesim._core.agenda import Agenda
+from kubesim._core.kernel.agenda import Agenda
 from kubesim.kernel import Kernel, Wakeup
 
 

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from kubesim._core.random import Stream
-from kubesim._core.revision_store import RevisionStore
+from kubesim._core.kernel.random import Stream
+from kubesim._core.store.revision_store import RevisionStore
 
 VALUE = bytes(256)
 RANGE_KEYS = 500
@@ -213,7 +213,7 @@ def test_compact(benchmark, scale) -> None:
 SIZE_SCRIPT = """
 import sys
 from bench.test_store_revisions import VALUE, names, resident_bytes
-from kubesim._core.revision_store import RevisionStore
+from kubesim._core.store.revision_store import RevisionStore
 keys, store = names(int(sys.argv[1])), RevisionStore()
 before_bytes = resident_bytes()
 for key in keys:

@@ -9,9 +9,11 @@
 Importing this package costs next to nothing: a public name is imported when it is first used.
 """
 
+import sys
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
+from kubesim._moved import MovedModules
 from kubesim.version import VERSION as __version__
 
 if TYPE_CHECKING:
@@ -20,6 +22,8 @@ if TYPE_CHECKING:
     from kubesim.cluster.cluster import NotConverged as NotConverged
     from kubesim.cluster.config import ClusterConfig as ClusterConfig
     from kubesim.workload.manifests import ManifestError as ManifestError
+
+sys.meta_path.append(MovedModules())
 
 _HOMES = {
     "ApiError": "kubesim.api.errors",

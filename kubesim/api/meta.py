@@ -6,7 +6,7 @@ Objects are read-only once sent or stored, so nothing here writes into an argume
 from collections.abc import Mapping
 from typing import Any
 
-from kubesim._core import delivery
+from kubesim._core.support import delivery
 
 Object = dict[str, Any]
 _NONE: Mapping[str, str] = {}

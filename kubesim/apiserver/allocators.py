@@ -10,7 +10,7 @@ import ipaddress
 from collections.abc import Generator, Iterable
 from typing import Any
 
-from kubesim._core.random import Stream
+from kubesim._core.kernel.random import Stream
 from kubesim.apiserver.metadata import stamp
 
 Object = dict[str, Any]

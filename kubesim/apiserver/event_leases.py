@@ -6,7 +6,7 @@ Upstream: storage/etcd3/lease_manager.go: a lease serves for 60 s or 1,000 objec
 from collections.abc import Generator
 from typing import Any
 
-from kubesim._core.forms import Lease
+from kubesim._core.support.forms import Lease
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import SECOND
 

@@ -7,7 +7,7 @@ that is written after the store knows the revision.
 
 from typing import Any
 
-from kubesim._core.prefetch import Prefetcher
+from kubesim._core.support.prefetch import Prefetcher
 from kubesim.api import field
 from kubesim.api.errors import ApiError, bad_request, invalid
 from kubesim.api.kinds import KINDS

@@ -12,7 +12,7 @@ reads from the cache). A watch that is ahead of the copy waits, too.
 from collections.abc import Callable
 from typing import Any
 
-from kubesim._core.records import Change
+from kubesim._core.store.records import Change
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.bootstrap import bootstrap_requests
 from kubesim.apiserver.replica import Replica

@@ -7,7 +7,7 @@ the default of its garbage collection and to the shape of its delete answer (pkg
 from collections.abc import Iterable
 from typing import Any
 
-from kubesim._core.requests import Shelf
+from kubesim._core.support.requests import Shelf
 from kubesim.api.errors import ApiError
 from kubesim.api.kinds.contract import Kind, Object
 

@@ -6,8 +6,8 @@ It has the form of an etcd of this process for reading, so that an ``ApiServer``
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from kubesim._core.records import KeyValue
-from kubesim._core.revision_store import RevisionStore
+from kubesim._core.store.records import KeyValue
+from kubesim._core.store.revision_store import RevisionStore
 from kubesim.etcd.requests import READS, Request, execute
 from kubesim.etcd.state import State
 

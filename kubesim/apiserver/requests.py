@@ -31,8 +31,8 @@ The body ``obj`` is read-only from the moment it is sent: the server may store p
 
 from typing import Any
 
-from kubesim._core.delivery import Event as WatchEvent
-from kubesim._core.requests import NO_OPTIONS, Request
+from kubesim._core.support.delivery import Event as WatchEvent
+from kubesim._core.support.requests import NO_OPTIONS, Request
 
 __all__ = [
     "NO_OPTIONS", "Object", "Request", "WatchEvent", "bind", "create", "delete", "get", "list_", "patch", "update",

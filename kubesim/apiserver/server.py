@@ -10,7 +10,7 @@ Upstream: apiserver/pkg/server and pkg/controlplane.
 from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
 from typing import Any
 
-from kubesim._core.ledger import Ledger
+from kubesim._core.support.ledger import Ledger
 from kubesim.api.errors import ApiError
 from kubesim.api.kinds import KINDS
 from kubesim.api.kinds.contract import Kind, Object

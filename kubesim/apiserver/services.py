@@ -7,7 +7,7 @@ after a failed one (give it back) and after a delete. IPv4 single-stack only, as
 from collections.abc import Generator
 from typing import TYPE_CHECKING, Any
 
-from kubesim._core.random import Stream
+from kubesim._core.kernel.random import Stream
 from kubesim.api import field
 from kubesim.api.errors import FieldError, invalid
 from kubesim.apiserver.allocators import SERVICE_CIDR, AddressAllocator, PortAllocator, Taken

@@ -16,8 +16,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from kubesim._core.delivery import distribute
-from kubesim._core.revision_store import RevisionStore
+from kubesim._core.store.revision_store import RevisionStore
+from kubesim._core.support.delivery import distribute
 from kubesim.api.errors import gone
 from kubesim.apiserver.indexed_selections import IndexedSelections, indexed_term
 from kubesim.apiserver.metadata import stamped

@@ -68,7 +68,7 @@ def run(
     started = time.perf_counter()
     duration_ns = _until(until)
     _check(manifests, nodes, nodes_file, pods, flow, report)
-    from kubesim._core.arenas import use_large_pages
+    from kubesim._core.support.arenas import use_large_pages
     from kubesim.drive.session import steady_collector
 
     use_large_pages()

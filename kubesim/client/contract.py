@@ -7,7 +7,7 @@ watch events after a fixed latency; links over the simulated network delay, lose
 from collections.abc import Callable, Sequence
 from typing import Any, Protocol
 
-from kubesim._core.forms import Desk
+from kubesim._core.support.forms import Desk
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import Object, Request, WatchEvent
 

@@ -11,7 +11,7 @@ Upstream: client-go/tools/record (event.go, events_cache.go), client-go/tools/ev
 Left out: the retries and the queue of 1000 between recorder and sink, the refresh of a running series every 30 minutes.
 """
 
-from kubesim._core.notes import Notes, SeriesNotes
+from kubesim._core.support.notes import Notes, SeriesNotes
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import NO_OPTIONS, Object, Request
 from kubesim.client.contract import Link

@@ -15,7 +15,7 @@ from functools import reduce
 from operator import or_
 from typing import Any, TypeVar
 
-from kubesim._core.delivery import PARTS_MAX, Cache, Listener, Parts
+from kubesim._core.support.delivery import PARTS_MAX, Cache, Listener, Parts
 from kubesim.api.meta import key_of
 from kubesim.apiserver.requests import Object, WatchEvent
 from kubesim.client.contract import Link

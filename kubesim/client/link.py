@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Protocol
 
-from kubesim._core.requests import RequestSender
+from kubesim._core.support.requests import RequestSender
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.event_forms import EventForms
 from kubesim.apiserver.outside import Suspended

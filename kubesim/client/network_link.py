@@ -18,7 +18,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from kubesim._core.forms import Outbox
+from kubesim._core.support.forms import Outbox
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.event_forms import EVENTS
 from kubesim.apiserver.requests import Request, WatchEvent

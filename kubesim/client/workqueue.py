@@ -7,6 +7,6 @@ adds; a queue has no worker: ``on_ready`` is called when the queue turns from em
 Upstream: client-go/util/workqueue (queue.go, delaying_queue.go, rate_limiting_queue.go, default_rate_limiters.go).
 """
 
-from kubesim._core.workqueue import RETRY_NS_MAX, RETRY_NS_MIN, WorkQueue
+from kubesim._core.support.workqueue import RETRY_NS_MAX, RETRY_NS_MIN, WorkQueue
 
 __all__ = ["RETRY_NS_MAX", "RETRY_NS_MIN", "WorkQueue"]

@@ -11,8 +11,8 @@ from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self
 
-from kubesim._core.fingerprint import Fingerprint
-from kubesim._core.prefetch import Prefetcher
+from kubesim._core.kernel.fingerprint import Fingerprint
+from kubesim._core.support.prefetch import Prefetcher
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.outside import Callables
 from kubesim.apiserver.requests import Object, Request

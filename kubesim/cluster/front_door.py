@@ -7,7 +7,7 @@ from the etcd member that has come furthest, and takes no time.
 from collections.abc import Callable
 from typing import Any
 
-from kubesim._core.revision_store import RevisionStore
+from kubesim._core.store.revision_store import RevisionStore
 from kubesim.api.errors import ApiError
 from kubesim.api.kinds import KINDS
 from kubesim.apiserver.metadata import all_stamped, stamped

@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection
 from dataclasses import replace
 from typing import Any
 
-from kubesim._core.revision_store import RevisionStore
+from kubesim._core.store.revision_store import RevisionStore
 from kubesim.apiserver.outside import Callables
 from kubesim.apiserver.process import ApiProcess, Hops
 from kubesim.apiserver.registry import Registry

@@ -3,7 +3,7 @@
 A Pod that several budgets select is reported to the first of them only, as upstream does; every one of them lists it.
 """
 
-from kubesim._core.members import state_of
+from kubesim._core.support.members import state_of
 from kubesim.api.meta import labels_of
 from kubesim.api.selector_index import SelectorIndex
 from kubesim.api.selectors import from_object

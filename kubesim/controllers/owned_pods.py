@@ -15,7 +15,7 @@ from functools import reduce
 from operator import or_
 from typing import Any
 
-from kubesim._core.members import READY, TERMINATING, WAITING, Group, state_of
+from kubesim._core.support.members import READY, TERMINATING, WAITING, Group, state_of
 from kubesim.api.meta import controller_of
 from kubesim.apiserver.requests import Object
 from kubesim.client.informer import looks_at

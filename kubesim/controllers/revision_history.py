@@ -11,7 +11,7 @@ from typing import Any
 
 import orjson
 
-from kubesim._core.fingerprint import fnv32a
+from kubesim._core.kernel.fingerprint import fnv32a
 from kubesim.api.meta import controller_reference
 from kubesim.apiserver.requests import Object
 from kubesim.client.informer import looks_at

@@ -7,7 +7,7 @@ cannot keep up works through what is due without sleeping, or raises ``Behind`` 
 import time
 from collections.abc import Callable
 
-from kubesim._core.agenda import TIME_NS_MAX
+from kubesim._core.kernel.agenda import TIME_NS_MAX
 from kubesim.drive.session import DEADLINE, PREDICATE, QUIET, STOPPED, session
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import MILLISECOND, SECOND, format_duration

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from types import FrameType
 
-from kubesim._core.collector import Sample
+from kubesim._core.support.collector import Sample
 from kubesim.kernel.loop import Kernel
 
 QUIET = "quiet"  # nothing is left to do

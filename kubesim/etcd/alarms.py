@@ -7,7 +7,7 @@ Upstream: etcd ``server/etcdserver/api/v3alarm``, ``server/storage/quota.go``, `
 
 from collections.abc import Iterable
 
-from kubesim._core.records import KeyValue
+from kubesim._core.store.records import KeyValue
 from kubesim.etcd.errors import EtcdError
 
 RESOURCE_EXHAUSTED = 8

@@ -12,8 +12,8 @@ from collections.abc import Callable, Generator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from kubesim._core.agenda import PRIORITY_STANDING
-from kubesim._core.records import Change
+from kubesim._core.kernel.agenda import PRIORITY_STANDING
+from kubesim._core.store.records import Change
 from kubesim.etcd.errors import EtcdError, status_of
 from kubesim.etcd.requests import Request
 from kubesim.etcd.unavailable import UNAVAILABLE, ConnectionLost, ConnectionRefused, DeadlineExceeded

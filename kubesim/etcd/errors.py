@@ -4,7 +4,7 @@ Upstream: etcd ``api/v3rpc/rpctypes/error.go``. ``Compacted`` and ``FutureRevisi
 attributes; ``status_of`` gives the code and message of any error that this room raises.
 """
 
-from kubesim._core.revision_store import Compacted, FutureRevision
+from kubesim._core.store.revision_store import Compacted, FutureRevision
 
 INVALID_ARGUMENT = 3
 NOT_FOUND = 5

@@ -11,9 +11,9 @@ from collections.abc import Iterable
 from struct import Struct
 from typing import NamedTuple
 
-from kubesim._core.crc32c import crc32c
-from kubesim._core.records import KeyValue
-from kubesim._core.revision_store import Compacted, FutureRevision, RevisionStore
+from kubesim._core.store.records import KeyValue
+from kubesim._core.store.revision_store import Compacted, FutureRevision, RevisionStore
+from kubesim._core.support.crc32c import crc32c
 from kubesim.etcd.wire.codec import encode_key_value
 from kubesim.etcd.wire.varint import varint
 

@@ -10,7 +10,7 @@ in a sorted range keep key order, where etcd's sort is unstable above twelve.
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
-from kubesim._core.records import KeyValue
+from kubesim._core.store.records import KeyValue
 from kubesim.etcd.errors import InvalidSortOption, KeyNotFound, KeyNotProvided, LeaseNotFound, LeaseProvided, ValueProvided
 from kubesim.etcd.state import State
 

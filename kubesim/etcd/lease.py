@@ -10,7 +10,7 @@ Upstream: etcd ``server/lease/lessor.go``. Differs: etcd looks for expired lease
 from heapq import heapify, heappop, heappush
 from typing import NamedTuple
 
-from kubesim._core.revision_store import RevisionStore
+from kubesim._core.store.revision_store import RevisionStore
 from kubesim.etcd.errors import LeaseExists, LeaseNotFound, LeaseTtlTooLarge
 
 SECOND_NS = 1_000_000_000

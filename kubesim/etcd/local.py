@@ -7,8 +7,8 @@ end some day does not keep a cluster from being quiet.
 
 from typing import Any
 
-from kubesim._core.agenda import PRIORITY_STANDING, TIME_NS_MAX
-from kubesim._core.revision_store import RevisionStore
+from kubesim._core.kernel.agenda import PRIORITY_STANDING, TIME_NS_MAX
+from kubesim._core.store.revision_store import RevisionStore
 from kubesim.etcd.lease import Leases
 from kubesim.etcd.requests import Request, execute, put_if
 from kubesim.etcd.state import State

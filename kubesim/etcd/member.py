@@ -12,8 +12,8 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any, NamedTuple, Protocol
 
-from kubesim._core.agenda import PRIORITY_STANDING
-from kubesim._core.revision_store import Compacted, FutureRevision
+from kubesim._core.kernel.agenda import PRIORITY_STANDING
+from kubesim._core.store.revision_store import Compacted, FutureRevision
 from kubesim.etcd.clock import MemberClock
 from kubesim.etcd.disk import Disk
 from kubesim.etcd.errors import EtcdError

@@ -31,7 +31,7 @@ Trailing zeros may be left out. Errors are those of ``errors.py``; a shell throw
 from collections.abc import Callable
 from typing import Any
 
-from kubesim._core.records import DeleteResult, KeyValue, RangeResult
+from kubesim._core.store.records import DeleteResult, KeyValue, RangeResult
 from kubesim.etcd.errors import KeyNotProvided, LeaseNotFound
 from kubesim.etcd.replicated import apply
 from kubesim.etcd.state import State

@@ -13,7 +13,7 @@ Upstream: etcd ``server/etcdserver/v3_server.go``, ``server.go``.
 from collections.abc import Callable
 from typing import Any
 
-from kubesim._core.revision_store import Compacted, FutureRevision
+from kubesim._core.store.revision_store import Compacted, FutureRevision
 from kubesim.etcd.errors import EtcdError
 from kubesim.etcd.kv import RangeRequest
 from kubesim.etcd.leasing import Leasing

@@ -11,7 +11,7 @@ is what is wanted. Upstream: etcd ``etcdutl/snapshot/v3_snapshot.go``. Differs: 
 from hashlib import sha256
 from typing import NamedTuple
 
-from kubesim._core.crc32c import crc32c
+from kubesim._core.support.crc32c import crc32c
 from kubesim.etcd.member import SnapshotData
 from kubesim.etcd.state import StateDump
 

@@ -6,8 +6,8 @@ large its backend would be.
 
 from typing import Any, NamedTuple
 
-from kubesim._core.records import KeyValue
-from kubesim._core.revision_store import RevisionStore
+from kubesim._core.store.records import KeyValue
+from kubesim._core.store.revision_store import RevisionStore
 from kubesim.etcd.alarms import Alarms, Backend
 from kubesim.etcd.auth.store import AuthDump, AuthStore
 from kubesim.etcd.auth.tokens import Tokens

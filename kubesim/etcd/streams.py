@@ -17,7 +17,7 @@ timeouts. Upstream: etcd ``server/etcdserver/api/v3rpc/watch.go``, ``interceptor
 
 from typing import Any
 
-from kubesim._core.revision_store import Compacted
+from kubesim._core.store.revision_store import Compacted
 from kubesim.etcd.errors import EtcdError
 from kubesim.etcd.member import Member
 from kubesim.etcd.raft.messages import NONE

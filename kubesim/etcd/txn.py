@@ -8,8 +8,8 @@ Upstream: etcd ``server/etcdserver/txn/txn.go`` and ``api/v3rpc/key.go`` (limits
 
 from typing import Any, NamedTuple, Union
 
-from kubesim._core.records import KeyValue
-from kubesim._core.revision_store import Compacted, FutureRevision, RevisionStore
+from kubesim._core.store.records import KeyValue
+from kubesim._core.store.revision_store import Compacted, FutureRevision, RevisionStore
 from kubesim.etcd.errors import DuplicateKey, KeyNotFound, KeyNotProvided, TooManyOperations
 from kubesim.etcd.kv import (
     DeleteRequest,

@@ -14,8 +14,8 @@ they read as much as they ask for. The messages of a stream (created, progress, 
 from bisect import bisect_right
 from collections.abc import Callable
 
-from kubesim._core.records import Change
-from kubesim._core.revision_store import Compacted, RevisionStore
+from kubesim._core.store.records import Change
+from kubesim._core.store.revision_store import Compacted, RevisionStore
 from kubesim.etcd.errors import KeyNotProvided, WatchRangeEmpty
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.wake import Wakeup

@@ -1,6 +1,6 @@
 """The kernel: virtual time, one ordered agenda, named random streams, a network and a trace. Knows nothing of Kubernetes."""
 
-from kubesim._core.trace import Trace
+from kubesim._core.kernel.trace import Trace
 from kubesim.kernel.loop import PRIORITY_EARLY, PRIORITY_LATE, PRIORITY_NORMAL, PRIORITY_STANDING, Kernel
 from kubesim.kernel.network import LinkProfile, Network
 from kubesim.kernel.rng import Stream

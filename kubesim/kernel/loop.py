@@ -7,9 +7,9 @@ driver (``kubesim/drive``) owns it, and whether that driver jumps or sleeps is i
 from collections.abc import Generator
 from typing import Self
 
-from kubesim._core.agenda import PRIORITY_STANDING, Agenda
-from kubesim._core.random import Stream
-from kubesim._core.trace import Trace
+from kubesim._core.kernel.agenda import PRIORITY_STANDING, Agenda
+from kubesim._core.kernel.random import Stream
+from kubesim._core.kernel.trace import Trace
 from kubesim.kernel.rng import Streams
 from kubesim.kernel.time import EPOCH_NS
 

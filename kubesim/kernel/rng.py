@@ -3,7 +3,7 @@
 ``(seed, name)`` decides a stream's draws; the order in which streams are asked for does not.
 """
 
-from kubesim._core.random import SUFFIX_ALPHABET, Stream
+from kubesim._core.kernel.random import SUFFIX_ALPHABET, Stream
 
 __all__ = ["SUFFIX_ALPHABET", "Stream", "Streams"]
 

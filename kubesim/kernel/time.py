@@ -8,7 +8,7 @@ computed (proleptic Gregorian, UTC, no leap seconds) for the years 1 to 9999. Te
 import re
 from functools import lru_cache
 
-from kubesim._core import calendar
+from kubesim._core.kernel import calendar
 
 MICROSECOND = 1_000
 MILLISECOND = 1_000_000

@@ -4,6 +4,6 @@ Whoever has news calls ``set()``; the function runs once for all of them, and th
 watch has one, so it is compiled, beside the agenda that it asks.
 """
 
-from kubesim._core.agenda import Wakeup
+from kubesim._core.kernel.agenda import Wakeup
 
 __all__ = ["Wakeup"]

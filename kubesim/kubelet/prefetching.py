@@ -3,7 +3,7 @@
 Only speed depends on these paths (``_core/prefetch.pyx``); a test sees to it that each of them leads somewhere.
 """
 
-from kubesim._core.prefetch import Prefetcher
+from kubesim._core.support.prefetch import Prefetcher
 
 _EVENTS = ("pod.metadata.name", "pod.metadata.uid", "pod.metadata.resourceVersion", "node.recorder.*")
 _IMAGES = ("state.facts.containers.*.image", "node.images._ready_ns", "node.images._records")

@@ -9,7 +9,7 @@ from typing import Any
 
 import numpy as np
 
-from kubesim._core.tally import Tally
+from kubesim._core.support.tally import Tally
 
 POD_RESOURCE = "pods"
 

@@ -3,8 +3,8 @@
 from collections import deque
 from typing import Any, NamedTuple
 
-from kubesim._core.forms import Filled
-from kubesim._core.tally import Follower, What
+from kubesim._core.support.forms import Filled
+from kubesim._core.support.tally import Follower, What
 from kubesim.apiserver.requests import Object, Request
 from kubesim.kernel.time import format_micro_time
 

@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from kubesim._core.prefetch import Prefetcher
+from kubesim._core.support.prefetch import Prefetcher
 
 Object = dict[str, Any]
 Lister = Callable[[str], Iterable[Object]]  # resource -> its objects, in all namespaces

@@ -9,7 +9,7 @@ Upstream: pkg/scheduler/backend/cache (interface.go, cache.go).
 
 from typing import Any
 
-from kubesim._core.keeper import Keeper
+from kubesim._core.support.keeper import Keeper
 from kubesim.client.informer import Informer
 from kubesim.scheduler.node_table import NodeTable
 from kubesim.scheduler.pod_facts import PodInfo

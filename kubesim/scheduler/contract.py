@@ -18,8 +18,8 @@ from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple
 
 import numpy as np
 
-from kubesim._core.groups import GroupFilter, GroupScore
-from kubesim._core.placement import Kernel
+from kubesim._core.scheduler.groups import GroupFilter, GroupScore
+from kubesim._core.scheduler.placement import Kernel
 from kubesim.apiserver.requests import Request
 from kubesim.scheduler.gangs import Gangs
 from kubesim.scheduler.objects import Objects

@@ -22,10 +22,10 @@ from typing import Any
 
 import numpy as np
 
-from kubesim._core.groups import GroupFilter, Groups, GroupScore, Share
-from kubesim._core.placement import Chain, Demand, Kernel
-from kubesim._core.random import Stream
-from kubesim._core.ranking import Ranking
+from kubesim._core.kernel.random import Stream
+from kubesim._core.scheduler.groups import GroupFilter, Groups, GroupScore, Share
+from kubesim._core.scheduler.placement import Chain, Demand, Kernel
+from kubesim._core.scheduler.ranking import Ranking
 from kubesim.scheduler.contract import SCORE_MAX, UNRESOLVABLE, UNSIGNABLE, Normalization, Plugin, Prepared, Rejection, Scope, Skip
 from kubesim.scheduler.diagnosis import FITS, Diagnosis
 from kubesim.scheduler.domains import Domains

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from kubesim._core.groups import Fixed, Part, Tally
+from kubesim._core.scheduler.groups import Fixed, Part, Tally
 
 if TYPE_CHECKING:
     from kubesim.scheduler.node_table import NodeTable

@@ -15,7 +15,7 @@ from typing import Any
 
 import numpy as np
 
-from kubesim._core.placement import Demand, Rows
+from kubesim._core.scheduler.placement import Demand, Rows
 from kubesim.api.resources import node_amounts
 from kubesim.scheduler.affinity_terms import NO_TERMS
 from kubesim.scheduler.arrays import grown

@@ -7,7 +7,7 @@ Facts are remembered by the identity of the parts of the spec that they come fro
 from collections.abc import Mapping
 from typing import Any
 
-from kubesim._core.placement import Demand
+from kubesim._core.scheduler.placement import Demand
 from kubesim.api.memo import make_room
 from kubesim.scheduler.affinity_terms import NO_TERMS, carried_terms, has_pod_terms
 from kubesim.scheduler.pod_index import AffinityTerm, GroupKey

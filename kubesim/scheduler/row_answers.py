@@ -11,7 +11,7 @@ from typing import Any
 
 import numpy as np
 
-from kubesim._core.placement import ArrayKernel
+from kubesim._core.scheduler.placement import ArrayKernel
 from kubesim.scheduler.contract import UNSIGNABLE
 from kubesim.scheduler.node_table import NodeTable
 

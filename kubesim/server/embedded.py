@@ -21,8 +21,8 @@ from kubesim.cluster.config import Duration, duration_ns
 from kubesim.drive.stepped import Stepped
 from kubesim.kernel.time import format_duration
 from kubesim.server import kopf_operator
-from kubesim.server.apiserver import kubeconfig
-from kubesim.server.apiserver.certificates import make_client
+from kubesim.server.apiserver.auth import kubeconfig
+from kubesim.server.apiserver.auth.certificates import make_client
 from kubesim.server.apiserver.control import condition
 from kubesim.server.apiserver.faults import Fault, read_faults
 from kubesim.server.apiserver.flags import Flags

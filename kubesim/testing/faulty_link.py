@@ -7,7 +7,7 @@ order.
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from kubesim._core.forms import Desk
+from kubesim._core.support.forms import Desk
 from kubesim.api.errors import ApiError, conflict
 from kubesim.apiserver.requests import Object, Request, WatchEvent
 from kubesim.client.contract import Done, Link, Standing, Subscriber

@@ -6,8 +6,8 @@ from typing import Any
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from kubesim._core.revised import others, reported
-from kubesim._core.texts import is_plain_ipv4
+from kubesim._core.support.revised import others, reported
+from kubesim._core.support.texts import is_plain_ipv4
 from kubesim.apiserver.frozen import FrozenDict, FrozenList
 
 OCTET = r"(?:25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)"

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kubesim._core.forms import Outbox
-from kubesim._core.revision_store import RevisionStore
+from kubesim._core.store.revision_store import RevisionStore
+from kubesim._core.support.forms import Outbox
 from kubesim.apiserver.event_forms import EVENTS
 from kubesim.apiserver.requests import Request, create, delete
 from kubesim.apiserver.server import ApiServer

@@ -1,6 +1,6 @@
 """How ``_core/notes.pyx`` judges what is said again and again, in plain words."""
 
-from kubesim._core.notes import COMBINED, KNOWN_MAX
+from kubesim._core.support.notes import COMBINED, KNOWN_MAX
 from kubesim.apiserver.requests import Object
 from kubesim.client.events import EventRecorder
 from kubesim.kernel.time import SECOND, format_time

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 from world import REPLICA_SETS, World, pod, replica_set, template
 
-from kubesim._core.fingerprint import fnv32a
+from kubesim._core.kernel.fingerprint import fnv32a
 from kubesim.apiserver.requests import Object, Request
 from kubesim.client.informer import Informer
 from kubesim.controllers.contract import Burst

@@ -12,8 +12,8 @@ from typing import Any
 
 import orjson
 
-from kubesim._core.records import KeyValue
-from kubesim._core.revision_store import Compacted, FutureRevision
+from kubesim._core.store.records import KeyValue
+from kubesim._core.store.revision_store import Compacted, FutureRevision
 from kubesim.etcd import kv, txn
 from kubesim.etcd.errors import EtcdError, status_of
 from kubesim.etcd.local import LocalEtcd

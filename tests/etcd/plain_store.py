@@ -6,7 +6,7 @@ newest change of each key is remembered beside, so that a write of a long histor
 
 from typing import NamedTuple
 
-from kubesim._core.revision_store import Compacted, FutureRevision
+from kubesim._core.store.revision_store import Compacted, FutureRevision
 
 
 class Plain(NamedTuple):

@@ -5,8 +5,8 @@ import weakref
 
 import pytest
 
-from kubesim._core.records import KeyValue
-from kubesim._core.revision_store import Compacted, FutureRevision, RevisionStore
+from kubesim._core.store.records import KeyValue
+from kubesim._core.store.revision_store import Compacted, FutureRevision, RevisionStore
 
 
 def written(*steps: tuple) -> RevisionStore:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from kubesim._core.revision_store import Compacted, FutureRevision
+from kubesim._core.store.revision_store import Compacted, FutureRevision
 from kubesim.etcd.errors import DuplicateKey, InvalidSortOption, KeyNotFound, KeyNotProvided, LeaseNotFound, TooManyOperations
 from kubesim.etcd.kv import DeleteRequest, PutRequest, RangeRequest
 from kubesim.etcd.local import LocalEtcd

@@ -2,7 +2,7 @@
 
 import pytest
 
-from kubesim._core.revision_store import Compacted
+from kubesim._core.store.revision_store import Compacted
 from kubesim.etcd.errors import KeyNotProvided, WatchRangeEmpty
 from kubesim.etcd.local import LocalEtcd
 from kubesim.etcd.watch import RECENT_MAX

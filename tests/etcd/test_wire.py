@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kubesim._core.records import record_of
+from kubesim._core.store.records import record_of
 from kubesim.etcd.member import Proposal
 from kubesim.etcd.wire import plain
 from kubesim.etcd.wire.codec import DecodeError, decode, encode, encode_key_value

@@ -23,7 +23,7 @@ def natural_log(value: float) -> float:
 
 
 class StreamTwin:
-    """What ``kubesim._core.random.Stream`` draws."""
+    """What ``kubesim._core.kernel.random.Stream`` draws."""
 
     def __init__(self, seed: int, name: str) -> None:
         digest = sha256(f"{seed}:{name}".encode()).digest()

@@ -11,7 +11,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 
-from kubesim._core.agenda import TIME_NS_MAX, Agenda
+from kubesim._core.kernel.agenda import TIME_NS_MAX, Agenda
 from tests.kernel.agenda_twin import AgendaTwin
 
 TIMES = st.integers(0, 60)

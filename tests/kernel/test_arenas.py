@@ -10,7 +10,7 @@ import pytest
 CHURN = """
 import sys
 
-from kubesim._core.arenas import use_large_pages
+from kubesim._core.support.arenas import use_large_pages
 
 
 def deep(count):
@@ -40,7 +40,7 @@ LARGER = """
 import re
 from pathlib import Path
 
-from kubesim._core.arenas import use_large_pages
+from kubesim._core.support.arenas import use_large_pages
 
 use_large_pages()
 blocks = [bytearray(4000) for _ in range(10_000)]

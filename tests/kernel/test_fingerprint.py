@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kubesim._core.fingerprint import Fingerprint
+from kubesim._core.kernel.fingerprint import Fingerprint
 
 MASK = 2**64 - 1
 ONE, OTHER = 0x87C37B91114253D5, 0x4CF5AD432745937F

@@ -7,7 +7,7 @@ from typing import Any
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kubesim._core.prefetch import Prefetcher
+from kubesim._core.support.prefetch import Prefetcher
 
 
 class Slotted:

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kubesim._core.random import SUFFIX_ALPHABET, Stream
+from kubesim._core.kernel.random import SUFFIX_ALPHABET, Stream
 from tests.kernel.random_twin import StreamTwin, natural_log
 
 INT64 = st.integers(-(2**63), 2**63 - 1)

@@ -1,7 +1,7 @@
 """A path that leads nowhere fails nothing but speed; so a field that is renamed is noticed here."""
 
 from kubesim import Cluster
-from kubesim._core.prefetch import Prefetcher
+from kubesim._core.support.prefetch import Prefetcher
 from kubesim.kubelet.prefetching import BEFORE_PULL, BEFORE_REPORT, BEFORE_START
 from kubesim.workload.generators import deployment
 

@@ -4,7 +4,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
-from kubesim._core.members import FINISHED, READY, TERMINATING, WAITING
+from kubesim._core.support.members import FINISHED, READY, TERMINATING, WAITING
 from kubesim.api.meta import key_of
 from kubesim.apiserver.requests import Object, WatchEvent
 from kubesim.client.informer import Informer

@@ -5,7 +5,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
-from kubesim._core.revision_store import Compacted, FutureRevision, RevisionStore
+from kubesim._core.store.revision_store import Compacted, FutureRevision, RevisionStore
 from tests.etcd.plain_store import Plain, PlainStore
 
 # Few short keys, so that histories meet; long shared prefixes and zero bytes, where an ordered index goes wrong.

@@ -4,7 +4,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import Bundle, RuleBasedStateMachine, consumes, invariant, multiple, rule
 
-from kubesim._core.revision_store import Compacted
+from kubesim._core.store.revision_store import Compacted
 from kubesim.etcd.errors import WatchRangeEmpty
 from kubesim.etcd.local import LocalEtcd
 from kubesim.kernel.loop import Kernel

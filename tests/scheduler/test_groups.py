@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kubesim._core.groups import Attraction, Empty, Evenness, Fixed, Groups, Share, Skew, Tally, Together
-from kubesim._core.ranking import Ranking
+from kubesim._core.scheduler.groups import Attraction, Empty, Evenness, Fixed, Groups, Share, Skew, Tally, Together
+from kubesim._core.scheduler.ranking import Ranking
 
 ROWS = 70  # more than one block
 domains = st.lists(st.integers(0, 4), min_size=ROWS, max_size=ROWS)

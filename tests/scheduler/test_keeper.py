@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from kubesim._core.keeper import Keeper
-from kubesim._core.random import Stream
+from kubesim._core.kernel.random import Stream
+from kubesim._core.support.keeper import Keeper
 from kubesim.apiserver.requests import Object, WatchEvent
 from kubesim.client.informer import ADDED, FIRST_SIGNAL, GONE, Informer, told_by
 

@@ -3,8 +3,8 @@
 import numpy as np
 import pytest
 
-from kubesim._core.placement import RATIO, AllocationKernel, ArrayKernel, BalanceKernel, Chain, Demand, FitKernel, Kernel, Rows
-from kubesim._core.ranking import Ranking
+from kubesim._core.scheduler.placement import RATIO, AllocationKernel, ArrayKernel, BalanceKernel, Chain, Demand, FitKernel, Kernel, Rows
+from kubesim._core.scheduler.ranking import Ranking
 
 
 @pytest.fixture

@@ -5,7 +5,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kubesim._core.ranking import Ranking
+from kubesim._core.scheduler.ranking import Ranking
 
 
 def plain_ties(totals: list[int]) -> list[int]:

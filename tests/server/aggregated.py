@@ -7,7 +7,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any, Self
 
-from kubesim.server.apiserver import certificates
+from kubesim.server.apiserver.auth import certificates
 from kubesim.server.http.websocket import CLOSE, Decoder, accept_of, frame
 
 Object = dict[str, Any]

@@ -10,14 +10,14 @@ from kubesim.apiserver.server import ApiServer
 from kubesim.etcd.local import LocalEtcd
 from kubesim.kernel.loop import Kernel
 from kubesim.server.apiserver.app import App
-from kubesim.server.apiserver.groups import Groups
-from kubesim.server.apiserver.issuer import Issuer
+from kubesim.server.apiserver.auth.issuer import Issuer
+from kubesim.server.apiserver.auth.policy import policy_requests
+from kubesim.server.apiserver.auth.rbac import Rbac
+from kubesim.server.apiserver.auth.reviews import Reviews
+from kubesim.server.apiserver.auth.users import Authenticator, User, authenticated
+from kubesim.server.apiserver.discovery.groups import Groups
+from kubesim.server.apiserver.discovery.routes import Routes
 from kubesim.server.apiserver.pages import Pages
-from kubesim.server.apiserver.policy import policy_requests
-from kubesim.server.apiserver.rbac import Rbac
-from kubesim.server.apiserver.reviews import Reviews
-from kubesim.server.apiserver.routes import Routes
-from kubesim.server.apiserver.users import Authenticator, User, authenticated
 
 ADMIN = authenticated(User("admin", ("system:masters",), "uid-admin"))
 ALICE = authenticated(User("alice", ("dev",), "uid-alice"))

@@ -15,8 +15,8 @@ import pytest
 pytest.importorskip("uvicorn", reason="kubesim[server] is not installed")
 from kubesim.api import conditions
 from kubesim.api.errors import ApiError, not_found
-from kubesim.server.apiserver.certificates import make_authority
-from kubesim.server.apiserver.forwarding import kept
+from kubesim.server.apiserver.auth.certificates import make_authority
+from kubesim.server.apiserver.outbound.forwarding import kept
 from kubesim.server.embedded import Embedded
 from kubesim.server.http_client import Client
 from tests.server.aggregated import PREFIX, RESOURCES, Server, document, write_certificate

@@ -3,7 +3,7 @@
 import orjson
 import pytest
 
-from kubesim.server.apiserver.warning_headers import warning_headers
+from kubesim.server.apiserver.encoding.warning_headers import warning_headers
 
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io"

@@ -8,7 +8,7 @@ import orjson
 import pytest
 
 from kubesim.api.protobuf import message, read_message
-from kubesim.server.apiserver import protobuf
+from kubesim.server.apiserver.encoding import protobuf
 
 WATCH_LIST = "allowWatchBookmarks=true&resourceVersionMatch=NotOlderThan&sendInitialEvents=true&timeout=7m&timeoutSeconds=420&watch=true"
 JSON, PROTOBUF = "application/json", "application/vnd.kubernetes.protobuf, */*"

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from kubesim.server.apiserver import protobuf
+from kubesim.server.apiserver.encoding import protobuf
 from tests.server.test_components import JSON, METADATA, PROTOBUF, events_of
 
 TYPE = "application/vnd.kubernetes.protobuf"

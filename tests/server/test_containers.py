@@ -10,9 +10,9 @@ import pytest
 
 from kubesim import Cluster
 from kubesim.api.errors import ApiError
-from kubesim.server.apiserver.container_shell import Shell
-from kubesim.server.apiserver.containers import Containers
-from kubesim.server.apiserver.terminal import Terminal
+from kubesim.server.apiserver.exec.container_shell import Shell
+from kubesim.server.apiserver.exec.containers import Containers
+from kubesim.server.apiserver.exec.terminal import Terminal
 from tests.server.kubectl.test_manifests import kubectl
 from tests.server.test_process import Served
 

@@ -8,7 +8,7 @@ import pytest
 
 from kubesim.apiserver.outside import Reply
 from kubesim.kernel.time import MINUTE
-from kubesim.server.apiserver.custom_routes import CustomRoutes
+from kubesim.server.apiserver.discovery.custom_routes import CustomRoutes
 
 Object = dict[str, Any]
 URL = "https://convert.example/"

@@ -23,7 +23,7 @@ CONFIGURATIONS = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigura
 @pytest.fixture(scope="module")
 def pairs(tmp_path_factory) -> tuple[Path, bytes, bytes]:
     """A directory with a server's certificate and key, the authority that signed it, and one that did not."""
-    from kubesim.server.apiserver import certificates
+    from kubesim.server.apiserver.auth import certificates
 
     authority, other = certificates.make_authority(), certificates.make_authority("another")
     server = certificates.make_server(authority, ["127.0.0.1", "hook.default.svc"])
@@ -84,7 +84,7 @@ async def silent(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> 
 
 def with_hooks(door) -> None:
     """Let a door ask its hooks over HTTP."""
-    from kubesim.server.apiserver.hooks import HttpHooks
+    from kubesim.server.apiserver.outbound.hooks import HttpHooks
 
     door.server.outside = HttpHooks(door.server, lambda: None)
 
@@ -163,7 +163,7 @@ async def plain(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> N
 
 
 def test_time_is_over(door) -> None:
-    from kubesim.server.apiserver.hooks import HttpHooks
+    from kubesim.server.apiserver.outbound.hooks import HttpHooks
 
     async def run() -> Reply:
         server = await asyncio.start_server(silent, "127.0.0.1", 0)

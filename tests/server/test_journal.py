@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from kubesim.etcd.state import State
-from kubesim.server.apiserver.journal import BadJournal, Journal
+from kubesim.server.apiserver.storage.journal import BadJournal, Journal
 
 
 async def _write(directory: Path) -> State:

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from kubesim.api.enums import values_of
 from kubesim.api.schema import definition
-from kubesim.server.apiserver.openapi_protobuf import version_2_protobuf
+from kubesim.server.apiserver.discovery.openapi_protobuf import version_2_protobuf
 from tests.server.door import Door
 
 DEPLOYMENT_STRATEGY = "io.k8s.api.apps.v1.DeploymentStrategy"
@@ -91,9 +91,9 @@ def test_a_controller_writes_as_the_program_that_it_is_part_of(door: Door) -> No
 
 
 def test_a_custom_resource_is_one_by_its_route_not_by_the_name_of_its_group() -> None:
-    from kubesim.server.apiserver.custom_routes import route_of
-    from kubesim.server.apiserver.openapi import OpenApi
-    from kubesim.server.apiserver.routes import Routes
+    from kubesim.server.apiserver.discovery.custom_routes import route_of
+    from kubesim.server.apiserver.discovery.openapi import OpenApi
+    from kubesim.server.apiserver.discovery.routes import Routes
 
     schema = {"type": "object", "properties": {"spec": {"type": "object", "properties": {"a": {"type": "string"}}}}}
     row = {"group": "gateway.networking.k8s.io", "version": "v1", "kind": "Gateway", "plural": "gateways", "singular": "gateway",

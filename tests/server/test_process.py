@@ -17,7 +17,7 @@ import pytest
 import yaml
 
 from kubesim.kernel.time import SECOND, parse_time
-from kubesim.server.apiserver.certificates import make_authority, make_client
+from kubesim.server.apiserver.auth.certificates import make_authority, make_client
 from kubesim.server.apiserver.flags import BadFlags, Flags
 
 WRITES_MAX = 10_000

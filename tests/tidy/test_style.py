@@ -52,6 +52,6 @@ def test_no_notes_to_self(path: Path) -> None:
     assert not re.search(r"\b(TODO|FIXME|XXX|HACK)\b", text), "finish it, or write it into the table of deviations"
 
 
-@pytest.mark.parametrize("path", sorted((ROOT / "kubesim" / "_core").glob("*.pyx")), ids=lambda path: path.name)
+@pytest.mark.parametrize("path", sorted((ROOT / "kubesim" / "_core").rglob("*.pyx")), ids=lambda path: path.name)
 def test_a_compiled_module_has_its_stub(path: Path) -> None:
     assert path.with_suffix(".pyi").exists(), "each .pyx has a .pyi"

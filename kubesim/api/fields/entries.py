@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 import orjson
 
-from kubesim._core.memo import IdentityMemo
+from kubesim._core.support.memo import IdentityMemo
 from kubesim.api.errors import ApiError
 from kubesim.api.field import quote
 from kubesim.api.fields.ownership import Claim, Claims

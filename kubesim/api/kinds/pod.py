@@ -6,7 +6,7 @@ Upstream: pkg/registry/core/pod/strategy.go, ValidatePod and ValidatePodUpdate i
 from collections.abc import Sequence
 from typing import Any
 
-from kubesim._core.revised import others
+from kubesim._core.support.revised import others
 from kubesim.api import field, names, resources
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Kind

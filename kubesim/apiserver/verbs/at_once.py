@@ -11,7 +11,7 @@ the process of a local etcd have a shorter way (``event_forms.py``).
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
-from kubesim._core.ledger import Ledger, Write
+from kubesim._core.support.ledger import Ledger, Write
 from kubesim.api.kinds.event import is_plain
 from kubesim.apiserver.admission.contract import UPDATE
 from kubesim.apiserver.metadata import stamped

@@ -7,7 +7,7 @@ one, and those that are refused are nobody's business; only when etcd does not a
 from collections.abc import Generator
 from typing import TYPE_CHECKING, Any
 
-from kubesim._core.forms import Filled
+from kubesim._core.support.forms import Filled
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.registry import Resource, no_such_method
 from kubesim.apiserver.requests import NO_OPTIONS, Request

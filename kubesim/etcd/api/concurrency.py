@@ -5,7 +5,7 @@ Upstream: etcd ``server/etcdserver/api/v3lock``, ``v3election``, ``client/v3/con
 
 from collections.abc import Callable
 
-from kubesim._core.records import KeyValue
+from kubesim._core.store.records import KeyValue
 from kubesim.etcd.api import kv
 from kubesim.etcd.api import lease as leases
 from kubesim.etcd.api.calls import Answer

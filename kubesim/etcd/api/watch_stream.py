@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterator
 from itertools import groupby
 from typing import Any
 
-from kubesim._core.records import Change
-from kubesim._core.revision_store import Compacted
+from kubesim._core.store.records import Change
+from kubesim._core.store.revision_store import Compacted
 from kubesim.etcd.api.context import Call, Context
 from kubesim.etcd.auth import rules
 from kubesim.etcd.errors import EtcdError, WatchRangeEmpty, status_of

@@ -5,7 +5,7 @@
 
 from typing import TYPE_CHECKING, Any
 
-from kubesim._core.protobuf import DEPTH_MAX, DecodeError, encode_key_value
+from kubesim._core.support.protobuf import DEPTH_MAX, DecodeError, encode_key_value
 
 if TYPE_CHECKING:  # the tables are read by who has a message, not by every cluster in this process
     from kubesim.etcd.wire.schema import Message

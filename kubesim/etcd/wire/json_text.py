@@ -12,7 +12,7 @@ from typing import Any
 
 import orjson
 
-from kubesim._core.records import KeyValue
+from kubesim._core.store.records import KeyValue
 from kubesim.etcd.wire.codec import DEPTH_MAX, Fields
 from kubesim.etcd.wire.schema import Field, Message
 

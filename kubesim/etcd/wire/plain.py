@@ -7,7 +7,7 @@ reader takes nothing else, whatever it is sent. The numbers never change; fields
 from functools import lru_cache
 from typing import Any
 
-from kubesim._core.records import KeyValue, record_of
+from kubesim._core.store.records import KeyValue, record_of
 from kubesim.etcd.auth.store import AuthDump, Permission, User
 from kubesim.etcd.lease import LeaseRecord
 from kubesim.etcd.member import Proposal, SnapshotData

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from kubesim._core.records import KeyValue
+from kubesim._core.store.records import KeyValue
 from kubesim.etcd.kv import DeleteRequest, DeleteResponse, PutRequest, PutResponse, RangeRequest, RangeResponse
 from kubesim.etcd.txn import Compare, Operation, TxnRequest, TxnResponse
 from kubesim.etcd.wire.codec import DEPTH_MAX, DecodeError, Fields

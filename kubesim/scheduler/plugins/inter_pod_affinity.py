@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from kubesim._core.groups import Attraction, Empty, GroupFilter, GroupScore, Together
+from kubesim._core.scheduler.groups import Attraction, Empty, GroupFilter, GroupScore, Together
 from kubesim.scheduler.affinity_terms import (
     REQUIRED_AFFINITY,
     REQUIRED_ANTI,

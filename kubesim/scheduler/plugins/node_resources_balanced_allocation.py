@@ -9,7 +9,7 @@ from typing import Any
 
 import numpy as np
 
-from kubesim._core.placement import BalanceKernel
+from kubesim._core.scheduler.placement import BalanceKernel
 from kubesim.scheduler.contract import SCORE_MAX, SKIP, Handle, Plugin, Scope, Skip
 from kubesim.scheduler.pod_facts import PodInfo
 from kubesim.scheduler.resource_columns import ResourceColumns, columns_for, use_after, weighted_resources

@@ -10,7 +10,7 @@ from typing import Any
 
 import numpy as np
 
-from kubesim._core.placement import (
+from kubesim._core.scheduler.placement import (
     COLUMN_BIT,
     COUNT_BIT,
     HOPELESS_BIT,

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from kubesim._core.groups import Evenness, GroupFilter, GroupScore, Skew
+from kubesim._core.scheduler.groups import Evenness, GroupFilter, GroupScore, Skew
 from kubesim.api.selectors import Selector
 from kubesim.scheduler.contract import (
     ASSIGNED_POD_ADD,

@@ -15,7 +15,7 @@ from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.server import ApiServer
 from kubesim.server.apiserver.call import Call
-from kubesim.server.apiserver.encoding_schemas import SCHEMAS
+from kubesim.server.apiserver.encoding.schemas import SCHEMAS
 from kubesim.server.apiserver.watching import is_true
 
 Object = dict[str, Any]

@@ -15,32 +15,32 @@ from kubesim.api.errors import ApiError, too_large
 from kubesim.apiserver.outside import Suspended
 from kubesim.apiserver.registry import no_such_resource
 from kubesim.apiserver.server import ApiServer
-from kubesim.server.apiserver import media
 from kubesim.server.apiserver.admitting import CONNECTIONS, connected
-from kubesim.server.apiserver.aggregated_openapi import describe
 from kubesim.server.apiserver.answers import Answer, Broken, text
 from kubesim.server.apiserver.audit import Audit
-from kubesim.server.apiserver.bodies import BODY_BYTES_MAX
+from kubesim.server.apiserver.auth.rbac import AlwaysAllow, Attributes, Rbac, forbidden_message
+from kubesim.server.apiserver.auth.reviews import Reviews
+from kubesim.server.apiserver.auth.users import Authenticator, User, impersonated
 from kubesim.server.apiserver.call import Call
-from kubesim.server.apiserver.containers import Containers
 from kubesim.server.apiserver.control import PREFIX as CONTROL_PREFIX
 from kubesim.server.apiserver.control import Control
-from kubesim.server.apiserver.custom_routes import Converted
-from kubesim.server.apiserver.encoding import Encoder
+from kubesim.server.apiserver.discovery.aggregated_openapi import describe
+from kubesim.server.apiserver.discovery.custom_routes import Converted
+from kubesim.server.apiserver.discovery.routes import Routes
+from kubesim.server.apiserver.encoding import media
+from kubesim.server.apiserver.encoding.bodies import BODY_BYTES_MAX
+from kubesim.server.apiserver.encoding.encoder import Encoder
+from kubesim.server.apiserver.encoding.representations import check_include
+from kubesim.server.apiserver.encoding.warning_headers import warning_headers
+from kubesim.server.apiserver.exec.containers import Containers
+from kubesim.server.apiserver.exec.streams import PROTOCOLS, SUBRESOURCES, Feed, Streams, no_forwarding
 from kubesim.server.apiserver.faults import Faults, too_old
-from kubesim.server.apiserver.forms import check_include
-from kubesim.server.apiserver.forwarding import forward, forward_socket
-from kubesim.server.apiserver.journal import Journal
 from kubesim.server.apiserver.metrics import Requests, metrics_text, subject_of
 from kubesim.server.apiserver.operations import Operations
+from kubesim.server.apiserver.outbound.forwarding import forward, forward_socket
 from kubesim.server.apiserver.pages import VERSION, Pages
-from kubesim.server.apiserver.rbac import AlwaysAllow, Attributes, Rbac, forbidden_message
-from kubesim.server.apiserver.remote import Remote
-from kubesim.server.apiserver.reviews import Reviews
-from kubesim.server.apiserver.routes import Routes
-from kubesim.server.apiserver.streams import PROTOCOLS, SUBRESOURCES, Feed, Streams, no_forwarding
-from kubesim.server.apiserver.users import Authenticator, User, impersonated
-from kubesim.server.apiserver.warning_headers import warning_headers
+from kubesim.server.apiserver.storage.journal import Journal
+from kubesim.server.apiserver.storage.remote import Remote
 from kubesim.server.apiserver.watching import BOOKMARK_SECONDS, TIMEOUT_SECONDS_MIN, EventEncoder, Stream
 
 T = TypeVar("T")

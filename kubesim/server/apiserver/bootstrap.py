@@ -16,10 +16,10 @@ from kubesim.apiserver.requests import Request, create
 from kubesim.apiserver.server import ApiServer
 from kubesim.kernel.loop import PRIORITY_STANDING
 from kubesim.kernel.time import SECOND
-from kubesim.server.apiserver.aggregation import api_service_requests
-from kubesim.server.apiserver.certificates import FRONT_PROXY
+from kubesim.server.apiserver.auth.certificates import FRONT_PROXY
+from kubesim.server.apiserver.auth.policy import USER, policy_requests
+from kubesim.server.apiserver.discovery.aggregation import api_service_requests
 from kubesim.server.apiserver.flow_control import flow_control_requests
-from kubesim.server.apiserver.policy import USER, policy_requests
 
 KEEP_NS = 10 * SECOND
 HEADERS = {

@@ -5,10 +5,10 @@ from typing import Any
 from urllib.parse import parse_qsl
 
 from kubesim.api.errors import ApiError
-from kubesim.server.apiserver.media import DEFAULT, Form
-from kubesim.server.apiserver.routes import Route
+from kubesim.server.apiserver.auth.users import NOBODY, User
+from kubesim.server.apiserver.discovery.routes import Route
+from kubesim.server.apiserver.encoding.media import DEFAULT, Form
 from kubesim.server.apiserver.target import Target, parse_target
-from kubesim.server.apiserver.users import NOBODY, User
 
 Object = dict[str, Any]
 

@@ -17,15 +17,16 @@ from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.server import ApiServer
 from kubesim.apiserver.verbs.patch import patched
-from kubesim.server.apiserver import bodies, escalation, forms
 from kubesim.server.apiserver.answers import Answer
+from kubesim.server.apiserver.auth import escalation
+from kubesim.server.apiserver.auth.rbac import RESOURCES as RBAC_RESOURCES
+from kubesim.server.apiserver.auth.rbac import AlwaysAllow, Rbac
 from kubesim.server.apiserver.call import Call
-from kubesim.server.apiserver.custom_routes import Converted
-from kubesim.server.apiserver.encoding import Encoder
-from kubesim.server.apiserver.media import JSON, PARTIAL, TABLE, Form
-from kubesim.server.apiserver.rbac import RESOURCES as RBAC_RESOURCES
-from kubesim.server.apiserver.rbac import AlwaysAllow, Rbac
-from kubesim.server.apiserver.views import View, view_of
+from kubesim.server.apiserver.discovery.custom_routes import Converted
+from kubesim.server.apiserver.encoding import bodies, representations
+from kubesim.server.apiserver.encoding.encoder import Encoder
+from kubesim.server.apiserver.encoding.media import JSON, PARTIAL, TABLE, Form
+from kubesim.server.apiserver.encoding.views import View, view_of
 
 Object = dict[str, Any]
 BINDINGS = "bindings"
@@ -102,10 +103,10 @@ class Operations:
             return self._plain_list(call, answer, kind)
         if form.transform == TABLE:
             include = call.query.get("includeObject", "")
-            forms.check_include(include)
+            representations.check_include(include)
             table = self._table(stored["items"], answer["items"], answer["metadata"], kind, include, form)
             return Answer(200, self.encoder.any(table, form.media), form.media)
-        return Answer(200, self.encoder.any(forms.partial_answer(stored, kind, form, True), form.media), form.media)
+        return Answer(200, self.encoder.any(representations.partial_answer(stored, kind, form, True), form.media), form.media)
 
     def _plain_list(self, call: Call, answer: Object, kind: Kind) -> Answer:
         if kind.is_custom:  # whose items keep their types
@@ -128,7 +129,7 @@ class Operations:
             found = chosen
         if form.transform == TABLE:
             include = call.query.get("includeObject", "")
-            table = forms.plain_table(found, {}, COMPONENT_COLUMNS, self.server.kernel.now_ns, include, form)
+            table = representations.plain_table(found, {}, COMPONENT_COLUMNS, self.server.kernel.now_ns, include, form)
             return Answer(200, self.encoder.any(table, form.media), form.media)
         items = [{key: value for key, value in each.items() if key not in ("kind", "apiVersion")} for each in found]
         answer = {"kind": "ComponentStatusList", "apiVersion": "v1", "metadata": {}, "items": items}
@@ -278,15 +279,15 @@ class Operations:
             return Answer(status, self.encoder.any(obj, form.media), form.media)
         if form.transform == TABLE:
             include = call.query.get("includeObject", "")
-            forms.check_include(include)
+            representations.check_include(include)
             metadata = {"resourceVersion": obj["metadata"].get("resourceVersion", "")}
             table = self._table([stored], [obj], metadata, kind, include, form)
             return Answer(status, self.encoder.any(table, form.media), form.media)
-        return Answer(status, self.encoder.any(forms.partial_answer(stored, kind, form, False), form.media), form.media)
+        return Answer(status, self.encoder.any(representations.partial_answer(stored, kind, form, False), form.media), form.media)
 
     def _table(self, stored: Objects, shown: Objects, metadata: Object, kind: Kind, include: str, form: Form) -> Object:
         """A table: the cells from the stored objects, the objects beside them as they are shown."""
-        table = forms.table(stored, metadata, kind, self.server.kernel.now_ns, include, form)
+        table = representations.table(stored, metadata, kind, self.server.kernel.now_ns, include, form)
         if include == "Object":
             for row, obj in zip(table["rows"] or (), shown):
                 row["object"] = self.encoder.completed(obj)
@@ -298,11 +299,11 @@ class Operations:
         if form.transform == TABLE and obj.get("kind") == "Scale":
             metadata = {"resourceVersion": obj["metadata"].get("resourceVersion", "")}
             include = call.query.get("includeObject", "")
-            forms.check_include(include)
-            table = forms.plain_table([obj], metadata, SCALE_COLUMNS, self.server.kernel.now_ns, include, form)
+            representations.check_include(include)
+            table = representations.plain_table([obj], metadata, SCALE_COLUMNS, self.server.kernel.now_ns, include, form)
             return Answer(status, self.encoder.any(table, form.media), form.media)
         if form.transform == PARTIAL and "metadata" in obj:
-            return Answer(status, self.encoder.any(forms.partial(obj, form.version), form.media), form.media)
+            return Answer(status, self.encoder.any(representations.partial(obj, form.version), form.media), form.media)
         return Answer(status, self.encoder.any(obj, call.form.media), call.form.media)
 
 

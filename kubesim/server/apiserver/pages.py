@@ -7,11 +7,13 @@ from typing import Any
 import orjson
 
 from kubesim.apiserver.registry import no_such_method
-from kubesim.server.apiserver import discovery, health
+from kubesim.server.apiserver import health
 from kubesim.server.apiserver.answers import Answer, text
 from kubesim.server.apiserver.call import Call
-from kubesim.server.apiserver.encoding import Encoder
-from kubesim.server.apiserver.media import (
+from kubesim.server.apiserver.discovery import documents as discovery
+from kubesim.server.apiserver.discovery.routes import Routes
+from kubesim.server.apiserver.encoding.encoder import Encoder
+from kubesim.server.apiserver.encoding.media import (
     DISCOVERY_GROUP,
     DISCOVERY_LIST,
     JSON,
@@ -23,7 +25,6 @@ from kubesim.server.apiserver.media import (
     not_acceptable,
     parse_accept,
 )
-from kubesim.server.apiserver.routes import Routes
 
 VERSION = {
     "major": "1",

@@ -39,33 +39,33 @@ from kubesim.etcd.errors import EtcdError
 from kubesim.etcd.local import LocalEtcd
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import EPOCH_NS, SECOND
-from kubesim.server.apiserver import certificates, kubeconfig
-from kubesim.server.apiserver.aggregation import CustomServices
 from kubesim.server.apiserver.app import App
 from kubesim.server.apiserver.audit import Audit, read_policy
+from kubesim.server.apiserver.auth import certificates, kubeconfig
+from kubesim.server.apiserver.auth.expression_authorizer import decider
+from kubesim.server.apiserver.auth.issuer import Issuer
+from kubesim.server.apiserver.auth.rbac import AlwaysAllow, Rbac
+from kubesim.server.apiserver.auth.reviews import Reviews
+from kubesim.server.apiserver.auth.signing import CertificateAuthority
+from kubesim.server.apiserver.auth.users import Authenticator, read_token_file
 from kubesim.server.apiserver.bootstrap import USER, bootstrap, is_missing, keep_service
 from kubesim.server.apiserver.bootstrap import bootstrap_requests as served_requests
-from kubesim.server.apiserver.containers import Containers
 from kubesim.server.apiserver.control import Control
-from kubesim.server.apiserver.custom_routes import CustomRoutes
-from kubesim.server.apiserver.expression_authorizer import decider
+from kubesim.server.apiserver.discovery.aggregation import CustomServices
+from kubesim.server.apiserver.discovery.custom_routes import CustomRoutes
+from kubesim.server.apiserver.discovery.groups import Groups
+from kubesim.server.apiserver.discovery.openapi import OpenApi
+from kubesim.server.apiserver.discovery.routes import Routes
+from kubesim.server.apiserver.exec.containers import Containers
+from kubesim.server.apiserver.exec.streams import Streams
 from kubesim.server.apiserver.faults import Faults
 from kubesim.server.apiserver.flags import BadFlags, Flags
-from kubesim.server.apiserver.groups import Groups
-from kubesim.server.apiserver.hooks import HttpHooks
 from kubesim.server.apiserver.identity import IdentityLease
-from kubesim.server.apiserver.issuer import Issuer
-from kubesim.server.apiserver.journal import BadJournal, Journal, Saved
-from kubesim.server.apiserver.openapi import OpenApi
+from kubesim.server.apiserver.outbound.hooks import HttpHooks
 from kubesim.server.apiserver.pages import Pages
 from kubesim.server.apiserver.protocol import Protocol, SocketProtocol
-from kubesim.server.apiserver.rbac import AlwaysAllow, Rbac
-from kubesim.server.apiserver.remote import Remote, RemoteServer
-from kubesim.server.apiserver.reviews import Reviews
-from kubesim.server.apiserver.routes import Routes
-from kubesim.server.apiserver.signing import CertificateAuthority
-from kubesim.server.apiserver.streams import Streams
-from kubesim.server.apiserver.users import Authenticator, read_token_file
+from kubesim.server.apiserver.storage.journal import BadJournal, Journal, Saved
+from kubesim.server.apiserver.storage.remote import Remote, RemoteServer
 from kubesim.server.etcd.client import RemoteEtcd
 from kubesim.workload import manifests
 

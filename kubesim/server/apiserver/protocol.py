@@ -12,8 +12,8 @@ import httptools
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 from uvicorn.protocols.websockets.wsproto_impl import WSProtocol
 
-from kubesim.server.apiserver.spdy_session import UPGRADE, SpdySession
-from kubesim.server.apiserver.users import certificate_of
+from kubesim.server.apiserver.auth.users import certificate_of
+from kubesim.server.apiserver.exec.spdy_session import UPGRADE, SpdySession
 
 KNOWN = frozenset((
     b"GET", b"HEAD", b"POST", b"PUT", b"PATCH", b"DELETE", b"OPTIONS", b"TRACE", b"CONNECT",

@@ -18,13 +18,13 @@ from kubesim.api.kinds.contract import Kind
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.server import ApiServer
 from kubesim.apiserver.verbs.read import UINT64_MAX
-from kubesim.server.apiserver import forms, protobuf
-from kubesim.server.apiserver.converting import Converting
-from kubesim.server.apiserver.custom_routes import Converted
-from kubesim.server.apiserver.encoding import OPTIONS, Encoder
+from kubesim.server.apiserver.discovery.custom_routes import Converted
+from kubesim.server.apiserver.encoding import protobuf, representations
+from kubesim.server.apiserver.encoding.encoder import OPTIONS, Encoder
+from kubesim.server.apiserver.encoding.media import JSON, PARTIAL_LIST, PROTOBUF, TABLE, Form
 from kubesim.server.apiserver.faults import WatchFaults
 from kubesim.server.apiserver.faulty_watch import Cut, FaultyWatch
-from kubesim.server.apiserver.media import JSON, PARTIAL_LIST, PROTOBUF, TABLE, Form
+from kubesim.server.apiserver.outbound.converting import Converting
 
 Object = dict[str, Any]
 INITIAL_END = "k8s.io/initial-events-end"
@@ -103,9 +103,9 @@ class EventEncoder:
     def _transformed(self, stored: Object, obj: Object) -> Object:
         form = self._form
         if form.transform != TABLE:
-            return forms.partial(stored, form.version, self._kind)
+            return representations.partial(stored, form.version, self._kind)
         metadata = {"resourceVersion": obj["metadata"].get("resourceVersion", "")}
-        answer = forms.table([stored], metadata, self._kind, self._now_ns(), self._include, form)
+        answer = representations.table([stored], metadata, self._kind, self._now_ns(), self._include, form)
         if self._include == "Object":
             answer["rows"][0]["object"] = self._encoder.completed(obj)
         if self._sent_columns:

@@ -3,7 +3,7 @@
 import sys
 import traceback
 
-from kubesim._core.revision_store import Compacted, FutureRevision
+from kubesim._core.store.revision_store import Compacted, FutureRevision
 from kubesim.etcd.errors import EtcdError, status_of
 from kubesim.etcd.wire.codec import DecodeError
 from kubesim.etcd.wire.json_text import JsonError

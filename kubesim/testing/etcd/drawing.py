@@ -10,7 +10,7 @@ Shrinking is delta debugging (Zeller, 2002) on the list of steps, then smaller n
 from collections.abc import Callable, Iterator
 from typing import NamedTuple, TypeVar
 
-from kubesim._core.random import Stream
+from kubesim._core.kernel.random import Stream
 from kubesim.kernel.time import MICROSECOND, MILLISECOND
 from kubesim.testing.etcd.actions import FAULTS, OPERATIONS
 from kubesim.testing.etcd.raft_rules import Broken

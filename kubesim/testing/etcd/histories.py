@@ -9,8 +9,8 @@ history: in order, complete, once, whole revisions, with the right previous valu
 from collections.abc import Sequence
 from typing import Any
 
-from kubesim._core.records import Change
-from kubesim._core.revision_store import Compacted
+from kubesim._core.store.records import Change
+from kubesim._core.store.revision_store import Compacted
 from kubesim.etcd.client import EtcdClient, Watch
 from kubesim.etcd.errors import status_of
 from kubesim.testing.etcd.raft_rules import require

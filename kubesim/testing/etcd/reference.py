@@ -12,8 +12,8 @@ It is an Observer beside ``RaftRules``: every member's answer to every entry, an
 
 from typing import Any
 
-from kubesim._core.records import Change, DeleteResult, KeyValue
-from kubesim._core.revision_store import Compacted, FutureRevision
+from kubesim._core.store.records import Change, DeleteResult, KeyValue
+from kubesim._core.store.revision_store import Compacted, FutureRevision
 from kubesim.etcd.errors import EtcdError
 from kubesim.etcd.member import Member, Proposal
 from kubesim.etcd.raft.messages import NORMAL, Entry, Message

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 from kubesim.testing.etcd.schedules import Step
 
 if TYPE_CHECKING:
-    from kubesim._core.random import Stream
+    from kubesim._core.kernel.random import Stream
 
 AT_ONCE, SOON, A_MOMENT, A_WHILE, BEAT, ELECTION, LONG = range(7)  # paces: 0, 1 ms, 20 ms, 150 ms, 400 ms, 1 s, 2.5 s
 TARGETS = 6

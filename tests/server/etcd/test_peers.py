@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from kubesim._core.records import record_of
+from kubesim._core.store.records import record_of
 from kubesim.etcd.membership import MemberInfo
 from kubesim.etcd.raft.messages import SNAPSHOT, ConfState, Message, Snapshot
 from kubesim.etcd.wire.plain import unpack

@@ -13,7 +13,7 @@ import pytest
 from kubesim.api.errors import ApiError
 from kubesim.server.apiserver.flags import BadFlags, Flags
 from kubesim.server.apiserver.process import CannotStart, run
-from kubesim.server.apiserver.remote import changes_of, records_of
+from kubesim.server.apiserver.storage.remote import changes_of, records_of
 from kubesim.server.etcd.client import BadEndpoint, Endpoint, read_endpoints
 from kubesim.server.http_client import Client
 from kubesim.testing import builders

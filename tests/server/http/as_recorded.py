@@ -13,7 +13,8 @@ from typing import Any
 
 from kubesim.apiserver.managed_fields import FieldTracker
 from kubesim.cli.main import entry
-from kubesim.server.apiserver import bootstrap, policy
+from kubesim.server.apiserver import bootstrap
+from kubesim.server.apiserver.auth import policy
 
 API = Path(__file__).resolve().parents[3].parent / "shared" / "conformance" / "api"
 VIEWER = "system:openshift:public-info-viewer"

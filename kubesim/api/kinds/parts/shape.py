@@ -6,7 +6,7 @@ That identity is what makes a default idempotent and free: ``fill(d, x) is d`` s
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from kubesim._core import revised
+from kubesim._core.support import revised
 
 Object = dict[str, Any]
 Transform = Callable[[Any], Any]

@@ -2,8 +2,8 @@
 
 from typing import Any
 
-from kubesim._core.records import Change
-from kubesim._core.revision_store import Compacted
+from kubesim._core.store.records import Change
+from kubesim._core.store.revision_store import Compacted
 from kubesim.etcd.client import EtcdClient, Watch
 from kubesim.etcd.streams import Stream, Streams
 from kubesim.etcd.watch import Watcher, WatchHub

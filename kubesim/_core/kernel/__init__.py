@@ -1,0 +1,1 @@
+"""The simulation kernel: event queue, random streams, calendar and digest."""

@@ -1,0 +1,12 @@
+# The digest of what happened.
+from libc.stdint cimport uint64_t
+
+from kubesim._core.kernel.fingerprint cimport Fingerprint
+
+cdef class Trace:
+    cdef readonly Py_ssize_t count  # of records
+    cdef Fingerprint fingerprint
+    cdef tuple listeners
+
+    cdef int append(self, tuple fields) except -1
+    cdef void note(self, uint64_t record, uint64_t value) noexcept

@@ -1,0 +1,1 @@
+"""The scheduler's kernels over the numpy node columns."""

@@ -1,0 +1,1 @@
+"""The MVCC store: records, the key index and the revision log."""

@@ -1,0 +1,647 @@
+"""Every revision of every key, and the log of changes: the multi-version store that etcd's semantics stand on.
+
+Keys are non-empty bytes, values any Python object, never looked into. One write is one record (``records.pyx``), and all there is.
+
+- ``KeyIndex`` gives each key a slot, by hash and in order; ``heads[slot]`` is the newest record of the key. A key with a lease
+  is put in order only when a range asks for it: most are gone before.
+- ``log`` is the records in (revision, sub) order; a watch cursor is a place in it.
+- A read at an old revision walks back from the head over ``older`` and ``skip``. The skip links are those of Myers' "An applicative
+  random-access stack" (1983): one per record, chosen so that any record is found in O(log n) steps.
+- Compaction cuts ``older`` at the records that stay and drops the log before; freed is what nobody else holds.
+
+Upstream: etcd ``server/storage/mvcc`` (index.go, key_index.go, kvstore.go). Not here: leases, compares, sort orders, encodings, hashes.
+
+Garbage collection: every reference to a record or value is held by a Python list or a record's field, which the collector traverses;
+``KeyIndex`` owns only bytes, which are in no cycle. A record whose value cannot be in a cycle (bytes, a draft) is untracked, as CPython does
+with tuples. A chain of records can be long: the trashcan keeps freeing it from recursing.
+"""
+
+cimport cython
+from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_GET_SIZE
+from cpython.list cimport PyList_GET_ITEM, PyList_GET_SIZE
+from cpython.ref cimport PyObject
+from libc.stdint cimport int64_t
+
+from kubesim._core.store.key_index cimport Cursor, Entry, KeyIndex, Leaf
+from kubesim._core.support.lines cimport LINE_BYTES, prefetch_block
+from kubesim._core.store.records cimport DeleteResult, Draft, KeyValue, RangeResult
+
+
+cdef extern from "Python.h":
+    bint has_collector "PyObject_IS_GC"(object) noexcept
+    bint is_tracked "PyObject_GC_IsTracked"(object) noexcept
+    void untrack "PyObject_GC_UnTrack"(PyObject*) noexcept
+
+
+class Compacted(Exception):
+    """A read or watch below the compaction revision, or a compaction at or below it. ``compact_revision`` is that revision."""
+
+    def __init__(self, revision, compact_revision):
+        super().__init__(f"revision {revision} has been compacted: the compaction revision is {compact_revision}")
+        self.revision = revision
+        self.compact_revision = compact_revision
+
+
+class FutureRevision(Exception):
+    """A read or compaction above the head. ``head_revision`` is the head."""
+
+    def __init__(self, revision, head_revision):
+        super().__init__(f"revision {revision} is in the future: the head revision is {head_revision}")
+        self.revision = revision
+        self.head_revision = head_revision
+
+
+@cython.final
+cdef class Listener:
+    """Calls its function once at the next write, then sleeps until armed again. Who ``skips_drafts`` does not hear of them."""
+
+    def arm(self):
+        """Call the function at the next write. Does nothing when armed already."""
+        if not self.is_armed and self.store is not None:
+            self.is_armed = True
+            self.store.armed.append(self)
+
+    def close(self):
+        """Call nothing any more."""
+        if self.is_armed:
+            self.is_armed = False
+            self.store.armed.remove(self)
+        self.store = None
+
+
+cdef inline int64_t mod_revision_of(Entry* entry) noexcept:
+    """The mod revision at the head; 0: the key does not exist."""
+    if entry is NULL:
+        return 0
+    return (<KeyValue> entry.newest).mod_revision if (<KeyValue> entry.newest).version else 0
+
+
+@cython.final
+cdef class RevisionStore:
+    """A multi-version store of bytes keys. Fresh: revision 1, nothing stored, compacted below -1.
+
+    >>> store = RevisionStore()
+    >>> store.put(b"a", "one"), store.put(b"a", "two")
+    (2, 3)
+    >>> store.get(b"a").value, store.get(b"a", revision=2).value
+    ('two', 'one')
+    >>> [(change.key, change.revision) for change in store.changes(2)]
+    [(b'a', 3)]
+    """
+
+    def __cinit__(self):
+        self.index = KeyIndex()
+        self.heads = []
+        self.log = []
+        self.armed = []
+        self.compact_listeners = []
+        self.log_start = 0
+        self.revision = 1
+        self.compact_revision = -1
+        self.is_open = False
+        self.sub = 0
+
+    def __len__(self):
+        """The number of keys at the head. O(1)."""
+        return self.index.live_count
+
+    # -- reads ----------------------------------------------------------------------------------------------------------------
+
+    def get(self, bytes key not None, int64_t revision=0):
+        """Return the key-value of ``key`` at ``revision`` (0: now), or None. O(1) now, O(log n) of the key's n records before.
+
+        Raises Compacted, FutureRevision.
+        """
+        cdef KeyValue record
+        revision = self.readable(revision)
+        record = self.head(key)
+        if revision:
+            record = self.at_revision(record, revision)
+        return None if record is None or record.version == 0 else record
+
+    def range(self, bytes key not None, bytes range_end=None, int64_t revision=0, Py_ssize_t limit=0, bint count_only=False):
+        """Return the keys from ``key`` up to, without, ``range_end``, at ``revision`` (0 or less: now), in order.
+
+        ``range_end`` None is the one key, ``b"\\0"`` all keys from ``key`` on. ``limit`` 0 or less is no limit. ``count`` ignores the
+        limit; it is read from the index, without a walk, at the head, and at an old revision corrected by the changes since.
+        O(log n + keys returned). Raises Compacted, FutureRevision, ValueError for an empty key.
+        """
+        cdef RangeResult result = RangeResult.__new__(RangeResult)
+        cdef Cursor start, stop
+        cdef KeyValue record
+        revision = self.readable(revision)
+        result.revision = self.revision + (self.is_open and self.sub > 0)
+        if range_end is None:
+            record = self.get(key, revision)
+            result.kvs = [] if record is None or count_only else [record]
+            result.count = 0 if record is None else 1
+            return result
+        self.bounds(key, range_end, &start, &stop)
+        if revision:
+            result.kvs = [] if count_only else self.collect_old(start, stop, limit, revision)
+            if limit <= 0 and not count_only:
+                result.count = PyList_GET_SIZE(result.kvs)
+            else:
+                result.count = self.count_old(start, stop, key, range_end, revision)
+        else:
+            result.kvs = [] if count_only else self.collect_head(start, stop, limit)
+            result.count = self.index.live_between(start, stop)
+        result.more = not count_only and result.count > PyList_GET_SIZE(result.kvs)
+        return result
+
+    def leased(self, list keys not None, int64_t lease):
+        """Return those of ``keys`` that exist now with a lease, in their order. O(keys).
+
+        They were written long ago; so each pass asks the memory for all that the next one looks at.
+        """
+        cdef bytes key
+        cdef Entry* entry
+        cdef KeyValue record
+        for key in keys:
+            self.index.expect(key)
+        for key in keys:
+            entry = self.index.find(key)
+            if entry is not NULL:
+                prefetch_block(entry.newest, 2 * LINE_BYTES)
+        return [key for key in keys if (record := self.head(key)) is not None and record.version and record.lease == lease]
+
+    def changes(self, int64_t after_revision, Py_ssize_t limit=0):
+        """Return the changes after a revision in (revision, sub) order: whole revisions, so the last may exceed ``limit`` (0: none).
+
+        What an open transaction has written is not in it yet. O(log of what is behind + changes returned). Raises Compacted when
+        changes after the revision are gone.
+        """
+        if after_revision + 1 < self.compact_revision:
+            raise Compacted(after_revision + 1, self.compact_revision)
+        cdef Py_ssize_t start = self.place_after(after_revision), size = PyList_GET_SIZE(self.log) - self.sub, stop = size
+        if limit > 0 and stop - start > limit:
+            stop = start + limit
+            while stop < size and (<KeyValue> PyList_GET_ITEM(self.log, stop)).sub > 0:
+                stop += 1
+        return self.log[start:stop]
+
+    # -- writes ---------------------------------------------------------------------------------------------------------------
+
+    def put(self, bytes key not None, object value, int64_t lease=0):
+        """Store ``value`` under ``key`` and return the revision. Also an equal value makes a revision. Raises ValueError for an empty key."""
+        cdef KeyValue record = KeyValue.__new__(KeyValue)
+        return self.write(record, self.index.find(key), key, value, lease, False)
+
+    def put_if(self, bytes key not None, object value, int64_t mod_revision, int64_t lease=0):
+        """Store ``value`` if the key's mod revision is ``mod_revision`` (0: it does not exist). Return the revision, 0 when it is not."""
+        return self.replace(key, value, mod_revision, lease)
+
+    cdef int64_t replace(self, bytes key, object value, int64_t mod_revision, int64_t lease) except -1:
+        cdef KeyValue record = KeyValue.__new__(KeyValue)
+        cdef Entry* entry = self.index.find(key)
+        if mod_revision_of(entry) != mod_revision:
+            return 0
+        return self.write(record, entry, key, value, lease, False)
+
+    def delete(self, bytes key not None):
+        """Delete one key and return the revision; 0 when it does not exist."""
+        cdef KeyValue record = KeyValue.__new__(KeyValue)
+        cdef Entry* entry = self.index.find(key)
+        return self.write(record, entry, key, None, 0, True) if mod_revision_of(entry) else 0
+
+    def delete_if(self, bytes key not None, int64_t mod_revision):
+        """Delete the key if its mod revision is ``mod_revision``. Return the revision, 0 when it is not or the key does not exist."""
+        cdef KeyValue record = KeyValue.__new__(KeyValue)
+        cdef Entry* entry = self.index.find(key)
+        cdef int64_t found = mod_revision_of(entry)
+        return self.write(record, entry, key, None, 0, True) if found and found == mod_revision else 0
+
+    def delete_range(self, bytes key not None, bytes range_end=None):
+        """Delete the keys of the range (as in ``range``) as one revision. O(log n per key)."""
+        cdef DeleteResult result = DeleteResult.__new__(DeleteResult)
+        cdef bint was_open = self.is_open
+        cdef KeyValue previous, record
+        result.previous = self.range(key, range_end).kvs
+        result.deleted = PyList_GET_SIZE(result.previous)
+        self.is_open = True
+        for previous in result.previous:
+            record = KeyValue.__new__(KeyValue)
+            self.write(record, self.index.find(previous.key), previous.key, None, 0, True)
+        self.is_open = was_open
+        result.revision = self.revision + (self.sub > 0) if was_open else self.commit_now()
+        return result
+
+    def follow(self, list changes not None):
+        """Write the next changes of another store's log: whole revisions, in order. Raises AssertionError when one is missing. O(changes)."""
+        cdef KeyValue change, record
+        cdef Entry* entry
+        cdef Py_ssize_t i, count = PyList_GET_SIZE(changes)
+        cdef bint is_last
+        for i in range(count):
+            change = changes[i]
+            record = KeyValue.__new__(KeyValue)
+            entry = self.index.find(change.key)
+            follows = change.mod_revision == self.revision + 1 and change.sub == self.sub and (change.version or entry is not NULL)
+            assert follows, f"{change!r} follows revision {self.revision} in a copy"
+            is_last = i + 1 == count or (<KeyValue> changes[i + 1]).sub == 0
+            self.is_open = self.sub > 0 or not is_last  # one of several in its revision
+            self.write(record, entry, change.key, change.held, change.lease, change.version == 0)
+            if is_last and self.is_open:
+                self.is_open = False
+                self.commit_now()
+
+    def begin(self):
+        """Make all writes until ``commit`` one revision. Raises ValueError when begun already."""
+        if self.is_open:
+            raise ValueError("a transaction is open: commit it before the next one begins")
+        self.is_open = True
+
+    def commit(self):
+        """End what ``begin`` began and return the revision: a new one if anything was written. Raises ValueError without ``begin``."""
+        if not self.is_open:
+            raise ValueError("no transaction is open: begin one before the commit")
+        self.is_open = False
+        return self.commit_now()
+
+    def compact(self, int64_t revision):
+        """Forget what only reads below ``revision`` need. O(changes forgotten).
+
+        What stays: per key the newest record at or below ``revision``, if it is not a delete below it, and everything after; in the
+        log everything from ``revision`` on, so that a watch from there still sees it. Raises Compacted, FutureRevision, and
+        ValueError inside a transaction.
+        """
+        if self.is_open:
+            raise ValueError("a transaction is open: commit it before compacting")
+        if revision <= self.compact_revision:
+            raise Compacted(revision, self.compact_revision)
+        if revision > self.revision:
+            raise FutureRevision(revision, self.revision)
+        cdef Py_ssize_t dropped = self.place_after(revision - 1), i, slot
+        cdef KeyValue record
+        cdef Entry* entry
+        for function in self.compact_listeners:
+            function()
+        self.compact_revision = revision
+        for i in range(self.place_after(revision)):
+            # Oldest first: what a record replaced has been cut before, so freeing it frees one record, not a chain.
+            record = <KeyValue> PyList_GET_ITEM(self.log, i)
+            record.older = None
+            if record.version == 0 and i < dropped:
+                entry = self.index.find(record.key)
+                if entry is not NULL and entry.newest == <PyObject*> record:
+                    slot = entry.slot
+                    self.index.remove(slot)
+                    self.heads[slot] = None
+        del self.log[:dropped]
+        self.log_start += dropped
+
+    # -- listeners ------------------------------------------------------------------------------------------------------------
+
+    def on_change(self, function):
+        """Call ``function()`` once, at the end of the next write; its answer is a Listener, armed: ``arm()`` it again after draining."""
+        cdef Listener listener = Listener.__new__(Listener)
+        listener.store = self
+        listener.function = function
+        listener.is_armed = False
+        listener.arm()
+        return listener
+
+    def before_compact(self, function):
+        """Call ``function()`` before each compaction, for readers of the log that have changes to drain. It must not write."""
+        self.compact_listeners.append(function)
+
+    cdef int notify(self, object value) except -1:
+        """Call who is armed; ``value`` is what was written, None for a delete and for several writes."""
+        cdef list armed = self.armed
+        cdef Listener listener
+        if not isinstance(value, Draft):
+            self.armed = []
+        elif len(armed) == 1 and (<Listener> armed[0]).skips_drafts:
+            return 0
+        else:
+            self.armed = [listener for listener in armed if listener.skips_drafts]
+            armed = [listener for listener in armed if not listener.skips_drafts]
+        for listener in armed:
+            listener.is_armed = False
+        for listener in armed:
+            if listener.store is not None:
+                listener.function()
+        return 0
+
+    # -- inside ---------------------------------------------------------------------------------------------------------------
+
+    cdef int64_t commit_now(self) except -1:
+        if self.sub:
+            self.sub = 0
+            self.revision += 1
+            if PyList_GET_SIZE(self.armed):
+                self.notify(None)
+        return self.revision
+
+    cdef int64_t readable(self, int64_t revision) except -1:
+        """0 when the head answers a read at ``revision``, else the revision."""
+        if revision <= 0:
+            return 0
+        if revision >= self.revision:
+            if revision > self.revision:
+                raise FutureRevision(revision, self.revision)
+            return revision if self.sub else 0
+        if revision < self.compact_revision:
+            raise Compacted(revision, self.compact_revision)
+        return revision
+
+    cdef KeyValue head(self, object key):
+        cdef Entry* entry = self.index.find(key)
+        return None if entry is NULL else <KeyValue> entry.newest
+
+    cdef KeyValue at_revision(self, KeyValue record, int64_t revision):
+        """The newest record of the chain at or below ``revision``, None when there is none. A skip that overshoots is not taken."""
+        cdef KeyValue back
+        cdef int64_t overshoots
+        if record is None or record.mod_revision <= revision:
+            return record
+        # A change raises the revision by one at most, so these places are too far back without a look at what is there.
+        overshoots = self.log_start + revision - (<KeyValue> PyList_GET_ITEM(self.log, 0)).mod_revision
+        while record is not None and record.mod_revision > revision:
+            if record.skip_length > 1 and record.skip > overshoots:
+                back = <KeyValue> PyList_GET_ITEM(self.log, record.skip - self.log_start)
+                if back.mod_revision > revision:
+                    record = back
+                    continue
+            record = record.older
+        return record
+
+    cdef int64_t write(self, KeyValue record, Entry* entry, bytes key, object value, int64_t lease, bint is_delete) except -1:
+        """Fill in ``record`` as the next change of ``key``, whose entry is NULL when it is new, and return its revision.
+
+        The record is made before the entry is looked up: to make one may set off the collector, and with it code that writes.
+        """
+        cdef KeyValue older = None
+        cdef int64_t revision = self.revision + 1
+        cdef Py_ssize_t slot
+        if entry is NULL:
+            if PyBytes_GET_SIZE(key) == 0:
+                raise ValueError("the key is empty: a key has at least one byte")
+            record.key = key
+            record.version = 1
+            record.create_revision = revision
+        else:
+            older = <KeyValue> entry.newest
+            record.key = older.key
+            record.older = older
+            if is_delete:
+                self.index.set_live(entry.slot, False)
+            elif older.version == 0:
+                record.version = 1
+                record.create_revision = revision
+                self.index.set_live(entry.slot, True)
+            else:
+                record.version = older.version + 1
+                record.create_revision = older.create_revision
+        record.held = value
+        record.lease = lease
+        record.mod_revision = revision
+        record.sub = self.sub
+        record.place = self.log_start + PyList_GET_SIZE(self.log)
+        self.link(record, older)
+        if entry is not NULL:
+            entry.newest = <PyObject*> record
+            self.heads[entry.slot] = record
+        else:
+            slot = self.index.add(key, record, lease != 0)
+            if slot == PyList_GET_SIZE(self.heads):
+                self.heads.append(record)
+            else:
+                self.heads[slot] = record
+        self.log.append(record)
+        if self.is_open:
+            self.sub += 1
+            return revision
+        self.revision = revision
+        if PyList_GET_SIZE(self.armed):
+            self.notify(value)
+        return revision
+
+    cdef int link(self, KeyValue record, KeyValue older) except -1:
+        """Set the skip link: over two equal skips when the two records before have them, else one record back."""
+        cdef KeyValue back
+        record.skip = -1
+        if older is not None:
+            record.skip = older.place
+            record.skip_length = 1
+            if older.skip >= self.log_start:
+                back = <KeyValue> PyList_GET_ITEM(self.log, older.skip - self.log_start)
+                if back.skip_length == older.skip_length:
+                    record.skip = back.skip
+                    record.skip_length = 1 + 2 * older.skip_length
+        if not has_collector(record.held) and (older is None or not is_tracked(older)):
+            untrack(<PyObject*> record)
+        return 0
+
+    cdef Py_ssize_t place_after(self, int64_t revision) except -1:
+        """The index in ``log`` of the first change after ``revision``. Gallops from the end: watchers are near it."""
+        cdef Py_ssize_t high = PyList_GET_SIZE(self.log), low, step, middle
+        if revision >= self.revision and self.sub == 0:
+            return high
+        step = max(self.revision - revision, 1) if revision > 0 else high
+        low = high - step  # a revision has at least one change
+        while low > 0 and (<KeyValue> PyList_GET_ITEM(self.log, low)).mod_revision > revision:
+            high = low
+            step *= 2
+            low = high - step
+        low = max(low, 0)
+        while low < high:
+            middle = (low + high) >> 1
+            if (<KeyValue> PyList_GET_ITEM(self.log, middle)).mod_revision > revision:
+                high = middle
+            else:
+                low = middle + 1
+        return low
+
+    # -- ranges ---------------------------------------------------------------------------------------------------------------
+
+    cdef int bounds(self, object key, object range_end, Cursor* start, Cursor* stop) except -1:
+        if PyBytes_GET_SIZE(key) == 0:
+            raise ValueError("the key is empty: a range over everything starts at b'\\0'")
+        cdef bint to_end = PyBytes_GET_SIZE(range_end) == 1 and PyBytes_AS_STRING(range_end)[0] == 0
+        self.index.settle(key, None if to_end else range_end)
+        start[0] = self.index.seek(PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key))
+        stop[0] = self.index.end() if to_end else self.index.seek(PyBytes_AS_STRING(range_end), PyBytes_GET_SIZE(range_end))
+        return 0
+
+    cdef list collect_head(self, Cursor start, Cursor stop, Py_ssize_t limit):
+        """The live records between the cursors, at most ``limit``."""
+        cdef KeyIndex index = self.index
+        cdef list found = []
+        cdef Leaf* leaf
+        cdef Py_ssize_t i, last
+        while start.leaf < stop.leaf or (start.leaf == stop.leaf and start.position < stop.position):
+            leaf = index.leaves[start.leaf]
+            last = stop.position if start.leaf == stop.leaf else leaf.count
+            for i in range(start.position, last):
+                if index.live[leaf.slot[i]]:
+                    found.append(<object> PyList_GET_ITEM(self.heads, leaf.slot[i]))
+                    if PyList_GET_SIZE(found) == limit:
+                        return found
+            start.leaf += 1
+            start.position = 0
+        return found
+
+    cdef list collect_old(self, Cursor start, Cursor stop, Py_ssize_t limit, int64_t revision):
+        """The records between the cursors that existed at ``revision``, at most ``limit``."""
+        cdef KeyIndex index = self.index
+        cdef list found = []
+        cdef Leaf* leaf
+        cdef KeyValue record
+        cdef Py_ssize_t i, last
+        while start.leaf < stop.leaf or (start.leaf == stop.leaf and start.position < stop.position):
+            leaf = index.leaves[start.leaf]
+            last = stop.position if start.leaf == stop.leaf else leaf.count
+            for i in range(start.position, last):
+                record = self.at_revision(<KeyValue> PyList_GET_ITEM(self.heads, leaf.slot[i]), revision)
+                if record is not None and record.version:
+                    found.append(record)
+                    if PyList_GET_SIZE(found) == limit:
+                        return found
+            start.leaf += 1
+            start.position = 0
+        return found
+
+    cdef Py_ssize_t count_old(self, Cursor start, Cursor stop, object key, object range_end, int64_t revision) except -1:
+        """How many keys of the range existed at ``revision``: those of now, less the creations since, plus the deletes since."""
+        cdef Py_ssize_t total = self.index.live_between(start, stop), i
+        cdef bint to_end = (<bytes> range_end) == b"\0"
+        cdef KeyValue record
+        for i in range(self.place_after(revision), PyList_GET_SIZE(self.log)):
+            record = <KeyValue> PyList_GET_ITEM(self.log, i)
+            if record.version <= 1 and record.key >= <bytes> key and (to_end or record.key < <bytes> range_end):
+                total += 1 - 2 * record.version
+        return total
+
+    # -- whole stores -----------------------------------------------------------------------------------------------------------
+
+    def dump(self):
+        """Return every record that this store holds, for ``load``: those below the log in order of keys, then the log. O(n), no copies.
+
+        Raises ValueError inside a transaction.
+        """
+        cdef KeyValue record
+        cdef list found = []
+        if self.is_open:
+            raise ValueError("a transaction is open: commit it before the dump")
+        for record in self.collect_slots():
+            while record.older is not None:
+                record = record.older
+            if record.place < self.log_start:
+                found.append(record)
+        found += self.log
+        return found
+
+    def load(self, list records, int64_t revision, int64_t compact_revision):
+        """Fill this fresh store with the ``dump`` of another at the same ``revision`` and ``compact_revision``. O(n log n).
+
+        Raises ValueError when something was written before.
+        """
+        cdef KeyValue source, record, older
+        cdef Entry* entry
+        cdef Py_ssize_t slot
+        if self.revision != 1 or self.is_open or self.index.key_count():
+            raise ValueError("the store has contents: load fills a fresh one")
+        for source in records:
+            if source.mod_revision < compact_revision:
+                self.log_start += 1
+        for i, source in enumerate(records):
+            record = KeyValue.__new__(KeyValue)
+            entry = self.index.find(source.key)
+            older = None if entry is NULL else <KeyValue> entry.newest
+            if older is None:
+                slot = self.index.add(source.key, record, source.lease != 0)
+                record.key = source.key
+                if slot == PyList_GET_SIZE(self.heads):
+                    self.heads.append(record)
+                else:
+                    self.heads[slot] = record
+            else:
+                record.key = older.key
+                slot = entry.slot
+                entry.newest = <PyObject*> record
+                self.heads[slot] = record
+                if source.mod_revision > compact_revision:
+                    record.older = older
+            self.index.set_live(slot, source.version > 0)
+            record.held = source.held
+            record.lease = source.lease
+            record.mod_revision = source.mod_revision
+            record.create_revision = source.create_revision
+            record.version = source.version
+            record.sub = source.sub
+            record.place = i
+            self.link(record, record.older)
+            if record.place >= self.log_start:
+                self.log.append(record)
+        self.revision = revision
+        self.compact_revision = compact_revision
+        if PyList_GET_SIZE(self.armed):
+            self.notify(None)
+
+    cdef list collect_slots(self):
+        """The heads in order of keys, deleted ones too."""
+        self.index.settle(b"", None)
+        cdef Cursor at = self.index.seek(b"", 0)
+        cdef Leaf* leaf
+        cdef Py_ssize_t i
+        cdef list found = []
+        while at.leaf < self.index.leaf_count:
+            leaf = self.index.leaves[at.leaf]
+            for i in range(leaf.count):
+                found.append(<object> PyList_GET_ITEM(self.heads, leaf.slot[i]))
+            at.leaf += 1
+        return found
+
+    def check(self):
+        """Verify every invariant of the store. Raises AssertionError. O(n)."""
+        self.index.check()
+        self.check_log()
+        cdef Py_ssize_t slot, in_chains = 0
+        for slot in range(PyList_GET_SIZE(self.heads)):
+            if slot >= self.index.slot_count or self.index.keys[slot] is NULL:
+                assert self.heads[slot] is None, "a free slot has a record"
+            else:
+                in_chains += self.check_chain(slot)
+        loose = sum(1 for change in self.log if change.mod_revision > self.compact_revision)
+        assert in_chains == loose, f"{in_chains} records in chains, {loose} in the log"
+
+    def check_log(self):
+        """Verify the order of the log and that no revision is missing."""
+        cdef KeyValue record
+        before = (max(self.compact_revision - 1, 1), 0)
+        for i, record in enumerate(self.log):
+            here = (record.mod_revision, record.sub)
+            follows = here == (before[0], before[1] + 1) or here == (before[0] + 1, 0) or (i == 0 and here == (self.compact_revision, 0))
+            assert follows or (i == 0 and here == (self.compact_revision + 1, 0)), f"change {here} follows {before} in the log"
+            assert record.place == self.log_start + i, f"{record!r} is at {self.log_start + i}, not at {record.place}"
+            before = here
+        if self.log:
+            assert before[0] == self.revision + (self.sub > 0), f"the log ends at {before}, the store at {self.revision}"
+
+    def check_chain(self, Py_ssize_t slot):
+        """Verify the records of one key; return how many of them are above the compaction revision."""
+        cdef KeyValue record = self.heads[slot]
+        cdef KeyValue older
+        count = 0
+        key = <bytes> self.index.keys[slot]
+        assert self.index.find(key).newest == <PyObject*> record, f"the index does not lead to the newest record of {key!r}"
+        assert self.index.live[slot] == (record.version > 0), f"{key!r} is counted as live, and is deleted, or the reverse"
+        while record is not None:
+            older = record.older
+            assert record.key == key, f"{record!r} in the chain of {key!r}"
+            count += record.mod_revision > self.compact_revision
+            assert record.place < self.log_start or self.log[record.place - self.log_start] is record, f"{record!r} is not in the log"
+            if older is not None:
+                assert (older.mod_revision, older.sub) < (record.mod_revision, record.sub), f"{older!r} before {record!r}"
+                assert record.mod_revision > self.compact_revision, f"{record!r} was compacted and keeps {older!r}"
+            if record.version == 0:
+                assert (record.held, record.create_revision, record.lease) == (None, 0, 0), f"{record!r} has contents"
+                assert older is None or older.version > 0, f"{record!r} deletes what {older!r} has deleted"
+            elif record.version == 1:
+                assert record.create_revision == record.mod_revision, f"{record!r} was created at {record.create_revision}"
+                assert older is None or older.version == 0, f"{record!r} is new after {older!r}"
+            elif older is not None:
+                assert record.version == older.version + 1 and record.create_revision == older.create_revision, f"{record!r} after {older!r}"
+            record = older
+        return count

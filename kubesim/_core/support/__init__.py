@@ -1,0 +1,1 @@
+"""Small compiled helpers of the apiserver, the clients and the codecs."""

@@ -1,0 +1,126 @@
+"""The work queue of a controller: a key is never worked on twice at once, and never lost.
+
+Every change that a controller hears of passes here, mostly to find its key there already, and every piece of work comes by four times. The plain
+model of the rules is in ``tests/property/test_queue_model.py``.
+"""
+
+from collections import deque
+
+from kubesim._core.kernel.agenda import PRIORITY_STANDING
+
+RETRY_NS_MIN = 5_000_000
+RETRY_NS_MAX = 1_000_000_000_000
+
+
+cdef class WorkQueue:
+    """Keys to work on. Every operation is O(1) (delays: O(log n) in the agenda).
+
+    Invariants (``check()``): every queued key is dirty; no queued key is being processed; a dirty key that is not queued is
+    being processed.
+    """
+
+    def __init__(self, kernel not None, on_ready=None):
+        self.kernel = kernel
+        self.on_ready = on_ready
+        self.keys = deque()
+        self.dirty = set()
+        self.processing = set()
+        self.waiting = {}
+        self.failures = {}
+
+    def __len__(self):
+        return len(self.keys)
+
+    @property
+    def waiting_count(self):
+        """How many keys wait for their time."""
+        return len(self.waiting)
+
+    @property
+    def processing_count(self):
+        """How many keys are being worked on."""
+        return len(self.processing)
+
+    cpdef add(self, key):
+        """Queue a key now, unless it is queued; while it is worked on, it is queued when that is done."""
+        if key in self.dirty:
+            return
+        self.dirty.add(key)
+        if key not in self.processing:
+            self.push(key)
+
+    def get(self):
+        """Take the next key; it counts as worked on until ``done``. Raises IndexError when nothing is queued."""
+        key = self.keys.popleft()
+        self.dirty.discard(key)
+        self.processing.add(key)
+        return key
+
+    def done(self, key):
+        """Say that the work on a key is over; queue it again if it was added meanwhile."""
+        self.processing.discard(key)
+        if key in self.dirty:
+            self.push(key)
+
+    cpdef add_after(self, key, delay_ns, bint is_standing=False):
+        """Add a key after a delay; of several delays of a key the earliest end counts. Nobody waits for a standing one."""
+        cdef tuple waiting
+        if delay_ns <= 0:
+            self.add(key)
+            return
+        ready_ns = self.kernel.now_ns + delay_ns
+        waiting = self.waiting.get(key)
+        if waiting is not None:
+            if waiting[0] <= ready_ns:
+                return
+            self.kernel.cancel(waiting[1])
+        handle = self.kernel.at(ready_ns, self.ripe, key, priority=PRIORITY_STANDING if is_standing else 0)
+        self.waiting[key] = (ready_ns, handle)
+
+    def set_after(self, key, delay_ns, bint is_standing=False):
+        """Let this delay replace every earlier one of the key; None takes them back."""
+        cdef tuple waiting = self.waiting.pop(key, None) if self.waiting else None
+        if waiting is not None:
+            self.kernel.cancel(waiting[1])
+        if delay_ns is not None:
+            self.add_after(key, delay_ns, is_standing)
+
+    def add_rate_limited(self, key):
+        """Add a key after its back-off: 5 ms, doubled by each call until ``forget``, at most 1000 s."""
+        failures = self.failures.get(key, 0)
+        self.failures[key] = failures + 1
+        self.add_after(key, min(RETRY_NS_MIN << min(failures, 40), RETRY_NS_MAX))
+
+    def forget(self, key):
+        """Reset the back-off of a key."""
+        if self.failures:
+            self.failures.pop(key, None)
+
+    def retries(self, key):
+        """How often a key was added rate-limited since it was forgotten."""
+        return self.failures.get(key, 0)
+
+    def close(self):
+        """Nobody works on it any more: what waits for its time is forgotten."""
+        for _, handle in self.waiting.values():
+            self.kernel.cancel(handle)
+        self.waiting.clear()
+
+    def check(self):
+        """Verify the invariants; O(n). Raises AssertionError with the state."""
+        queued = set(self.keys)
+        assert len(queued) == len(self.keys), f"a key is queued twice: {list(self.keys)}"
+        assert queued <= self.dirty, f"queued but not dirty: {sorted(queued - self.dirty)}"
+        assert not queued & self.processing, f"queued while processed: {sorted(queued & self.processing)}"
+        assert self.dirty - queued <= self.processing, f"dirty and lost: {sorted(self.dirty - queued - self.processing)}"
+
+    def ripe(self, key):
+        """The time of a key has come."""
+        del self.waiting[key]
+        self.add(key)
+
+    cdef int push(self, key) except -1:
+        self.keys.append(key)
+        if self.on_ready is not None and len(self.keys) == 1:
+            self.on_ready()
+        return 0

@@ -1,0 +1,1 @@
+"""Authentication, authorization, tokens and certificates."""

@@ -1,0 +1,94 @@
+"""The certificate authority of a server, as the controllers of CertificateSigningRequests need it.
+
+What it signs is good for the server itself.
+
+Upstream: pkg/controller/certificates/authority (policies.go: PermissiveSigningPolicy).
+"""
+
+from base64 import b64decode, b64encode
+from collections.abc import Sequence
+from datetime import UTC, datetime, timedelta
+from typing import Any
+
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
+
+from kubesim.apiserver.requests import Object
+from kubesim.controllers.certificate_requests import Requested
+from kubesim.kernel.time import HOUR, MINUTE, SECOND
+from kubesim.server.apiserver.auth.certificates import Pair
+from kubesim.server.apiserver.auth.rbac import AlwaysAllow, Attributes, Rbac
+from kubesim.server.apiserver.auth.users import User
+
+EXTENDED = {
+    "client auth": ExtendedKeyUsageOID.CLIENT_AUTH,
+    "server auth": ExtendedKeyUsageOID.SERVER_AUTH,
+    "any": ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE,
+}
+BACKDATE_NS, SHORT_NS = 5 * MINUTE, 8 * HOUR  # a certificate for a short time is not made shorter still
+
+
+class CertificateAuthority:
+    """Reads and signs with a pair of certificate and key; asks an authorizer what users may do."""
+
+    def __init__(self, pair: Pair, authorizer: Rbac | AlwaysAllow) -> None:
+        self._certificate = x509.load_pem_x509_certificate(pair.certificate)
+        self._key: Any = serialization.load_pem_private_key(pair.key, None)
+        self._authorizer = authorizer
+
+    def read(self, request: str) -> Requested:
+        """The subject of a request in base64. Raises ValueError for one that is none."""
+        found = x509.load_pem_x509_csr(b64decode(request))
+        names: dict[type[x509.GeneralName], list[str]] = {}
+        try:
+            for name in found.extensions.get_extension_for_class(x509.SubjectAlternativeName).value:
+                names.setdefault(type(name), []).append(str(name.value))
+        except x509.ExtensionNotFound:
+            pass
+        common = [str(each.value) for each in found.subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
+        organizations = [str(each.value) for each in found.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)]
+        kinds = (x509.DNSName, x509.IPAddress, x509.RFC822Name, x509.UniformResourceIdentifier)
+        return Requested(common[0] if common else "", organizations, *(names.get(kind, []) for kind in kinds))
+
+    def sign(self, request: str, usages: Sequence[str], duration_ns: int, now_ns: int) -> str:
+        """A certificate in base64; never beyond the authority's own end."""
+        found = x509.load_pem_x509_csr(b64decode(request))
+        start_ns = now_ns - (BACKDATE_NS if duration_ns >= SHORT_NS else 0)
+        end = min(_moment(start_ns + duration_ns), self._certificate.not_valid_after_utc)
+        builder = (
+            x509.CertificateBuilder().subject_name(found.subject).issuer_name(self._certificate.subject).public_key(found.public_key())
+        )
+        builder = builder.serial_number(x509.random_serial_number()).not_valid_before(_moment(start_ns)).not_valid_after(end)
+        usage = {
+            "digital_signature": "digital signature",
+            "key_encipherment": "key encipherment",
+            "content_commitment": "content commitment",
+        }
+        others = ("data_encipherment", "key_agreement", "key_cert_sign", "crl_sign", "encipher_only", "decipher_only")
+        flags = {name: text in usages for name, text in usage.items()} | dict.fromkeys(others, False)
+        if any(flags.values()):
+            builder = builder.add_extension(x509.KeyUsage(**flags), critical=True)
+        extended = [EXTENDED[each] for each in usages if each in EXTENDED]
+        if extended:
+            builder = builder.add_extension(x509.ExtendedKeyUsage(extended), critical=False)
+        builder = builder.add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
+        for extension in found.extensions:
+            if isinstance(extension.value, x509.SubjectAlternativeName):
+                builder = builder.add_extension(extension.value, critical=extension.critical)
+        signed = builder.sign(self._key, hashes.SHA256())
+        return b64encode(signed.public_bytes(serialization.Encoding.PEM)).decode()
+
+    def expires_ns(self, certificate: str) -> int:
+        """When a certificate ends."""
+        return int(x509.load_pem_x509_certificate(b64decode(certificate)).not_valid_after_utc.timestamp()) * SECOND
+
+    def allows(self, spec: Object, subresource: str) -> bool:
+        """Whether the author of a request may create this subresource of requests."""
+        user = User(spec.get("username", ""), tuple(spec.get("groups") or ()), spec.get("uid", ""))
+        asked = Attributes("create", group="certificates.k8s.io", resource="certificatesigningrequests", subresource=subresource)
+        return self._authorizer.decide(user, asked).allowed
+
+
+def _moment(time_ns: int) -> datetime:
+    return datetime.fromtimestamp(0, UTC) + timedelta(seconds=time_ns // SECOND)

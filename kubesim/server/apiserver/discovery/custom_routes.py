@@ -1,0 +1,142 @@
+"""The paths of custom resources: every served version of every definition, in discovery and OpenAPI as soon as it is served.
+
+A version that is not the stored one is a view of it: the same object under another ``apiVersion`` (conversion strategy None), or what the
+definition's webhook makes of it.
+"""
+
+from base64 import b64encode
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from hashlib import sha256
+from typing import Any
+
+from kubesim.api import schema
+from kubesim.api.crd.conversion import client_of
+from kubesim.api.crd.custom_kind import kind_of, schema_of, served_versions, storage_version, version_rank
+from kubesim.api.kinds.contract import Kind
+from kubesim.apiserver.custom_resources import CustomResources
+from kubesim.apiserver.server import ApiServer
+from kubesim.server.apiserver.call import Call
+from kubesim.server.apiserver.discovery.routes import Routes, route_of
+from kubesim.server.apiserver.encoding.views import View
+
+Object = dict[str, Any]
+VERBS = ["delete", "deletecollection", "get", "list", "patch", "create", "update", "watch"]
+SUBRESOURCE_VERBS = ["get", "patch", "update"]
+DESCRIBED = "io.k8s.api.core.v1.ConfigMap"  # has the sentences about the fields that every object has
+
+
+class CustomRoutes:
+    """Keeps the routes of custom resources the same as what the apiserver serves."""
+
+    def __init__(self, routes: Routes, resources: CustomResources) -> None:
+        self._routes = routes
+        self._resources = resources
+        self._added: dict[tuple[str, str, str], Object] = {}
+        resources.observers.append(self.refresh)
+        self.refresh()
+
+    def refresh(self) -> None:
+        """Add and remove routes and groups. O(definitions)."""
+        wanted: dict[tuple[str, str, str], Object] = {}
+        for definition in self._resources.served.values():
+            for version in served_versions(definition):
+                row = row_of(definition, version)
+                wanted[row["group"], row["version"], row["plural"]] = row
+        for key, row in self._added.items():
+            if wanted.get(key) != row:
+                self._routes.remove(*key)
+        for key, row in wanted.items():
+            if self._added.get(key) != row:
+                self._routes.add(route_of(row)._replace(view=_view_of(self._resources, row)))
+        self._added = wanted
+
+
+def row_of(definition: Object, version: Object) -> Object:
+    """The discovery facts of one version."""
+    spec = definition["spec"]
+    names = (definition.get("status") or {}).get("acceptedNames") or spec["names"]
+    given = version.get("subresources") or {}
+    subresources: Object = {}
+    if given.get("status") is not None:
+        subresources["status"] = {"kind": names["kind"], "verbs": SUBRESOURCE_VERBS}
+    if given.get("scale") is not None:
+        subresources["scale"] = {"group": "autoscaling", "version": "v1", "kind": "Scale", "verbs": SUBRESOURCE_VERBS}
+    stored = storage_version(definition)["name"]
+    digest = sha256(f"{spec['group']}/{stored}/{names['kind']}".encode()).digest()[:8]
+    row: Object = {
+        "group": spec["group"], "version": version["name"], "kind": names["kind"], "plural": names["plural"],
+        "singular": names.get("singular") or "", "namespaced": spec["scope"] == "Namespaced", "verbs": VERBS, "subresources": subresources,
+        "shortNames": names.get("shortNames") or [], "categories": names.get("categories") or [],
+        "storageVersionHash": b64encode(digest).decode(), "schema": schema_of(version), "definition": definition["metadata"]["name"],
+    }  # fmt: skip
+    if version.get("deprecated"):
+        row["deprecation"] = version.get("deprecationWarning") or _deprecation(definition, version["name"])
+    return row
+
+
+def _deprecation(definition: Object, name: str) -> str:
+    """What is said of a deprecated version that has no words of its own: the preferred one of those above it, if any, is to be used."""
+    group, kind = definition["spec"]["group"], definition["spec"]["names"]["kind"]
+    better = [each["name"] for each in served_versions(definition) if not each.get("deprecated")]
+    use = f"; use {group}/{better[0]} {kind}" if better and version_rank(better[0]) < version_rank(name) else ""
+    return f"{group}/{name} {kind} is deprecated{use}"
+
+
+def _view_of(resources: CustomResources, row: Object) -> View | None:
+    """How a version that is not the stored one is shown."""
+    definition = resources.served[row["definition"]]
+    if storage_version(definition)["name"] == row["version"]:
+        return None
+    version = next(each for each in definition["spec"]["versions"] if each["name"] == row["version"])
+    kind = kind_of(definition, version)
+    stored = kind_of(definition)
+    paths = [each["jsonPath"].removeprefix(".") for each in version.get("selectableFields") or ()]
+    names = {name: name for name in ("metadata.name", "metadata.namespace", *paths)}
+    if client_of(definition) is not None:
+        return Converted(kind, kind.resource, _as(kind), _as(stored), names, resources=resources, definition=definition)
+    return View(kind, kind.resource, _as(kind), _as(stored), names, is_renamed=True)
+
+
+@dataclass(frozen=True, kw_only=True)
+class Converted(View):
+    """A version that a webhook makes of the stored one: bound to a call, whose handling waits for the webhook.
+
+    Unbound it knows the name of the version only, which is all that a bookmark needs; events of watches go through ``converting``.
+    """
+
+    resources: CustomResources
+    definition: Object
+    _many: Callable[[Sequence[Object], str], list[Object]] | None = None
+
+    def bound(self, server: ApiServer, call: Call) -> "Converted":
+        """The view of one call."""
+
+        def many(objects: Sequence[Object], api_version: str) -> list[Object]:
+            if not objects:
+                return []
+            found: list[Object] = call.once(server.go_on, self.resources.convert(self.definition, objects, api_version), None)
+            return found
+
+        stored = kind_of(self.definition).api_version
+        return replace(self, _many=many, shown=lambda obj: many([obj], self.kind.api_version)[0], stored=lambda obj: many([obj], stored)[0])
+
+    def shown_list(self, answer: Object) -> Object:
+        """A list of stored objects, asked for at once."""
+        assert self._many is not None
+        return {**answer, "apiVersion": self.kind.api_version, "items": self._many(answer["items"], self.kind.api_version)}
+
+
+def _as(kind: Kind) -> Callable[[Object], Object]:
+    return lambda obj: {**obj, "apiVersion": kind.api_version}
+
+
+def component(row: Object) -> Object:
+    """The OpenAPI schema of a custom resource: the definition's own, with the fields that every object has."""
+    given = row["schema"]
+    common: dict[str, Object] = {name: {"description": schema.description(DESCRIBED, name)} for name in ("apiVersion", "kind", "metadata")}
+    common["apiVersion"]["type"] = common["kind"]["type"] = "string"
+    common["metadata"]["allOf"] = [{"$ref": "#/components/schemas/io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"}]
+    kind = {key: row[key] for key in ("group", "version", "kind")}
+    properties = {**(given.get("properties") or {}), **common}
+    return {**given, "type": "object", "properties": properties, "x-kubernetes-group-version-kind": [kind]}

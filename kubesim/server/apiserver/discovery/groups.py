@@ -1,0 +1,91 @@
+"""The API groups that discovery lists: the server's own, those of custom resources, and those that other servers serve, by priority.
+
+A group is as high as the highest ``groupPriorityMinimum`` of its APIServices, a version within it as its ``versionPriority`` says.
+Upstream: kube-aggregator/pkg/apiserver/handler_apis.go, apiserver/pkg/endpoints/discovery/aggregated, and pkg/controlplane/apiserver
+(the priorities of what is built in).
+"""
+
+from collections.abc import Mapping
+from typing import Any, NamedTuple
+
+from kubesim.api.crd.custom_kind import served_versions, version_rank
+from kubesim.api.kinds.registry import resource_table
+from kubesim.apiserver.server import ApiServer
+from kubesim.server.apiserver.discovery.routes import Routes
+
+Object = dict[str, Any]
+Version = tuple[str, str]  # group and version
+FIRST = "apiregistration.k8s.io"  # before all priorities: no APIService is about it
+GROUP_PRIORITIES = {
+    "": 18000, "apps": 17800, "events.k8s.io": 17750, "authentication.k8s.io": 17700, "authorization.k8s.io": 17600,
+    "autoscaling": 17500, "batch": 17400, "certificates.k8s.io": 17300, "networking.k8s.io": 17200, "policy": 17100,
+    "rbac.authorization.k8s.io": 17000, "storage.k8s.io": 16800, "admissionregistration.k8s.io": 16700, "apiextensions.k8s.io": 16700,
+    "scheduling.k8s.io": 16600, "coordination.k8s.io": 16500, "node.k8s.io": 16300, "discovery.k8s.io": 16200,
+    "resource.k8s.io": 16200, "flowcontrol.apiserver.k8s.io": 16100, FIRST: 0,
+}  # fmt: skip
+VERSION_PRIORITY, VERSION_PRIORITIES = 15, {("", "v1"): 1, ("autoscaling", "v2"): 30, ("events.k8s.io", "v1"): 5}
+
+
+class Priority(NamedTuple):
+    """The two numbers of an APIService."""
+
+    group: int
+    version: int
+
+
+CUSTOM = Priority(1000, 100)
+
+
+def built_in() -> dict[Version, Priority]:
+    """What every server serves, the core group included."""
+    versions = [("", "v1")] + [(row["name"], each["version"]) for row in resource_table()["groups"] for each in row["versions"]]
+    return {key: Priority(GROUP_PRIORITIES[key[0]], VERSION_PRIORITIES.get(key, VERSION_PRIORITY)) for key in versions}
+
+
+def custom(server: ApiServer) -> dict[Version, Priority]:
+    """The versions of the custom resources that are served."""
+    definitions = server.custom_resources.served.values()
+    return {(each["spec"]["group"], version["name"]): CUSTOM for each in definitions for version in served_versions(each)}
+
+
+def listed(versions: Mapping[Version, Priority]) -> list[Object]:
+    """The groups as discovery lists them."""
+    heights: dict[str, int] = {}
+    own: dict[str, list[tuple[Any, ...]]] = {}
+    for (group, version), priority in versions.items():
+        heights[group] = max(heights.get(group, 0), priority.group)
+        own.setdefault(group, []).append((-priority.version, version_rank(version), version))
+    found = []
+    for name in sorted(heights, key=lambda name: (name != FIRST, -heights[name], name)):
+        ranked = [{"groupVersion": f"{name}/{version}", "version": version} for _, _, version in sorted(own[name])]
+        found.append({"name": name, "versions": ranked, "preferredVersion": ranked[0]})
+    return found
+
+
+class Groups:
+    """Keeps the groups of the routes the same as what is served."""
+
+    def __init__(self, routes: Routes, server: ApiServer) -> None:
+        self._routes = routes
+        self._server = server
+        self._last: Any = None
+        server.custom_resources.observers.append(self.refresh)
+        server.api_services.observers.append(self.refresh)
+        self.refresh()
+
+    def refresh(self) -> None:
+        """Order the groups anew if something has changed. O(versions)."""
+        services = self._server.api_services
+        versions = built_in() | custom(self._server)
+        for service in services.known.values():
+            spec = service["spec"]
+            key = spec.get("group") or "", spec["version"]
+            if key in versions or key in services.backends:
+                versions[key] = Priority(spec["groupPriorityMinimum"], spec["versionPriority"])
+        del versions["", "v1"]  # has a page of its own
+        backends = {key: (backend.is_available, backend.resources) for key, backend in services.backends.items()}
+        if (versions, backends) != self._last:
+            self._last = versions, backends
+            self._routes.groups = listed(versions)
+            self._routes.backends = dict(services.backends)
+            self._routes.generation += 1

@@ -1,0 +1,208 @@
+"""What containers say to whoever asks: their logs, and a shell, from the model of the kubelets.
+
+Nothing is executed: a container is a model, so the shell (``container_shell.py``) knows a handful of programs (``programs.py``) over the
+files and variables that follow from the Pod (``container_files.py``), and says of any other that it is not found.
+
+Upstream: pkg/registry/core/pod/strategy.go (LogLocation), kubelet/server.
+"""
+
+from collections.abc import Mapping
+from typing import Any
+
+from kubesim.api import field
+from kubesim.api.errors import ApiError, bad_request, invalid, not_found
+from kubesim.apiserver.server import ApiServer
+from kubesim.kernel.time import SECOND, format_time, parse_time
+from kubesim.kubelet.doors.volumes import Line
+from kubesim.kubelet.kubelets import Kubelets
+from kubesim.server.apiserver.exec.container_files import Files, Written
+from kubesim.server.apiserver.exec.container_shell import Shell
+
+Object = dict[str, Any]
+
+
+class Containers:
+    """Reads containers of an apiserver's Pods; without kubelets every answer is that nobody is there."""
+
+    def __init__(self, server: ApiServer, kubelets: Kubelets | None) -> None:
+        self._server = server
+        self._kubelets = kubelets
+        self._written = Written(lambda uid: any(pod["metadata"]["uid"] == uid for pod in server.peek_all("pods")))
+
+    def find(self, namespace: str, name: str, container: str) -> tuple[Object, str]:
+        """The Pod and the container that is meant. Raises ApiError 404 or 400."""
+        pod = self._server.get("pods", namespace, name)
+        spec = pod["spec"]
+        names = [each["name"] for group in ("initContainers", "containers", "ephemeralContainers") for each in spec.get(group) or ()]
+        if container:
+            if container not in names:
+                raise bad_request(f"container {container} is not valid for pod {name}")
+            return pod, container
+        mains = [each["name"] for each in spec["containers"]]
+        if len(names) == 1 or len(mains) == 1:
+            return pod, mains[0]
+        default = (pod["metadata"].get("annotations") or {}).get("kubectl.kubernetes.io/default-container")
+        if default in mains:
+            return pod, str(default)
+        raise bad_request(f"a container name must be specified for pod {name}, choose one of: [{' '.join(mains)}]")
+
+    def locate(self, pod: Object) -> Object:
+        """The node of a Pod. Raises what upstream says when it has none, or one that nobody knows how to reach."""
+        name = pod["spec"].get("nodeName")
+        if not name:
+            raise bad_request(f"pod {pod['metadata']['name']} does not have a host assigned")
+        node = self._server.peek("nodes", "", name)
+        if node is None:
+            raise not_found("pods", name)
+        check_addresses(node)
+        return node
+
+    def check_node(self, pod: Object) -> None:
+        """Raise what upstream says when the kubelet of a Pod cannot be reached."""
+        node = self.locate(pod)
+        if self._kubelets is None:
+            host = node["status"]["addresses"][0]["address"]
+            message = f"error dialing backend: dial tcp {host}:10250: connect: connection refused"
+            raise ApiError(500, "", message)
+
+    def is_unbound(self, namespace: str, name: str, container: str) -> bool:
+        """Whether a Pod has no node yet: its log is no content. Raises ApiError 404 or 400."""
+        return not self.find(namespace, name, container)[0]["spec"].get("nodeName")
+
+    def forward(self, namespace: str, name: str) -> None:
+        """Raise why nothing can be forwarded to a Pod."""
+        self.check_node(self._server.get("pods", namespace, name))
+
+    def proxy(self, resource: str, namespace: str, name: str) -> None:
+        """Raise why nothing can be proxied to a Pod, a node or a service, where upstream would say so, too."""
+        scheme_and_name = name.split(":")
+        base = scheme_and_name[1] if len(scheme_and_name) == 3 else scheme_and_name[0]
+        found = self._server.get(resource, "" if resource == "nodes" else namespace, base)
+        if resource == "pods" and not (found.get("status") or {}).get("podIP"):
+            raise bad_request("address not allowed")
+        if resource == "nodes":
+            check_addresses(found)
+        if resource == "services":
+            port = scheme_and_name[-1] if len(scheme_and_name) > 1 else ""
+            ports = found["spec"].get("ports") or ()
+            if port and not any(port in (each.get("name"), str(each["port"])) for each in ports):
+                raise ApiError(503, "ServiceUnavailable", f'no service port {port} found for service "{base}"')
+            if self._server.peek("endpoints", namespace, base) is None:
+                raise not_found("services", base)
+
+    def lines(self, namespace: str, name: str, container: str, previous: bool = False) -> list[Line]:
+        """All lines that a container has printed in its present life, or in the one before. Raises ApiError 400, 404 or 500."""
+        pod, chosen = self.find(namespace, name, container)
+        if not pod["spec"].get("nodeName"):
+            return []
+        self.check_node(pod)
+        assert self._kubelets is not None
+        waiting = _waiting(pod, chosen)
+        if waiting:
+            raise bad_request(f'container "{chosen}" in pod "{name}" is waiting to start: {waiting}')
+        status = _status(pod, chosen)
+        last = (status.get("lastState") or {}).get("terminated")
+        if previous and last is None:
+            raise bad_request(f'previous terminated container "{chosen}" in pod "{name}" not found')
+        try:
+            lines = self._kubelets.logs(namespace, name, chosen)
+        except ValueError:
+            return []
+        if last is None:
+            return lines
+        end_ns = parse_time(last["finishedAt"]) + SECOND  # the status has whole seconds
+        if not previous:
+            return [line for line in lines if line.time_ns >= end_ns]
+        return [line for line in lines if parse_time(last["startedAt"]) <= line.time_ns < end_ns]
+
+    def log(self, namespace: str, name: str, query: Mapping[str, str], after: int = 0) -> tuple[str, int]:
+        """The text of a log from the line ``after`` on, whatever ``limitBytes`` says, and how many lines there are. Raises ApiError."""
+        lines = self.lines(namespace, name, query.get("container", ""), query.get("previous") in ("true", "1"))
+        count = len(lines)
+        chosen = lines[after:]
+        now_ns = self._server.kernel.now_ns
+        if query.get("sinceSeconds"):
+            since_ns = now_ns - number(query, "sinceSeconds") * SECOND
+            chosen = [line for line in chosen if line.time_ns >= since_ns]
+        if query.get("sinceTime"):
+            try:
+                since_ns = parse_time(query["sinceTime"])
+            except ValueError as error:
+                raise bad_request(f"sinceTime: {error}") from None
+            chosen = [line for line in chosen if line.time_ns >= since_ns]
+        if query.get("tailLines") and not after:
+            tail = number(query, "tailLines")
+            chosen = chosen[-tail:] if tail else []
+        stamps = query.get("timestamps") in ("true", "1")
+        return "".join(f"{_stamp(line.time_ns)} {line.text}\n" if stamps else f"{line.text}\n" for line in chosen), count
+
+    def is_over(self, namespace: str, name: str, container: str) -> bool:
+        """Whether a container has ended, or is gone."""
+        pod = self._server.peek("pods", namespace, name)
+        if pod is None:
+            return True
+        statuses = (pod.get("status") or {}).get("containerStatuses") or ()
+        return any("terminated" in (status.get("state") or {}) for status in statuses if not container or status["name"] == container)
+
+    def shell(self, namespace: str, name: str, container: str) -> Shell:
+        """A shell in a running container. Raises ApiError 404, 400 or 500."""
+        pod, chosen = self.find(namespace, name, container)
+        self.check_node(pod)
+        assert self._kubelets is not None
+        phase = (pod.get("status") or {}).get("phase")
+        if phase in ("Succeeded", "Failed"):
+            raise ApiError(500, "InternalError", f"cannot exec into a container in a completed pod; current phase is {phase}")
+        if "running" not in (_status(pod, chosen).get("state") or {}):
+            raise ApiError(500, "InternalError", f'container not found ("{chosen}")')
+        return Shell(Files(self._server, self._kubelets, self._written, pod, chosen), format_time(self._server.kernel.now_ns))
+
+
+def check_addresses(node: Object) -> None:
+    """Raise 500 for a node that nobody knows how to reach."""
+    if not (node.get("status") or {}).get("addresses"):
+        raise ApiError(500, "", "no preferred addresses found; known addresses: []")
+
+
+def check_log_options(name: str, query: Mapping[str, str]) -> None:
+    """Raise 422 for numbers of a log request that cannot be."""
+    errors = []
+    for option, least, words in (
+        ("tailLines", 0, "must be greater than or equal to 0"),
+        ("limitBytes", 1, "must be greater than 0"),
+        ("sinceSeconds", 1, "must be greater than 0"),
+    ):
+        text = query.get(option, "")
+        if text.removeprefix("-").isdecimal() and int(text) < least:
+            errors.append(field.invalid(option, int(text), words))
+    if errors:
+        raise invalid("PodLogOptions", name, errors)
+
+
+def number(query: Mapping[str, str], name: str) -> int:
+    """An option of a log request. Raises ApiError 400."""
+    text = query[name]
+    if not text.isdecimal():
+        raise bad_request(f'unable to decode query as PodLogOptions: {name}: strconv.ParseInt: parsing "{text}": invalid syntax')
+    return int(text)
+
+
+def _stamp(time_ns: int) -> str:
+    return f"{format_time(time_ns)[:-1]}.{time_ns % SECOND:09d}Z"
+
+
+def _status(pod: Object, container: str) -> Object:
+    """The status of a container, empty when it has none yet."""
+    status = pod.get("status") or {}
+    for group in ("containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses"):
+        for found in status.get(group) or ():
+            if found["name"] == container:
+                return dict(found)
+    return {}
+
+
+def _waiting(pod: Object, container: str) -> str:
+    found = _status(pod, container)
+    if found:
+        waiting = (found.get("state") or {}).get("waiting")
+        return str(waiting.get("reason", "")) if waiting and not (found.get("lastState") or {}) else ""
+    return "ContainerCreating" if (pod.get("status") or {}).get("phase") == "Pending" else ""

@@ -1,0 +1,144 @@
+"""A connection that has become SPDY, for clients that do not run commands over websockets: kubectl before 1.31, and whoever falls back.
+
+The application sees a websocket: each stream of the client is one of its channels, an end of the input its message of closing.
+Upstream: kubelet/pkg/cri/streaming/remotecommand/httpstream.go.
+"""
+
+import asyncio
+from collections.abc import Callable, Coroutine, MutableMapping
+from contextlib import suppress
+from http import HTTPStatus
+from typing import Any
+from urllib.parse import parse_qs
+
+from kubesim.server.apiserver.exec.streams import CLOSE, ERROR, RESIZE, STDERR, STDIN, STDOUT
+from kubesim.server.apiserver.watching import is_true
+from kubesim.server.http.spdy import BadFrame, Frames, Opened, Pinged, data_frame
+
+UPGRADE = b"spdy/3.1"
+VERSION_HEADER = b"x-stream-protocol-version"
+CHANNELS = {"stdin": STDIN, "stdout": STDOUT, "stderr": STDERR, "error": ERROR, "resize": RESIZE}
+STREAMS_SECONDS_MAX = 30.0  # for the client to open its streams
+CLOSE_SECONDS_MAX = 10.0  # for the client to take what is under way
+QUEUE_MAX = 64
+Message = MutableMapping[str, Any]
+
+
+class SpdySession(asyncio.Protocol):
+    """One command that is run over SPDY."""
+
+    def __init__(self, scope: MutableMapping[str, Any], transport: Any, connections: set[Any]) -> None:
+        versions = [value.decode("latin-1") for name, value in scope["headers"] if name == VERSION_HEADER]
+        protocols = [each.strip() for value in versions for each in value.split(",")]
+        self.scope = {**scope, "type": "websocket", "subprotocols": protocols}
+        self.transport = transport  # as all connections have, so that the server can end them
+        self._connections = connections
+        self._frames = Frames()
+        self._streams: dict[int, int] = {}  # channel -> stream
+        self._expected = _channels(scope["query_string"].decode("latin-1"))
+        self._are_open = asyncio.Event()
+        self._is_writable = asyncio.Event()
+        self._is_writable.set()
+        self._received: asyncio.Queue[Message] = asyncio.Queue()
+        self._received.put_nowait({"type": "websocket.connect"})
+        self._refusal: Message = {}
+        connections.add(self)
+        transport.set_protocol(self)
+
+    def start(self, app: Callable[..., Coroutine[Any, Any, None]], loop: asyncio.AbstractEventLoop) -> "asyncio.Task[None]":
+        """Let the application serve it."""
+        return loop.create_task(app(self.scope, self._receive, self._send))
+
+    # -- what the transport tells --
+
+    def data_received(self, data: bytes) -> None:
+        """Take what the client sends."""
+        try:
+            for event in self._frames.receive(data):
+                if isinstance(event, Opened):
+                    self._open(event)
+                elif isinstance(event, Pinged):
+                    self.transport.write(event.answer)
+                else:
+                    channel = next((channel for channel, stream in self._streams.items() if stream == event.stream), None)
+                    if channel is not None and event.data:
+                        self._take(bytes((channel,)) + event.data)
+                    if channel is not None and event.is_last:
+                        self._take(bytes((CLOSE, channel)))
+        except BadFrame:
+            self.transport.close()
+
+    def _open(self, event: Opened) -> None:
+        channel = CHANNELS.get(event.headers.get("streamtype", ""))
+        if channel is None:
+            raise BadFrame("a stream without a type")
+        self._streams[channel] = event.stream
+        self.transport.write(self._frames.reply(event.stream))
+        if self._expected <= self._streams.keys():
+            self._are_open.set()
+
+    def _take(self, data: bytes) -> None:
+        self._received.put_nowait({"type": "websocket.receive", "bytes": data})
+        if self._received.qsize() == QUEUE_MAX:
+            self.transport.pause_reading()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        """The client is gone."""
+        self._connections.discard(self)
+        self._received.put_nowait({"type": "websocket.disconnect", "code": 1006})
+        self._are_open.set()
+        self._is_writable.set()
+
+    def pause_writing(self) -> None:
+        """The client is slower than we are."""
+        self._is_writable.clear()
+
+    def resume_writing(self) -> None:
+        """The client has caught up."""
+        self._is_writable.set()
+
+    def shutdown(self) -> None:
+        """The server stops."""
+        self.transport.close()
+
+    # -- what the application asks --
+
+    async def _receive(self) -> Message:
+        message = await self._received.get()
+        if self._received.qsize() == QUEUE_MAX - 1 and not self.transport.is_closing():
+            self.transport.resume_reading()
+        return message
+
+    async def _send(self, message: Message) -> None:
+        kind = message["type"]
+        if kind == "websocket.accept":
+            lines = ("HTTP/1.1 101 Switching Protocols", "Connection: Upgrade", "Upgrade: SPDY/3.1",
+                     f"X-Stream-Protocol-Version: {message['subprotocol']}", "", "")  # fmt: skip
+            self.transport.write("\r\n".join(lines).encode())
+            with suppress(TimeoutError):
+                async with asyncio.timeout(STREAMS_SECONDS_MAX):
+                    await self._are_open.wait()
+        elif kind == "websocket.send":
+            stream = self._streams.get(message["bytes"][0])
+            if stream is not None:  # else the client did not ask for it
+                self.transport.write(data_frame(stream, message["bytes"][1:]))
+            await self._is_writable.wait()
+        elif kind == "websocket.close":
+            self.transport.write(b"".join(data_frame(stream, b"", True) for stream in self._streams.values()))
+            asyncio.get_running_loop().call_later(CLOSE_SECONDS_MAX, self.transport.close)
+        elif kind == "websocket.http.response.start":
+            self._refusal = message
+        else:
+            status = HTTPStatus(self._refusal["status"])
+            head = [f"HTTP/1.1 {status.value} {status.phrase}".encode(), b"connection: close"]
+            head += [name + b": " + value for name, value in self._refusal["headers"]]
+            self.transport.write(b"\r\n".join((*head, b"", message["body"])))
+            self.transport.close()
+
+
+def _channels(query: str) -> set[int]:
+    """The streams that a client will open, by what it asks for."""
+    asked = {name: is_true(values[-1]) for name, values in parse_qs(query).items()}
+    has_terminal = asked.get("tty", False)
+    wanted = {ERROR} | {CHANNELS[name] for name in ("stdin", "stdout", "stderr") if asked.get(name)}
+    return (wanted - {STDERR}) | {RESIZE} if has_terminal else wanted

@@ -1,0 +1,52 @@
+"""The lines of a shell session as they are typed: echo and corrections on a terminal, plain lines without one."""
+
+import codecs
+
+from kubesim.server.apiserver.exec.container_shell import Shell
+from kubesim.server.apiserver.exec.programs import Outcome
+
+END, INTERRUPT, RUBOUTS = "\x04", "\x03", ("\x7f", "\b")
+
+
+class Terminal:
+    """Feeds a shell. ``has_echo``: a terminal, whose client shows nothing by itself."""
+
+    def __init__(self, shell: Shell, has_echo: bool) -> None:
+        self._shell = shell
+        self._has_echo = has_echo
+        self._line = ""
+        self._decoder = codecs.getincrementaldecoder("utf-8")("replace")
+
+    def prompt(self) -> bytes:
+        """What a terminal shows before a line."""
+        return f"{self._shell.directory} # ".encode() if self._has_echo else b""
+
+    def take(self, data: bytes) -> Outcome:
+        """Take what was typed; returns what is to be shown."""
+        stdout, stderr = b"", b""
+        for character in self._decoder.decode(data):
+            if character in "\r\n":
+                line, self._line = self._line, ""
+                done = self._shell.script(line)
+                stdout += self._echo("\n") + done.stdout
+                stderr += done.stderr
+                if self._shell.has_ended:
+                    break
+                stdout += self.prompt()
+            elif self._has_echo and character == INTERRUPT:
+                self._line = ""
+                stdout += b"^C\n" + self.prompt()
+            elif self._has_echo and character == END:
+                if not self._line:
+                    self._shell.has_ended = True
+                    break
+            elif self._has_echo and character in RUBOUTS:
+                stdout += b"\b \b" if self._line else b""
+                self._line = self._line[:-1]
+            elif not self._has_echo or character.isprintable():
+                self._line += character
+                stdout += self._echo(character)
+        return Outcome(stdout, stderr)
+
+    def _echo(self, text: str) -> bytes:
+        return text.encode() if self._has_echo else b""

@@ -1,0 +1,76 @@
+"""The events of a watch on their way through a conversion webhook: converted in order, many at once, sent when the answer is there.
+
+While an answer is awaited, what comes meanwhile is gathered for the next question. What cannot be converted ends the stream.
+Upstream: storage/etcd3/watcher.go (an event that cannot be decoded is an error event, and the last).
+"""
+
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from kubesim.api.errors import ApiError
+from kubesim.apiserver.outside import Suspended
+from kubesim.apiserver.server import ApiServer
+from kubesim.server.apiserver.discovery.custom_routes import Converted
+
+Object = dict[str, Any]
+Event = tuple[str, Object]  # type, object as stored
+Shown = tuple[str, Object, Object | None]  # and as it is shown, None for what is not converted
+WITHOUT = ("BOOKMARK", "ERROR")
+
+
+class Converting:
+    """What one stream has on its way; ``on_ready`` is called when an answer has come later."""
+
+    def __init__(self, server: ApiServer, view: Converted, on_ready: Callable[[], object]) -> None:
+        self._server = server
+        self._view = view
+        self._on_ready = on_ready
+        self._waiting: list[Event] = []
+        self._asked: list[Event] = []
+        self._done: list[Shown] = []
+        self._is_ending = False  # an error is on its way: nothing comes after it
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether something is on its way."""
+        return bool(self._asked or self._done)
+
+    def through(self, events: Sequence[Event]) -> list[Shown]:
+        """Send events on their way; those that have arrived, in order."""
+        if not self._is_ending:
+            self._waiting += events
+            self._is_ending = any(type_ == "ERROR" for type_, _ in events)
+            self._ask()
+        found, self._done = self._done, []
+        return found
+
+    def _ask(self) -> None:
+        if self._asked or not self._waiting:
+            return
+        self._asked, self._waiting = self._waiting, []
+        objects = [obj for type_, obj in self._asked if type_ not in WITHOUT]
+        view = self._view
+        outcome: Any = []
+        try:
+            if objects:
+                outcome = self._server.go_on(view.resources.convert(view.definition, objects, view.kind.api_version), None)
+        except Suspended as pause:
+            pause.then(self._on_answer)
+            return
+        except ApiError as error:
+            outcome = error
+        self._arrive(outcome)
+
+    def _on_answer(self, outcome: Any) -> None:
+        self._arrive(outcome)
+        self._ask()
+        self._on_ready()
+
+    def _arrive(self, outcome: Any) -> None:
+        asked, self._asked = self._asked, []
+        if isinstance(outcome, ApiError):
+            self._done.append(("ERROR", outcome.status, None))
+            self._is_ending, self._waiting = True, []
+            return
+        objects = iter(outcome)
+        self._done += [(type_, obj, None if type_ in WITHOUT else next(objects)) for type_, obj in asked]

@@ -1,0 +1,152 @@
+"""The answers from outside that ``kubesim serve`` gives its apiserver: webhooks and aggregated APIs over HTTP.
+
+A Service is dialled where its traffic would end up: the address in its annotation ``kubesim.dev/address`` (a simulated Pod listens
+nowhere), the external name of one that has one, else an endpoint. Python functions can answer in place of a server, as in process.
+
+Upstream: apiserver/pkg/util/webhook/client.go, kube-aggregator/pkg/apiserver/resolvers.go, client-go/transport (the front proxy's headers).
+"""
+
+import asyncio
+from collections.abc import Callable, Mapping
+from typing import Any
+from urllib.parse import quote, urlsplit
+
+import orjson
+
+from kubesim.apiserver.outside import DEADLINE, Callables, Done, Question, Reply
+from kubesim.apiserver.server import ApiServer
+from kubesim.kernel.time import SECOND
+from kubesim.server.apiserver.outbound.connections import FAILURES, Exchange, Headers, exchange, go_words, trusting
+
+Object = dict[str, Any]
+ADDRESS = "kubesim.dev/address"
+HEADER_CHARACTERS = "!#$&'*+-.^_`|~"  # that a header's name may have beside letters and digits
+
+
+class Unresolved(ValueError):
+    """A Service that leads nowhere."""
+
+
+class HttpHooks:
+    """Asks over HTTP. ``wake`` brings the kernel's time up to date before an answer is taken in.
+
+    ``pair`` are the files of the certificate by which aggregated APIs know this server; ``pods`` is what simulated Pods answer, which
+    nobody can dial; None where Pods are real.
+    """
+
+    def __init__(
+        self, server: ApiServer, wake: Callable[[], object], pair: tuple[str, str] | None = None, pods: Callables | None = None
+    ) -> None:
+        self._functions = Callables(server.kernel)
+        self._server = server
+        self._wake = wake
+        self._pair = pair
+        self._pods = pods
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    @property
+    def functions(self) -> Callables:
+        """The Python functions that answer in place of somebody on the network."""
+        return self._functions
+
+    def _answering(self, question: Question) -> Callables | None:
+        if self._functions.knows(question):
+            return self._functions
+        if self._pods is not None and question.service is not None and self._pods.knows(question):
+            try:
+                resolved(self._server, *question.service, True)
+            except Unresolved:
+                return self._pods
+        return None
+
+    def knows(self, question: Question) -> bool:
+        """Whether a Python function answers, and nothing is dialled."""
+        return self._answering(question) is not None
+
+    def ask(self, question: Question) -> Reply | None:
+        """What a function answers; the network takes its time."""
+        functions = self._answering(question)
+        return None if functions is None else functions.ask(question)
+
+    def ask_later(self, question: Question, done: Done) -> None:
+        """Post the question; ``done`` gets the answer within its timeout."""
+        loop = asyncio.get_running_loop()
+        functions = self._answering(question)
+        if functions is not None:
+            functions.ask_later(question, done)
+            loop.call_soon(self._wake)
+            return
+        task = loop.create_task(self._post(question, done))
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    async def _post(self, question: Question, done: Done) -> None:
+        try:
+            received = await asyncio.wait_for(exchange(self.prepared(question)), question.timeout_ns / SECOND)
+            reply = Reply(received.status, received.body)
+        except TimeoutError:
+            reply = Reply(failure=DEADLINE)
+        except FAILURES as error:
+            reply = Reply(failure=go_words(error, question.url, server_name(question)))
+        self._wake()
+        done(reply)
+
+    def prepared(self, question: Question, headers: Headers | None = None) -> Exchange:
+        """The request that a question becomes. A body in bytes is sent as it is. Raises ValueError, Unresolved."""
+        parts = urlsplit(question.url)
+        address = (parts.hostname or "", parts.port or (80 if parts.scheme == "http" else 443))
+        if question.service is not None:
+            address = resolved(self._server, *question.service, self._pods is not None)
+        pair = None if question.user is None else self._pair
+        context = trusting(question.authority, question.is_insecure, pair) if parts.scheme == "https" else None
+        if headers is None:
+            headers = [("Accept", "application/json, */*"), ("User-Agent", "kube-apiserver-admission")]
+            if question.body is not None:
+                headers.append(("Content-Type", question.content_type))
+        if question.user is not None:
+            headers = [*headers, *identity_headers(question.user)]
+        body = question.body if isinstance(question.body, bytes) else b"" if question.body is None else orjson.dumps(question.body)
+        return Exchange(question.method, question.url, headers, body, address, server_name(question), context)
+
+
+def server_name(question: Question) -> str:
+    """Whose certificate is expected of whoever answers."""
+    if question.service is not None:
+        return f"{question.service[1]}.{question.service[0]}.svc"
+    return urlsplit(question.url).hostname or ""
+
+
+def identity_headers(user: Mapping[str, Any]) -> Headers:
+    """The headers by which a front proxy says who asks."""
+    found = [("X-Remote-User", user["username"])]
+    if user.get("uid"):
+        found.append(("X-Remote-Uid", user["uid"]))
+    found += [("X-Remote-Group", group) for group in user.get("groups") or ()]
+    for key, values in (user.get("extra") or {}).items():
+        found += [(f"X-Remote-Extra-{quote(key, safe=HEADER_CHARACTERS)}", value) for value in values]
+    return [(name, value.encode().decode("latin-1")) for name, value in found]
+
+
+def resolved(server: ApiServer, namespace: str, name: str, port: int, simulates_pods: bool = False) -> tuple[str, int]:
+    """Where a Service's port is. Raises Unresolved."""
+    service = server.peek("services", namespace, name)
+    if service is None:
+        raise Unresolved(f'service "{name}" not found')
+    spec, given = service["spec"], (service["metadata"].get("annotations") or {}).get(ADDRESS, "")
+    if given:
+        host, _, number = given.rpartition(":")
+        return host or given, int(number) if host and number.isdecimal() else port
+    if spec.get("type") == "ExternalName":
+        return spec["externalName"], port
+    wanted = next((each for each in spec.get("ports") or () if each["port"] == port), None)
+    if wanted is None:
+        raise Unresolved(f'no service port {port} found for service "{name}"')
+    for piece in server.peek_all("endpointslices.discovery.k8s.io", namespace):
+        if (piece["metadata"].get("labels") or {}).get("kubernetes.io/service-name") != name:
+            continue
+        numbers = [each["port"] for each in piece.get("ports") or () if each.get("name", "") == wanted.get("name", "")]
+        for each in piece.get("endpoints") or ():
+            is_listening = not simulates_pods or (each.get("targetRef") or {}).get("kind") != "Pod"
+            if numbers and is_listening and (each.get("conditions") or {}).get("ready") is not False:
+                return each["addresses"][0], numbers[0]
+    raise Unresolved(f"dial tcp {spec.get('clusterIP', '')}:{port}: connect: connection refused")

@@ -1,0 +1,1 @@
+"""Durable storage: the data directory and external etcd servers."""
