@@ -2,11 +2,12 @@
 
 from typing import Any
 
-from kubesim.apiserver.requests import Object, Request, WatchEvent
+from kubesim.apiserver.requests import Request, WatchEvent
 from kubesim.client.events import EventRecorder
 from kubesim.client.informer import Informer
 from kubesim.client.workqueue import WorkQueue
 from kubesim.kernel import EPOCH_NS, Kernel
+from kubesim.types import Object
 
 
 class Sink:

@@ -7,13 +7,14 @@ sys.path.insert(0, str(Path(__file__).parents[1] / "tests" / "controllers"))
 
 from world import REPLICA_SETS, SLICES, World, replica_set
 
-from kubesim.apiserver.requests import Object, WatchEvent
+from kubesim.apiserver.requests import WatchEvent
 from kubesim.client.informer import Informer
 from kubesim.controllers.endpoint_slice import EndpointSliceController
 from kubesim.controllers.garbage_collector import GarbageCollector
 from kubesim.controllers.owned_pods import OwnedPods
 from kubesim.controllers.replicaset import ReplicaSetController
 from kubesim.controllers.view import Caches
+from kubesim.types import Object
 
 ACCOUNT = {"kind": "ServiceAccount", "apiVersion": "v1", "metadata": {"name": "default", "namespace": "default"}}
 

@@ -9,8 +9,8 @@ from functools import cache
 from typing import Any, NamedTuple
 
 from kubesim.api.schema import Field, definition
+from kubesim.types import Object
 
-Object = dict[str, Any]
 _CORE, _META = "io.k8s.api.core.v1.", "io.k8s.apimachinery.pkg.apis.meta.v1."
 _ZEROS: dict[str, Any] = {"s": "", "y": None, "i": 0, "l": 0, "n": 0, "b": False, "t": None, "u": None, "q": "0", "x": 0}
 _SPEC_AND_STATUS = (

@@ -6,9 +6,10 @@ Upstream: csi-translation-lib/plugins, pkg/volume/csi/csi_attacher.go (getAttach
 """
 
 from hashlib import blake2b
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
-Object = dict[str, Any]
+from kubesim.types import Object
+
 ATTACHMENTS = "volumeattachments.storage.k8s.io"
 # in-tree source -> driver, the field with the volume's name
 MIGRATED = {

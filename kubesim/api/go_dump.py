@@ -17,8 +17,8 @@ from kubesim.api.go_order import order_of
 from kubesim.api.pointers import text_pointers
 from kubesim.api.protobuf import NO_POINTERS, POINTERS
 from kubesim.api.schema import Field, definition
+from kubesim.types import Object
 
-Object = dict[str, Any]
 POD_SPEC = "io.k8s.api.core.v1.PodSpec"
 CLAIM_SPEC = "io.k8s.api.core.v1.PersistentVolumeClaimSpec"
 VOLUME_SPEC = "io.k8s.api.core.v1.PersistentVolumeSpec"

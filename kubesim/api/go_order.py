@@ -10,8 +10,6 @@ from typing import Any
 from kubesim.api.protobuf import declared_fields, message_name
 from kubesim.api.schema import Field, definition
 
-Object = dict[str, Any]
-
 
 @cache
 def order_of(name: str) -> tuple[str, ...]:

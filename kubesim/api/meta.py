@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from kubesim._core.support import delivery
+from kubesim.types import Object
 
-Object = dict[str, Any]
 _NONE: Mapping[str, str] = {}
 
 key_of = delivery.key_of  # ``namespace/name``, or ``name`` for a cluster-scoped object: the key of informers and work queues

@@ -4,11 +4,11 @@ Upstream: k8s.io/pod-security-admission/policy. The checks are those of the newe
 """
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from kubesim.api.field import quote
+from kubesim.types import Object
 
-Object = dict[str, Any]
 PRIVILEGED, BASELINE, RESTRICTED = "privileged", "baseline", "restricted"
 LEVELS = (PRIVILEGED, BASELINE, RESTRICTED)
 _DEFAULT_CAPABILITIES = frozenset((

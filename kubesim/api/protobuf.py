@@ -19,8 +19,8 @@ import orjson
 
 from kubesim.api.schema import definition
 from kubesim.kernel.time import SECOND, format_micro_time, format_time, parse_time
+from kubesim.types import Object
 
-Object = dict[str, Any]
 DATA = "protobuf-v1.36.json.gz"
 META = "k8s.io.apimachinery.pkg.apis.meta.v1."
 SECONDS_MAX = 9_000_000_000  # within the range of nanoseconds in 64 bits

@@ -14,8 +14,8 @@ from typing import Any
 
 from kubesim.api import quantity
 from kubesim.api.memo import IdentityMemo, make_room
+from kubesim.types import Object
 
-Object = dict[str, Any]
 Amounts = dict[str, int]
 CPU, MEMORY, EPHEMERAL_STORAGE, PODS = "cpu", "memory", "ephemeral-storage", "pods"
 CPU_DEFAULT_MILLICORES = 100  # what scoring assumes for a container that asks for no cpu

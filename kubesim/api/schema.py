@@ -29,8 +29,8 @@ from kubesim.api import field, quantity
 from kubesim.api.errors import ApiError, bad_request
 from kubesim.api.pointers import text_pointers
 from kubesim.kernel.time import parse_time
+from kubesim.types import Object
 
-Object = dict[str, Any]
 DATA = "schema-v1.36.json.gz"
 DESCRIPTIONS = "descriptions-v1.36.json.gz"
 PROBLEMS_MAX = 100

@@ -18,8 +18,8 @@ from typing import Any, NamedTuple
 from kubesim.api import quantity
 from kubesim.api.memo import IdentityMemo
 from kubesim.kernel.time import MILLISECOND, parse_duration
+from kubesim.types import Object
 
-Object = dict[str, Any]
 DRIVERS = "csidrivers.storage.k8s.io"
 PREFIX = "kubesim.dev/"
 TIMES_NS = {

@@ -11,8 +11,7 @@ from typing import Any, NoReturn
 import orjson
 
 from kubesim.api.json_text import member_text
-
-Object = dict[str, Any]
+from kubesim.types import Object
 
 
 def _refuse(self: Any, *arguments: Any, **named: Any) -> NoReturn:

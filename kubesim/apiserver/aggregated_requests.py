@@ -12,11 +12,11 @@ import orjson
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.registry import no_such_resource
 from kubesim.apiserver.requests import Request
+from kubesim.types import Object
 
 if TYPE_CHECKING:
     from kubesim.apiserver.api_services import ApiServices, Backend
 
-Object = dict[str, Any]
 METHODS = {"get": "GET", "list": "GET", "create": "POST", "update": "PUT", "patch": "PATCH"}  # else DELETE
 PATCH_TYPES = {
     "json": "application/json-patch+json", "merge": "application/merge-patch+json",

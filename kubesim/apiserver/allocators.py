@@ -12,8 +12,8 @@ from typing import Any
 
 from kubesim._core.kernel.random import Stream
 from kubesim.apiserver.metadata import stamp
+from kubesim.types import Object
 
-Object = dict[str, Any]
 SERVICE_CIDR = "10.96.0.0/12"
 PORT_MIN, PORT_MAX = 30_000, 32_767
 PORTS_KEY = b"/registry/ranges/servicenodeports"

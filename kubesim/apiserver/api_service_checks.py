@@ -10,8 +10,8 @@ import orjson
 
 from kubesim.api import schema
 from kubesim.apiserver.outside import DEADLINE, Reply
+from kubesim.types import Object
 
-Object = dict[str, Any]
 SERVICE_LABEL = "kubernetes.io/service-name"
 RESOURCES = "io.k8s.apimachinery.pkg.apis.meta.v1.APIResourceList"
 ROUTED_TYPES = ("ClusterIP", "NodePort", "LoadBalancer")

@@ -25,11 +25,11 @@ from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
 from kubesim.kernel.loop import PRIORITY_STANDING
 from kubesim.kernel.time import MILLISECOND, SECOND
+from kubesim.types import Object
 
 if TYPE_CHECKING:
     from kubesim.apiserver.server import ApiServer
 
-Object = dict[str, Any]
 RESOURCE = "apiservices.apiregistration.k8s.io"
 OWN_GROUP = "apiregistration.k8s.io"
 SERVICES, SLICES = "services", "endpointslices.discovery.k8s.io"

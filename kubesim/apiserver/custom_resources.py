@@ -20,11 +20,11 @@ from kubesim.apiserver.dynamic.webhooks import CallFailed, document_of, posted
 from kubesim.apiserver.follower import Follower
 from kubesim.apiserver.requests import Request
 from kubesim.kernel.time import SECOND
+from kubesim.types import Object
 
 if TYPE_CHECKING:
     from kubesim.apiserver.server import ApiServer
 
-Object = dict[str, Any]
 RESOURCE = "customresourcedefinitions.apiextensions.k8s.io"
 USER = "system:apiserver"
 AGAIN_NS = SECOND  # after an answer that never came

@@ -18,8 +18,8 @@ from kubesim.api.kinds.contract import Kind
 from kubesim.api.patch.go_text import json_kind
 from kubesim.api.schema import Field, definition
 from kubesim.api.verbatim import remembered
+from kubesim.types import Object
 
-Object = dict[str, Any]
 Warn = Callable[[str], object]
 Keep = Callable[[Object], object]
 DELETE_OPTIONS = "io.k8s.apimachinery.pkg.apis.meta.v1.DeleteOptions"

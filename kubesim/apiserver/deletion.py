@@ -11,8 +11,8 @@ from kubesim.api import field
 from kubesim.api.errors import FieldError, bad_request, conflict, invalid
 from kubesim.apiserver.registry import NOT_COLLECTED, ORPHANS_BY_DEFAULT, Resource
 from kubesim.kernel.time import SECOND, format_time, parse_time
+from kubesim.types import Object
 
-Object = dict[str, Any]
 FOREGROUND, ORPHAN = "foregroundDeletion", "orphan"
 POLICIES = ("Foreground", "Background", "Orphan")
 

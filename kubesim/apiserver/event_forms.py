@@ -10,8 +10,9 @@ Components on other hosts gather what they have filled in, and send it as one re
 from typing import TYPE_CHECKING
 
 from kubesim._core.support.forms import Form, Office
-from kubesim.apiserver.requests import NO_OPTIONS, Object, Request
+from kubesim.apiserver.requests import NO_OPTIONS, Request
 from kubesim.etcd.local import LocalEtcd
+from kubesim.types import Object
 
 if TYPE_CHECKING:
     from kubesim.apiserver.server import ApiServer, Audit

@@ -1,15 +1,14 @@
 """Objects as the apiserver itself follows them: listed, watched, and listed again when the watch breaks."""
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from kubesim.api.errors import ApiError
+from kubesim.types import Object
 
 if TYPE_CHECKING:
     from kubesim.apiserver.server import ApiServer
     from kubesim.apiserver.watch_cache import Watch
-
-Object = dict[str, Any]
 
 
 class Follower:

@@ -7,7 +7,8 @@ always; this only says who may be asked. Upstream's cacher does the same for Pod
 from collections.abc import Iterator
 from typing import Any
 
-Object = dict[str, Any]
+from kubesim.types import Object
+
 INDEXED_FIELDS = ("metadata.name", "spec.nodeName")
 
 

@@ -5,11 +5,11 @@ only, so what the decoder found in the first (types, unknown and duplicate field
 had nothing are remembered. What is handed out shares its parts with the first, so that the memos by identity (``api/memo.py``) know them.
 """
 
-from typing import Any
 
 import orjson
 
-Object = dict[str, Any]
+from kubesim.types import Object
+
 ENTRIES_MAX = 512
 BODY_BYTES_MAX = 32 << 10
 HOLE = b'"\0"'  # no JSON has such a string

@@ -24,8 +24,8 @@ from kubesim.api.schema import Field
 from kubesim.apiserver import metadata as meta
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
+from kubesim.types import Object
 
-Object = dict[str, Any]
 KEY = "managedFields"
 BEFORE_FIRST_APPLY = "before-first-apply"
 KUBECTL = "kubectl"

@@ -13,8 +13,8 @@ from kubesim.api.errors import ApiError, bad_request, invalid
 from kubesim.api.kinds import KINDS
 from kubesim.api.kinds.contract import Kind
 from kubesim.apiserver.registry import Resource
+from kubesim.types import Object
 
-Object = dict[str, Any]
 GENERATED_BASE_SIZE_MAX = 58  # 63 for the name, 5 for the suffix
 KEPT_AT_CREATE = ("labels", "annotations", "ownerReferences", "finalizers", "managedFields")
 IMMUTABLE = ("name", "namespace", "uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds")

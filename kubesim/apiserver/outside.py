@@ -18,11 +18,11 @@ import orjson
 from kubesim.api.errors import ApiError
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import SECOND
+from kubesim.types import Object
 
 if TYPE_CHECKING:
     from kubesim.apiserver.server import ApiServer
 
-Object = dict[str, Any]
 HANDLERS_MAX = 1024
 
 

@@ -16,11 +16,11 @@ from kubesim.api.errors import ApiError, forbidden
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
 from kubesim.kernel.time import SECOND, parse_time
+from kubesim.types import Object
 
 if TYPE_CHECKING:
     from kubesim.apiserver.server import ApiServer
 
-Object = dict[str, Any]
 Usage = dict[str, str]  # name of a quota resource -> quantity
 RESOURCE = "resourcequotas"
 # Core kinds that have a name of their own besides "count/...".

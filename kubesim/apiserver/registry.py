@@ -9,7 +9,8 @@ from typing import Any
 
 from kubesim._core.support.requests import Shelf
 from kubesim.api.errors import ApiError
-from kubesim.api.kinds.contract import Kind, Object
+from kubesim.api.kinds.contract import Kind
+from kubesim.types import Object
 
 ROOT = "/registry/"
 PREFIXES = {  # where upstream stores what it does not store under the plural

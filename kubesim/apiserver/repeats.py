@@ -13,11 +13,11 @@ from kubesim.apiserver.metadata import GENERATED_BASE_SIZE_MAX
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
 from kubesim.kernel.time import format_time
+from kubesim.types import Object
 
 if TYPE_CHECKING:
     from kubesim.apiserver.server import ApiServer
 
-Object = dict[str, Any]
 BODIES_MAX = 4096
 POD_FIELDS = {"kind", "apiVersion", "metadata", "spec"}
 

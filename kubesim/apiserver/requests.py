@@ -33,12 +33,11 @@ from typing import Any
 
 from kubesim._core.support.delivery import Event as WatchEvent
 from kubesim._core.support.requests import NO_OPTIONS, Request
+from kubesim.types import Object
 
 __all__ = [
     "NO_OPTIONS", "Object", "Request", "WatchEvent", "bind", "create", "delete", "get", "list_", "patch", "update",
 ]  # fmt: skip
-
-Object = dict[str, Any]
 
 
 def get(resource: str, namespace: str, name: str, **options: Any) -> Request:

@@ -4,14 +4,13 @@ Selector texts are compiled once by ``kubesim.api.selectors``; which fields a ki
 """
 
 from collections.abc import Callable
-from typing import Any
 
 from kubesim.api import selectors
 from kubesim.api.errors import bad_request
 from kubesim.api.meta import labels_of
 from kubesim.apiserver.registry import Resource
+from kubesim.types import Object
 
-Object = dict[str, Any]
 Matches = Callable[[Object], bool]
 
 

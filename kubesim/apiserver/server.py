@@ -13,7 +13,7 @@ from typing import Any
 from kubesim._core.support.ledger import Ledger
 from kubesim.api.errors import ApiError
 from kubesim.api.kinds import KINDS
-from kubesim.api.kinds.contract import Kind, Object
+from kubesim.api.kinds.contract import Kind
 from kubesim.apiserver import subresources
 from kubesim.apiserver.admission import DEFAULT_PROFILE, choose_plugins
 from kubesim.apiserver.admission.chain import AdmissionChain
@@ -48,6 +48,7 @@ from kubesim.apiserver.watch_cache import OnReady, Watch, WatchCache
 from kubesim.etcd.local import LocalEtcd
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import format_time
+from kubesim.types import Object
 
 Verb = Callable[["ApiServer", Resource, Request], Generator[Any, Any, Any]]
 Audit = Callable[[int, Request, Object, int], object]

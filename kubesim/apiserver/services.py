@@ -11,11 +11,11 @@ from kubesim._core.kernel.random import Stream
 from kubesim.api import field
 from kubesim.api.errors import FieldError, invalid
 from kubesim.apiserver.allocators import SERVICE_CIDR, AddressAllocator, PortAllocator, Taken
+from kubesim.types import Object
 
 if TYPE_CHECKING:
     from kubesim.apiserver.server import ApiServer
 
-Object = dict[str, Any]
 HEADLESS = "None"
 WITH_NODE_PORTS = ("NodePort", "LoadBalancer")
 

@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Any
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
 from kubesim.kernel.time import format_micro_time, parse_duration, parse_time
+from kubesim.types import Object
 
 if TYPE_CHECKING:
     from kubesim.apiserver.server import ApiServer
 
-Object = dict[str, Any]
 ANNOTATION = "kubesim.dev/standing-renewal"
 
 

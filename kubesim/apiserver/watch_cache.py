@@ -26,8 +26,8 @@ from kubesim.apiserver.requests import WatchEvent
 from kubesim.apiserver.selection import Matches, compile_selection
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.wake import Wakeup
+from kubesim.types import Object
 
-Object = dict[str, Any]
 OnReady = Callable[[], object]
 EVENTS_MAX = 1_000_000
 TRIM_EVENTS_MIN = 1_024

@@ -9,7 +9,8 @@ from typing import Any, Protocol
 
 from kubesim._core.support.forms import Desk
 from kubesim.api.errors import ApiError
-from kubesim.apiserver.requests import Object, Request, WatchEvent
+from kubesim.apiserver.requests import Request, WatchEvent
+from kubesim.types import Object
 
 Outcome = Object | ApiError
 Done = Callable[[Any], None]  # called once with an Outcome

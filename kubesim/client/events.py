@@ -13,9 +13,10 @@ Left out: the retries and the queue of 1000 between recorder and sink, the refre
 
 from kubesim._core.support.notes import Notes, SeriesNotes
 from kubesim.api.errors import ApiError
-from kubesim.apiserver.requests import NO_OPTIONS, Object, Request
+from kubesim.apiserver.requests import NO_OPTIONS, Request
 from kubesim.client.contract import Link
 from kubesim.kernel.time import SECOND, format_micro_time, format_time
+from kubesim.types import Object
 
 SERIES_INTERVAL_NS = 360 * SECOND
 

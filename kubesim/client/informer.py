@@ -17,8 +17,9 @@ from typing import Any, TypeVar
 
 from kubesim._core.support.delivery import PARTS_MAX, Cache, Listener, Parts
 from kubesim.api.meta import key_of
-from kubesim.apiserver.requests import Object, WatchEvent
+from kubesim.apiserver.requests import WatchEvent
 from kubesim.client.contract import Link
+from kubesim.types import Object
 
 Handler = Callable[[Object | None, Object | None], Any]
 KeyedHandler = Callable[[str, Object | None, Object | None], Any]

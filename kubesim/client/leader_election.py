@@ -13,9 +13,10 @@ from dataclasses import dataclass
 from typing import Any, Protocol
 
 from kubesim.api.errors import ApiError
-from kubesim.apiserver.requests import Object, Request
+from kubesim.apiserver.requests import Request
 from kubesim.kernel.loop import PRIORITY_NORMAL, PRIORITY_STANDING, Kernel
 from kubesim.kernel.time import SECOND, format_micro_time
+from kubesim.types import Object
 
 LEASES = "leases.coordination.k8s.io"
 NAMESPACE = "kube-system"

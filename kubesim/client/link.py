@@ -13,10 +13,11 @@ from kubesim._core.support.requests import RequestSender
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.event_forms import EventForms
 from kubesim.apiserver.outside import Suspended
-from kubesim.apiserver.requests import Object, Request, WatchEvent, get, update
+from kubesim.apiserver.requests import Request, WatchEvent, get, update
 from kubesim.client.contract import Done, Subscriber
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import MILLISECOND, format_duration, format_micro_time
+from kubesim.types import Object
 
 STANDING_ANNOTATION = "kubesim.dev/standing-renewal"
 

@@ -9,7 +9,8 @@ from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
 from kubesim.api.meta import controller_reference
-from kubesim.apiserver.requests import Object, Request, patch
+from kubesim.apiserver.requests import Request, patch
+from kubesim.types import Object
 
 
 class Claim(NamedTuple):

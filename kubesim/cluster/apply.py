@@ -16,11 +16,12 @@ from kubesim.api.documents import tokens
 from kubesim.api.errors import ApiError
 from kubesim.api.kinds.contract import Kind
 from kubesim.apiserver.registry import Resource
-from kubesim.apiserver.requests import Object, Request, create, patch
+from kubesim.apiserver.requests import Request, create, patch
 from kubesim.cluster.front_door import Door
 from kubesim.cluster.names import unknown_kind
 from kubesim.cluster.offered import serve_offered, wrong_values
 from kubesim.cluster.three_way import patch_of
+from kubesim.types import Object
 from kubesim.workload.manifests import Item, Manifest, ManifestError, Problem, shown
 
 LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"

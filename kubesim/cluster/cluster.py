@@ -15,7 +15,7 @@ from kubesim._core.kernel.fingerprint import Fingerprint
 from kubesim._core.support.prefetch import Prefetcher
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.outside import Callables
-from kubesim.apiserver.requests import Object, Request
+from kubesim.apiserver.requests import Request
 from kubesim.apiserver.server import Audit
 from kubesim.cluster import apply as applying
 from kubesim.cluster.assemble import Parts, assemble
@@ -31,6 +31,7 @@ from kubesim.observe.summary import summarize
 from kubesim.observe.timeline import Entry, Timeline
 from kubesim.observe.waits import Lister, Wait, waits
 from kubesim.scheduler.explanation import Explanation
+from kubesim.types import Object
 from kubesim.workload import manifests
 from kubesim.workload.manifests import Manifest, Problem
 

@@ -1,9 +1,10 @@
 """Read a condition such as ``"Deployment default/web available"`` into a test of one object."""
 
 from collections.abc import Callable
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
-Object = dict[str, Any]
+from kubesim.types import Object
+
 EXPECTED = 'expected KIND [NAMESPACE/]NAME STATE, for example "Deployment default/web available" or "Pod web-1 deleted"'
 
 

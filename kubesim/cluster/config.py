@@ -17,9 +17,9 @@ from kubesim.kubelet.models.contract import Model
 from kubesim.proxy.modes import all_modes
 from kubesim.scheduler import Plugin, SchedulerConfig
 from kubesim.scheduler.extender import Door, nobody
+from kubesim.types import Object
 from kubesim.workload import nodes as node_maker
 
-Object = dict[str, Any]
 Nodes = int | str | Path | Mapping[str, Any] | Sequence[Mapping[str, Any]]
 Duration = int | str
 CONTROL_PLANES_MAX = 9

@@ -13,11 +13,12 @@ from kubesim.api.kinds import KINDS
 from kubesim.apiserver.metadata import all_stamped, stamped
 from kubesim.apiserver.outside import Outside
 from kubesim.apiserver.registry import Registry
-from kubesim.apiserver.requests import Object, Request
+from kubesim.apiserver.requests import Request
 from kubesim.apiserver.server import ApiServer, Audit
 from kubesim.client.network_link import NetworkLink
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import MINUTE
+from kubesim.types import Object
 
 PATIENCE_NS = 5 * MINUTE
 

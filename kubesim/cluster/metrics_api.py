@@ -15,8 +15,8 @@ from kubesim.apiserver.registry import no_such_method, no_such_resource
 from kubesim.controllers.horizontal_pod_autoscaler.usage import annotated_usage, used_by_containers
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import format_time
+from kubesim.types import Object
 
-Object = dict[str, Any]
 GROUP, VERSION = "metrics.k8s.io", "v1beta1"
 PATH = f"/apis/{GROUP}/{VERSION}"
 WINDOW = "15s"

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
 from kubesim.api.errors import not_found
-from kubesim.apiserver.requests import Object
 from kubesim.client.informer import InformerFactory
 from kubesim.cluster.assemble import Parts
 from kubesim.kernel.time import MILLISECOND
@@ -19,6 +18,7 @@ from kubesim.network.links import NodeLinks
 from kubesim.network.policy import Peer, Verdict, check
 from kubesim.proxy.proxies import Proxies
 from kubesim.proxy.route import ACCEPT, DROP, PASS, REJECT, Flow, Route
+from kubesim.types import Object
 
 if TYPE_CHECKING:
     from kubesim.cluster.masters import Masters

@@ -5,7 +5,7 @@ A cluster that does not use them has no CustomResourceDefinition of them. Other 
 """
 
 from collections.abc import Callable, Iterable
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from kubesim.api import storage_driver
 from kubesim.apiserver.requests import create
@@ -15,8 +15,8 @@ from kubesim.kubelet.models import behaviors
 from kubesim.kubelet.stages.definition import DEFINITION as STAGES
 from kubesim.kubelet.stages.functions import FUNCTIONS
 from kubesim.kubelet.stages.stage import read_stage
+from kubesim.types import Object
 
-Object = dict[str, Any]
 DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
 
 

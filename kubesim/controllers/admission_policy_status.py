@@ -17,10 +17,11 @@ from kubesim.api.crd.declared import TEXT, declared
 from kubesim.api.crd.published import METADATA, structural
 from kubesim.api.kinds.parts.policy_expressions import Environment
 from kubesim.api.kinds.registry import resource_table
-from kubesim.apiserver.requests import Object, patch
+from kubesim.apiserver.requests import patch
 from kubesim.controllers.contract import DONE, Burst, ControllerBase, Mapper, Result, View, nobody, own_key
 from kubesim.controllers.discovery import DEFINITIONS
 from kubesim.kernel.time import SECOND
+from kubesim.types import Object
 
 POLICIES = "validatingadmissionpolicies.admissionregistration.k8s.io"
 TYPES_MAX = 10

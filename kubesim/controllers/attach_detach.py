@@ -12,12 +12,13 @@ from collections.abc import Iterable, Mapping
 from kubesim.api.conditions import is_true
 from kubesim.api.csi import ATTACHMENTS, CsiVolume, attachment_name, csi_volume, unique_name
 from kubesim.api.meta import key_of
-from kubesim.apiserver.requests import Object, Request, create, delete, patch
+from kubesim.apiserver.requests import Request, create, delete, patch
 from kubesim.client.informer import IndexFunction, looks_at, only_for, only_while_any
 from kubesim.controllers.contract import DONE, Burst, ControllerBase, EventIntent, Intent, Mapper, Result, View, nobody
 from kubesim.controllers.owned_pods import ENDED
 from kubesim.controllers.volume import CLAIMS, VOLUMES, claims_of_pod
 from kubesim.kernel.time import MINUTE
+from kubesim.types import Object
 
 POD, ATTACHMENT, NODE, NEWS = "pod ", "attachment ", "node ", "news "
 UNMOUNT_NS_MAX = 6 * MINUTE

@@ -7,11 +7,11 @@ from kubesim._core.support.members import state_of
 from kubesim.api.meta import labels_of
 from kubesim.api.selector_index import SelectorIndex
 from kubesim.api.selectors import from_object
-from kubesim.apiserver.requests import Object
 from kubesim.client.informer import looks_at
 from kubesim.client.owners import controller_uid_of
 from kubesim.controllers.owned_pods import is_ready
 from kubesim.controllers.view import BUDGET_MEMBERS, Caches
+from kubesim.types import Object
 
 BUDGETS = "poddisruptionbudgets.policy"
 

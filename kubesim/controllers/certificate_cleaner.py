@@ -5,10 +5,11 @@ Upstream looks once an hour; here a look is taken when there is something to see
 Upstream: pkg/controller/certificates/cleaner/cleaner.go.
 """
 
-from kubesim.apiserver.requests import Object, delete
+from kubesim.apiserver.requests import delete
 from kubesim.controllers.certificate_requests import REQUESTS, CertificateController
 from kubesim.controllers.contract import DONE, Result, View
 from kubesim.kernel.time import HOUR, parse_time
+from kubesim.types import Object
 
 DECIDED_NS, PENDING_NS = HOUR, 24 * HOUR
 

@@ -9,8 +9,8 @@ Upstream: pkg/apis/certificates/helpers.go, pkg/controller/certificates/certific
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple, Protocol
 
-from kubesim.apiserver.requests import Object
 from kubesim.controllers.contract import ControllerBase, Mapper, own_key
+from kubesim.types import Object
 
 REQUESTS = "certificatesigningrequests.certificates.k8s.io"
 KUBELET_CLIENT, KUBELET_SERVING = "kubernetes.io/kube-apiserver-client-kubelet", "kubernetes.io/kubelet-serving"

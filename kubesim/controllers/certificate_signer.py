@@ -2,7 +2,7 @@
 
 from collections.abc import Collection
 
-from kubesim.apiserver.requests import Object, update
+from kubesim.apiserver.requests import update
 from kubesim.controllers.certificate_requests import (
     CLIENT,
     KUBELET_CLIENT,
@@ -16,6 +16,7 @@ from kubesim.controllers.certificate_requests import (
 )
 from kubesim.controllers.contract import DONE, Result, View
 from kubesim.kernel.time import DAY, MINUTE, SECOND, format_time
+from kubesim.types import Object
 
 DURATION_NS_MAX = 365 * DAY
 DURATION_NS_MIN = 10 * MINUTE

@@ -6,8 +6,9 @@ Upstream: pkg/controller/clusterroleaggregation/clusterroleaggregation_controlle
 from collections.abc import Iterable, Mapping
 
 from kubesim.api.selectors import from_object
-from kubesim.apiserver.requests import Object, update
+from kubesim.apiserver.requests import update
 from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View
+from kubesim.types import Object
 
 RESOURCE = "clusterroles.rbac.authorization.k8s.io"
 

@@ -10,8 +10,9 @@ from typing import Any, NamedTuple, Protocol, TypeVar
 from kubesim.api.errors import ApiError
 from kubesim.api.meta import key_of
 from kubesim.api.selectors import Selector
-from kubesim.apiserver.requests import Object, Request
+from kubesim.apiserver.requests import Request
 from kubesim.client.informer import IndexFunction, looks_at
+from kubesim.types import Object
 
 Derived = TypeVar("Derived")
 

@@ -7,10 +7,11 @@ from collections.abc import Iterable, Mapping
 
 from kubesim.api.csi import ATTACHMENTS
 from kubesim.api.storage_driver import DRIVERS, storage_driver
-from kubesim.apiserver.requests import Object, update
+from kubesim.apiserver.requests import update
 from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View
 from kubesim.controllers.volume.drivers import Operations
 from kubesim.kernel.time import format_time
+from kubesim.types import Object
 
 
 def unattached(view: View, old: Object | None, new: Object | None) -> Iterable[str]:

@@ -8,12 +8,13 @@ from hashlib import blake2b
 
 from kubesim.api import quantity
 from kubesim.api.storage_driver import DRIVERS, storage_driver
-from kubesim.apiserver.requests import Object, create, delete, update
+from kubesim.apiserver.requests import create, delete, update
 from kubesim.client.informer import looks_at
 from kubesim.controllers.contract import DONE, Burst, ControllerBase, Intent, Mapper, Result, View, nobody
 from kubesim.controllers.volume import CLASSES, PROVISIONED_BY, VOLUMES, annotations_of
 from kubesim.controllers.volume.drivers import Provisioned, Segments
 from kubesim.kernel.time import SECOND
+from kubesim.types import Object
 
 CAPACITIES = "csistoragecapacities.storage.k8s.io"
 NAMESPACE = "kube-system"

@@ -7,9 +7,10 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from kubesim.api.storage_driver import DRIVERS, storage_driver
-from kubesim.apiserver.requests import Object, create, update
+from kubesim.apiserver.requests import create, update
 from kubesim.client.informer import looks_at
 from kubesim.controllers.contract import DONE, Burst, ControllerBase, Mapper, Result, View, nobody
+from kubesim.types import Object
 
 NODES = "csinodes.storage.k8s.io"
 

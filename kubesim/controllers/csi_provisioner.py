@@ -15,7 +15,7 @@ from kubesim.api import quantity
 from kubesim.api.errors import ApiError
 from kubesim.api.meta import key_of
 from kubesim.api.storage_driver import DRIVERS, StorageDriver, storage_driver
-from kubesim.apiserver.requests import Object, create, delete, update
+from kubesim.apiserver.requests import create, delete, update
 from kubesim.client.informer import IndexFunction, looks_at
 from kubesim.controllers.contract import DONE, Burst, ControllerBase, EventIntent, Intent, Mapper, Result, View, nobody
 from kubesim.controllers.volume import (
@@ -33,6 +33,7 @@ from kubesim.controllers.volume import (
 )
 from kubesim.controllers.volume.drivers import Operations, Provisioned, Segments
 from kubesim.controllers.volume.snapshots import SNAPSHOTS, snapshot_of
+from kubesim.types import Object
 
 CLAIM, VOLUME = "claim ", "volume "
 

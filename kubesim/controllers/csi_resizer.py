@@ -12,13 +12,14 @@ from kubesim.api import quantity
 from kubesim.api.csi import csi_volume
 from kubesim.api.meta import key_of
 from kubesim.api.storage_driver import DRIVERS, StorageDriver, storage_driver
-from kubesim.apiserver.requests import Object, update
+from kubesim.apiserver.requests import update
 from kubesim.client.informer import looks_at
 from kubesim.controllers.contract import DONE, Burst, ControllerBase, EventIntent, Intent, Mapper, Result, View, nobody
 from kubesim.controllers.persistentvolume_expander import has_bytes
 from kubesim.controllers.volume import CLAIMS, VOLUMES, is_bound_to, size_of
 from kubesim.controllers.volume.drivers import Operations, Provisioned, segment_of
 from kubesim.kernel.time import format_time
+from kubesim.types import Object
 
 RESIZING, PENDING = "Resizing", "FileSystemResizePending"
 PENDING_TEXT = "Waiting for user to (re-)start a pod to finish file system resize of volume on node."

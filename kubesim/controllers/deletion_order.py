@@ -12,9 +12,9 @@ from typing import NamedTuple
 
 from kubesim.api.kinds.parts.pod_annotations import DELETION_COST, read_cost
 from kubesim.api.memo import IdentityMemo
-from kubesim.apiserver.requests import Object
 from kubesim.controllers.owned_pods import ready_condition
 from kubesim.kernel.time import parse_time
+from kubesim.types import Object
 
 PHASE_ORDER = {"Pending": 0, "Unknown": 1, "Running": 2}
 

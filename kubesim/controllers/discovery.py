@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 from kubesim.api import conditions
 from kubesim.api.kinds import KINDS
-from kubesim.apiserver.requests import Object
+from kubesim.types import Object
 
 DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
 BUILT_IN_MAX = 1024

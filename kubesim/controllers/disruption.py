@@ -13,12 +13,13 @@ from typing import Any
 from kubesim.api.conditions import set_condition
 from kubesim.api.meta import controller_of, key_of
 from kubesim.api.selectors import as_go_prints
-from kubesim.apiserver.requests import Object, update
+from kubesim.apiserver.requests import update
 from kubesim.client.informer import told_by
 from kubesim.controllers.budget_members import BUDGETS, BudgetMembers, Members
 from kubesim.controllers.contract import DONE, ControllerBase, EventIntent, Intent, Mapper, Result, View, nobody, own_key
 from kubesim.controllers.view import BUDGET_MEMBERS
 from kubesim.kernel.time import MINUTE, format_time, parse_time
+from kubesim.types import Object
 
 DELETION_TIMEOUT_NS = 2 * MINUTE
 SHARED = "pods "  # the prefix of keys that stand for Pods of several budgets

@@ -6,12 +6,13 @@ Upstream: pkg/controller/endpointslicemirroring (endpointslicemirroring_controll
 from collections.abc import Iterable, Mapping, Sequence
 
 from kubesim.api.meta import controller_reference, key_of
-from kubesim.apiserver.requests import Object, Request, create, delete, update
+from kubesim.apiserver.requests import Request, create, delete, update
 from kubesim.client.informer import IndexFunction, looks_at
 from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View, own_key
 from kubesim.controllers.endpoint_slice import TRIGGER_TIME
 from kubesim.controllers.endpoints import Port, port_hash
 from kubesim.controllers.service_endpoints import MANAGED_BY, SERVICE_LABEL, SLICES
+from kubesim.types import Object
 
 RESOURCE = "endpoints"
 MANAGER = "endpointslicemirroring-controller.k8s.io"

@@ -9,8 +9,8 @@ Upstream: endpointslice/reconciler.go (reconcileByPortMapping, finalize), endpoi
 
 from typing import NamedTuple
 
-from kubesim.apiserver.requests import Object
 from kubesim.controllers.service_endpoints import Family, PortsKey, pod_key_of, slice_ports_key
+from kubesim.types import Object
 
 ENDPOINTS_MAX = 100
 

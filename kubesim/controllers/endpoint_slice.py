@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
 from kubesim.api.meta import controller_reference
-from kubesim.apiserver.requests import Object, Request, create, delete, update
+from kubesim.apiserver.requests import Request, create, delete, update
 from kubesim.client.informer import told_by
 from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View
 from kubesim.controllers.endpoint_plan import plan
@@ -27,6 +27,7 @@ from kubesim.controllers.service_endpoints import (
     ServiceState,
 )
 from kubesim.controllers.view import SERVICE_ENDPOINTS
+from kubesim.types import Object
 
 TRIGGER_TIME = "endpoints.kubernetes.io/last-change-trigger-time"
 HEADLESS_LABEL = "service.kubernetes.io/headless"

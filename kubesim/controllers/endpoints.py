@@ -13,13 +13,14 @@ from itertools import chain
 from typing import Any
 
 from kubesim.api.meta import key_of
-from kubesim.apiserver.requests import Object, create, delete, update
+from kubesim.apiserver.requests import create, delete, update
 from kubesim.client.informer import told_by
 from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View
 from kubesim.controllers.endpoint_slice import HEADLESS_LABEL, TRIGGER_TIME
 from kubesim.controllers.owned_pods import ready_condition
 from kubesim.controllers.service_endpoints import Endpoint, PortsKey, ServiceEndpoints, ServiceState
 from kubesim.controllers.view import SERVICE_ENDPOINTS
+from kubesim.types import Object
 
 RESOURCE = "endpoints"
 CAPACITY = 1000

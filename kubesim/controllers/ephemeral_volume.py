@@ -6,10 +6,11 @@ Upstream: pkg/controller/volume/ephemeral/controller.go.
 from collections.abc import Iterable, Mapping
 
 from kubesim.api.meta import controller_reference, is_controlled_by, key_of
-from kubesim.apiserver.requests import Object, Request, create
+from kubesim.apiserver.requests import Request, create
 from kubesim.client.informer import IndexFunction, looks_at, only_for
 from kubesim.controllers.contract import DONE, Burst, ControllerBase, EventIntent, Intent, Mapper, Result, View
 from kubesim.controllers.volume import CLAIMS, claims_of_pod
+from kubesim.types import Object
 
 
 @only_for("volumes")

@@ -12,7 +12,7 @@ from typing import Any
 
 from kubesim.api.errors import ApiError
 from kubesim.api.memo import make_room
-from kubesim.apiserver.requests import Object, Request, delete, get, patch
+from kubesim.apiserver.requests import Request, delete, get, patch
 from kubesim.client.informer import told_by
 from kubesim.client.owners import release_request
 from kubesim.controllers.contract import DONE, Again, Burst, ControllerBase, Intent, Mapper, Result, View
@@ -25,6 +25,7 @@ from kubesim.controllers.owner_graph import (
     watched_resources,
 )
 from kubesim.controllers.view import OWNER_GRAPH
+from kubesim.types import Object
 
 ABSENT_MAX = 500
 

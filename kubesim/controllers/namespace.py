@@ -12,11 +12,12 @@ from typing import Any, NamedTuple
 from kubesim.api.errors import ApiError
 from kubesim.api.kinds import KINDS
 from kubesim.api.kinds.contract import Kind
-from kubesim.apiserver.requests import Object, Request, list_, update
+from kubesim.apiserver.requests import Request, list_, update
 from kubesim.controllers.contract import DONE, Again, Burst, ControllerBase, Intent, Mapper, Result, View, own_key
 from kubesim.controllers.discovery import Discovery, Known
 from kubesim.controllers.owned_pods import ENDED
 from kubesim.kernel.time import SECOND, format_time, parse_time
+from kubesim.types import Object
 
 GRACE_NS = 5 * SECOND
 FINALIZER_ESTIMATE_SECONDS = 15

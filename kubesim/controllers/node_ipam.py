@@ -8,9 +8,10 @@ from collections.abc import Iterable, Mapping
 from ipaddress import ip_network
 from itertools import cycle, islice
 
-from kubesim.apiserver.requests import Object, patch
+from kubesim.apiserver.requests import patch
 from kubesim.client.informer import IndexFunction, looks_at
 from kubesim.controllers.contract import DONE, Burst, ControllerBase, EventIntent, Mapper, Result, View, own_key
+from kubesim.types import Object
 
 CLUSTER_CIDR, NODE_PREFIX = "10.128.0.0/9", 24  # apart from the ranges that kubelets bring along
 

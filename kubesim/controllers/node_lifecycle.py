@@ -13,12 +13,13 @@ from typing import Any, NamedTuple
 
 from kubesim.api.errors import ApiError
 from kubesim.api.memo import IdentityMemo
-from kubesim.apiserver.requests import Object, Request, patch, update
+from kubesim.apiserver.requests import Request, patch, update
 from kubesim.client.informer import looks_at
 from kubesim.client.link import STANDING_ANNOTATION
 from kubesim.controllers.contract import DONE, Burst, ControllerBase, EventIntent, Intent, Mapper, Result, View, own_key
 from kubesim.controllers.pods_by_node import PodsByNode
 from kubesim.kernel.time import SECOND, format_time, parse_time
+from kubesim.types import Object
 
 LEASES, LEASE_NAMESPACE = "leases.coordination.k8s.io", "kube-node-lease"
 MONITOR_PERIOD_NS = 5 * SECOND

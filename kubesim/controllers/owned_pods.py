@@ -17,10 +17,10 @@ from typing import Any
 
 from kubesim._core.support.members import READY, TERMINATING, WAITING, Group, state_of
 from kubesim.api.meta import controller_of
-from kubesim.apiserver.requests import Object
 from kubesim.client.informer import looks_at
 from kubesim.controllers.view import OWNED_PODS, Caches
 from kubesim.kernel.time import parse_time
+from kubesim.types import Object
 
 ACTIVE = (WAITING, READY)
 ENDED = ("Succeeded", "Failed")

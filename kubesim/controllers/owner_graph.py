@@ -10,10 +10,10 @@ Upstream: pkg/controller/garbagecollector/{graph,graph_builder}.go. Theirs has a
 from collections.abc import Sequence
 
 from kubesim.api.kinds import KINDS
-from kubesim.apiserver.requests import Object
 from kubesim.client.informer import Informer, KeyedHandler, looks_at
 from kubesim.controllers.discovery import Discovery
 from kubesim.controllers.view import OWNER_GRAPH, Caches
+from kubesim.types import Object
 
 FOREGROUND, ORPHAN = "foregroundDeletion", "orphan"
 IGNORED = frozenset(("events",))

@@ -14,7 +14,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from kubesim.api.conditions import is_true
 from kubesim.api.kinds.storageclass import default_of, is_default
 from kubesim.api.meta import key_of
-from kubesim.apiserver.requests import Object, Request, delete, update
+from kubesim.apiserver.requests import Request, delete, update
 from kubesim.client.informer import IndexFunction
 from kubesim.controllers.contract import DONE, Burst, ControllerBase, EventIntent, Intent, Mapper, Result, View
 from kubesim.controllers.volume import (
@@ -37,6 +37,7 @@ from kubesim.controllers.volume import (
     mismatch,
     waits_for_consumer,
 )
+from kubesim.types import Object
 
 CLAIM, VOLUME = "claim ", "volume "
 DELETABLE_PATH = re.compile(r"/tmp/.+")

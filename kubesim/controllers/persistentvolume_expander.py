@@ -8,10 +8,10 @@ from collections.abc import Iterable, Mapping
 from kubesim.api import quantity
 from kubesim.api.csi import MIGRATED
 from kubesim.api.meta import key_of
-from kubesim.apiserver.requests import Object
 from kubesim.client.informer import looks_at
 from kubesim.controllers.contract import DONE, ControllerBase, EventIntent, Mapper, Result, View, nobody
 from kubesim.controllers.volume import CLAIMS, VOLUMES, size_of
+from kubesim.types import Object
 
 
 def has_bytes(claim: Object) -> int:

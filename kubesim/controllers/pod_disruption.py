@@ -5,9 +5,10 @@ Upstream: pkg/controller/podgc, pkg/controller/tainteviction, pkg/util/pod (Patc
 
 from typing import Any
 
-from kubesim.apiserver.requests import Object, Request, delete, patch
+from kubesim.apiserver.requests import Request, delete, patch
 from kubesim.controllers.owned_pods import ENDED
 from kubesim.kernel.time import format_time
+from kubesim.types import Object
 
 
 def disruption_requests(pod: Object, reason: str, message: str, now_ns: int, *, fail: bool = False, **options: Any) -> list[Request]:

@@ -13,13 +13,14 @@ from typing import Any
 
 from kubesim.api.conditions import is_true
 from kubesim.api.errors import ApiError
-from kubesim.apiserver.requests import Object, delete, get
+from kubesim.apiserver.requests import delete, get
 from kubesim.client.informer import looks_at, told_by
 from kubesim.controllers.contract import DONE, Again, Burst, ControllerBase, Intent, Mapper, Result, View
 from kubesim.controllers.pod_disruption import disruption_requests
 from kubesim.controllers.pods_by_node import ENDED_MAX, PodsByNode
 from kubesim.controllers.view import PODS_BY_NODE
 from kubesim.kernel.time import SECOND
+from kubesim.types import Object
 
 PERIOD_NS = 20 * SECOND
 QUARANTINE_NS = 40 * SECOND

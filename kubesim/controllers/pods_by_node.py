@@ -5,10 +5,10 @@ Upstream: the "spec.nodeName" indexes of the node lifecycle, taint eviction and 
 
 from collections.abc import Iterable
 
-from kubesim.apiserver.requests import Object
 from kubesim.client.informer import looks_at
 from kubesim.controllers.owned_pods import ENDED
 from kubesim.controllers.view import PODS_BY_NODE, Caches
+from kubesim.types import Object
 
 ENDED_MAX = 12_500  # of all Pods that have ended; more are too many
 NOTHING: dict[str, None] = {}

@@ -13,9 +13,9 @@ from heapq import heappop, heappush
 from kubesim.api import quantity
 from kubesim.api.meta import key_of
 from kubesim.apiserver.quota import RESOURCE, Usage, counted_until_ns, covers, usage_of
-from kubesim.apiserver.requests import Object
 from kubesim.client.informer import looks_at
 from kubesim.controllers.view import Caches
+from kubesim.types import Object
 
 
 class Account:

@@ -13,7 +13,7 @@ from typing import Any
 from kubesim.api.errors import ApiError
 from kubesim.api.meta import controller_reference, key_of
 from kubesim.api.selectors import Selector, from_object
-from kubesim.apiserver.requests import Object, Request, create, delete, get, update
+from kubesim.apiserver.requests import Request, create, delete, get, update
 from kubesim.client.informer import IndexFunction, looks_at, told_by
 from kubesim.client.owners import adopt_request, controller_uid_of, release_request
 from kubesim.controllers.contract import DONE, Burst, ControllerBase, EventIntent, Intent, Mapper, Result, View, own_key
@@ -21,6 +21,7 @@ from kubesim.controllers.deletion_order import pods_to_delete
 from kubesim.controllers.owned_pods import ACTIVE, ENDED, OwnedPods, PodGroup
 from kubesim.controllers.view import OWNED_PODS
 from kubesim.kernel.time import format_time
+from kubesim.types import Object
 
 RESOURCE = "replicasets.apps"
 BURST_REPLICAS = 500

@@ -6,11 +6,11 @@ Upstream: pkg/controller/replication (replication_controller.go, conversion.go),
 from collections.abc import Mapping
 
 from kubesim.api.selectors import Selector, from_labels
-from kubesim.apiserver.requests import Object
 from kubesim.client.informer import IndexFunction
 from kubesim.controllers.contract import Mapper, own_key
 from kubesim.controllers.replicaset import RESOURCE as REPLICA_SETS
 from kubesim.controllers.replicaset import ReplicaSetController, SelectorOf, by_controller, pod_mapper
+from kubesim.types import Object
 
 RESOURCE = "replicationcontrollers"
 

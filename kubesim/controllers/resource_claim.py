@@ -9,9 +9,10 @@ Upstream: pkg/controller/resourceclaim/controller.go (syncPod, handleClaim).
 from collections.abc import Iterable, Mapping
 
 from kubesim.api.meta import controller_reference, is_controlled_by, key_of
-from kubesim.apiserver.requests import Object, Request, create, update
+from kubesim.apiserver.requests import Request, create, update
 from kubesim.client.informer import IndexFunction, looks_at, only_for
 from kubesim.controllers.contract import DONE, Burst, ControllerBase, EventIntent, Intent, Mapper, Result, View
+from kubesim.types import Object
 
 CLAIMS, TEMPLATES = "resourceclaims.resource.k8s.io", "resourceclaimtemplates.resource.k8s.io"
 POD_CLAIM = "resource.kubernetes.io/pod-claim-name"

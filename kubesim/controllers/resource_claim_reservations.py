@@ -9,10 +9,11 @@ Upstream: pkg/controller/resourceclaim/controller.go (syncClaim).
 from collections.abc import Iterable, Mapping
 
 from kubesim.api.meta import key_of
-from kubesim.apiserver.requests import Object, delete, update
+from kubesim.apiserver.requests import delete, update
 from kubesim.client.informer import IndexFunction, looks_at, only_for
 from kubesim.controllers.contract import DONE, Burst, ControllerBase, Mapper, Result, View, own_key
 from kubesim.controllers.resource_claim import CLAIMS, ENDED, pod_of_claim
+from kubesim.types import Object
 
 FINALIZER = "resource.kubernetes.io/delete-protection"
 

@@ -14,13 +14,14 @@ from typing import Any
 from kubesim.api import quantity
 from kubesim.api.kinds import KINDS
 from kubesim.apiserver.quota import PLAIN_COUNTS, RESOURCE, count_name
-from kubesim.apiserver.requests import Object, update
+from kubesim.apiserver.requests import update
 from kubesim.client.informer import looks_at, only_while_any
 from kubesim.controllers.contract import DONE, Again, ControllerBase, Mapper, Result, View, own_key
 from kubesim.controllers.discovery import Discovery
 from kubesim.controllers.owned_pods import ENDED
 from kubesim.controllers.quota_usage import QuotaUsage
 from kubesim.kernel.time import MINUTE
+from kubesim.types import Object
 
 IGNORED = frozenset(("events",))
 CLAIMS, SERVICES = "persistentvolumeclaims", "services"

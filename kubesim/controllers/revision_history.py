@@ -13,10 +13,10 @@ import orjson
 
 from kubesim._core.kernel.fingerprint import fnv32a
 from kubesim.api.meta import controller_reference
-from kubesim.apiserver.requests import Object
 from kubesim.client.informer import looks_at
 from kubesim.client.owners import controller_uid_of
 from kubesim.controllers.template_hash import safe_encode
+from kubesim.types import Object
 
 RESOURCE = "controllerrevisions.apps"
 HASH_LABEL = "controller.kubernetes.io/hash"

@@ -5,8 +5,9 @@ Upstream: pkg/controller/certificates/rootcacertpublisher/publisher.go.
 
 from collections.abc import Iterable, Mapping
 
-from kubesim.apiserver.requests import Object, create, update
+from kubesim.apiserver.requests import create, update
 from kubesim.controllers.contract import DONE, Burst, ControllerBase, Mapper, Result, View, own_key
+from kubesim.types import Object
 
 NAME = "kube-root-ca.crt"
 DESCRIPTION = (

@@ -17,7 +17,7 @@ from functools import partial, wraps
 
 from kubesim.api import meta
 from kubesim.api.errors import ApiError
-from kubesim.apiserver.requests import Object, Request
+from kubesim.apiserver.requests import Request
 from kubesim.client.contract import Link
 from kubesim.client.events import EventRecorder
 from kubesim.client.expectations import Expectations
@@ -28,6 +28,7 @@ from kubesim.controllers.discovery import Discovery
 from kubesim.controllers.ration import Ration
 from kubesim.controllers.view import Caches
 from kubesim.kernel import MILLISECOND, Kernel, Wakeup
+from kubesim.types import Object
 
 BUSY_NS = 10 * MILLISECOND
 REPORTS_PER_SECOND, REPORTS_BURST = 100, 100  # --kube-api-qps and --kube-api-burst as upstream's scalability tests set them

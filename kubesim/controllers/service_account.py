@@ -5,8 +5,9 @@ Upstream: pkg/controller/serviceaccount/serviceaccounts_controller.go.
 
 from collections.abc import Iterable, Mapping
 
-from kubesim.apiserver.requests import Object, create
+from kubesim.apiserver.requests import create
 from kubesim.controllers.contract import DONE, Burst, ControllerBase, Mapper, Result, View, own_key
+from kubesim.types import Object
 
 NAME = "default"
 

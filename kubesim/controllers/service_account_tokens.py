@@ -11,10 +11,11 @@ from hashlib import blake2b
 import orjson
 
 from kubesim.api.meta import key_of
-from kubesim.apiserver.requests import Object, delete, update
+from kubesim.apiserver.requests import delete, update
 from kubesim.client.informer import IndexFunction
 from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View, own_key
 from kubesim.controllers.root_ca_publisher import ROOT_CA
+from kubesim.types import Object
 
 TYPE = "kubernetes.io/service-account-token"
 ACCOUNT_NAME, ACCOUNT_UID = "kubernetes.io/service-account.name", "kubernetes.io/service-account.uid"

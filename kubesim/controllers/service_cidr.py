@@ -7,10 +7,11 @@ from collections.abc import Iterable, Mapping
 from ipaddress import ip_address, ip_network
 
 from kubesim.api.conditions import set_condition
-from kubesim.apiserver.requests import Object, update
+from kubesim.apiserver.requests import update
 from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View
 from kubesim.controllers.volume_protection import with_finalizer
 from kubesim.kernel.time import SECOND, format_time, parse_time
+from kubesim.types import Object
 
 RANGES, ADDRESSES = "servicecidrs.networking.k8s.io", "ipaddresses.networking.k8s.io"
 FINALIZER = "networking.k8s.io/service-cidr-finalizer"

@@ -13,11 +13,11 @@ from typing import Any, NamedTuple
 
 from kubesim.api.selector_index import SelectorIndex
 from kubesim.api.selectors import Selector, from_labels
-from kubesim.apiserver.requests import Object
 from kubesim.client.informer import looks_at
 from kubesim.controllers.owned_pods import ENDED, is_ready
 from kubesim.controllers.pods_by_node import PodsByNode
 from kubesim.controllers.view import SERVICE_ENDPOINTS, Caches
+from kubesim.types import Object
 
 SLICES = "endpointslices.discovery.k8s.io"
 MANAGER = "endpointslice-controller.k8s.io"

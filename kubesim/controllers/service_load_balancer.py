@@ -10,10 +10,11 @@ from collections.abc import Iterable, Mapping, Sequence
 from ipaddress import ip_network
 
 from kubesim.api.meta import key_of
-from kubesim.apiserver.requests import Object, update
+from kubesim.apiserver.requests import update
 from kubesim.client.informer import looks_at
 from kubesim.controllers.contract import DONE, Burst, ControllerBase, EventIntent, Intent, Mapper, Result, View
 from kubesim.controllers.volume_protection import with_finalizer
+from kubesim.types import Object
 
 FINALIZER = "service.kubernetes.io/load-balancer-cleanup"
 POOL = "198.18.0.0/15"

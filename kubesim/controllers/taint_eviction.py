@@ -6,13 +6,13 @@ Upstream: pkg/controller/tainteviction/taint_eviction.go, component-helpers/sche
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
-from kubesim.apiserver.requests import Object
 from kubesim.client.informer import looks_at, only_while_any, told_by
 from kubesim.controllers.contract import DONE, ControllerBase, EventIntent, Intent, Mapper, Result, View
 from kubesim.controllers.pod_disruption import disruption_requests
 from kubesim.controllers.pods_by_node import PodsByNode
 from kubesim.controllers.view import PODS_BY_NODE
 from kubesim.kernel.time import SECOND
+from kubesim.types import Object
 
 FOREVER = None
 

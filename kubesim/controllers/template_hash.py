@@ -9,7 +9,7 @@ Upstream: pkg/controller/controller_utils.go (ComputeHash), pkg/util/hash, apima
 import orjson
 
 from kubesim._core.kernel.fingerprint import fnv32a
-from kubesim.apiserver.requests import Object
+from kubesim.types import Object
 
 SAFE_ALPHABET = "bcdfghjklmnpqrstvwxz2456789"
 

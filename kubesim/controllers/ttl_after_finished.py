@@ -6,9 +6,10 @@ Upstream: pkg/controller/ttlafterfinished/ttlafterfinished_controller.go. The Jo
 from collections.abc import Iterable, Mapping, Sequence
 
 from kubesim.api.meta import key_of
-from kubesim.apiserver.requests import Object, delete, get
+from kubesim.apiserver.requests import delete, get
 from kubesim.controllers.contract import DONE, Again, Burst, ControllerBase, Intent, Mapper, Result, View
 from kubesim.kernel.time import SECOND, parse_time
+from kubesim.types import Object
 
 RESOURCE = "jobs.batch"
 

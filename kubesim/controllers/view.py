@@ -10,8 +10,8 @@ from typing import Any, TypeVar
 
 from kubesim.api.meta import labels_of
 from kubesim.api.selectors import Selector
-from kubesim.apiserver.requests import Object
 from kubesim.client.informer import FIRST_SIGNAL, Informer, looks_at
+from kubesim.types import Object
 
 # How the derived views say that a change has given their controllers something to do.
 PODS_BY_NODE, OWNER_GRAPH, SERVICE_ENDPOINTS, BUDGET_MEMBERS, DAEMON_NODES = (FIRST_SIGNAL << place for place in range(5))

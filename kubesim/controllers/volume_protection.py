@@ -8,10 +8,11 @@ Upstream: pkg/controller/volume/pvcprotection (pvc_protection_controller.go), pv
 
 from collections.abc import Iterable, Mapping
 
-from kubesim.apiserver.requests import Object, update
+from kubesim.apiserver.requests import update
 from kubesim.client.informer import IndexFunction, only_for
 from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View, own_key
 from kubesim.controllers.volume import CLAIMS, claims_of_pod
+from kubesim.types import Object
 
 CLAIM_FINALIZER = "kubernetes.io/pvc-protection"
 

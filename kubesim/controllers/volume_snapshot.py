@@ -12,7 +12,7 @@ from kubesim.api import quantity
 from kubesim.api.csi import csi_volume
 from kubesim.api.meta import key_of
 from kubesim.api.storage_driver import DRIVERS, storage_driver
-from kubesim.apiserver.requests import Object, create, delete, update
+from kubesim.apiserver.requests import create, delete, update
 from kubesim.client.informer import looks_at
 from kubesim.controllers.contract import DONE, Burst, ControllerBase, EventIntent, Intent, Mapper, Result, View, nobody
 from kubesim.controllers.discovery import Discovery
@@ -20,6 +20,7 @@ from kubesim.controllers.volume import CLAIMS, VOLUMES, annotations_of
 from kubesim.controllers.volume.drivers import Operations
 from kubesim.controllers.volume.snapshots import CLASSES, CONTENTS, GROUP, SNAPSHOTS
 from kubesim.kernel.time import format_time
+from kubesim.types import Object
 
 SNAPSHOT, CONTENT = "snapshot ", "content "
 DEFAULT_CLASS = "snapshot.storage.kubernetes.io/is-default-class"

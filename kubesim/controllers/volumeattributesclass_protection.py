@@ -2,11 +2,12 @@
 
 from collections.abc import Iterable, Mapping
 
-from kubesim.apiserver.requests import Object, update
+from kubesim.apiserver.requests import update
 from kubesim.client.informer import IndexFunction, looks_at
 from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, View, own_key
 from kubesim.controllers.volume import CLAIMS, VOLUMES
 from kubesim.controllers.volume_protection import with_finalizer
+from kubesim.types import Object
 
 CLASSES = "volumeattributesclasses.storage.k8s.io"
 FINALIZER = "kubernetes.io/vac-protection"

@@ -11,8 +11,8 @@ from typing import Any
 from kubesim.api.memo import IdentityMemo
 from kubesim.api.resources import node_amounts
 from kubesim.api.selectors import Selector, node_requirement
-from kubesim.apiserver.requests import Object
 from kubesim.kubelet.facts import TemplateFacts
+from kubesim.types import Object
 
 Refusal = tuple[str, str]  # (reason, message) of the failed Pod
 ANY_ADDRESS = "0.0.0.0"

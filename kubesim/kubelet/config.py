@@ -4,10 +4,10 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from kubesim.apiserver.requests import Object
 from kubesim.kernel.time import MINUTE, SECOND
 from kubesim.kubelet.eviction.thresholds import HARD_DEFAULT
 from kubesim.kubelet.models.contract import Model
+from kubesim.types import Object
 
 DEFAULT_CAPACITY: Mapping[str, str] = {"cpu": "4", "ephemeral-storage": "100Gi", "memory": "16Gi", "pods": "110"}
 

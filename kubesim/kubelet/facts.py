@@ -13,9 +13,9 @@ from typing import Any, NamedTuple
 
 from kubesim.api.memo import make_room
 from kubesim.api.quantity import milli_value, value
-from kubesim.apiserver.requests import Object
 from kubesim.kernel.time import SECOND
 from kubesim.kubelet.image_names import why_invalid
+from kubesim.types import Object
 
 INIT, SIDECAR, APP, EPHEMERAL = 0, 1, 2, 3
 FIELDS = ("initContainers", "initContainers", "containers", "ephemeralContainers")

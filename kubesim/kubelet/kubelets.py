@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
 from kubesim.api.conditions import is_true
-from kubesim.apiserver.requests import Object, delete
+from kubesim.apiserver.requests import delete
 from kubesim.client.contract import Link
 from kubesim.client.informer import InformerFactory, only_for
 from kubesim.kernel.loop import PRIORITY_LATE, Kernel
@@ -31,6 +31,7 @@ from kubesim.kubelet.registration import complete_node
 from kubesim.kubelet.shutdown import periods_of
 from kubesim.kubelet.stages.definition import RESOURCE as STAGES
 from kubesim.kubelet.stages.player import Stages
+from kubesim.types import Object
 
 DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
 

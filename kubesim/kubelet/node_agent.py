@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from kubesim.api.errors import ApiError
 from kubesim.api.memo import IdentityMemo
 from kubesim.api.resources import node_amounts
-from kubesim.apiserver.requests import Object, Request, get
+from kubesim.apiserver.requests import Request, get
 from kubesim.client.contract import Standing
 from kubesim.client.events import EventRecorder
 from kubesim.kubelet.admission import NodeResources, Refusal, admit, tolerates
@@ -31,6 +31,7 @@ from kubesim.kubelet.resizing import look_again
 from kubesim.kubelet.shutdown import REFUSAL, Shutdown
 from kubesim.kubelet.static_pods import StaticPodWorker, delete_mirror, is_mirror, static_pod
 from kubesim.kubelet.status import Host
+from kubesim.types import Object
 
 if TYPE_CHECKING:
     from kubesim.kubelet.kubelets import Kubelets

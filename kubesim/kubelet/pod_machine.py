@@ -10,7 +10,6 @@ Upstream: pkg/kubelet/pod_workers.go, kubelet.go (SyncPod), kuberuntime/kuberunt
 
 from collections.abc import Callable, Sequence
 
-from kubesim.apiserver.requests import Object
 from kubesim.kernel.time import SECOND, format_duration, format_time
 from kubesim.kubelet import closing, probing, restart_rules
 from kubesim.kubelet.backoff import BACKOFF_NS_MAX, Backoff
@@ -34,6 +33,7 @@ from kubesim.kubelet.pod_state import (
     StartResult,
 )
 from kubesim.kubelet.resizing import must_restart
+from kubesim.types import Object
 
 RELIST_NS = SECOND  # a state shows as it is; what the kubelet makes of it (a back-off) shows one relist of the runtime later
 SANDBOX_RETRY_NS = 10 * SECOND

@@ -7,9 +7,9 @@ container runs; ``syncing`` is set from a SYNC_POD call to its last SYNC event.
 
 from typing import Any
 
-from kubesim.apiserver.requests import Object
 from kubesim.kubelet.backoff import Backoff
 from kubesim.kubelet.facts import ContainerFacts, ProbeFacts, TemplateFacts
+from kubesim.types import Object
 
 NEVER_NS = 2**62  # later than every time a simulation reaches
 

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 from kubesim.api.curve import Curve, first_at_least
 from kubesim.api.errors import ApiError
 from kubesim.api.quantity import value
-from kubesim.apiserver.requests import NO_OPTIONS, Object, Request, get
+from kubesim.apiserver.requests import NO_OPTIONS, Request, get
 from kubesim.kernel.loop import PRIORITY_NORMAL, PRIORITY_STANDING
 from kubesim.kernel.time import MILLISECOND, SECOND, format_duration, format_time
 from kubesim.kubelet import resizing
@@ -47,6 +47,7 @@ from kubesim.kubelet.pod_state import (
 )
 from kubesim.kubelet.prefetching import BEFORE_PULL, BEFORE_START
 from kubesim.kubelet.status import render
+from kubesim.types import Object
 
 if TYPE_CHECKING:
     from kubesim.kubelet.node_agent import NodeAgent

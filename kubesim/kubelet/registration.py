@@ -8,11 +8,11 @@ from functools import lru_cache
 from hashlib import blake2b
 from typing import Any
 
-from kubesim.apiserver.requests import Object
 from kubesim.kernel.time import format_micro_time, format_time
 from kubesim.kubelet.doors.cni import node_address, pod_cidr
 from kubesim.kubelet.doors.cri import ImageService
 from kubesim.kubelet.doors.simulated import repository_of
+from kubesim.types import Object
 
 CONDITIONS = (
     ("MemoryPressure", "False", "KubeletHasSufficientMemory", "kubelet has sufficient memory available"),

@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING, Any
 
 import orjson
 
-from kubesim.apiserver.requests import Object
 from kubesim.kernel.time import SECOND, format_time
 from kubesim.kubelet.admission import room_refusal
 from kubesim.kubelet.facts import ContainerFacts, TemplateFacts
 from kubesim.kubelet.pod_state import RUNNING, UPDATE
+from kubesim.types import Object
 
 if TYPE_CHECKING:
     from kubesim.kubelet.node_agent import NodeAgent

@@ -11,11 +11,12 @@ from hashlib import blake2b
 from typing import TYPE_CHECKING, Any
 
 from kubesim.api.errors import ApiError
-from kubesim.apiserver.requests import Object, Request
+from kubesim.apiserver.requests import Request
 from kubesim.kernel.time import format_time
 from kubesim.kubelet.models.contract import PodBehaviour
 from kubesim.kubelet.pod_state import GONE
 from kubesim.kubelet.pod_worker import WRITE_RETRY_NS, PodWorker
+from kubesim.types import Object
 
 if TYPE_CHECKING:
     from kubesim.kubelet.node_agent import NodeAgent

@@ -11,11 +11,11 @@ from collections.abc import Sequence
 from functools import lru_cache
 
 from kubesim.api.memo import make_room
-from kubesim.apiserver.requests import Object
 from kubesim.kernel.time import format_time
 from kubesim.kubelet.facts import APP, EPHEMERAL, INIT
 from kubesim.kubelet.pod_machine import terminated
 from kubesim.kubelet.pod_state import EXITED, PENDING, RUN, RUNNING, WAITING, Container, PodState
+from kubesim.types import Object
 
 READY_TO_START, INITIALIZED, READY, CONTAINERS_READY, SCHEDULED = (
     "PodReadyToStartContainers", "Initialized", "Ready", "ContainersReady", "PodScheduled",

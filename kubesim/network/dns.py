@@ -7,13 +7,13 @@ Upstream: the DNS specification of Kubernetes (schema 1.1.0), pkg/kubelet/networ
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+
+from kubesim.types import ReadOnlyObject
 
 DOMAIN = "cluster.local"
 NDOTS = 5
 CNAME_MAX = 8
 SERVICE_NAME = "kubernetes.io/service-name"
-Object = Mapping[str, Any]
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,10 +32,10 @@ class NameNotFound(LookupError):
 class Zone:
     """The names of a cluster at one moment: Services by ``namespace/name``, and the EndpointSlices."""
 
-    def __init__(self, services: Mapping[str, Object], slices: Iterable[Object], domain: str = DOMAIN) -> None:
+    def __init__(self, services: Mapping[str, ReadOnlyObject], slices: Iterable[ReadOnlyObject], domain: str = DOMAIN) -> None:
         self.domain = domain
         self._services = services
-        self._slices: dict[str, list[Object]] = {}
+        self._slices: dict[str, list[ReadOnlyObject]] = {}
         for each in slices:
             metadata = each["metadata"]
             owner = (metadata.get("labels") or {}).get(SERVICE_NAME)
@@ -98,7 +98,7 @@ class Zone:
         return tuple(found)
 
 
-def _hosts(endpoint: Object) -> Sequence[str]:
+def _hosts(endpoint: ReadOnlyObject) -> Sequence[str]:
     """The host names of an endpoint: its own, or its address with dashes."""
     if endpoint.get("hostname"):
         return (endpoint["hostname"],)

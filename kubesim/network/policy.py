@@ -10,12 +10,11 @@ Upstream: networking/v1 NetworkPolicy as its API documentation defines it; there
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import ip_address, ip_network
-from typing import Any
 
 from kubesim.api import selectors
+from kubesim.types import ReadOnlyObject
 
 INGRESS, EGRESS = "Ingress", "Egress"
-Object = Mapping[str, Any]
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,7 +22,7 @@ class Peer:
     """One end of a connection: an address, and the Pod that has it (None: something outside, or on a node's own network)."""
 
     ip: str
-    pod: Object | None = None
+    pod: ReadOnlyObject | None = None
     node: str = ""
 
     @property
@@ -44,7 +43,12 @@ ALLOWED = Verdict(True)
 
 
 def check(
-    policies: Iterable[Object], namespaces: Mapping[str, Object], source: Peer, destination: Peer, port: int, protocol: str = "TCP"
+    policies: Iterable[ReadOnlyObject],
+    namespaces: Mapping[str, ReadOnlyObject],
+    source: Peer,
+    destination: Peer,
+    port: int,
+    protocol: str = "TCP",
 ) -> Verdict:
     """Ask all policies about a connection. ``namespaces`` by name, for their labels. O(policies · rules).
 
@@ -66,8 +70,8 @@ def check(
 
 
 def _direction(
-    policies: Sequence[Object],
-    namespaces: Mapping[str, Object],
+    policies: Sequence[ReadOnlyObject],
+    namespaces: Mapping[str, ReadOnlyObject],
     direction: str,
     subject: Peer,
     other: Peer,
@@ -93,7 +97,7 @@ def _direction(
     return Verdict(False, f"{way} {metadata['namespace']}/{metadata['name']} is not allowed by NetworkPolic{plural} {names}")
 
 
-def _selects(policy: Object, direction: str, subject: Peer) -> bool:
+def _selects(policy: ReadOnlyObject, direction: str, subject: Peer) -> bool:
     assert subject.pod is not None
     metadata, spec = subject.pod["metadata"], policy["spec"]
     if policy["metadata"]["namespace"] != metadata["namespace"]:
@@ -102,7 +106,7 @@ def _selects(policy: Object, direction: str, subject: Peer) -> bool:
     return direction in types and selectors.from_object(spec.get("podSelector") or {}).matches(metadata.get("labels") or {})
 
 
-def _port_matches(ports: Sequence[Object] | None, listener: Peer, port: int, protocol: str) -> bool:
+def _port_matches(ports: Sequence[ReadOnlyObject] | None, listener: Peer, port: int, protocol: str) -> bool:
     """No list of ports is every port; a named port is looked up in the Pod that listens."""
     if not ports:
         return True
@@ -120,7 +124,7 @@ def _port_matches(ports: Sequence[Object] | None, listener: Peer, port: int, pro
     return False
 
 
-def _named_ports(pod: Object | None, name: str, protocol: str) -> list[int]:
+def _named_ports(pod: ReadOnlyObject | None, name: str, protocol: str) -> list[int]:
     if pod is None:
         return []
     return [
@@ -131,7 +135,7 @@ def _named_ports(pod: Object | None, name: str, protocol: str) -> list[int]:
     ]
 
 
-def _peer_matches(peers: Sequence[Object] | None, namespace: str, namespaces: Mapping[str, Object], other: Peer) -> bool:
+def _peer_matches(peers: Sequence[ReadOnlyObject] | None, namespace: str, namespaces: Mapping[str, ReadOnlyObject], other: Peer) -> bool:
     """No list of peers is everybody."""
     if not peers:
         return True
@@ -154,7 +158,7 @@ def _peer_matches(peers: Sequence[Object] | None, namespace: str, namespaces: Ma
     return False
 
 
-def _in_block(block: Object, ip: str) -> bool:
+def _in_block(block: ReadOnlyObject, ip: str) -> bool:
     address = ip_address(ip)
     if address not in ip_network(block["cidr"], strict=False):
         return False

@@ -7,8 +7,9 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
 from kubesim.api.resources import pod_requests
-from kubesim.apiserver.requests import Object, Request
+from kubesim.apiserver.requests import Request
 from kubesim.observe.picture import Panel, draw
+from kubesim.types import Object
 
 Amounts = Mapping[str, int]
 

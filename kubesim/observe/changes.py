@@ -2,7 +2,8 @@
 
 from typing import Any
 
-Object = dict[str, Any]
+from kubesim.types import Object
+
 CHANGES_MAX = 8
 IGNORED = frozenset(("managedFields", "resourceVersion", "generation", "hostIPs", "podIPs", "qosClass", "startTime", "labels"))
 LISTS = ("conditions", "containerStatuses", "initContainerStatuses")

@@ -8,9 +8,10 @@ the objects followed tell what happened outside the API (the scheduler's choice,
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
-from kubesim.apiserver.requests import Object, Request
+from kubesim.apiserver.requests import Request
 from kubesim.kernel.time import SECOND
 from kubesim.observe.changes import changes, conditions_of
+from kubesim.types import Object
 
 PODS_MAX = 2  # Pods followed; of the others only the number is told
 STEPS_MAX = 500

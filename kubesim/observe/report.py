@@ -5,8 +5,8 @@ from html import escape
 from typing import Any
 
 from kubesim.observe.flow import Step
+from kubesim.types import Object
 
-Object = dict[str, Any]
 Table = tuple[str, Sequence[str], list[Sequence[str]]]  # heading, columns, rows
 FORMATS = ("html", "md")
 TITLE = "kubesim report"

@@ -2,12 +2,10 @@
 
 from collections import Counter
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.observe.metrics import Metrics
 from kubesim.observe.waits import POD_STATES, Lister, Wait, endpoint_counts
-
-Object = dict[str, Any]
+from kubesim.types import Object
 
 
 def summarize(objects: Lister, metrics: Metrics, waiting: Sequence[Wait]) -> Object:

@@ -5,8 +5,9 @@ from typing import Any, NamedTuple
 
 from kubesim._core.support.forms import Filled
 from kubesim._core.support.tally import Follower, What
-from kubesim.apiserver.requests import Object, Request
+from kubesim.apiserver.requests import Request
 from kubesim.kernel.time import format_micro_time
+from kubesim.types import Object
 
 ENTRIES_MAX = 100_000  # older writes are forgotten
 

@@ -6,11 +6,10 @@ too few Pods, Services without endpoints. Pods of one owner that wait for the sa
 
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
-from typing import Any
 
 from kubesim._core.support.prefetch import Prefetcher
+from kubesim.types import Object
 
-Object = dict[str, Any]
 Lister = Callable[[str], Iterable[Object]]  # resource -> its objects, in all namespaces
 POD_STATES = Prefetcher("metadata", "spec.nodeName", "status")
 

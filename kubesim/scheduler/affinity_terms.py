@@ -6,14 +6,14 @@ labels, so a selector that matches no labels at all means every namespace.
 Upstream: staging/src/k8s.io/kube-scheduler/framework/types.go (AffinityTerm), plugins/interpodaffinity/plugin.go.
 """
 
-from collections.abc import Mapping, Sequence
-from typing import Any, NamedTuple
+from collections.abc import Sequence
+from typing import NamedTuple
 
 from kubesim.api import selectors
 from kubesim.scheduler.objects import Objects
 from kubesim.scheduler.pod_index import AffinityTerm, PodSelector
+from kubesim.types import ReadOnlyObject
 
-Object = Mapping[str, Any]
 REQUIRED, PREFERRED = "requiredDuringSchedulingIgnoredDuringExecution", "preferredDuringSchedulingIgnoredDuringExecution"
 REQUIRED_AFFINITY, REQUIRED_ANTI, WEIGHTED = "required affinity", "required anti-affinity", "preferred"
 NO_TERMS: tuple[AffinityTerm, ...] = ()
@@ -27,17 +27,17 @@ class OwnTerm(NamedTuple):
     weight: int = 0
 
 
-def has_pod_terms(spec: Object) -> bool:
+def has_pod_terms(spec: ReadOnlyObject) -> bool:
     """Whether a spec has any term about other Pods."""
     affinity = spec.get("affinity")
     return bool(affinity) and bool(affinity.get("podAffinity") or affinity.get("podAntiAffinity"))  # type: ignore[union-attr]
 
 
-def _terms(spec: Object, kind: str, when: str) -> Sequence[Object]:
+def _terms(spec: ReadOnlyObject, kind: str, when: str) -> Sequence[ReadOnlyObject]:
     return ((spec.get("affinity") or {}).get(kind) or {}).get(when) or ()
 
 
-def carried_terms(spec: Object, namespace: str) -> tuple[AffinityTerm, ...]:
+def carried_terms(spec: ReadOnlyObject, namespace: str) -> tuple[AffinityTerm, ...]:
     """What an existing Pod's terms mean for Pods that come later."""
     found = [_carried(term, namespace, REQUIRED_ANTI, 0) for term in _terms(spec, "podAntiAffinity", REQUIRED)]
     found += [_carried(term, namespace, REQUIRED_AFFINITY, 0) for term in _terms(spec, "podAffinity", REQUIRED)]
@@ -47,7 +47,7 @@ def carried_terms(spec: Object, namespace: str) -> tuple[AffinityTerm, ...]:
     return tuple(found)
 
 
-def _carried(term: Object, namespace: str, kind: str, weight: int) -> AffinityTerm:
+def _carried(term: ReadOnlyObject, namespace: str, kind: str, weight: int) -> AffinityTerm:
     return AffinityTerm(
         kind,
         term.get("topologyKey") or "",
@@ -58,12 +58,12 @@ def _carried(term: Object, namespace: str, kind: str, weight: int) -> AffinityTe
     )
 
 
-def _named(term: Object, namespace: str) -> frozenset[str]:
+def _named(term: ReadOnlyObject, namespace: str) -> frozenset[str]:
     names = term.get("namespaces") or ()
     return frozenset((namespace,)) if not names and term.get("namespaceSelector") is None else frozenset(names)
 
 
-def _own(term: Object, namespace: str, objects: Objects, weight: int = 0) -> OwnTerm:
+def _own(term: ReadOnlyObject, namespace: str, objects: Objects, weight: int = 0) -> OwnTerm:
     namespaces: frozenset[str] | None = _named(term, namespace)
     if term.get("namespaceSelector") is not None:
         selector = selectors.from_object(term["namespaceSelector"])
@@ -76,12 +76,12 @@ def _own(term: Object, namespace: str, objects: Objects, weight: int = 0) -> Own
     return OwnTerm(term.get("topologyKey") or "", PodSelector(namespaces, requirements), weight)
 
 
-def own_required(spec: Object, namespace: str, kind: str, objects: Objects) -> tuple[OwnTerm, ...]:
+def own_required(spec: ReadOnlyObject, namespace: str, kind: str, objects: Objects) -> tuple[OwnTerm, ...]:
     """The incoming Pod's required terms of ``kind`` ("podAffinity" or "podAntiAffinity")."""
     return tuple(_own(term, namespace, objects) for term in _terms(spec, kind, REQUIRED))
 
 
-def own_preferred(spec: Object, namespace: str, objects: Objects) -> tuple[OwnTerm, ...]:
+def own_preferred(spec: ReadOnlyObject, namespace: str, objects: Objects) -> tuple[OwnTerm, ...]:
     """The incoming Pod's preferred terms of both kinds, weights signed."""
     return tuple(
         _own(weighted["podAffinityTerm"], namespace, objects, sign * weighted["weight"])

@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any
 
 from kubesim.api.errors import ApiError
-from kubesim.apiserver.requests import Object, Request, patch
+from kubesim.apiserver.requests import Request, patch
 from kubesim.client.contract import Link
 from kubesim.kernel.loop import PRIORITY_STANDING, Kernel
 from kubesim.kernel.time import format_duration
@@ -21,6 +21,7 @@ from kubesim.scheduler.engine import SchedulingEngine
 from kubesim.scheduler.framework import Framework
 from kubesim.scheduler.queue import QueuedPod
 from kubesim.scheduler.waiting_pods import WaitingPod
+from kubesim.types import Object
 
 Bound = Callable[[QueuedPod, str], object]  # (Pod, node name)
 Failed = Callable[[QueuedPod, str, bool, tuple[str, ...]], object]  # (Pod, message, is an error, plugins that said no)

@@ -3,7 +3,6 @@
 Upstream: pkg/scheduler/framework/events.go (NodeSchedulingPropertiesChange, PodSchedulingPropertiesChange).
 """
 
-from typing import Any
 
 from kubesim.scheduler.contract import (
     ASSIGNED_POD_LABEL,
@@ -20,8 +19,7 @@ from kubesim.scheduler.contract import (
     ClusterEvent,
 )
 from kubesim.scheduler.requests import requests_of
-
-Object = dict[str, Any]
+from kubesim.types import Object
 
 
 def node_changes(old: Object, new: Object) -> list[ClusterEvent]:

@@ -16,6 +16,7 @@ from kubesim.scheduler.plugin_arguments import argument_errors, unknown_fields
 from kubesim.scheduler.plugins import registry
 from kubesim.scheduler.pod_facts import DEFAULT_SCHEDULER_NAME
 from kubesim.scheduler.profile import DEFAULT_PLUGINS, SEEDED, PluginConfig, Profile, SchedulerConfig
+from kubesim.types import ReadOnlyObject
 
 API_VERSION, KIND = "kubescheduler.config.k8s.io/v1", "KubeSchedulerConfiguration"
 ALL = "*"
@@ -53,7 +54,6 @@ TOP_FIELDS = frozenset(
     )
 )
 PROFILE_FIELDS = frozenset(("schedulerName", "percentageOfNodesToScore", "plugins", "pluginConfig"))
-Object = Mapping[str, Any]
 Known = Mapping[str, type[Plugin]]
 
 
@@ -83,7 +83,7 @@ def read_configuration(document: Any, tie_break: str = SEEDED, plugins: Mapping[
     errors = _errors(document, known)
     if errors:
         raise ConfigurationError("\n".join(errors))
-    given: Sequence[Object] = document.get("profiles") or ({},)
+    given: Sequence[ReadOnlyObject] = document.get("profiles") or ({},)
     ignored = [resource["name"] for resource in _managed(document) if resource.get("ignoredByScheduler")]
     profiles = tuple(_profile(profile, known, ignored) for profile in given)
     errors = _point_errors(profiles)
@@ -103,12 +103,12 @@ def read_configuration(document: Any, tie_break: str = SEEDED, plugins: Mapping[
         raise ConfigurationError(str(error)) from error
 
 
-def _managed(document: Object) -> Iterable[Object]:
+def _managed(document: ReadOnlyObject) -> Iterable[ReadOnlyObject]:
     """The resources that extenders manage."""
     return (resource for entry in document.get("extenders") or () for resource in entry.get("managedResources") or ())
 
 
-def _profile(profile: Object, known: Known, ignored: Sequence[str]) -> Profile:
+def _profile(profile: ReadOnlyObject, known: Known, ignored: Sequence[str]) -> Profile:
     """``ignored``: resources that extenders count and NodeResourcesFit does not."""
     sets = profile.get("plugins") or {}
     arguments = {entry["name"]: entry.get("args") or {} for entry in profile.get("pluginConfig") or ()}
@@ -127,12 +127,12 @@ def _profile(profile: Object, known: Known, ignored: Sequence[str]) -> Profile:
     return Profile(profile.get("schedulerName") or DEFAULT_SCHEDULER_NAME, enabled, points, profile.get("percentageOfNodesToScore"))
 
 
-def merged(custom: Object) -> list[Object]:
+def merged(custom: ReadOnlyObject) -> list[ReadOnlyObject]:
     """The default multi-point plugins with a user's own set: replaced in place, disabled, or appended."""
     disabled = {entry["name"] for entry in custom.get("disabled") or ()}
     own = {entry["name"]: entry for entry in custom.get("enabled") or ()}
     replaced: set[str] = set()
-    found: list[Object] = []
+    found: list[ReadOnlyObject] = []
     for default in DEFAULT_PLUGINS if ALL not in disabled else ():
         if default.name in disabled:
             continue
@@ -142,7 +142,7 @@ def merged(custom: Object) -> list[Object]:
     return found + [entry for entry in custom.get("enabled") or () if entry["name"] not in replaced]
 
 
-def expanded(multi_point: Sequence[Object], point: Object) -> tuple[str, ...]:
+def expanded(multi_point: Sequence[ReadOnlyObject], point: ReadOnlyObject) -> tuple[str, ...]:
     """The plugins of one extension point: explicit ones that are multi-point too, the other multi-point ones, the other explicit ones."""
     explicit = [entry["name"] for entry in point.get("enabled") or ()]
     disabled = {entry["name"] for entry in point.get("disabled") or ()}
@@ -153,7 +153,7 @@ def expanded(multi_point: Sequence[Object], point: Object) -> tuple[str, ...]:
     return (*first, *[name for name in general if name not in explicit], *[name for name in explicit if name not in first])
 
 
-def _weights(entries: Iterable[Object]) -> dict[str, int]:
+def _weights(entries: Iterable[ReadOnlyObject]) -> dict[str, int]:
     """The first mention counts; 0 means 1."""
     weights: dict[str, int] = {}
     for entry in entries:
@@ -206,7 +206,7 @@ EXTENDER_FIELDS = frozenset(
 )
 
 
-def _extender(entry: Object) -> Extender:
+def _extender(entry: ReadOnlyObject) -> Extender:
     return Extender(
         url=entry.get("urlPrefix") or "",
         filter_verb=entry.get("filterVerb") or "",
@@ -221,7 +221,7 @@ def _extender(entry: Object) -> Extender:
     )
 
 
-def _extender_errors(entries: Sequence[Object]) -> list[str]:
+def _extender_errors(entries: Sequence[ReadOnlyObject]) -> list[str]:
     errors = []
     managed: set[str] = set()
     for index, entry in enumerate(entries):
@@ -264,14 +264,14 @@ def _point_errors(profiles: Sequence[Profile]) -> list[str]:
     return errors
 
 
-def _percentage_errors(where: Object, path: str) -> list[str]:
+def _percentage_errors(where: ReadOnlyObject, path: str) -> list[str]:
     value = where.get("percentageOfNodesToScore")
     if value is None or (isinstance(value, int) and 0 <= value <= 100):
         return []
     return [f"{path}: Invalid value: {value}: not in valid range [0-100]"]
 
 
-def _profile_errors(profile: Object, path: str, known: Known) -> list[str]:
+def _profile_errors(profile: ReadOnlyObject, path: str, known: Known) -> list[str]:
     errors = [f'strict decoding error: unknown field "{path}.{name}"' for name in profile if name not in PROFILE_FIELDS]
     errors += _percentage_errors(profile, f"{path}.percentageOfNodesToScore")
     for point, entries in (profile.get("plugins") or {}).items():
@@ -295,7 +295,7 @@ def _profile_errors(profile: Object, path: str, known: Known) -> list[str]:
     return errors
 
 
-def _plugin_errors(entries: Object, path: str, point: str, known: Known) -> list[str]:
+def _plugin_errors(entries: ReadOnlyObject, path: str, point: str, known: Known) -> list[str]:
     errors = []
     seen: set[str] = set()
     for entry in entries.get("enabled") or ():

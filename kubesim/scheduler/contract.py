@@ -136,7 +136,6 @@ VOLUME_ADD, VOLUME_UPDATE = ClusterEvent("persistentvolumes", "Add"), ClusterEve
 CLASS_ADD, CLASS_UPDATE = ClusterEvent("storageclasses", "Add"), ClusterEvent("storageclasses", "Update")
 CSI_NODE_ADD, CSI_NODE_UPDATE = ClusterEvent("csinodes", "Add"), ClusterEvent("csinodes", "Update")
 
-Object = dict[str, Any]
 # (waiting Pod, object before, object after) -> whether the Pod may be schedulable now; before or after is None for add, delete
 Hint = Callable[["PodInfo", Any, Any], bool]
 

@@ -13,7 +13,8 @@ from typing import Any, NamedTuple
 
 from kubesim.api import quantity
 from kubesim.scheduler.device_capacity import Amounts, consumed, fits, is_shared, share_id, shares_in_use, texts
-from kubesim.scheduler.devices import Device, DeviceError, Object, Pool, attribute, is_tolerated, selected, view_of
+from kubesim.scheduler.devices import Device, DeviceError, Pool, attribute, is_tolerated, selected, view_of
+from kubesim.types import Object
 
 RESULTS_MAX = 32  # devices per claim
 ALL = "All"

@@ -7,13 +7,13 @@ Upstream: k8s.io/dynamic-resource-allocation/structured/internal/incubating (con
 """
 
 import hashlib
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from typing import Any
 
 from kubesim.api import quantity
 from kubesim.scheduler.devices import Device
+from kubesim.types import ReadOnlyObject
 
-Object = Mapping[str, Any]
 Amounts = dict[str, int]  # capacity -> nanos
 
 
@@ -22,7 +22,7 @@ def is_shared(device: Device) -> bool:
     return bool(device.obj.get("allowMultipleAllocations"))
 
 
-def consumed(device: Device, body: Object) -> Amounts | None:
+def consumed(device: Device, body: ReadOnlyObject) -> Amounts | None:
     """What a request takes of each capacity of a device; None when the device does not have, or does not allow, what it asks for."""
     capacities = device.obj.get("capacity") or {}
     wanted = (body.get("capacity") or {}).get("requests") or {}
@@ -47,7 +47,7 @@ def fits(device: Device, amounts: Amounts, taken: Iterable[Amounts]) -> bool:
     return all(amount >= 0 for amount in left.values())
 
 
-def shares_in_use(claims: Iterable[Object]) -> dict[str, list[Amounts]]:
+def shares_in_use(claims: Iterable[ReadOnlyObject]) -> dict[str, list[Amounts]]:
     """Device -> what the claims that share it take."""
     found: dict[str, list[Amounts]] = {}
     for claim in claims:
@@ -65,7 +65,7 @@ def texts(device: Device, amounts: Amounts) -> dict[str, str]:
     return {name: quantity.format_quantity(amount, _parse(capacities[name]["value"]).format) for name, amount in amounts.items()}
 
 
-def share_id(claim: Object, request: str, device: Device) -> str:
+def share_id(claim: ReadOnlyObject, request: str, device: Device) -> str:
     """A uid of one share. Upstream draws one; here it follows from what it is of, so that the order of trying nodes changes none."""
     text = hashlib.sha256(f"{claim['metadata'].get('uid')}/{request}/{device.id}".encode()).hexdigest()
     return f"{text[:8]}-{text[8:12]}-4{text[13:16]}-8{text[17:20]}-{text[20:32]}"
@@ -79,7 +79,7 @@ def _nanos(value: Any) -> int:
     return _parse(value).nanos
 
 
-def _rounded(amount: int, policy: Object) -> int:
+def _rounded(amount: int, policy: ReadOnlyObject) -> int:
     """min + step * ceil((amount - min) / step), at least min; or the smallest valid value that is enough."""
     span = policy.get("validRange")
     if span:
@@ -91,7 +91,7 @@ def _rounded(amount: int, policy: Object) -> int:
     return min((value for value in map(_nanos, policy.get("validValues") or ()) if value >= amount), default=amount)
 
 
-def _is_allowed(amount: int, policy: Object) -> bool:
+def _is_allowed(amount: int, policy: ReadOnlyObject) -> bool:
     """Whether a rounded amount keeps to the policy."""
     span, values = policy.get("validRange"), policy.get("validValues")
     if policy.get("default") is not None and amount == _nanos(policy["default"]):

@@ -11,8 +11,8 @@ from kubesim.api import cel
 from kubesim.api.cel.functions import FUNCTIONS
 from kubesim.api.cel.values import Quantity
 from kubesim.scheduler.node_selector import compile_terms, term_matches
+from kubesim.types import Object
 
-Object = dict[str, Any]
 NO_LABELS: Mapping[str, str] = {}
 
 

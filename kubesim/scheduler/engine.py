@@ -32,8 +32,8 @@ from kubesim.scheduler.profile import SEEDED, SchedulerConfig, default_profile
 from kubesim.scheduler.sampling import ALL, Sampler
 from kubesim.scheduler.trial import Trial, closed_by_nominated, is_promised_away
 from kubesim.scheduler.waiting_pods import WaitingPod, WaitingPods
+from kubesim.types import Object
 
-Object = dict[str, Any]
 STATES_MAX = 128  # of about 200 bytes a node
 SCHEDULED, UNSCHEDULABLE, GATED, IGNORED, WAITING = "scheduled", "unschedulable", "gated", "ignored", "waiting"
 FAILED = "error"  # no verdict about the Pod: it is tried again after back-off

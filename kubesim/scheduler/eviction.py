@@ -5,10 +5,11 @@ Upstream: pkg/scheduler/framework/preemption/executor.go (prepareCandidate, Pree
 
 from typing import Any
 
-from kubesim.apiserver.requests import Object, Request, delete, patch
+from kubesim.apiserver.requests import Request, delete, patch
 from kubesim.kernel.time import format_time
 from kubesim.scheduler.nominator import Nominator
 from kubesim.scheduler.pod_facts import PodInfo
+from kubesim.types import Object
 
 REASON = "PreemptionByScheduler"
 

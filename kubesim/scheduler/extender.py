@@ -26,8 +26,8 @@ from kubesim.scheduler.contract import (
     Skip,
 )
 from kubesim.scheduler.pod_facts import PodInfo
+from kubesim.types import Object
 
-Object = dict[str, Any]
 Door = Callable[[str, Object, int], Any]  # raises OSError when nobody answers
 TIMEOUT_NS = 5 * SECOND
 POINTS_SCALE = 10  # an extender gives 0 to 10

@@ -4,14 +4,12 @@ Upstream: pkg/scheduler/framework/preemption/preemption.go (callExtenders), pkg/
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any
 
 from kubesim.scheduler.extender import ExtenderPlugin
 from kubesim.scheduler.node_table import NodeTable
 from kubesim.scheduler.pod_facts import PodInfo
 from kubesim.scheduler.preemption import Candidate, importance
-
-Object = dict[str, Any]
+from kubesim.types import Object
 
 
 class ExtenderFailed(Exception):

@@ -24,8 +24,8 @@ from kubesim.scheduler.node_columns import ClaimTable, ImageTable, LabelColumn, 
 from kubesim.scheduler.pod_facts import PodFacts, PodInfo
 from kubesim.scheduler.pod_index import GroupKey, PodIndex
 from kubesim.scheduler.requests import CPU, EPHEMERAL_STORAGE, MEMORY, PODS, amounts_of
+from kubesim.types import Object
 
-Object = dict[str, Any]
 Taint = tuple[str, str, str]  # (key, value, effect)
 CAPACITY_FIRST = 64
 GROWTH_SHARE = 8  # a full table grows by one row in so many: every state of the cycle has arrays of this length, and reads them all

@@ -8,8 +8,8 @@ from typing import Any
 
 from kubesim.api.selector_index import SelectorIndex
 from kubesim.api.selectors import Selector, from_labels, from_object
+from kubesim.types import Object
 
-Object = dict[str, Any]
 Groups = dict[Hashable, dict[str, Object]]  # objects by what they have in common, then by key
 NOTHING: dict[str, Object] = {}
 # What the default topology constraints and namespace selectors read: signatures of Pods depend on them.

@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
 from kubesim.api.names import check_qualified_name
+from kubesim.types import ReadOnlyObject
 
-Object = Mapping[str, Any]
 STRATEGIES = ("LeastAllocated", "MostAllocated", "RequestedToCapacityRatio")
 FIELDS: Mapping[str, tuple[str, ...]] = {
     "DefaultPreemption": ("minCandidateNodesPercentage", "minCandidateNodesAbsolute"),
@@ -23,13 +23,13 @@ FIELDS: Mapping[str, tuple[str, ...]] = {
 OPERATORS = ("In", "NotIn", "Exists", "DoesNotExist", "Gt", "Lt")
 
 
-def unknown_fields(plugin: str, arguments: Object) -> list[str]:
+def unknown_fields(plugin: str, arguments: ReadOnlyObject) -> list[str]:
     """The arguments that a plugin does not have; none for a plugin that takes any."""
     known = FIELDS.get(plugin)
     return [] if known is None else [name for name in arguments if name not in (*known, "apiVersion", "kind")]
 
 
-def argument_errors(plugin: str, arguments: Object) -> list[str]:
+def argument_errors(plugin: str, arguments: ReadOnlyObject) -> list[str]:
     """Every problem of a plugin's arguments, "field: what is wrong"; none for a plugin that takes any."""
     check = CHECKS.get(plugin)
     return [] if check is None else list(check(arguments))
@@ -39,7 +39,7 @@ def _outside(value: Any, low: int, high: int | None) -> bool:
     return not isinstance(value, int) or value < low or (high is not None and value > high)
 
 
-def _preemption(arguments: Object) -> Iterable[str]:
+def _preemption(arguments: ReadOnlyObject) -> Iterable[str]:
     percentage, absolute = arguments.get("minCandidateNodesPercentage", 10), arguments.get("minCandidateNodesAbsolute", 100)
     if _outside(percentage, 0, 100):
         yield f"minCandidateNodesPercentage: Invalid value: {percentage}: not in valid range [0, 100]"
@@ -50,13 +50,13 @@ def _preemption(arguments: Object) -> Iterable[str]:
         yield "minCandidateNodesAbsolute: Invalid value: 0: cannot be zero at the same time as minCandidateNodesPercentage"
 
 
-def _inter_pod_affinity(arguments: Object) -> Iterable[str]:
+def _inter_pod_affinity(arguments: ReadOnlyObject) -> Iterable[str]:
     weight = arguments.get("hardPodAffinityWeight", 1)
     if _outside(weight, 0, 100):
         yield f"hardPodAffinityWeight: Invalid value: {weight}: not in valid range [0, 100]"
 
 
-def _spread(arguments: Object) -> Iterable[str]:
+def _spread(arguments: ReadOnlyObject) -> Iterable[str]:
     kind, constraints = arguments.get("defaultingType") or "System", arguments.get("defaultConstraints") or ()
     if kind not in ("System", "List"):
         yield f'defaultingType: Unsupported value: "{kind}": supported values: "System", "List"'
@@ -66,7 +66,7 @@ def _spread(arguments: Object) -> Iterable[str]:
         yield from _constraint(constraint, constraints[:index], f"defaultConstraints[{index}]")
 
 
-def _constraint(constraint: Object, before: Sequence[Object], path: str) -> Iterable[str]:
+def _constraint(constraint: ReadOnlyObject, before: Sequence[ReadOnlyObject], path: str) -> Iterable[str]:
     skew, key, action = (constraint.get(name) for name in ("maxSkew", "topologyKey", "whenUnsatisfiable"))
     if _outside(skew or 0, 1, None):
         yield f"{path}.maxSkew: Invalid value: {skew or 0}: not in valid range (0, inf)"
@@ -88,7 +88,7 @@ def _name(name: str, path: str) -> list[str]:
     return [f'{path}: Invalid value: "{name}": {text}' for text in check_qualified_name(name)]
 
 
-def _shape(shape: Sequence[Object], path: str) -> Iterable[str]:
+def _shape(shape: Sequence[ReadOnlyObject], path: str) -> Iterable[str]:
     if not shape:
         yield f"{path}: Required value: at least one point must be specified"
         return
@@ -104,7 +104,7 @@ def _shape(shape: Sequence[Object], path: str) -> Iterable[str]:
             yield f"{path}[{index}].score: Invalid value: {score}: not in valid range [0, 10]"
 
 
-def _balanced(arguments: Object) -> Iterable[str]:
+def _balanced(arguments: ReadOnlyObject) -> Iterable[str]:
     names = []
     for index, entry in enumerate(arguments.get("resources") or ()):
         name, weight = entry.get("name") or "", entry.get("weight") or 1
@@ -115,7 +115,7 @@ def _balanced(arguments: Object) -> Iterable[str]:
             yield f"resources[{index}].weight: Invalid value: {weight}: must be 1"
 
 
-def _fit(arguments: Object) -> Iterable[str]:
+def _fit(arguments: ReadOnlyObject) -> Iterable[str]:
     for index, name in enumerate(arguments.get("ignoredResources") or ()):
         yield from _name(name, f"ignoredResources[{index}]")
     for index, group in enumerate(arguments.get("ignoredResourceGroups") or ()):
@@ -126,7 +126,7 @@ def _fit(arguments: Object) -> Iterable[str]:
     yield from _strategy(arguments.get("scoringStrategy") or {}, "scoringStrategy")
 
 
-def _strategy(strategy: Object, path: str) -> Iterable[str]:
+def _strategy(strategy: ReadOnlyObject, path: str) -> Iterable[str]:
     kind, ratio = strategy.get("type") or STRATEGIES[0], strategy.get("requestedToCapacityRatio")
     if kind not in STRATEGIES:
         supported = ", ".join(f'"{name}"' for name in STRATEGIES)
@@ -147,7 +147,7 @@ def _strategy(strategy: Object, path: str) -> Iterable[str]:
         yield f"{path}.requestedToCapacityRatio: Forbidden: must be nil when type is not RequestedToCapacityRatio"
 
 
-def _node_affinity(arguments: Object) -> Iterable[str]:
+def _node_affinity(arguments: ReadOnlyObject) -> Iterable[str]:
     added = arguments.get("addedAffinity") or {}
     required, preferred = (f"{when}DuringSchedulingIgnoredDuringExecution" for when in ("required", "preferred"))
     for index, term in enumerate((added.get(required) or {}).get("nodeSelectorTerms") or ()):
@@ -156,7 +156,7 @@ def _node_affinity(arguments: Object) -> Iterable[str]:
         yield from _term(weighted.get("preference") or {}, f"addedAffinity.{preferred}[{index}]")
 
 
-def _term(term: Object, path: str) -> Iterable[str]:
+def _term(term: ReadOnlyObject, path: str) -> Iterable[str]:
     for index, expression in enumerate(term.get("matchExpressions") or ()):
         operator = expression.get("operator") or ""
         if operator not in OPERATORS:
@@ -164,13 +164,13 @@ def _term(term: Object, path: str) -> Iterable[str]:
             yield f'{path}.matchExpressions[{index}].operator: Unsupported value: "{operator}": supported values: {supported}'
 
 
-def _volume_binding(arguments: Object) -> Iterable[str]:
+def _volume_binding(arguments: ReadOnlyObject) -> Iterable[str]:
     seconds = arguments.get("bindTimeoutSeconds") or 0
     if _outside(seconds, 0, None):
         yield f"bindTimeoutSeconds: Invalid value: {seconds}: invalid BindTimeoutSeconds, should not be a negative value"
 
 
-CHECKS: Mapping[str, Callable[[Object], Iterable[str]]] = {
+CHECKS: Mapping[str, Callable[[ReadOnlyObject], Iterable[str]]] = {
     "DefaultPreemption": _preemption,
     "InterPodAffinity": _inter_pod_affinity,
     "NodeAffinity": _node_affinity,

@@ -12,8 +12,8 @@ from kubesim.api.memo import make_room
 from kubesim.scheduler.affinity_terms import NO_TERMS, carried_terms, has_pod_terms
 from kubesim.scheduler.pod_index import AffinityTerm, GroupKey
 from kubesim.scheduler.requests import PodRequests, is_sidecar, requests_of
+from kubesim.types import Object
 
-Object = dict[str, Any]
 PortKey = tuple[str, str, int]  # (ip, protocol, port)
 
 DEFAULT_SCHEDULER_NAME = "default-scheduler"

@@ -6,7 +6,7 @@ The nominal request of a bound Pod, which its node adds up, differs from that of
 Upstream: pkg/scheduler/framework/types.go (calculateResource), plugins/noderesources/resource_allocation.go.
 """
 
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from kubesim.api.resources import (
     CPU,
@@ -22,9 +22,9 @@ from kubesim.api.resources import (
     pod_requests,
     pod_scored_requests,
 )
+from kubesim.types import Object
 
 __all__ = ["CPU", "EPHEMERAL_STORAGE", "MEMORY", "PODS", "PodRequests", "amounts_of", "is_sidecar", "requests_of"]
-Object = dict[str, Any]
 DEFAULTS = {CPU: CPU_DEFAULT_MILLICORES, MEMORY: MEMORY_DEFAULT_BYTES}
 
 

@@ -29,7 +29,6 @@ from kubesim.scheduler.contract import (
     ClusterEvent,
     Handle,
     Hint,
-    Object,
     Plugin,
     Prepared,
     Rejection,
@@ -39,6 +38,7 @@ from kubesim.scheduler.contract import (
 )
 from kubesim.scheduler.node_table import NodeTable
 from kubesim.scheduler.pod_facts import PodInfo
+from kubesim.types import Object
 
 POINTS_OF = {
     "pre_enqueue": ("preEnqueue",),

@@ -9,8 +9,8 @@ from typing import Any
 from kubesim.api import schema
 from kubesim.api.kinds import KINDS
 from kubesim.api.kinds.contract import Kind
+from kubesim.types import Object
 
-Object = dict[str, Any]
 NEEDED = ("id", "nodes", "pending")
 POD_LISTS = ("pending", "pods", "nominated")
 # The lists of a scenario and the kinds in them.

@@ -3,15 +3,14 @@
 What the volume controllers and a CSI provisioner would do, without their time.
 """
 
-from typing import Any
 
 from kubesim.scheduler.engine import SchedulingEngine
 from kubesim.scheduler.objects import Objects
 from kubesim.scheduler.plugins.volume_binding import VolumeBinding
 from kubesim.scheduler.pod_facts import PodInfo
 from kubesim.scheduler.volumes import BIND_COMPLETED, class_name_of, class_of
+from kubesim.types import Object
 
-Object = dict[str, Any]
 FIRST_VERSION = 1000
 
 

@@ -23,8 +23,8 @@ from kubesim.scheduler.profile import FIRST, SchedulerConfig
 from kubesim.scheduler.queue import SchedulingQueue
 from kubesim.scheduler.scenario_checks import POD_LISTS, pod_problems, problems
 from kubesim.scheduler.scenario_volumes import ScenarioVolumes
+from kubesim.types import Object
 
-Object = dict[str, Any]
 RECORD, NOMINATE, EVICT = "record", "nominate", "evict"
 LISTS = {
     "pvs": "persistentvolumes",

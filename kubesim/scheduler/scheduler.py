@@ -13,7 +13,7 @@ from operator import or_
 from typing import Any
 
 from kubesim.api.conditions import FALSE, get_condition
-from kubesim.apiserver.requests import Object, patch
+from kubesim.apiserver.requests import patch
 from kubesim.client.contract import Link
 from kubesim.client.events import SeriesRecorder
 from kubesim.client.informer import ADDED, FIRST_SIGNAL, GONE, InformerFactory, looks_at, told_by
@@ -32,6 +32,7 @@ from kubesim.scheduler.preemption import Candidate
 from kubesim.scheduler.profile import SchedulerConfig
 from kubesim.scheduler.queue import GONE as OUT
 from kubesim.scheduler.queue import QueuedPod, SchedulingQueue
+from kubesim.types import Object
 
 EVENT_MESSAGE_BYTES_MAX = 1024
 ELLIPSIS = " ..."

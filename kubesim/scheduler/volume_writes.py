@@ -13,7 +13,8 @@ from kubesim.apiserver.requests import update
 from kubesim.kernel.time import SECOND
 from kubesim.scheduler.contract import ERROR, Rejection, Steps, Until
 from kubesim.scheduler.objects import Objects
-from kubesim.scheduler.volumes import SELECTED_NODE, Object, is_bound, node_matches
+from kubesim.scheduler.volumes import SELECTED_NODE, is_bound, node_matches
+from kubesim.types import Object
 
 BOUND_BY_CONTROLLER = "pv.kubernetes.io/bound-by-controller"
 

@@ -11,8 +11,8 @@ from kubesim.api.memo import IdentityMemo
 from kubesim.scheduler.node_selector import Requirement, Term, compile_labels, compile_term, compile_terms, requirements_match
 from kubesim.scheduler.objects import Objects, key_of
 from kubesim.scheduler.pod_facts import PodInfo
+from kubesim.types import Object
 
-Object = dict[str, Any]
 Reach = tuple[Term, ...]  # some nodes: those whose labels fulfil all requirements of one of the terms
 EVERYWHERE: Reach = ((),)
 BIND_COMPLETED = "pv.kubernetes.io/bind-completed"

@@ -2,7 +2,8 @@
 
 from typing import Any
 
-Object = dict[str, Any]
+from kubesim.types import Object
+
 IMAGE = "docker.io/library/nginx:1.27"
 
 

@@ -10,8 +10,9 @@ from typing import Any
 
 import orjson
 
-from kubesim.apiserver.requests import Object, Request
+from kubesim.apiserver.requests import Request
 from kubesim.cluster.cluster import Cluster
+from kubesim.types import Object
 
 COMPARED = (
     "deployments.apps", "replicasets.apps", "statefulsets.apps", "daemonsets.apps", "jobs.batch", "cronjobs.batch", "pods",

@@ -9,8 +9,9 @@ from typing import Any
 
 from kubesim._core.support.forms import Desk
 from kubesim.api.errors import ApiError, conflict
-from kubesim.apiserver.requests import Object, Request, WatchEvent
+from kubesim.apiserver.requests import Request, WatchEvent
 from kubesim.client.contract import Done, Link, Standing, Subscriber
+from kubesim.types import Object
 
 Snapshot = tuple[Sequence[Object], int]
 NEVER = str(2**62)  # a version that no cache will ever show

@@ -4,11 +4,10 @@ E1 what is desired is there; E10 nothing is left of owners that are gone; P1 End
 """
 
 from collections.abc import Callable, Iterable
-from typing import Any
 
 from kubesim.testing.watchdog import is_over, is_owned, overcommitted
+from kubesim.types import Object
 
-Object = dict[str, Any]
 Lister = Callable[[str], Iterable[Object]]  # resource -> its objects, in all namespaces
 
 

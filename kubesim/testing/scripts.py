@@ -37,9 +37,9 @@ from kubesim.api.documents import value_at
 from kubesim.api.errors import ApiError
 from kubesim.cluster.cluster import Cluster, NotConverged
 from kubesim.kernel.time import format_duration
+from kubesim.types import Object
 from kubesim.workload.manifests import ManifestError, shown
 
-Object = dict[str, Any]
 SEPARATOR = "----"
 COMMANDS_MAX = 10_000
 

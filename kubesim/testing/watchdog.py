@@ -12,8 +12,9 @@ from collections import defaultdict
 from typing import Any
 
 from kubesim.api import quantity
-from kubesim.apiserver.requests import Object, Request
+from kubesim.apiserver.requests import Request
 from kubesim.apiserver.server import ApiServer
+from kubesim.types import Object
 
 PHASE_ORDER = {"Pending": 0, "Unknown": 1, "Running": 1, "Succeeded": 2, "Failed": 2}
 RESOURCES = ("cpu", "memory", "ephemeral-storage")

@@ -6,12 +6,11 @@ Requests are sized so that the sum of all Pods takes at most ``FILL`` of the nod
 """
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import quantity
 from kubesim.kernel.rng import Stream
+from kubesim.types import Object
 
-Object = dict[str, Any]
 REPLICAS = 100  # Pods of one Deployment; the last one takes the rest
 FILL = 0.7
 CPU_MILLI = (5, 10, 20, 25, 50, 100, 200, 250, 500)

@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import Any
 
 from kubesim.api.documents import Document, TextError, read_documents
+from kubesim.types import Object
 
-Object = dict[str, Any]
 ITEMS_MAX = 1_000_000
 SUFFIXES = (".yaml", ".yml", ".json")
 INLINE = "<text>"

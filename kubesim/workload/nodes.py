@@ -10,9 +10,9 @@ from typing import Any
 
 from kubesim.api import quantity
 from kubesim.api.documents import TextError, read_documents
+from kubesim.types import Object
 from kubesim.workload.manifests import Item, ManifestError, Problem, shown, unroll
 
-Object = dict[str, Any]
 NODES_MAX = 200_000
 CAPACITY = {"cpu": "8", "ephemeral-storage": "100Gi", "memory": "32Gi", "pods": "110"}
 

@@ -12,9 +12,10 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from kubesim.apiserver.requests import Object, Request, create, delete
+from kubesim.apiserver.requests import Request, create, delete
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import SECOND
+from kubesim.types import Object
 
 GPU, SHARE_LABEL, MODEL_LABEL = "nvidia.com/gpu", "gpu-share/milli", "gpu-share/model"
 WHOLE = 1000  # thousandths of a GPU

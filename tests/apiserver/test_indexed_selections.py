@@ -4,10 +4,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kubesim.apiserver.indexed_selections import indexed_term
-from kubesim.apiserver.requests import Object, create, delete, update
+from kubesim.apiserver.requests import create, delete, update
 from kubesim.apiserver.server import ApiServer
 from kubesim.etcd.local import LocalEtcd
 from kubesim.kernel.loop import Kernel
+from kubesim.types import Object
 
 NAMES, NODES = ("a", "b"), ("", "n1", "n2")
 SELECTORS = (

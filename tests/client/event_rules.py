@@ -1,9 +1,9 @@
 """How ``_core/notes.pyx`` judges what is said again and again, in plain words."""
 
 from kubesim._core.support.notes import COMBINED, KNOWN_MAX
-from kubesim.apiserver.requests import Object
 from kubesim.client.events import EventRecorder
 from kubesim.kernel.time import SECOND, format_time
+from kubesim.types import Object
 
 SIMILAR_MAX = 10
 SIMILAR_INTERVAL_NS = 600 * SECOND

@@ -9,9 +9,10 @@ from kubesim._core.kernel.fingerprint import fnv32a
 from kubesim._core.kernel.random import Stream
 from kubesim._core.support.notes import COMBINED
 from kubesim.api.errors import ApiError, not_found
-from kubesim.apiserver.requests import Object, Request
+from kubesim.apiserver.requests import Request
 from kubesim.client.events import EventRecorder, SeriesRecorder
 from kubesim.kernel import EPOCH_NS, MINUTE, SECOND
+from kubesim.types import Object
 from tests.client.event_rules import Twin
 
 POD = {"kind": "Pod", "apiVersion": "v1", "metadata": {"name": "web-1", "namespace": "shop", "uid": "u1", "resourceVersion": "7"}}

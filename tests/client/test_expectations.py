@@ -1,8 +1,9 @@
 """Expectations: a key waits until the caches show what was sent for it."""
 
-from kubesim.apiserver.requests import Object, WatchEvent
+from kubesim.apiserver.requests import WatchEvent
 from kubesim.client.expectations import EXPECTATIONS_TIMEOUT_NS, Expectations
 from kubesim.client.informer import Informer
+from kubesim.types import Object
 
 
 def pod(revision: int, uid: str = "u", dying: bool = False) -> Object:

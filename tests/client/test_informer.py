@@ -2,8 +2,9 @@
 
 import pytest
 
-from kubesim.apiserver.requests import Object, WatchEvent
+from kubesim.apiserver.requests import WatchEvent
 from kubesim.client.informer import CHANGED, PARTS_MAX, Informer, looks_at
+from kubesim.types import Object
 
 Seen = list[tuple[str | None, str | None]]
 

@@ -6,13 +6,14 @@ from typing import Any
 import pytest
 
 from kubesim.api.errors import ApiError
-from kubesim.apiserver.requests import Object, WatchEvent, create, delete, get, update
+from kubesim.apiserver.requests import WatchEvent, create, delete, get, update
 from kubesim.apiserver.server import ApiServer
 from kubesim.client.informer import Informer, InformerFactory
 from kubesim.client.link import STANDING_ANNOTATION, DirectLink
 from kubesim.drive import virtual
 from kubesim.etcd.local import LocalEtcd
 from kubesim.kernel import MILLISECOND, SECOND, Kernel, format_micro_time
+from kubesim.types import Object
 
 LEASES = "leases.coordination.k8s.io"
 

@@ -3,8 +3,8 @@
 import pytest
 
 from kubesim.api.meta import controller_reference
-from kubesim.apiserver.requests import Object
 from kubesim.client.owners import adopt_request, claim, release_request
+from kubesim.types import Object
 
 OWNER = {"apiVersion": "apps/v1", "kind": "ReplicaSet", "metadata": {"name": "web", "namespace": "shop", "uid": "rs"}}
 DYING = {**OWNER, "metadata": {**OWNER["metadata"], "deletionTimestamp": "2026-01-01T00:00:00Z"}}

@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
-from kubesim.apiserver.requests import Object
 from kubesim.controllers.deletion_order import deletion_cost, pods_to_delete
 from kubesim.kernel import EPOCH_NS, SECOND, format_time
+from kubesim.types import Object
 
 NOW_NS = EPOCH_NS + 100_000 * SECOND
 

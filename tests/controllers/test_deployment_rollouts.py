@@ -5,12 +5,12 @@ from typing import Any
 import pytest
 from world import DEPLOYMENTS, REPLICA_SETS, World, deployment
 
-from kubesim.apiserver.requests import Object
 from kubesim.controllers.deployment import DeploymentController
 from kubesim.controllers.deployment.revisions import rollback_request
 from kubesim.controllers.deployment.rollout import replicas_of, status_of
 from kubesim.controllers.replicaset import ReplicaSetController
 from kubesim.kernel import SECOND
+from kubesim.types import Object
 
 NEW = "registry.example/app:2"
 

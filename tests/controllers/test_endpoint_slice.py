@@ -7,12 +7,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from world import DEPLOYMENTS, SLICES, World, deployment, pod
 
-from kubesim.apiserver.requests import Object
 from kubesim.controllers.deployment import DeploymentController
 from kubesim.controllers.endpoint_plan import ENDPOINTS_MAX, plan
 from kubesim.controllers.endpoint_slice import EndpointSliceController, ports_value
 from kubesim.controllers.replicaset import ReplicaSetController
 from kubesim.controllers.service_endpoints import Endpoint, Family, PortsKey, pod_key_of
+from kubesim.types import Object
 
 
 def make_world(**options: Any) -> World:

@@ -5,10 +5,10 @@ from typing import Any
 import pytest
 from world import DEPLOYMENTS, REPLICA_SETS, World, deployment, pod
 
-from kubesim.apiserver.requests import Object
 from kubesim.controllers.deployment import DeploymentController
 from kubesim.controllers.garbage_collector import GarbageCollector
 from kubesim.controllers.replicaset import ReplicaSetController
+from kubesim.types import Object
 
 
 def make_world(**options: Any) -> World:

@@ -4,8 +4,8 @@ from typing import Any
 
 from world import DEPLOYMENTS, World, deployment
 
-from kubesim.apiserver.requests import Object
 from kubesim.controllers import all_controllers
+from kubesim.types import Object
 
 
 def namespaced(obj: Object, namespace: str = "shop") -> Object:

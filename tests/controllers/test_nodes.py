@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 from world import REPLICA_SETS, World, pod, replica_set
 
-from kubesim.apiserver.requests import Object, WatchEvent, create, get, update
+from kubesim.apiserver.requests import WatchEvent, create, get, update
 from kubesim.client.informer import Informer
 from kubesim.controllers import all_controllers
 from kubesim.controllers.node_lifecycle import GRACE_NS, Zones, silence_deadline_ns
@@ -14,6 +14,7 @@ from kubesim.controllers.pods_by_node import PodsByNode
 from kubesim.controllers.taint_eviction import TaintEvictionController, tolerated_seconds
 from kubesim.controllers.view import PODS_BY_NODE, Caches
 from kubesim.kernel import EPOCH_NS, SECOND, format_micro_time, format_time
+from kubesim.types import Object
 
 LEASES = "leases.coordination.k8s.io"
 NO_EXECUTE = {"key": "node.kubernetes.io/unreachable", "effect": "NoExecute"}

@@ -8,11 +8,12 @@ import pytest
 from world import World
 
 from kubesim.api.errors import ApiError, already_exists, conflict
-from kubesim.apiserver.requests import Object, Request, create, update
+from kubesim.apiserver.requests import Request, create, update
 from kubesim.client.link import DirectLink
 from kubesim.controllers.contract import DONE, Again, Burst, ControllerBase, EventIntent, Result, View, own_key
 from kubesim.controllers.runner import ControllerManager
 from kubesim.kernel import MILLISECOND, SECOND
+from kubesim.types import Object
 
 Reconcile = Callable[[str, View, int], Result]
 

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from kubesim.api.errors import ApiError
-from kubesim.apiserver.requests import Object, Request, bind, create, delete, get, list_, patch, update
+from kubesim.apiserver.requests import Request, bind, create, delete, get, list_, patch, update
 from kubesim.apiserver.server import ApiServer
 from kubesim.client.informer import Informer
 from kubesim.client.link import DirectLink
@@ -17,6 +17,7 @@ from kubesim.controllers.runner import ControllerManager
 from kubesim.drive import virtual
 from kubesim.etcd.local import LocalEtcd
 from kubesim.kernel import MILLISECOND, SECOND, Kernel, format_time
+from kubesim.types import Object
 
 DEPLOYMENTS, REPLICA_SETS = "deployments.apps", "replicasets.apps"
 SLICES = "endpointslices.discovery.k8s.io"

@@ -11,7 +11,7 @@ from kubesim.api.errors import ApiError
 from kubesim.api.kinds import KINDS
 from kubesim.api.meta import key_of
 from kubesim.apiserver.admission import SERVE_PROFILE
-from kubesim.apiserver.requests import Object, Request, create, delete, patch
+from kubesim.apiserver.requests import Request, create, delete, patch
 from kubesim.apiserver.server import ApiServer
 from kubesim.client.link import DirectLink
 from kubesim.controllers import all_controllers
@@ -21,6 +21,7 @@ from kubesim.etcd.local import LocalEtcd
 from kubesim.kernel import EPOCH_NS, MILLISECOND, MINUTE, SECOND, Kernel, parse_time
 from kubesim.scheduler.profile import SchedulerConfig
 from kubesim.scheduler.scheduler import Scheduler
+from kubesim.types import Object
 from tests.fidelity.recorded_kubelets import RecordedKubelets
 
 NAMESPACE = "recorded"

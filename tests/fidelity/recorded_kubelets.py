@@ -8,10 +8,11 @@ from typing import Any
 
 from kubesim.api.errors import ApiError
 from kubesim.api.meta import key_of
-from kubesim.apiserver.requests import Object, create, delete, patch
+from kubesim.apiserver.requests import create, delete, patch
 from kubesim.client.informer import Informer
 from kubesim.client.link import DirectLink
 from kubesim.kernel import MILLISECOND, SECOND, Kernel, format_micro_time, format_time
+from kubesim.types import Object
 
 START_NS, STOP_NS = 100 * MILLISECOND, 300 * MILLISECOND
 BAD_IMAGE, NOT_READY = "bad-image", "ContainersNotReady"

@@ -7,9 +7,10 @@ without its grace period.
 
 from typing import Any
 
-from kubesim.apiserver.requests import Object, Request
+from kubesim.apiserver.requests import Request
 from kubesim.kubelet.pod_state import RUNNING
 from kubesim.testing.bugs.lab import Lab
+from kubesim.types import Object
 
 MAY_FORCE = ("pod-garbage-collector-controller", "user")
 READS_OWN_PODS = {"ReplicaSet": "replicaset-controller", "StatefulSet": "statefulset-controller", "DaemonSet": "daemonset-controller"}

@@ -15,7 +15,6 @@ sys.path.insert(0, str(Path(__file__).parents[1] / "controllers"))
 
 from world import DEPLOYMENTS, REPLICA_SETS, World, deployment
 
-from kubesim.apiserver.requests import Object
 from kubesim.client.owners import controller_uid_of
 from kubesim.controllers.deployment import DeploymentController
 from kubesim.controllers.deployment.rollout import is_rolling, max_surge, replicas_of
@@ -26,6 +25,7 @@ from kubesim.controllers.replicaset import ReplicaSetController
 from kubesim.controllers.service_endpoints import ServiceEndpoints, pod_key_of
 from kubesim.kernel import MILLISECOND
 from kubesim.kernel.time import EPOCH_NS
+from kubesim.types import Object
 from tests import tally
 
 NAMES = ("red", "blue")

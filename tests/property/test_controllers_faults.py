@@ -11,9 +11,10 @@ from typing import Any
 from hypothesis import given, note, settings
 from hypothesis import strategies as st
 
-from kubesim.apiserver.requests import Object, Request
+from kubesim.apiserver.requests import Request
 from kubesim.kernel.time import EPOCH_NS
 from kubesim.testing.bugs.lab import Lab, job, template, workload
+from kubesim.types import Object
 from tests import tally
 from tests.property.disturbed import Disturbed
 

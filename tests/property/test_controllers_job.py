@@ -5,13 +5,14 @@ from typing import Any
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kubesim.apiserver.requests import Object, WatchEvent
+from kubesim.apiserver.requests import WatchEvent
 from kubesim.client.informer import Informer
 from kubesim.controllers.job.indexes import INDEX
 from kubesim.controllers.job.pods import FINALIZER
 from kubesim.controllers.job.roster import Roster
 from kubesim.controllers.owned_pods import OwnedPods
 from kubesim.controllers.view import Caches
+from kubesim.types import Object
 
 OWNER = [{"kind": "Job", "name": "work", "uid": "job", "controller": True}]
 JOB: Object = {"spec": {"selector": {"matchLabels": {"app": "work"}}}}

@@ -6,11 +6,12 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
 from kubesim._core.support.members import FINISHED, READY, TERMINATING, WAITING
 from kubesim.api.meta import key_of
-from kubesim.apiserver.requests import Object, WatchEvent
+from kubesim.apiserver.requests import WatchEvent
 from kubesim.client.informer import Informer
 from kubesim.controllers.owned_pods import OwnedPods, is_ready, ready_condition
 from kubesim.controllers.view import Caches
 from kubesim.kernel import EPOCH_NS, SECOND, format_time, parse_time
+from kubesim.types import Object
 
 NAMES = st.sampled_from(["a", "b", "c", "d", "e"])
 KINDS = {"rs": "ReplicaSet", "job": "Job"}

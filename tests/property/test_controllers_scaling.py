@@ -7,10 +7,10 @@ from typing import Any
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kubesim.apiserver.requests import Object
 from kubesim.controllers.deployment.rolling import step
 from kubesim.controllers.deployment.rollout import Rollout, fenceposts, max_surge, max_unavailable, replicas_of
 from kubesim.controllers.deployment.scaling import proportional_sizes
+from kubesim.types import Object
 
 AMOUNT = st.one_of(st.integers(0, 30), st.integers(0, 100).map(lambda percent: f"{percent}%"))
 

@@ -5,7 +5,7 @@ from typing import Any
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kubesim.apiserver.requests import Object, WatchEvent
+from kubesim.apiserver.requests import WatchEvent
 from kubesim.client.informer import Informer
 from kubesim.controllers.owned_pods import OwnedPods
 from kubesim.controllers.statefulset.plan import plan
@@ -13,6 +13,7 @@ from kubesim.controllers.statefulset.pods import available_in_ns, member_of
 from kubesim.controllers.statefulset.roster import Roster
 from kubesim.controllers.view import Caches
 from kubesim.kernel import EPOCH_NS, SECOND, format_time
+from kubesim.types import Object
 
 OWNER = [{"kind": "StatefulSet", "name": "db", "uid": "set", "controller": True}]
 NOW_NS = EPOCH_NS + 10 * SECOND

@@ -15,10 +15,11 @@ import pytest
 from hypothesis import given, note, settings
 from hypothesis import strategies as st
 
-from kubesim.apiserver.requests import Object, Request
+from kubesim.apiserver.requests import Request
 from kubesim.controllers import all_controllers
 from kubesim.kernel.time import EPOCH_NS
 from kubesim.testing.bugs.lab import Lab, job, template, workload
+from kubesim.types import Object
 from tests import tally
 from tests.property.disturbed import Disturbed
 from tests.property.rules import Rules

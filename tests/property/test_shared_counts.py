@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 
 from kubesim.api.conditions import is_true
 from kubesim.api.errors import ApiError
-from kubesim.apiserver.requests import Object, Request, bind, create, delete, update
+from kubesim.apiserver.requests import Request, bind, create, delete, update
 from kubesim.apiserver.server import ApiServer
 from kubesim.client.link import DirectLink
 from kubesim.controllers.contract import Controller
@@ -23,6 +23,7 @@ from kubesim.controllers.runner import ControllerManager
 from kubesim.etcd.local import LocalEtcd
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import MILLISECOND, MINUTE, SECOND
+from kubesim.types import Object
 from tests.property.at_once import at_once
 
 WHERE = "default"

@@ -7,8 +7,9 @@ import pytest
 
 from kubesim._core.kernel.random import Stream
 from kubesim._core.support.keeper import Keeper
-from kubesim.apiserver.requests import Object, WatchEvent
+from kubesim.apiserver.requests import WatchEvent
 from kubesim.client.informer import ADDED, FIRST_SIGNAL, GONE, Informer, told_by
+from kubesim.types import Object
 
 
 @dataclass

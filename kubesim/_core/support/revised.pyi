@@ -1,9 +1,8 @@
 """See revised.pyx."""
 
 from collections.abc import Callable
-from typing import Any
 
-Object = dict[str, Any]
+from kubesim.types import Object
 
 def others(after: Object, before: Object, names: tuple[str, ...]) -> list[str]: ...
 def keep_all_but_status(new: Object, old: Object) -> Object: ...

@@ -7,8 +7,8 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from kubesim.api.field import quote
+from kubesim.types import Object
 
-Object = dict[str, Any]
 REVIEW, GROUP = "ConversionReview", "apiextensions.k8s.io"
 VERSIONS = ("v1", "v1beta1")
 TIMEOUT_SECONDS = 30

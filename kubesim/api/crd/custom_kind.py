@@ -16,8 +16,8 @@ from kubesim.api.kinds.parts.columns import NAME
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.table import UNKNOWN, age_cell, human_duration
 from kubesim.kernel.time import SECOND, parse_time
+from kubesim.types import Object
 
-Object = dict[str, Any]
 BLOCKING = frozenset((errors.NOT_FOUND, errors.REQUIRED, errors.TOO_LONG, errors.TOO_MANY, errors.TYPE_INVALID))
 NOT_CHECKED = (
     "some validation rules were not checked because the object was invalid; correct the existing errors to complete validation"

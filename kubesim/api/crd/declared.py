@@ -10,8 +10,8 @@ from typing import Any
 from kubesim.api.cel.types import BOOL, BYTES, DOUBLE, DURATION, DYN, INT, STRING, TIMESTAMP, UNBOUNDED, Declared, Type, list_of, map_of
 from kubesim.api.cel.values import Duration, Timestamp
 from kubesim.kernel.time import parse_duration, parse_time
+from kubesim.types import Object
 
-Object = dict[str, Any]
 REQUEST_BYTES_MAX = 3 * 1024 * 1024
 TEXT_BYTES_MIN, BOOL_BYTES_MIN, NUMBER_BYTES_MIN, DURATION_BYTES_MIN, DATE_TIME_BYTES_MIN, DATE_BYTES = 2, 4, 1, 3, 21, 12
 DURATION_SIZE_MAX = DATE_TIME_SIZE_MAX = 32

@@ -6,7 +6,7 @@ Upstream: apiextensions-apiserver/pkg/apiserver/schema/defaulting (algorithm.go,
 from copy import deepcopy
 from typing import Any
 
-Object = dict[str, Any]
+from kubesim.types import Object
 
 
 def default(value: Any, given: Object) -> Any:

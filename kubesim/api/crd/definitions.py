@@ -6,14 +6,13 @@ are left to ``values``, for a wrong one is an invalid object (422), not one that
 """
 
 from hashlib import blake2b
-from typing import Any
 
 import orjson
 
 from kubesim.api import schema
 from kubesim.api.schema import Definition, Field
+from kubesim.types import Object
 
-Object = dict[str, Any]
 FINALIZER = "customresourcecleanup.apiextensions.k8s.io"  # of a definition whose custom resources are still to go
 META = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"
 ANYTHING = Field("*")

@@ -7,7 +7,8 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
-Object = dict[str, Any]
+from kubesim.types import Object
+
 _TOKEN = re.compile(r"'(?:[^'\\]|\\.)*'|[.\[\]]|[^.\[\]]+", re.DOTALL)
 _NOWHERE = "does not refer to a valid field"
 

@@ -6,7 +6,7 @@ Upstream: apiextensions-apiserver/pkg/apis/apiextensions/types_jsonschema.go.
 from collections.abc import Callable, Mapping
 from typing import Any
 
-Object = dict[str, Any]
+from kubesim.types import Object
 
 
 def _each(value: Any) -> Any:

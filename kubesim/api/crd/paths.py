@@ -7,7 +7,8 @@ import re
 from collections.abc import Sequence
 from typing import Any
 
-Object = dict[str, Any]
+from kubesim.types import Object
+
 _STEP = re.compile(r"\.([^.\[\]]+)|\[(\d+)\]|\['([^']+)'\]|\[\?\(@\.([\w.-]+)\s*==\s*[\"']([^\"']*)[\"']\)\]|\[\*\]")
 
 

@@ -6,11 +6,10 @@ Upstream: apiserver/pkg/cel/openapi/resolver (definitions.go, refs.go).
 """
 
 from functools import cache
-from typing import Any
 
 from kubesim.api import schema
+from kubesim.types import Object
 
-Object = dict[str, Any]
 OBJECT: Object = {"type": "object"}
 METADATA = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"
 _SCALARS: dict[str, Object] = {

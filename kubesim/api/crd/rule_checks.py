@@ -18,8 +18,8 @@ from kubesim.api.crd.declared import cardinality_max, declared, objects_of
 from kubesim.api.crd.field_paths import follow
 from kubesim.api.crd.go_schema import rules_shown
 from kubesim.api.errors import FieldError
+from kubesim.types import Object
 
-Object = dict[str, Any]
 RULE_COST_MAX, SCHEMA_COST_MAX = 10_000_000, 100_000_000
 EXPENSIVE_MAX = 4  # rules that are named when a schema costs too much
 REASONS = ("FieldValueDuplicate", "FieldValueForbidden", "FieldValueInvalid", "FieldValueRequired")

@@ -16,8 +16,8 @@ from kubesim.api.cel.values import NONE, Optional
 from kubesim.api.crd.declared import Convert, converter
 from kubesim.api.crd.values import NO_PATH
 from kubesim.api.errors import FieldError
+from kubesim.types import Object
 
-Object = dict[str, Any]
 ROOT_METADATA = ("name", "generateName")
 MESSAGE_BYTES_MAX = 5 * 1024
 

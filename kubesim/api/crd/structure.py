@@ -11,8 +11,8 @@ from kubesim.api import field
 from kubesim.api.crd import go_schema, rule_checks, values
 from kubesim.api.errors import FieldError
 from kubesim.api.go_regexp import BadPattern, compile_pattern
+from kubesim.types import Object
 
-Object = dict[str, Any]
 ROOT, ITEM, FIELD = "at the root", "for specified array items", "for specified object fields"
 SELF_FIELDS = ("apiVersion", "kind", "metadata")  # of every object: their defaults are not a definition's to give
 TYPES = ("array", "boolean", "integer", "number", "object", "string")

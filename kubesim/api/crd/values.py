@@ -17,8 +17,8 @@ from kubesim.api import errors, field
 from kubesim.api.errors import FieldError
 from kubesim.api.go_regexp import compile_pattern
 from kubesim.kernel.time import parse_duration, parse_time
+from kubesim.types import Object
 
-Object = dict[str, Any]
 NO_PATH = "<nil>"
 MISSING: Any = object()
 ERRORS_MAX = 100

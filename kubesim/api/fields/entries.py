@@ -14,8 +14,8 @@ from kubesim.api.errors import ApiError
 from kubesim.api.field import quote
 from kubesim.api.fields.ownership import Claim, Claims
 from kubesim.api.fields.paths import SETS_MAX, Path, Paths, from_fields, shown, to_fields
+from kubesim.types import Object
 
-Object = dict[str, Any]
 APPLY, UPDATE = "Apply", "Update"
 UPDATERS_MAX = 10
 ANCIENT = "ancient-changes"

@@ -7,13 +7,12 @@ it said before and says no more is removed, if nobody else owns it.
 Upstream: structured-merge-diff/v6/merge/update.go. All versions of a kind share one schema here, so nothing is converted.
 """
 
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from kubesim.api.fields.paths import NOTHING, Path, Paths, set_order, without
 from kubesim.api.fields.typed import compare, equal, field_set, merge, remove, with_named_fields
 from kubesim.api.schema import Field
-
-Object = dict[str, Any]
+from kubesim.types import Object
 
 
 class Claim(NamedTuple):

@@ -11,9 +11,10 @@ from typing import Any
 
 import orjson
 
+from kubesim.types import Object
+
 Path = tuple[str, ...]
 Paths = frozenset[Path]
-Object = dict[str, Any]
 DEPTH_MAX = 100
 SETS_MAX = 1024  # remembered in their other form
 NOTHING: Paths = frozenset()

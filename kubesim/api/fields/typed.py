@@ -15,8 +15,8 @@ import orjson
 from kubesim.api.fields.paths import Path, Paths, field, key_element, shown, value_element
 from kubesim.api.patch.go_text import go_text
 from kubesim.api.schema import Field, definition
+from kubesim.types import Object
 
-Object = dict[str, Any]
 ANY = Field("*")
 MISSING: Any = object()
 KEY_DEFAULTS = {"protocol": "TCP", "name": ""}  # of list keys that upstream's schema gives a default

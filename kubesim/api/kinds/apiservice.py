@@ -4,7 +4,6 @@ One without a Service stands for a group that the server serves itself: it is av
 """
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import field, names
 from kubesim.api.conditions import get_condition
@@ -14,8 +13,8 @@ from kubesim.api.kinds.parts.checks import text_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.shape import change, changed_spec, fill, get_in, keep_all_but_status, keep_status
+from kubesim.types import Object
 
-Object = dict[str, Any]
 GROUP_PRIORITY_MAX, VERSION_PRIORITY_MAX = 20000, 1000
 LOCAL = {"type": "Available", "status": "True", "reason": "Local", "message": "Local APIServices are always available"}
 

@@ -6,7 +6,6 @@ Who asks is written by the admission plugin CertificateRequester, from the reque
 import base64
 import re
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
@@ -17,8 +16,8 @@ from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.shape import get_in, keep_all_but_status, without_status
 from kubesim.api.kinds.parts.table import human_duration
+from kubesim.types import Object
 
-Object = dict[str, Any]
 USAGES = (
     "any", "cert sign", "client auth", "code signing", "content commitment", "crl sign", "data encipherment", "decipher only",
     "digital signature", "email protection", "encipher only", "ipsec end system", "ipsec tunnel", "ipsec user", "key agreement",

@@ -1,15 +1,14 @@
 """ConfigMap: strings and bytes by key, at most 1 MiB; immutable when it says so. Upstream: ValidateConfigMap."""
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
+from kubesim.types import Object
 
-Object = dict[str, Any]
 SIZE_MAX = 1024 * 1024
 
 

@@ -13,8 +13,7 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from kubesim.api.errors import FieldError
-
-Object = dict[str, Any]
+from kubesim.types import Object
 
 
 class Column(NamedTuple):

@@ -1,7 +1,6 @@
 """ControllerRevision: a numbered snapshot of a workload's template that never changes. Upstream: ValidateControllerRevision."""
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
@@ -12,8 +11,7 @@ from kubesim.api.kinds.parts.metadata import IMMUTABLE, metadata_errors, metadat
 from kubesim.api.kinds.parts.table import NONE
 from kubesim.api.meta import controller_of
 from kubesim.api.verbatim import text_of
-
-Object = dict[str, Any]
+from kubesim.types import Object
 
 
 def _validate(revision: Object) -> Sequence[FieldError]:

@@ -2,7 +2,6 @@
 
 import re
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import field, zones
 from kubesim.api.errors import FieldError
@@ -15,8 +14,8 @@ from kubesim.api.kinds.parts.job_spec import default_job_parts, job_spec_errors
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.shape import change, changed_spec, empty_status, fill, get_in, keep_all_but_status, keep_status
 from kubesim.api.kinds.parts.table import NONE
+from kubesim.types import Object
 
-Object = dict[str, Any]
 POLICIES = ("Allow", "Forbid", "Replace")
 NAME_SIZE_MAX = 52  # a Job's name gets eleven characters more
 _SPEC = {"concurrencyPolicy": "Allow", "suspend": False, "successfulJobsHistoryLimit": 3, "failedJobsHistoryLimit": 1}

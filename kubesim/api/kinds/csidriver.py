@@ -1,7 +1,6 @@
 """CSIDriver. Upstream: pkg/apis/storage/{validation/validation.go,v1/defaults.go}, pkg/registry/storage/csidriver/strategy.go."""
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
@@ -11,8 +10,8 @@ from kubesim.api.kinds.parts.checks import DRIVER_NAME_SIZE_MAX, choice_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.shape import changed_spec, fill, get_in
+from kubesim.types import Object
 
-Object = dict[str, Any]
 PERIOD_SECONDS_MIN = 10
 _DEFAULTS = {
     "attachRequired": True,

@@ -1,7 +1,6 @@
 """CSINode. Upstream: pkg/apis/storage/validation/validation.go."""
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
@@ -12,8 +11,8 @@ from kubesim.api.kinds.parts.checks import driver_name_errors, text_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.metadata import IMMUTABLE, metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.shape import get_in
+from kubesim.types import Object
 
-Object = dict[str, Any]
 ID_BYTES_MAX = 192
 
 

@@ -1,7 +1,6 @@
 """CSIStorageCapacity. Upstream: pkg/apis/storage/validation/validation.go."""
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import field, names, quantity
 from kubesim.api.errors import FieldError
@@ -10,8 +9,7 @@ from kubesim.api.kinds.parts.checks import text_errors
 from kubesim.api.kinds.parts.columns import NAME_AND_AGE
 from kubesim.api.kinds.parts.label_selector import label_selector_errors
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
-
-Object = dict[str, Any]
+from kubesim.types import Object
 
 
 def _validate(capacity: Object) -> Sequence[FieldError]:

@@ -17,8 +17,8 @@ from kubesim.api.kinds.parts.columns import NAME_AND_AGE
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.shape import keep_all_but_status
 from kubesim.api.kinds.parts.webhook_clients import client_errors
+from kubesim.types import Object
 
-Object = dict[str, Any]
 APPROVED = "api-approved.kubernetes.io"
 APPROVAL_TEXT = f'protected groups must have approval annotation "{APPROVED}", see https://github.com/kubernetes/enhancements/pull/1111'
 COLUMN_TYPES = ("boolean", "date", "integer", "number", "string")

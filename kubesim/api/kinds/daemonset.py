@@ -4,7 +4,6 @@ The generation of the template lives on as an annotation, as the conversion to a
 """
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
@@ -17,8 +16,8 @@ from kubesim.api.kinds.parts.pod_spec import default_template
 from kubesim.api.kinds.parts.shape import change, changed_spec, fill, get_in, keep_all_but_status, keep_status
 from kubesim.api.kinds.parts.table import labels_text
 from kubesim.api.kinds.parts.workload import collision_errors, selector_errors, status_count_errors, template_errors
+from kubesim.types import Object
 
-Object = dict[str, Any]
 ROLLING_UPDATE, ON_DELETE = "RollingUpdate", "OnDelete"
 TEMPLATE_GENERATION = "deprecated.daemonset.template.generation"
 _STATUS = {"currentNumberScheduled": 0, "numberMisscheduled": 0, "desiredNumberScheduled": 0, "numberReady": 0}

@@ -1,7 +1,6 @@
 """Deployment. Upstream: pkg/registry/apps/deployment/strategy.go, ValidateDeployment in pkg/apis/apps/validation."""
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
@@ -13,8 +12,8 @@ from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, 
 from kubesim.api.kinds.parts.pod_spec import default_template
 from kubesim.api.kinds.parts.shape import change, changed_spec, empty_status, fill, get_in, keep_all_but_status, keep_status, put, without
 from kubesim.api.kinds.parts.workload import available_errors, collision_errors, selector_errors, status_count_errors, template_errors
+from kubesim.types import Object
 
-Object = dict[str, Any]
 ROLLING_UPDATE, RECREATE = "RollingUpdate", "Recreate"
 _SPEC = {"replicas": 1, "strategy": {}, "revisionHistoryLimit": 10, "progressDeadlineSeconds": 600}
 _ROLLING = {"maxUnavailable": "25%", "maxSurge": "25%"}

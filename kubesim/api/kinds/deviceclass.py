@@ -1,15 +1,13 @@
 """DeviceClass. Upstream: pkg/apis/resource/validation/validation.go."""
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Kind
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.device_rules import configuration_errors, each_errors, selector_errors
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
-
-Object = dict[str, Any]
+from kubesim.types import Object
 
 
 def _validate(class_: Object) -> Sequence[FieldError]:

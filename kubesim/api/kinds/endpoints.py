@@ -1,7 +1,6 @@
 """Endpoints: the older form of EndpointSlices. Upstream: pkg/apis/core/v1/defaults.go, ValidateEndpoints."""
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
@@ -12,8 +11,8 @@ from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_er
 from kubesim.api.kinds.parts.shape import change_each, fill
 from kubesim.api.kinds.parts.table import NONE
 from kubesim.api.memo import IdentityMemo
+from kubesim.types import Object
 
-Object = dict[str, Any]
 SHOWN_MAX = 3
 JUDGED_MAX = 32_768
 

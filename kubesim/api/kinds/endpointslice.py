@@ -12,8 +12,8 @@ from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.shape import change, change_each, each, fill, without
 from kubesim.api.memo import IdentityMemo
+from kubesim.types import Object
 
-Object = dict[str, Any]
 ADDRESS_TYPES = ("FQDN", "IPv4", "IPv6")
 ENDPOINTS_MAX, ADDRESSES_MAX, PORTS_MAX = 1000, 100, 20000
 JUDGED_MAX = 32_768

@@ -15,8 +15,8 @@ from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_er
 from kubesim.api.kinds.parts.shape import fill, get_in
 from kubesim.api.kinds.parts.table import UNKNOWN, human_duration
 from kubesim.kernel.time import parse_time
+from kubesim.types import Object
 
-Object = dict[str, Any]
 _DEFAULTS: Object = {
     "source": {},
     "firstTimestamp": None,

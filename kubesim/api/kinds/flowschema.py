@@ -1,7 +1,6 @@
 """FlowSchema. Upstream: pkg/apis/flowcontrol/validation/validation.go, pkg/apis/flowcontrol/v1/defaults.go."""
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
@@ -13,8 +12,8 @@ from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.flow_rules import condition_type_errors, flow_rule_errors
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.shape import changed_spec, get_in, keep_all_but_bare_status, keep_status, without_status
+from kubesim.types import Object
 
-Object = dict[str, Any]
 PRECEDENCE_MAX = 10000
 METHODS = ("ByNamespace", "ByUser")
 EXEMPT = "exempt"

@@ -1,7 +1,6 @@
 """HorizontalPodAutoscaler, stored as autoscaling/v2. Upstream: pkg/apis/autoscaling/{v2/defaults,validation/validation}.go."""
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import field, names, quantity
 from kubesim.api.errors import FieldError
@@ -12,8 +11,8 @@ from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.resource_validation import container_name_errors
 from kubesim.api.kinds.parts.shape import change, changed_spec, fill, get_in, keep_all_but_status, keep_status
+from kubesim.types import Object
 
-Object = dict[str, Any]
 _METRIC = {"type": "Resource", "resource": {"name": "cpu", "target": {"type": "Utilization", "averageUtilization": 80}}}
 _SCALE_UP = {
     "stabilizationWindowSeconds": 0,

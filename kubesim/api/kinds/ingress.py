@@ -1,7 +1,6 @@
 """Ingress. Upstream: pkg/apis/networking/validation/validation.go, pkg/registry/networking/ingress/strategy.go."""
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
@@ -11,8 +10,8 @@ from kubesim.api.kinds.parts.checks import choice_errors, text_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.shape import get_in, keep_all_but_status, keep_status, without_status
+from kubesim.types import Object
 
-Object = dict[str, Any]
 CLASS_ANNOTATION = "kubernetes.io/ingress.class"
 HOSTS_SHOWN_MAX = 3
 PATH_TYPES = ("Exact", "ImplementationSpecific", "Prefix")
@@ -35,8 +34,6 @@ def _validate(ingress: Object) -> Sequence[FieldError]:
     if spec.get("ingressClassName") is not None:
         wrong += text_errors(spec["ingressClassName"], "spec.ingressClassName", names.check_dns_subdomain)
     return wrong
-
-
 
 
 def _validate_create(ingress: Object) -> Sequence[FieldError]:

@@ -1,7 +1,6 @@
 """IngressClass. Upstream: pkg/apis/networking/validation/validation.go, pkg/apis/networking/v1/defaults.go."""
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
@@ -12,8 +11,8 @@ from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.shape import change, fill, get_in
 from kubesim.api.meta import annotations_of
+from kubesim.types import Object
 
-Object = dict[str, Any]
 CONTROLLER_SIZE_MAX = 250
 DEFAULT_ANNOTATION = "ingressclass.kubernetes.io/is-default-class"
 

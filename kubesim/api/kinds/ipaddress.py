@@ -2,7 +2,6 @@
 
 import ipaddress
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
@@ -12,8 +11,7 @@ from kubesim.api.kinds.parts.columns import NAME
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.shape import get_in
 from kubesim.api.kinds.parts.table import age_cell
-
-Object = dict[str, Any]
+from kubesim.types import Object
 
 
 def check_canonical_ip(text: str) -> list[str]:

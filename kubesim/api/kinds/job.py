@@ -1,7 +1,6 @@
 """Job: the server makes its selector and labels from its uid. Upstream: pkg/registry/batch/job/strategy.go."""
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import field, names, selectors
 from kubesim.api.conditions import is_true
@@ -17,8 +16,8 @@ from kubesim.api.kinds.parts.shape import changed_spec, empty_status, get_in, ke
 from kubesim.api.kinds.parts.table import human_duration
 from kubesim.api.kinds.parts.workload import selector_matches_template_errors
 from kubesim.kernel.time import parse_time
+from kubesim.types import Object
 
-Object = dict[str, Any]
 CONTROLLER_UID, JOB_NAME = "batch.kubernetes.io/controller-uid", "batch.kubernetes.io/job-name"
 
 

@@ -1,7 +1,6 @@
 """Lease: who holds something, renewed when. Upstream: pkg/apis/coordination/validation/validation.go."""
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
@@ -9,8 +8,7 @@ from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.cells import at
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors, not_negative_errors
-
-Object = dict[str, Any]
+from kubesim.types import Object
 
 
 def _dropped(lease: Object) -> Object:

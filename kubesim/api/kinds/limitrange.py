@@ -1,7 +1,6 @@
 """LimitRange. Upstream: SetDefaults_LimitRangeItem in pkg/apis/core/v1/defaults.go, ValidateLimitRange."""
 
 from collections.abc import Mapping, Sequence
-from typing import Any
 
 from kubesim.api import field, names, quantity
 from kubesim.api.errors import FieldError
@@ -12,8 +11,8 @@ from kubesim.api.kinds.parts.containers import canonical_amounts
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.resource_validation import container_name_errors, may_overcommit, resource_name_errors
 from kubesim.api.kinds.parts.shape import change, change_each, changed_spec, fill
+from kubesim.types import Object
 
-Object = dict[str, Any]
 CONTAINER, POD, CLAIM = "Container", "Pod", "PersistentVolumeClaim"
 _AMOUNTS = ("max", "min", "default", "defaultRequest", "maxLimitRequestRatio")
 

@@ -1,7 +1,6 @@
 """MutatingAdmissionPolicy. Upstream: pkg/apis/admissionregistration/validation and its defaults."""
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
@@ -14,8 +13,8 @@ from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.metadata import metadata_update_errors
 from kubesim.api.kinds.parts.policy_expressions import APPLIED, PATCHES, Environment, mutation_errors
 from kubesim.api.kinds.parts.shape import changed_spec, fill
+from kubesim.types import Object
 
-Object = dict[str, Any]
 _PATCHES = {"ApplyConfiguration": ("applyConfiguration", APPLIED), "JSONPatch": ("jsonPatch", PATCHES)}
 
 

@@ -1,15 +1,13 @@
 """MutatingAdmissionPolicyBinding. Upstream: pkg/apis/admissionregistration/validation/validation.go and its defaults."""
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Kind
 from kubesim.api.kinds.parts.admission_policies import BINDING_COLUMNS, binding_errors, default_binding, operation_errors
 from kubesim.api.kinds.parts.metadata import metadata_update_errors
 from kubesim.api.kinds.parts.shape import get_in
-
-Object = dict[str, Any]
+from kubesim.types import Object
 
 
 def _validate(binding: Object) -> Sequence[FieldError]:

@@ -1,13 +1,11 @@
 """MutatingWebhookConfiguration. Upstream: pkg/apis/admissionregistration/validation/validation.go and its defaults."""
 
-from typing import Any
 
 from kubesim.api.kinds.contract import Kind
 from kubesim.api.kinds.parts.metadata import metadata_update_errors
 from kubesim.api.kinds.parts.shape import change_each, fill
 from kubesim.api.kinds.parts.webhooks import COLUMNS, configuration_errors, default_webhook
-
-Object = dict[str, Any]
+from kubesim.types import Object
 
 
 def _default(configuration: Object) -> Object:

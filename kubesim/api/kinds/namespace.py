@@ -4,7 +4,6 @@ Upstream: pkg/registry/core/namespace/strategy.go, pkg/apis/core/v1/defaults.go.
 """
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
@@ -12,8 +11,8 @@ from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.shape import get_in, keep_all_but_status, put
+from kubesim.types import Object
 
-Object = dict[str, Any]
 FINALIZER = "kubernetes"
 NAME_LABEL = "kubernetes.io/metadata.name"
 

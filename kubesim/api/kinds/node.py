@@ -15,8 +15,8 @@ from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_er
 from kubesim.api.kinds.parts.shape import change, fill, get_in, keep_all_but_status, keep_status
 from kubesim.api.kinds.parts.table import NONE, UNKNOWN
 from kubesim.api.memo import IdentityMemo
+from kubesim.types import Object
 
-Object = dict[str, Any]
 EFFECTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")
 _INFO = (
     "machineID",

@@ -2,7 +2,6 @@
 
 from collections.abc import Sequence
 from posixpath import normpath
-from typing import Any
 
 from kubesim.api import field, names, quantity
 from kubesim.api.errors import FieldError
@@ -17,8 +16,8 @@ from kubesim.api.kinds.parts.metadata import IMMUTABLE, immutable_errors, metada
 from kubesim.api.kinds.parts.placement_validation import node_selector_errors
 from kubesim.api.kinds.parts.shape import change, changed_spec, fill, get_in, keep_all_but_status, keep_status
 from kubesim.api.kinds.parts.volume_sources import sources_errors
+from kubesim.types import Object
 
-Object = dict[str, Any]
 RECLAIM_POLICIES = ("Delete", "Recycle", "Retain")
 _SPEC = {"persistentVolumeReclaimPolicy": "Retain", "volumeMode": "Filesystem"}
 SOURCES = (  # in upstream's order

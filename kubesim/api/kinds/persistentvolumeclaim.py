@@ -1,7 +1,6 @@
 """PersistentVolumeClaim. Upstream: pkg/registry/core/persistentvolumeclaim/strategy.go, ValidatePersistentVolumeClaim."""
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import field, quantity
 from kubesim.api.errors import FieldError
@@ -12,8 +11,8 @@ from kubesim.api.kinds.parts.claim import claim_spec_errors, class_cell, default
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.shape import get_in, keep_all_but_status, keep_status, without
+from kubesim.types import Object
 
-Object = dict[str, Any]
 _SOURCES = (("", "PersistentVolumeClaim"), ("snapshot.storage.k8s.io", "VolumeSnapshot"))
 _FORBIDDEN = "spec is immutable after creation except resources.requests and volumeAttributesClassName for bound claims"
 

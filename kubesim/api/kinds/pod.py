@@ -21,8 +21,7 @@ from kubesim.api.kinds.parts.pod_update import spec_update_errors
 from kubesim.api.kinds.parts.pod_validation import own_field_errors, pod_only_errors, pod_spec_errors
 from kubesim.api.kinds.parts.shape import get_in, keep_all_but_status, keep_status
 from kubesim.api.memo import IdentityMemo
-
-Object = dict[str, Any]
+from kubesim.types import Object
 
 _GATED = {
     "type": "PodScheduled",

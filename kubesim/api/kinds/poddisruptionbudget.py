@@ -14,8 +14,8 @@ from kubesim.api.kinds.parts.counts import int_or_percent_errors, not_above_all_
 from kubesim.api.kinds.parts.label_selector import label_selector_errors
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.shape import get_in, keep_all_but_status, keep_status
+from kubesim.types import Object
 
-Object = dict[str, Any]
 _COUNTS = ("disruptionsAllowed", "currentHealthy", "desiredHealthy", "expectedPods")
 
 

@@ -1,7 +1,6 @@
 """PodTemplate: a Pod template on its own."""
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
@@ -11,8 +10,7 @@ from kubesim.api.kinds.parts.pod_spec import default_template
 from kubesim.api.kinds.parts.shape import change, get_in
 from kubesim.api.kinds.parts.table import labels_text
 from kubesim.api.kinds.parts.workload import pod_template_errors
-
-Object = dict[str, Any]
+from kubesim.types import Object
 
 
 def _default(template: Object) -> Object:

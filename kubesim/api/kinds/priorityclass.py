@@ -4,7 +4,6 @@ Upstream: pkg/apis/scheduling/validation/validation.go.
 """
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
@@ -12,8 +11,8 @@ from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.shape import fill
+from kubesim.types import Object
 
-Object = dict[str, Any]
 USER_PRIORITY_MAX = 1_000_000_000
 SYSTEM_PREFIX = "system-"
 SYSTEM_CLASSES = {"system-node-critical": 2_000_001_000, "system-cluster-critical": 2_000_000_000}

@@ -2,7 +2,6 @@
 
 import math
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
@@ -13,8 +12,8 @@ from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.flow_rules import condition_type_errors
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.shape import change, changed_spec, fill, keep_all_but_bare_status, keep_status, without_status
+from kubesim.types import Object
 
-Object = dict[str, Any]
 EXEMPT = "exempt"
 QUEUES_MAX, HASH_BITS = 10_000_000, 60
 _QUEUING = {"queues": 64, "handSize": 8, "queueLengthLimit": 50}

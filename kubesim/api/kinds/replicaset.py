@@ -1,7 +1,6 @@
 """ReplicaSet. Upstream: pkg/registry/apps/replicaset/strategy.go, ValidateReplicaSet in pkg/apis/apps/validation."""
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
@@ -11,8 +10,7 @@ from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, 
 from kubesim.api.kinds.parts.pod_spec import default_template
 from kubesim.api.kinds.parts.shape import change, changed_spec, fill, keep_all_but_status, keep_status
 from kubesim.api.kinds.parts.workload import replica_status_errors, selector_errors, template_errors
-
-Object = dict[str, Any]
+from kubesim.types import Object
 
 
 def _default_spec(spec: Object) -> Object:

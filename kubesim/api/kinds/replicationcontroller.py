@@ -1,7 +1,6 @@
 """ReplicationController: a ReplicaSet of older days, with a plain map as its selector. Upstream: ValidateReplicationController."""
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
@@ -13,8 +12,7 @@ from kubesim.api.kinds.parts.pod_spec import default_template
 from kubesim.api.kinds.parts.shape import change, changed_spec, fill, get_in, keep_all_but_status, keep_status
 from kubesim.api.kinds.parts.table import labels_text
 from kubesim.api.kinds.parts.workload import pod_template_errors, replica_status_errors, restart_policy_errors
-
-Object = dict[str, Any]
+from kubesim.types import Object
 
 
 def _default(controller: Object) -> Object:

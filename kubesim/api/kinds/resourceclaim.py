@@ -1,7 +1,6 @@
 """ResourceClaim. Upstream: pkg/apis/resource/validation/validation.go, pkg/registry/resource/resourceclaim/strategy.go."""
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import errors
 from kubesim.api.errors import FieldError
@@ -11,8 +10,7 @@ from kubesim.api.kinds.parts.devices import SPEC, default_spec, spec_errors
 from kubesim.api.kinds.parts.go_struct import go_text
 from kubesim.api.kinds.parts.metadata import IMMUTABLE, metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.shape import change, get_in, keep_all_but_bare_status, keep_status, without_status
-
-Object = dict[str, Any]
+from kubesim.types import Object
 
 
 def _validate(claim: Object) -> Sequence[FieldError]:

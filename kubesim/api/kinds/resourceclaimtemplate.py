@@ -1,7 +1,6 @@
 """ResourceClaimTemplate. Upstream: pkg/apis/resource/validation/validation.go."""
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import errors, names
 from kubesim.api.errors import FieldError
@@ -11,8 +10,7 @@ from kubesim.api.kinds.parts.devices import SPEC, default_spec, spec_errors
 from kubesim.api.kinds.parts.go_struct import go_values
 from kubesim.api.kinds.parts.metadata import IMMUTABLE, metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.shape import change, get_in
-
-Object = dict[str, Any]
+from kubesim.types import Object
 
 
 def _validate(template: Object) -> Sequence[FieldError]:

@@ -12,8 +12,8 @@ from kubesim.api.kinds.parts.containers import canonical_amounts
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.resource_validation import amount_errors, is_quota_resource, resource_name_errors
 from kubesim.api.kinds.parts.shape import change, changed_spec, empty_status, get_in, keep_all_but_status, keep_status
+from kubesim.types import Object
 
-Object = dict[str, Any]
 SCOPES = (
     "BestEffort",
     "CrossNamespacePodAffinity",

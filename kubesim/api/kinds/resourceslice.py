@@ -2,7 +2,6 @@
 
 import re
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
@@ -15,8 +14,8 @@ from kubesim.api.kinds.parts.device_rules import EFFECTS, each_errors, qualified
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.placement_validation import node_selector_errors
 from kubesim.api.kinds.parts.shape import get_in
+from kubesim.types import Object
 
-Object = dict[str, Any]
 DEVICES_MAX, PROPERTIES_MAX, TAINTS_MAX, VALUE_SIZE_MAX = 128, 32, 16, 64
 _PLACES = ("nodeName", "nodeSelector", "allNodes", "perDeviceNodeSelection")
 _NUMBER, _WORD = r"(0|[1-9]\d*)", r"(0|[1-9]\d*|\d*[a-zA-Z-][0-9a-zA-Z-]*)"

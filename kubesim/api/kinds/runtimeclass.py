@@ -1,7 +1,6 @@
 """RuntimeClass. Upstream: pkg/apis/node/validation/validation.go."""
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import names
 from kubesim.api.errors import FieldError
@@ -13,8 +12,7 @@ from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, 
 from kubesim.api.kinds.parts.placement_validation import toleration_errors
 from kubesim.api.kinds.parts.resource_validation import amount_errors
 from kubesim.api.kinds.parts.shape import get_in
-
-Object = dict[str, Any]
+from kubesim.types import Object
 
 
 def _validate(class_: Object) -> Sequence[FieldError]:

@@ -2,7 +2,6 @@
 
 import base64
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import field, json_text, names
 from kubesim.api.errors import FieldError
@@ -10,8 +9,8 @@ from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.shape import fill
+from kubesim.types import Object
 
-Object = dict[str, Any]
 SIZE_MAX = 1024 * 1024
 _KEYS = {
     "kubernetes.io/dockercfg": (".dockercfg",),

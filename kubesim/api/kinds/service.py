@@ -19,8 +19,8 @@ from kubesim.api.kinds.parts.service_validation import (
 )
 from kubesim.api.kinds.parts.shape import change, change_each, changed_spec, each, fill, get_in, keep_all_but_status, keep_status, without
 from kubesim.api.kinds.parts.table import NONE, labels_text
+from kubesim.types import Object
 
-Object = dict[str, Any]
 CLUSTER_IP, NODE_PORT, LOAD_BALANCER, EXTERNAL_NAME = "ClusterIP", "NodePort", "LoadBalancer", "ExternalName"
 _AFFINITY_SECONDS = 10800
 

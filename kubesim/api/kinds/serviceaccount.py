@@ -1,13 +1,11 @@
 """ServiceAccount: a name for Pods to act under."""
 
-from typing import Any
 
 from kubesim.api.kinds.contract import Kind
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.shape import change_each
-
-Object = dict[str, Any]
+from kubesim.types import Object
 
 
 def _prepare(account: Object) -> Object:

@@ -2,7 +2,6 @@
 
 from collections.abc import Sequence
 from ipaddress import ip_network
-from typing import Any
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
@@ -11,8 +10,8 @@ from kubesim.api.kinds.parts.checks import text_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.shape import get_in, keep_all_but_status, keep_status, without_status
+from kubesim.types import Object
 
-Object = dict[str, Any]
 CIDRS_MAX = 2
 
 

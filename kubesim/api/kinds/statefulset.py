@@ -1,7 +1,6 @@
 """StatefulSet. Upstream: pkg/registry/apps/statefulset/strategy.go, ValidateStatefulSet in pkg/apis/apps/validation."""
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
@@ -16,8 +15,8 @@ from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_er
 from kubesim.api.kinds.parts.pod_spec import default_template
 from kubesim.api.kinds.parts.shape import change, change_each, changed_spec, fill, get_in, keep_all_but_status, keep_status, without
 from kubesim.api.kinds.parts.workload import available_errors, collision_errors, selector_errors, status_count_errors, template_errors
+from kubesim.types import Object
 
-Object = dict[str, Any]
 ROLLING_UPDATE, ON_DELETE = "RollingUpdate", "OnDelete"
 ORDERED_READY, PARALLEL = "OrderedReady", "Parallel"
 _SPEC = {"replicas": 1, "podManagementPolicy": ORDERED_READY, "revisionHistoryLimit": 10, "updateStrategy": {}}

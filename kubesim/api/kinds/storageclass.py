@@ -1,7 +1,6 @@
 """StorageClass. Upstream: pkg/apis/storage/validation/validation.go, pkg/apis/storage/v1/defaults.go."""
 
 from collections.abc import Iterable, Sequence
-from typing import Any
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
@@ -12,8 +11,8 @@ from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.shape import fill
 from kubesim.api.meta import annotations_of
+from kubesim.types import Object
 
-Object = dict[str, Any]
 PARAMETERS_MAX, PARAMETERS_BYTES_MAX = 512, 256 * 1024
 DEFAULT_MARKS = ("storageclass.kubernetes.io/is-default-class", "storageclass.beta.kubernetes.io/is-default-class")
 _FORBIDDEN = "updates to {} are forbidden."

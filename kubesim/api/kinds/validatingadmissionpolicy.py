@@ -1,7 +1,6 @@
 """ValidatingAdmissionPolicy. Upstream: pkg/apis/admissionregistration/validation and its defaults."""
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
@@ -14,8 +13,8 @@ from kubesim.api.kinds.parts.condition_list import condition_list_errors
 from kubesim.api.kinds.parts.metadata import metadata_update_errors
 from kubesim.api.kinds.parts.policy_expressions import annotation_errors, validation_errors
 from kubesim.api.kinds.parts.shape import changed_spec, keep_all_but_bare_status, keep_status, without_status
+from kubesim.types import Object
 
-Object = dict[str, Any]
 ANNOTATIONS_MAX = 20
 _NOTHING_DONE = "validations or auditAnnotations must contain at least one item"
 

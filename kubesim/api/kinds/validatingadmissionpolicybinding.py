@@ -1,7 +1,6 @@
 """ValidatingAdmissionPolicyBinding. Upstream: pkg/apis/admissionregistration/validation/validation.go and its defaults."""
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
@@ -10,8 +9,7 @@ from kubesim.api.kinds.parts.admission_policies import BINDING_COLUMNS, binding_
 from kubesim.api.kinds.parts.checks import choice_errors
 from kubesim.api.kinds.parts.metadata import metadata_update_errors
 from kubesim.api.kinds.parts.shape import get_in
-
-Object = dict[str, Any]
+from kubesim.types import Object
 
 
 def _validate(binding: Object) -> Sequence[FieldError]:

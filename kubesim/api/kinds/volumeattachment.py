@@ -1,7 +1,6 @@
 """VolumeAttachment. Upstream: pkg/apis/storage/validation/validation.go, pkg/registry/storage/volumeattachment/strategy.go."""
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import errors, field, names
 from kubesim.api.errors import FieldError
@@ -12,8 +11,8 @@ from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.go_struct import Member, go_text
 from kubesim.api.kinds.parts.metadata import IMMUTABLE, metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.shape import get_in, keep_all_but_bare_status, keep_status
+from kubesim.types import Object
 
-Object = dict[str, Any]
 MESSAGE_SIZE_MAX = 1024
 _SOURCE = (Member("persistentVolumeName", "PersistentVolumeName", None), Member("inlineVolumeSpec", "InlineVolumeSpec", None))
 _SPEC = (Member("attacher", "Attacher"), Member("source", "Source", {}, _SOURCE), Member("nodeName", "NodeName"))

@@ -1,7 +1,6 @@
 """VolumeAttributesClass. Upstream: pkg/apis/storage/validation/validation.go."""
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
@@ -10,8 +9,7 @@ from kubesim.api.kinds.parts.cells import at
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
 from kubesim.api.kinds.storageclass import parameter_errors, provisioner_errors
-
-Object = dict[str, Any]
+from kubesim.types import Object
 
 
 def _validate(class_: Object) -> Sequence[FieldError]:

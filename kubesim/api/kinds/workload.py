@@ -4,7 +4,6 @@ Upstream: pkg/apis/scheduling/{types.go,validation}, pkg/registry/scheduling/wor
 """
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
@@ -12,8 +11,8 @@ from kubesim.api.kinds.contract import Kind
 from kubesim.api.kinds.parts.columns import NAME_AND_AGE
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
 from kubesim.api.kinds.podgroup import GATE, policy_errors
+from kubesim.types import Object
 
-Object = dict[str, Any]
 TEMPLATES_MAX = 8
 
 

@@ -9,8 +9,8 @@ from typing import Any
 
 from kubesim.api.errors import bad_request, too_large, unprocessable
 from kubesim.api.patch.go_text import json_kind
+from kubesim.types import Object
 
-Object = dict[str, Any]
 OPERATIONS_MAX = 10_000
 _MISSING = object()
 

@@ -4,8 +4,7 @@ from typing import Any
 
 from kubesim.api.errors import ApiError, bad_request
 from kubesim.api.patch.go_text import json_kind
-
-Object = dict[str, Any]
+from kubesim.types import Object
 
 
 def apply_merge_patch(obj: Object, patch: Any) -> Object:

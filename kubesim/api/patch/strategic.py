@@ -20,8 +20,8 @@ from typing import Any
 from kubesim.api.errors import ApiError, bad_request, internal, unprocessable
 from kubesim.api.patch.go_text import go_text, json_kind
 from kubesim.api.schema import Field, definition
+from kubesim.types import Object
 
-Object = dict[str, Any]
 DIRECTIVE = "$patch"
 RETAIN_KEYS = "$retainKeys"
 ORDER_PREFIX = "$setElementOrder"

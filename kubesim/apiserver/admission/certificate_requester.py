@@ -4,7 +4,8 @@ Upstream does this in the strategy (pkg/registry/certificates/certificates/strat
 plugins do.
 """
 
-from kubesim.apiserver.admission.contract import CREATE, Attributes, Object, Plugin, Policy
+from kubesim.apiserver.admission.contract import CREATE, Attributes, Plugin, Policy
+from kubesim.types import Object
 
 FIELDS = ("username", "uid", "groups", "extra")
 

@@ -11,7 +11,8 @@ from typing import Any
 
 from kubesim.api.kinds.parts.own_fields import joined, shared_part
 from kubesim.api.memo import make_room
-from kubesim.apiserver.admission.contract import CREATE, Attributes, Object, Plugin, Policy
+from kubesim.apiserver.admission.contract import CREATE, Attributes, Plugin, Policy
+from kubesim.types import Object
 
 TEMPLATES_MAX = 4096
 Runs = tuple[tuple[bool, tuple[Plugin, ...]], ...]

@@ -16,8 +16,8 @@ from typing import Any, Protocol
 from kubesim.api.errors import ApiError, forbidden
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
+from kubesim.types import Object
 
-Object = dict[str, Any]
 CREATE, UPDATE, DELETE = "CREATE", "UPDATE", "DELETE"
 
 

@@ -4,7 +4,8 @@ Upstream: plugin/pkg/admission/network/defaultingressclass/admission.go.
 """
 
 from kubesim.api.meta import annotations_of
-from kubesim.apiserver.admission.contract import CREATE, Attributes, Object, Plugin, Policy
+from kubesim.apiserver.admission.contract import CREATE, Attributes, Plugin, Policy
+from kubesim.types import Object
 
 CLASSES = "ingressclasses.networking.k8s.io"
 MARK = "ingressclass.kubernetes.io/is-default-class"

@@ -5,7 +5,8 @@ Upstream: plugin/pkg/admission/storage/storageclass/setdefault/admission.go.
 
 from kubesim.api.kinds.storageclass import default_of
 from kubesim.api.meta import annotations_of
-from kubesim.apiserver.admission.contract import CREATE, Attributes, Object, Plugin, Policy
+from kubesim.apiserver.admission.contract import CREATE, Attributes, Plugin, Policy
+from kubesim.types import Object
 
 CLASSES = "storageclasses.storage.k8s.io"
 CLASS_OF_OLD = "volume.beta.kubernetes.io/storage-class"

@@ -3,7 +3,8 @@
 Upstream: plugin/pkg/admission/defaulttolerationseconds/admission.go.
 """
 
-from kubesim.apiserver.admission.contract import CREATE, UPDATE, Attributes, Object, Plugin, Policy
+from kubesim.apiserver.admission.contract import CREATE, UPDATE, Attributes, Plugin, Policy
+from kubesim.types import Object
 
 TOLERATION_SECONDS = 300
 KEYS = ("node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable")

@@ -8,7 +8,8 @@ from typing import Any
 
 from kubesim.api import quantity
 from kubesim.api.resources import CPU, MEMORY, container_requests
-from kubesim.apiserver.admission.contract import CREATE, UPDATE, Attributes, Object, Plugin, Policy, refuse
+from kubesim.apiserver.admission.contract import CREATE, UPDATE, Attributes, Plugin, Policy, refuse
+from kubesim.types import Object
 
 ANNOTATION = "kubernetes.io/limit-ranger"
 CLAIMS, RESIZE = "persistentvolumeclaims", "resize"

@@ -4,7 +4,8 @@ Upstream: apiserver/pkg/admission/plugin/namespace/lifecycle/admission.go.
 """
 
 from kubesim.api.errors import not_found
-from kubesim.apiserver.admission.contract import CREATE, DELETE, Attributes, Object, Plugin, Policy, refuse
+from kubesim.apiserver.admission.contract import CREATE, DELETE, Attributes, Plugin, Policy, refuse
+from kubesim.types import Object
 
 IMMORTAL = ("default", "kube-system", "kube-public")
 

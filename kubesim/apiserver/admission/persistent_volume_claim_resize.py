@@ -4,7 +4,8 @@ Upstream: plugin/pkg/admission/storage/persistentvolume/resize/admission.go.
 """
 
 from kubesim.api import quantity
-from kubesim.apiserver.admission.contract import UPDATE, Attributes, Object, Plugin, Policy, refuse
+from kubesim.apiserver.admission.contract import UPDATE, Attributes, Plugin, Policy, refuse
+from kubesim.types import Object
 
 BETA_CLASS = "volume.beta.kubernetes.io/storage-class"
 UNSUPPORTED = "only dynamically provisioned pvc can be resized and the storageclass that provisions the pvc must support resize"

@@ -5,7 +5,8 @@ Upstream: plugin/pkg/admission/podresize/admission.go.
 
 from kubesim.api.errors import ApiError
 from kubesim.api.resources import node_amounts, pod_requests
-from kubesim.apiserver.admission.contract import Attributes, Object, Plugin, Policy, refuse
+from kubesim.apiserver.admission.contract import Attributes, Plugin, Policy, refuse
+from kubesim.types import Object
 
 
 def validate(attributes: Attributes, policy: Policy) -> None:

@@ -7,7 +7,8 @@ kept, and every version means the latest checks.
 from kubesim.api import field
 from kubesim.api.errors import FieldError, forbidden, invalid
 from kubesim.api.pod_security import LEVELS, PRIVILEGED, violations
-from kubesim.apiserver.admission.contract import CREATE, UPDATE, Attributes, Object, Plugin, Policy
+from kubesim.apiserver.admission.contract import CREATE, UPDATE, Attributes, Plugin, Policy
+from kubesim.types import Object
 
 PREFIX = "pod-security.kubernetes.io/"
 MODES = ("enforce", "audit", "warn")

@@ -5,7 +5,8 @@ Upstream: plugin/pkg/admission/priority/admission.go.
 """
 
 from kubesim.api.kinds.priorityclass import SYSTEM_CLASSES
-from kubesim.apiserver.admission.contract import CREATE, DELETE, UPDATE, Attributes, Object, Plugin, Policy, refuse
+from kubesim.apiserver.admission.contract import CREATE, DELETE, UPDATE, Attributes, Plugin, Policy, refuse
+from kubesim.types import Object
 
 CLASSES = "priorityclasses.scheduling.k8s.io"
 PREEMPT = "PreemptLowerPriority"

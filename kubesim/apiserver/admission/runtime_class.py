@@ -3,7 +3,8 @@
 Upstream: plugin/pkg/admission/runtimeclass/admission.go.
 """
 
-from kubesim.apiserver.admission.contract import CREATE, Attributes, Object, Plugin, Policy, refuse
+from kubesim.apiserver.admission.contract import CREATE, Attributes, Plugin, Policy, refuse
+from kubesim.types import Object
 
 CLASSES = "runtimeclasses.node.k8s.io"
 

@@ -4,7 +4,8 @@ Upstream: plugin/pkg/admission/serviceaccount/admission.go. The ``default`` acco
 controller that makes it, and no token volume is mounted (see the deviations in ARCHITECTURE.md).
 """
 
-from kubesim.apiserver.admission.contract import CREATE, Attributes, Object, Plugin, Policy, refuse
+from kubesim.apiserver.admission.contract import CREATE, Attributes, Plugin, Policy, refuse
+from kubesim.types import Object
 
 DEFAULT_NAME = "default"
 

@@ -6,7 +6,8 @@ there may be no controller that makes the account ``default``.
 
 from collections.abc import Iterator
 
-from kubesim.apiserver.admission.contract import CREATE, Attributes, Object, Plugin, Policy, refuse
+from kubesim.apiserver.admission.contract import CREATE, Attributes, Plugin, Policy, refuse
+from kubesim.types import Object
 
 MIRROR = "kubernetes.io/config.mirror"
 ENFORCE = "kubernetes.io/enforce-mountable-secrets"

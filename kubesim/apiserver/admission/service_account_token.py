@@ -9,8 +9,9 @@ from zlib import crc32
 
 import orjson
 
-from kubesim.apiserver.admission.contract import CREATE, Attributes, Object, Plugin, Policy
+from kubesim.apiserver.admission.contract import CREATE, Attributes, Plugin, Policy
 from kubesim.kernel.rng import SUFFIX_ALPHABET
+from kubesim.types import Object
 
 MOUNT_PATH = "/var/run/secrets/kubernetes.io/serviceaccount"
 EXPIRATION_SECONDS = 3607

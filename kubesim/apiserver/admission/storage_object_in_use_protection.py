@@ -3,7 +3,8 @@
 Upstream: plugin/pkg/admission/storage/storageobjectinuseprotection/admission.go.
 """
 
-from kubesim.apiserver.admission.contract import CREATE, Attributes, Object, Plugin, Policy
+from kubesim.apiserver.admission.contract import CREATE, Attributes, Plugin, Policy
+from kubesim.types import Object
 
 FINALIZERS = {
     "persistentvolumeclaims": "kubernetes.io/pvc-protection",

@@ -3,7 +3,8 @@
 Upstream: plugin/pkg/admission/nodetaint/admission.go.
 """
 
-from kubesim.apiserver.admission.contract import CREATE, Attributes, Object, Plugin, Policy
+from kubesim.apiserver.admission.contract import CREATE, Attributes, Plugin, Policy
+from kubesim.types import Object
 
 NOT_READY = {"key": "node.kubernetes.io/not-ready", "effect": "NoSchedule"}
 ALONE = [NOT_READY]  # most nodes bring none, and share this one

@@ -16,11 +16,11 @@ from kubesim.apiserver.dynamic.expressions import bindings_of
 from kubesim.apiserver.dynamic.invocations import Invocation, Policy, compiled, invocations
 from kubesim.apiserver.dynamic.operation import DELETE, Operation, user_of
 from kubesim.apiserver.registry import CONFIGURED
+from kubesim.types import Object
 
 if TYPE_CHECKING:
     from kubesim.apiserver.server import ApiServer
 
-Object = dict[str, Any]
 GROUP = "admissionregistration.k8s.io"
 VALIDATING_POLICIES, VALIDATING_BINDINGS = f"validatingadmissionpolicies.{GROUP}", f"validatingadmissionpolicybindings.{GROUP}"
 MUTATING_POLICIES, MUTATING_BINDINGS = f"mutatingadmissionpolicies.{GROUP}", f"mutatingadmissionpolicybindings.{GROUP}"

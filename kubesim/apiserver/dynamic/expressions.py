@@ -11,8 +11,8 @@ from typing import Any, NamedTuple
 from kubesim.api import cel
 from kubesim.api.cel.authorizer import Authorizer
 from kubesim.api.cel.charges import CONDITIONS_COST_MAX, Budget, OutOfBudget
+from kubesim.types import Object
 
-Object = dict[str, Any]
 NAMES = ("object", "oldObject", "request", "params", "namespaceObject", "authorizer", "variables")
 
 

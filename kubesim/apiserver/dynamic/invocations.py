@@ -12,11 +12,11 @@ from kubesim.apiserver.dynamic.expressions import Expression, expression
 from kubesim.apiserver.dynamic.matching import matched_version
 from kubesim.apiserver.dynamic.operation import Operation
 from kubesim.apiserver.registry import Resource
+from kubesim.types import Object
 
 if TYPE_CHECKING:
     from kubesim.apiserver.server import ApiServer
 
-Object = dict[str, Any]
 FAIL, IGNORE = "Fail", "Ignore"
 
 

@@ -9,8 +9,8 @@ from typing import Any
 from kubesim.api import selectors
 from kubesim.api.errors import not_found
 from kubesim.apiserver.dynamic.operation import DELETE, Operation
+from kubesim.types import Object
 
-Object = dict[str, Any]
 Namespaces = Callable[[str], Object | None]
 ALL = "*"
 

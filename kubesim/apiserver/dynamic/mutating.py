@@ -16,8 +16,8 @@ from kubesim.api.schema import Field
 from kubesim.apiserver.dynamic.expressions import Expression, conditions_hold, expression, with_variables
 from kubesim.apiserver.dynamic.invocations import Invocation
 from kubesim.apiserver.dynamic.operation import Operation
+from kubesim.types import Object
 
-Object = dict[str, Any]
 APPLY, JSON = "ApplyConfiguration", "JSONPatch"
 OBJECT = "Object"
 

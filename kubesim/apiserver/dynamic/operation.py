@@ -9,8 +9,8 @@ from typing import Any, NamedTuple
 from kubesim.api.always import complete
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
+from kubesim.types import Object
 
-Object = dict[str, Any]
 CREATE, UPDATE, DELETE, CONNECT = "CREATE", "UPDATE", "DELETE", "CONNECT"
 
 

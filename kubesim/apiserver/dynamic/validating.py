@@ -14,8 +14,8 @@ from kubesim.api.errors import ApiError, forbidden
 from kubesim.apiserver.dynamic.expressions import Expression, conditions_hold, expression, with_variables
 from kubesim.apiserver.dynamic.invocations import Invocation, Policy
 from kubesim.apiserver.dynamic.operation import Operation
+from kubesim.types import Object
 
-Object = dict[str, Any]
 INVALID = "Invalid"
 CODES = {"Forbidden": 403, "Unauthorized": 401, "RequestEntityTooLarge": 413}
 MESSAGE_BYTES_MAX = 5 * 1024

@@ -21,8 +21,8 @@ from kubesim.apiserver.dynamic.matching import Namespaces, namespace_matches, ob
 from kubesim.apiserver.dynamic.operation import Operation
 from kubesim.apiserver.outside import Question, Reply
 from kubesim.kernel.time import SECOND
+from kubesim.types import Object
 
-Object = dict[str, Any]
 REVIEW = "AdmissionReview"
 GROUP = "admission.k8s.io"
 VERSIONS = ("v1", "v1beta1")

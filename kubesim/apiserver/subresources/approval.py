@@ -11,11 +11,10 @@ from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.verbs.patch import wish_of
 from kubesim.apiserver.verbs.update import check_request, refuse, transform, typed
+from kubesim.types import Object
 
 if TYPE_CHECKING:
     from kubesim.apiserver.server import ApiServer
-
-Object = dict[str, Any]
 
 
 def update_approval(server: "ApiServer", resource: Resource, request: Request) -> Generator[Any, Any, Object]:

@@ -18,11 +18,11 @@ from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.verbs.update import MODIFIED, TRIES_MAX, other_uid
 from kubesim.kernel.time import format_time
+from kubesim.types import Object
 
 if TYPE_CHECKING:
     from kubesim.apiserver.server import ApiServer
 
-Object = dict[str, Any]
 ZONE, REGION = "topology.kubernetes.io/zone", "topology.kubernetes.io/region"
 NO_LABELS: Object = {}
 LABELS_MAX = 4096  # label sets with a topology that are remembered

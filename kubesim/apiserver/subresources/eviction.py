@@ -20,11 +20,11 @@ from kubesim.apiserver.requests import Request
 from kubesim.apiserver.subresources.binding import SUCCESS
 from kubesim.apiserver.verbs.delete import Written, delete
 from kubesim.apiserver.verbs.update import MODIFIED, TRIES_MAX
+from kubesim.types import Object
 
 if TYPE_CHECKING:
     from kubesim.apiserver.server import ApiServer
 
-Object = dict[str, Any]
 BUDGETS = "poddisruptionbudgets.policy"
 DISRUPTED_PODS_MAX = 2_000
 BEING_PROCESSED = "The disruption budget {} is still being processed by the server."

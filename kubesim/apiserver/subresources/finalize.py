@@ -10,11 +10,10 @@ from kubesim.api.kinds.namespace import finalizer_errors
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.verbs.update import check_request, refuse, transform, typed
+from kubesim.types import Object
 
 if TYPE_CHECKING:
     from kubesim.apiserver.server import ApiServer
-
-Object = dict[str, Any]
 
 
 def finalize(server: "ApiServer", resource: Resource, request: Request) -> Generator[Any, Any, Object]:

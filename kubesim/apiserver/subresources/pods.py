@@ -16,11 +16,11 @@ from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.verbs.patch import wish_of
 from kubesim.apiserver.verbs.update import Prepare, check_request, refuse, transform, typed, with_next_generation
+from kubesim.types import Object
 
 if TYPE_CHECKING:
     from kubesim.apiserver.server import ApiServer
 
-Object = dict[str, Any]
 _RESIZABLE = ("cpu", "memory")
 _MIRROR = "kubernetes.io/config.mirror"
 

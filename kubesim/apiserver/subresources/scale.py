@@ -15,11 +15,11 @@ from kubesim.apiserver.requests import Request
 from kubesim.apiserver.verbs.patch import patched
 from kubesim.apiserver.verbs.read import get
 from kubesim.apiserver.verbs.update import MODIFIED, Part, check_request, other_uid, transform, whole_update
+from kubesim.types import Object
 
 if TYPE_CHECKING:
     from kubesim.apiserver.server import ApiServer
 
-Object = dict[str, Any]
 API_VERSION = "autoscaling/v1"
 
 

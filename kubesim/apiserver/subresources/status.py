@@ -14,11 +14,10 @@ from kubesim.apiserver.requests import Request
 from kubesim.apiserver.verbs.patch import wish_of
 from kubesim.apiserver.verbs.read import get
 from kubesim.apiserver.verbs.update import check_request, refuse, transform, typed
+from kubesim.types import Object
 
 if TYPE_CHECKING:
     from kubesim.apiserver.server import ApiServer
-
-Object = dict[str, Any]
 
 
 def get_status(server: "ApiServer", resource: Resource, request: Request) -> Generator[Any, Any, Object]:

@@ -9,7 +9,7 @@ the process of a local etcd have a shorter way (``event_forms.py``).
 """
 
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from kubesim._core.support.ledger import Ledger, Write
 from kubesim.api.kinds.event import is_plain
@@ -19,11 +19,11 @@ from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.subresources.binding import SUCCESS, check_binding
 from kubesim.kernel.time import format_time
+from kubesim.types import Object
 
 if TYPE_CHECKING:
     from kubesim.apiserver.server import ApiServer
 
-Object = dict[str, Any]
 EVENTS, NODES, PODS = "events", "nodes", "pods"
 COUNTED = {"count", "lastTimestamp", "message"}  # what a recorder changes of an Event that comes again
 COUNT_MAX = 2**31 - 1

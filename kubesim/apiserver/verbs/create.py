@@ -17,11 +17,11 @@ from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.warnings import warn
 from kubesim.kernel.time import format_time
+from kubesim.types import Object
 
 if TYPE_CHECKING:
     from kubesim.apiserver.server import ApiServer
 
-Object = dict[str, Any]
 EVENTS = "events"
 GENERATED_NAME_TRIES_MAX = 8
 

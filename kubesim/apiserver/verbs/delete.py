@@ -18,11 +18,11 @@ from kubesim.apiserver.verbs.read import list_
 from kubesim.apiserver.verbs.update import MODIFIED, TRIES_MAX
 from kubesim.apiserver.warnings import warn_of_delete
 from kubesim.apiserver.watch_cache import at_revision
+from kubesim.types import Object
 
 if TYPE_CHECKING:
     from kubesim.apiserver.server import ApiServer
 
-Object = dict[str, Any]
 LISTING = ("labelSelector", "fieldSelector", "limit", "continue", "resourceVersion", "resourceVersionMatch")
 
 

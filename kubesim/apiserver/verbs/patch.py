@@ -27,11 +27,10 @@ from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.verbs.create import create
 from kubesim.apiserver.verbs.update import Change, check_request, transform, whole_update
+from kubesim.types import Object
 
 if TYPE_CHECKING:
     from kubesim.apiserver.server import ApiServer
-
-Object = dict[str, Any]
 
 
 def patch(server: "ApiServer", resource: Resource, request: Request) -> Generator[Any, Any, Object]:

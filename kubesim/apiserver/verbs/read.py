@@ -19,11 +19,11 @@ from kubesim.apiserver.metadata import stamped
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.selection import compile_selection
+from kubesim.types import Object
 
 if TYPE_CHECKING:
     from kubesim.apiserver.server import ApiServer
 
-Object = dict[str, Any]
 TOKEN_VERSION = "meta.k8s.io/v1"
 _BASE64 = frozenset(ascii_letters + digits + "-_")
 LIST_TOO_OLD = "The resourceVersion for the provided list is too old."

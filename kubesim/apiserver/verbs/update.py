@@ -20,11 +20,11 @@ from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.verbs.create import create
 from kubesim.apiserver.warnings import warn
+from kubesim.types import Object
 
 if TYPE_CHECKING:
     from kubesim.apiserver.server import ApiServer
 
-Object = dict[str, Any]
 Change = Callable[[Object], Object]  # the stored object -> what the client wants it to be
 MODIFIED = "the object has been modified; please apply your changes to the latest version and try again"
 TRIES_MAX = 5

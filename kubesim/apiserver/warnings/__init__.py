@@ -11,8 +11,8 @@ from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.warnings import words
 from kubesim.apiserver.warnings.pods import claim_warnings, pod_warnings
+from kubesim.types import Object
 
-Object = dict[str, Any]
 _TEMPLATES = {
     "deployments.apps": ("template",),
     "daemonsets.apps": ("template",),

@@ -1,11 +1,11 @@
 """Files of one volume that hide each other: the same path twice, or one below another. Upstream: pkg/api/pod/warnings.go."""
 
 from collections.abc import Iterable, Iterator, Sequence
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from kubesim.api.field import quote
+from kubesim.types import Object
 
-Object = dict[str, Any]
 _CERTIFICATE = {"certificateChainPath": "chain", "keyPath": "key", "credentialBundlePath": "credential bundle"}
 
 

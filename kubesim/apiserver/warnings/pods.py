@@ -6,8 +6,8 @@ from typing import Any
 from kubesim.api.field import quote
 from kubesim.apiserver.warnings import words
 from kubesim.apiserver.warnings.paths import overlapping_paths
+from kubesim.types import Object
 
-Object = dict[str, Any]
 BYTES = ("memory", "ephemeral-storage")
 _VOLUMES = {  # by field: how the warning names it, and what it says
     "photonPersistentDisk": ("photonPersistentDisk", "deprecated in v1.11, non-functional in v1.16+"),

@@ -5,12 +5,11 @@ Upstream: pkg/api/node/util.go, apimachinery/pkg/util/validation/ip.go.
 
 import ipaddress
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any
 
 from kubesim.api import names, quantity
 from kubesim.api.field import quote
+from kubesim.types import Object
 
-Object = dict[str, Any]
 _NODE_LABELS = {
     "beta.kubernetes.io/arch": 'deprecated since v1.14; use "kubernetes.io/arch" instead',
     "beta.kubernetes.io/os": 'deprecated since v1.14; use "kubernetes.io/os" instead',

@@ -13,13 +13,14 @@ from kubesim.api.errors import ApiError
 from kubesim.api.kinds.parts.cron import Schedule, parse
 from kubesim.api.meta import controller_of, controller_reference
 from kubesim.api.zones import Zone, rfc1123, rfc3339, zone
-from kubesim.apiserver.requests import Object, Request, create, delete, get, update
+from kubesim.apiserver.requests import Request, create, delete, get, update
 from kubesim.client.informer import IndexFunction, looks_at
 from kubesim.controllers.contract import DONE, Burst, ControllerBase, EventIntent, Intent, Mapper, Result, View, own_key
 from kubesim.controllers.cronjob.schedule import MISSED_MANY, Due, first_due, most_recent, next_time
 from kubesim.controllers.job.sync import finished_type
 from kubesim.controllers.replicaset import by_controller
 from kubesim.kernel.time import MILLISECOND, SECOND, format_time, parse_time
+from kubesim.types import Object
 
 RESOURCE, JOBS = "cronjobs.batch", "jobs.batch"
 LATE_NS = 100 * MILLISECOND  # upstream's nextScheduleDelta

@@ -14,7 +14,7 @@ from typing import Any
 from kubesim.api.errors import ApiError
 from kubesim.api.meta import key_of
 from kubesim.api.selectors import Selector, from_object
-from kubesim.apiserver.requests import Object, Request, create, delete, get, update
+from kubesim.apiserver.requests import Request, create, delete, get, update
 from kubesim.client.informer import IndexFunction, only_while_any, told_by
 from kubesim.client.owners import adopt_request, claim, release_request
 from kubesim.controllers.contract import DONE, Again, Burst, ControllerBase, EventIntent, Intent, Mapper, Result, View, nobody, own_key
@@ -41,6 +41,7 @@ from kubesim.controllers.revision_history import RESOURCE as REVISIONS
 from kubesim.controllers.template_hash import template_hash
 from kubesim.controllers.view import DAEMON_NODES
 from kubesim.kernel.time import MINUTE, SECOND, parse_time
+from kubesim.types import Object
 
 RESOURCE = "daemonsets.apps"
 BURST_REPLICAS = 250

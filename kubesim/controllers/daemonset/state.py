@@ -7,10 +7,10 @@ nodes whose Pods become ready one by one costs the same per Pod as one on five.
 from typing import NamedTuple
 
 from kubesim.api.meta import controller_of
-from kubesim.apiserver.requests import Object
 from kubesim.client.informer import Informer, looks_at
 from kubesim.controllers.daemonset.template import target_node
 from kubesim.controllers.view import DAEMON_NODES, Caches
+from kubesim.types import Object
 
 NONE, UNAVAILABLE, FORCED, CANDIDATE, SURGED, REPLACED, MISPLACED = range(7)  # where a node stands in a rolling update, see ``Standing``
 

@@ -13,9 +13,9 @@ from typing import Any
 from kubesim.api.kinds.parts.own_fields import joined, shared_part
 from kubesim.api.meta import controller_reference
 from kubesim.api.selectors import Selector, node_requirement
-from kubesim.apiserver.requests import Object
 from kubesim.controllers.revision_history import POD_LABEL
 from kubesim.controllers.taint_eviction import tolerates
+from kubesim.types import Object
 
 TEMPLATE_GENERATION_LABEL = "pod-template-generation"
 TEMPLATE_GENERATION = "deprecated.daemonset.template.generation"

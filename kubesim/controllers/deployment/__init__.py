@@ -13,7 +13,7 @@ from typing import Any
 from kubesim.api.errors import ApiError
 from kubesim.api.meta import controller_of, key_of
 from kubesim.api.selectors import from_object
-from kubesim.apiserver.requests import Object, create, get, update
+from kubesim.apiserver.requests import create, get, update
 from kubesim.client.informer import IndexFunction
 from kubesim.client.owners import adopt_request, claim, release_request
 from kubesim.controllers.contract import DONE, Burst, ControllerBase, EventIntent, Intent, Mapper, Result, View, own_key
@@ -56,6 +56,7 @@ from kubesim.controllers.deployment.status import (
 from kubesim.controllers.owned_pods import OwnedPods
 from kubesim.controllers.replicaset import by_controller
 from kubesim.controllers.revision_history import orphans_by_namespace
+from kubesim.types import Object
 
 
 def replica_set_to_deployments(view: View, old: Object | None, new: Object | None) -> Iterable[str]:

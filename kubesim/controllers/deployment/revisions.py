@@ -7,7 +7,7 @@ cleanupDeployment), kubectl's rollback.go.
 from collections.abc import Iterable, Sequence
 
 from kubesim.api.meta import controller_reference
-from kubesim.apiserver.requests import Object, Request, delete, patch
+from kubesim.apiserver.requests import Request, delete, patch
 from kubesim.controllers.deployment.rollout import (
     DEPLOYMENTS,
     HASH_LABEL,
@@ -20,6 +20,7 @@ from kubesim.controllers.deployment.rollout import (
     status_of,
 )
 from kubesim.controllers.template_hash import template_hash
+from kubesim.types import Object
 
 PREFIX = "deployment.kubernetes.io/"
 REVISION, HISTORY = f"{PREFIX}revision", f"{PREFIX}revision-history"

@@ -5,7 +5,7 @@ template and its annotations back, or an event says why not; the annotation goes
 Upstream: pkg/controller/deployment/rollback.go.
 """
 
-from kubesim.apiserver.requests import Object, Request, update
+from kubesim.apiserver.requests import Request, update
 from kubesim.controllers.contract import Burst, EventIntent, Intent
 from kubesim.controllers.deployment.revisions import (
     ROLLBACK_TO,
@@ -17,6 +17,7 @@ from kubesim.controllers.deployment.revisions import (
     with_annotations,
 )
 from kubesim.controllers.deployment.rollout import DEPLOYMENTS, Rollout, equal_ignoring_hash
+from kubesim.types import Object
 
 
 def is_wanted(deployment: Object) -> bool:

@@ -6,7 +6,6 @@ replicas - maxUnavailable. One step per reconcile, as upstream: up first; else u
 Upstream: pkg/controller/deployment/rolling.go, util (NewRSNewReplicas).
 """
 
-from kubesim.apiserver.requests import Object
 from kubesim.controllers.contract import Intent
 from kubesim.controllers.deployment.rollout import (
     Rollout,
@@ -20,6 +19,7 @@ from kubesim.controllers.deployment.rollout import (
     status_of,
 )
 from kubesim.controllers.deployment.scaling import resize_intents
+from kubesim.types import Object
 
 
 def new_size(deployment: Object, all_replicas: int, new_replicas: int) -> int:

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from typing import Any, NamedTuple
 
 from kubesim.api.memo import IdentityMemo
-from kubesim.apiserver.requests import Object
+from kubesim.types import Object
 
 DEPLOYMENTS, REPLICA_SETS = "deployments.apps", "replicasets.apps"
 HASH_LABEL = "pod-template-hash"

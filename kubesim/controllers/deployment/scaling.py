@@ -8,7 +8,7 @@ down). Upstream: pkg/controller/deployment/sync.go (scale, scaleReplicaSet), uti
 
 from collections.abc import Sequence
 
-from kubesim.apiserver.requests import Object, update
+from kubesim.apiserver.requests import update
 from kubesim.controllers.contract import EventIntent, Intent
 from kubesim.controllers.deployment.revisions import MAX, annotations_of, int_annotation, replicas_annotations, with_annotations
 from kubesim.controllers.deployment.rollout import (
@@ -22,6 +22,7 @@ from kubesim.controllers.deployment.rollout import (
     spec_sum,
     status_of,
 )
+from kubesim.types import Object
 
 
 def scale_intents(deployment: Object, replica_set: Object, replicas: int) -> list[Intent]:

@@ -6,7 +6,6 @@ Upstream: pkg/controller/deployment/progress.go, sync.go (calculateStatus, check
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
-from kubesim.apiserver.requests import Object
 from kubesim.controllers.deployment.rollout import (
     Rollout,
     max_unavailable,
@@ -17,6 +16,7 @@ from kubesim.controllers.deployment.rollout import (
     status_sum,
 )
 from kubesim.kernel.time import SECOND, format_time, parse_time
+from kubesim.types import Object
 
 AVAILABLE, PROGRESSING, REPLICA_FAILURE = "Available", "Progressing", "ReplicaFailure"
 NEW_AVAILABLE, TIMED_OUT = "NewReplicaSetAvailable", "ProgressDeadlineExceeded"

@@ -17,7 +17,7 @@ from kubesim.api.kinds import KINDS
 from kubesim.api.meta import key_of, labels_of
 from kubesim.api.selector_index import SelectorIndex
 from kubesim.api.selectors import Selector, from_labels, from_object
-from kubesim.apiserver.requests import Object, Request, update
+from kubesim.apiserver.requests import Request, update
 from kubesim.client.informer import IndexFunction, looks_at, only_while_any
 from kubesim.controllers.contract import DONE, Burst, ControllerBase, EventIntent, Intent, Mapper, Result, View, own_key
 from kubesim.controllers.horizontal_pod_autoscaler.behaviour import MESSAGES, PERIOD_NS, History, is_tolerated
@@ -33,6 +33,7 @@ from kubesim.controllers.horizontal_pod_autoscaler.replicas import (
 from kubesim.controllers.horizontal_pod_autoscaler.usage import Usage, changes_later, used_by_containers
 from kubesim.controllers.owned_pods import ENDED
 from kubesim.kernel.time import format_time
+from kubesim.types import Object
 
 RESOURCE = "horizontalpodautoscalers.autoscaling"
 SCALED = ("deployments.apps", "replicasets.apps", "replicationcontrollers", "statefulsets.apps")

@@ -10,8 +10,8 @@ from math import ceil
 
 from kubesim.api import quantity
 from kubesim.api.kinds.horizontalpodautoscaler import PERIOD_SECONDS_MAX
-from kubesim.apiserver.requests import Object
 from kubesim.kernel.time import SECOND
+from kubesim.types import Object
 
 PERIOD_NS = 15 * SECOND  # from one look to the next
 DOWN_WINDOW_SECONDS = 300

@@ -4,8 +4,8 @@ Upstream: pkg/controller/podautoscaler (horizontal.go, replica_calculator.go, me
 """
 
 from kubesim.api.selectors import as_go_prints
-from kubesim.apiserver.requests import Object
 from kubesim.controllers.contract import View
+from kubesim.types import Object
 
 RESOURCE_API = "v1beta1.metrics.k8s.io"
 NO_CUSTOM_API = "unable to fetch metrics from custom metrics API: no custom metrics API (custom.metrics.k8s.io) registered"

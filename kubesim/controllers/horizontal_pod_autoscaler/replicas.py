@@ -12,9 +12,9 @@ from collections.abc import Callable, Mapping, Sequence
 from math import ceil
 
 from kubesim.api import quantity, resources
-from kubesim.apiserver.requests import Object
 from kubesim.controllers.owned_pods import ready_condition, ready_since_ns
 from kubesim.kernel.time import MINUTE, SECOND, parse_time
+from kubesim.types import Object
 
 WARM_UP_NS = 5 * MINUTE  # --horizontal-pod-autoscaler-cpu-initialization-period
 FIRST_READINESS_NS = 30 * SECOND  # --horizontal-pod-autoscaler-initial-readiness-delay

@@ -4,8 +4,8 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 
 from kubesim.api.curve import Curve, parse_curve
-from kubesim.apiserver.requests import Object
 from kubesim.kernel.time import parse_time
+from kubesim.types import Object
 
 USAGE = "kubesim.dev/usage-"
 Usage = Callable[[Object, int], Mapping[str, Mapping[str, int]]]  # (Pod, now_ns) -> container -> millicores and bytes by resource

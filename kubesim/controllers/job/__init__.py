@@ -13,7 +13,7 @@ from typing import Any
 from kubesim._core.support.members import state_of
 from kubesim.api.meta import controller_of, key_of
 from kubesim.api.selectors import from_object
-from kubesim.apiserver.requests import Object, get, patch
+from kubesim.apiserver.requests import get, patch
 from kubesim.client.informer import looks_at, told_by
 from kubesim.client.owners import adopt_request, release_request
 from kubesim.controllers.contract import DONE, Burst, ControllerBase, Intent, Mapper, Result, View
@@ -23,6 +23,7 @@ from kubesim.controllers.job.sync import RESOURCE, Record, Sync, finished_type
 from kubesim.controllers.owned_pods import OwnedPods
 from kubesim.controllers.view import OWNED_PODS
 from kubesim.kernel.time import SECOND
+from kubesim.types import Object
 
 ORPHAN = "orphan "
 MANAGER = "kubernetes.io/job-controller"

@@ -5,7 +5,7 @@ Upstream: pkg/controller/job/indexed_job_utils.go.
 
 from collections.abc import Collection, Iterable, Iterator
 
-from kubesim.apiserver.requests import Object
+from kubesim.types import Object
 
 INDEX = "batch.kubernetes.io/job-completion-index"
 UNKNOWN = -1

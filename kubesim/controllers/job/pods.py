@@ -4,10 +4,10 @@ Upstream: pkg/controller/job (job_controller.go, backoff_utils.go, indexed_job_u
 """
 
 from kubesim.api.meta import controller_reference
-from kubesim.apiserver.requests import Object
 from kubesim.controllers.job.indexes import INDEX
 from kubesim.controllers.owned_pods import ready_condition
 from kubesim.kernel.time import MINUTE, SECOND, parse_time
+from kubesim.types import Object
 
 FINALIZER = "batch.kubernetes.io/job-tracking"
 FAILURE_COUNT = "batch.kubernetes.io/job-index-failure-count"

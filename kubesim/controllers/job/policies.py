@@ -6,8 +6,8 @@ Upstream: pkg/controller/job/pod_failure_policy.go, success_policy.go.
 from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
-from kubesim.apiserver.requests import Object
 from kubesim.controllers.job.indexes import parse
+from kubesim.types import Object
 
 
 class Verdict(NamedTuple):

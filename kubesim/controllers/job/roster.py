@@ -6,11 +6,11 @@ A Pod that has ended and lost its finalizer is counted, and nobody looks at it a
 from collections.abc import Iterable, Iterator
 
 from kubesim.api.selectors import from_object
-from kubesim.apiserver.requests import Object
 from kubesim.controllers.contract import View
 from kubesim.controllers.job.indexes import index_of
 from kubesim.controllers.job.pods import is_tracked, phase_of, restarts_of
 from kubesim.controllers.owned_pods import ENDED, is_ready
+from kubesim.types import Object
 
 
 class Roster:

@@ -14,7 +14,7 @@ from typing import Any
 
 from kubesim.api.errors import ApiError
 from kubesim.api.memo import IdentityMemo
-from kubesim.apiserver.requests import Object, Request, create, delete, patch, update
+from kubesim.apiserver.requests import Request, create, delete, patch, update
 from kubesim.controllers.contract import Burst, EventIntent, Intent, Result
 from kubesim.controllers.deletion_order import pods_to_delete
 from kubesim.controllers.job import indexes as numbers
@@ -38,6 +38,7 @@ from kubesim.controllers.job.policies import success_message, verdict
 from kubesim.controllers.job.roster import Roster
 from kubesim.controllers.owned_pods import is_ready
 from kubesim.kernel.time import SECOND, format_time, parse_time
+from kubesim.types import Object
 
 RESOURCE = "jobs.batch"
 UNCOUNTED_MAX = 500

@@ -12,7 +12,7 @@ from typing import Any
 
 from kubesim.api.errors import ApiError
 from kubesim.api.selectors import Selector, from_object
-from kubesim.apiserver.requests import Object, Request, create, delete, get, patch, update
+from kubesim.apiserver.requests import Request, create, delete, get, patch, update
 from kubesim.client.informer import IndexFunction
 from kubesim.client.owners import adopt_request, claim, release_request
 from kubesim.controllers.contract import DONE, Again, Burst, ControllerBase, EventIntent, Intent, Mapper, Result, View, nobody, own_key
@@ -44,6 +44,7 @@ from kubesim.controllers.statefulset.pods import (
     start_of,
 )
 from kubesim.controllers.statefulset.roster import Roster
+from kubesim.types import Object
 
 RESOURCE = "statefulsets.apps"
 

@@ -14,9 +14,10 @@ Upstream: pkg/controller/statefulset/stateful_set_utils.go (updateClaimOwnerRefF
 from collections.abc import Sequence
 
 from kubesim.api.meta import controller_reference
-from kubesim.apiserver.requests import Object, Request, create, update
+from kubesim.apiserver.requests import Request, create, update
 from kubesim.controllers.contract import View
 from kubesim.controllers.statefulset.pods import claim_name, ordinal_of, replicas_of, selector_labels, start_of
+from kubesim.types import Object
 
 CLAIMS = "persistentvolumeclaims"
 

@@ -15,9 +15,9 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from heapq import merge
 from typing import NamedTuple
 
-from kubesim.apiserver.requests import Object
 from kubesim.controllers.statefulset.pods import ENDED, available_in_ns, member_of, replicas_of, start_of
 from kubesim.controllers.statefulset.roster import Roster
+from kubesim.types import Object
 
 
 class Plan(NamedTuple):

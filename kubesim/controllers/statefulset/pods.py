@@ -7,10 +7,10 @@ from collections.abc import Mapping
 
 from kubesim.api.memo import IdentityMemo
 from kubesim.api.meta import controller_reference
-from kubesim.apiserver.requests import Object
 from kubesim.controllers.owned_pods import is_ready, ready_since_ns
 from kubesim.controllers.revision_history import POD_LABEL
 from kubesim.kernel.time import SECOND
+from kubesim.types import Object
 
 MEMBERS_MAX = 16_384  # Pods whose facts are remembered
 ORDINAL_DIGITS_MAX = 10

@@ -8,10 +8,10 @@ from bisect import bisect_left, insort
 from collections.abc import Iterable, Iterator
 
 from kubesim.api.selectors import from_object
-from kubesim.apiserver.requests import Object
 from kubesim.client.owners import controller_uid_of
 from kubesim.controllers.contract import View
 from kubesim.controllers.statefulset.pods import ENDED, Member, member_of, ordinal_in
+from kubesim.types import Object
 
 
 class Roster:

@@ -7,8 +7,8 @@ from collections.abc import Iterable
 
 from kubesim.api import quantity
 from kubesim.api.selectors import from_object
-from kubesim.apiserver.requests import Object
 from kubesim.client.informer import looks_at, only_for
+from kubesim.types import Object
 
 VOLUMES, CLAIMS, CLASSES = "persistentvolumes", "persistentvolumeclaims", "storageclasses.storage.k8s.io"
 BIND_COMPLETED = "pv.kubernetes.io/bind-completed"

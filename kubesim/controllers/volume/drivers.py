@@ -7,9 +7,9 @@ from typing import Any
 
 from kubesim.api import quantity
 from kubesim.api.storage_driver import StorageDriver
-from kubesim.apiserver.requests import Object
 from kubesim.client.informer import looks_at
 from kubesim.controllers.volume import PROVISIONED_BY, VOLUMES, annotations_of
+from kubesim.types import Object
 
 Slot = tuple[str, str]  # a driver, and a segment of its topology: the value of its label, "" without one
 

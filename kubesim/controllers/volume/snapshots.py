@@ -6,9 +6,9 @@ Upstream: kubernetes-csi/external-snapshotter, client/config/crd.
 from typing import Any
 
 from kubesim.api.crd.build import FLAG, TEXT, TEXT_BY_TEXT, WHOLE, definition, mapping
-from kubesim.apiserver.requests import Object
 from kubesim.controllers.contract import View
 from kubesim.controllers.discovery import Discovery
+from kubesim.types import Object
 
 GROUP = "snapshot.storage.k8s.io"
 SNAPSHOTS, CONTENTS, CLASSES = (f"{plural}.{GROUP}" for plural in ("volumesnapshots", "volumesnapshotcontents", "volumesnapshotclasses"))

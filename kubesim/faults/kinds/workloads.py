@@ -3,7 +3,6 @@
 from collections.abc import Iterator
 
 from kubesim.api.selectors import Selector
-from kubesim.apiserver.requests import Object
 from kubesim.faults.contract import End, Kind, Parameter, Parameters, Target, number, selector, span, text
 from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import SECOND
@@ -11,6 +10,7 @@ from kubesim.kubelet.models.contract import Crashes, PodBehaviour
 from kubesim.kubelet.models.settings import COUNT_MAX
 from kubesim.kubelet.pod_state import RUNNING
 from kubesim.kubelet.pod_worker import PodWorker
+from kubesim.types import Object
 
 PULL_ERROR = "rpc error: code = NotFound desc = not found"
 

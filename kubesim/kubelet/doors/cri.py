@@ -9,8 +9,8 @@ Upstream: k8s.io/cri-api/pkg/apis/runtime/v1 (RuntimeService, ImageService).
 from collections.abc import Sequence
 from typing import NamedTuple, Protocol
 
-from kubesim.apiserver.requests import Object
 from kubesim.kubelet.facts import ContainerFacts
+from kubesim.types import Object
 
 # What the calls answer: plain tuples, as there is one or two for every container that starts.
 SandboxOutcome = tuple[str, str, int]  # the Pod's address, error, duration_ns

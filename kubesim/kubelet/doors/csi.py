@@ -12,11 +12,11 @@ from collections.abc import Callable
 
 from kubesim.api.csi import ATTACHMENTS, MIGRATED, CsiVolume, attachment_name, csi_volume, unique_name
 from kubesim.api.storage_driver import DRIVERS, storage_driver
-from kubesim.apiserver.requests import Object
 from kubesim.client.informer import InformerFactory, looks_at
 from kubesim.kernel.loop import Kernel
 from kubesim.kubelet.doors.csi_in_use import Agents, VolumesInUse
 from kubesim.kubelet.doors.csi_resize import FileSystems, claim_key
+from kubesim.types import Object
 
 CLAIMS, VOLUMES = "persistentvolumeclaims", "persistentvolumes"
 SOURCES = ("persistentVolumeClaim", "ephemeral", "csi", *MIGRATED)

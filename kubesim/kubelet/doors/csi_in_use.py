@@ -8,8 +8,9 @@ Upstream: pkg/kubelet/nodestatus/setters.go (VolumesInUse).
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from kubesim.apiserver.requests import Object, patch
+from kubesim.apiserver.requests import patch
 from kubesim.client.informer import InformerFactory, looks_at
+from kubesim.types import Object
 
 if TYPE_CHECKING:
     from kubesim.kubelet.node_agent import NodeAgent

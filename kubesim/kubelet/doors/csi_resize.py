@@ -3,11 +3,12 @@
 Upstream: pkg/volume/util/operationexecutor (node_expander.go, operation_generator.go), where it is a part of mounting.
 """
 
-from kubesim.apiserver.requests import Object, update
+from kubesim.apiserver.requests import update
 from kubesim.client.informer import InformerFactory
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import MILLISECOND
 from kubesim.kubelet.doors.csi_in_use import Agents
+from kubesim.types import Object
 
 CLAIMS, VOLUMES = "persistentvolumeclaims", "persistentvolumes"
 PENDING, IN_PROGRESS = "NodeResizePending", "NodeResizeInProgress"

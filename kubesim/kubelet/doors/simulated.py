@@ -10,7 +10,6 @@ from fnmatch import fnmatchcase
 from functools import lru_cache
 from hashlib import blake2b
 
-from kubesim.apiserver.requests import Object
 from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import SECOND
 from kubesim.kubelet.doors.cni import CniPlugin
@@ -19,6 +18,7 @@ from kubesim.kubelet.eviction.images import Unused
 from kubesim.kubelet.facts import ContainerFacts
 from kubesim.kubelet.models.annotations import PLAIN
 from kubesim.kubelet.models.contract import Model, PodBehaviour
+from kubesim.types import Object
 
 RUNTIME_NAME = "containerd"
 TERM_GRACE_NS_MIN = 2 * SECOND  # upstream gives every container this long between TERM and KILL

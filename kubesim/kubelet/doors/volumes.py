@@ -11,8 +11,8 @@ Upstream: pkg/kubelet/volumemanager, pkg/volume/{emptydir,configmap,secret,proje
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
-from kubesim.apiserver.requests import Object
 from kubesim.kubelet.facts import Need
+from kubesim.types import Object
 
 LINES_MAX = 100_000  # per read
 NEVER_NS = 2**62

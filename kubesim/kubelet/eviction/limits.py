@@ -6,11 +6,11 @@ Upstream: pkg/kubelet/eviction/eviction_manager.go (localStorageEviction), qos/p
 from typing import TYPE_CHECKING
 
 from kubesim.api import quantity
-from kubesim.apiserver.requests import Object
 from kubesim.kubelet.eviction.ranking import CRITICAL_PRIORITY, amount
 from kubesim.kubelet.eviction.usage import DISK, MEMORY, Running
 from kubesim.kubelet.facts import APP
 from kubesim.kubelet.pod_state import RUNNING
+from kubesim.types import Object
 
 if TYPE_CHECKING:
     from kubesim.kubelet.pod_worker import PodWorker

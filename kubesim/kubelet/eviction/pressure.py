@@ -3,9 +3,9 @@
 Upstream: pkg/kubelet/nodestatus/setters.go, eviction/eviction_manager.go (Admit).
 """
 
-from kubesim.apiserver.requests import Object
 from kubesim.kernel.time import format_time
 from kubesim.kubelet.eviction.ranking import CRITICAL_PRIORITY
+from kubesim.types import Object
 
 REPORTS = {  # condition -> (reason and message, Event) when it holds, and when it does not
     "MemoryPressure": (

@@ -19,10 +19,10 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from kubesim.api.crd.build import INT_OR_TEXT, LABEL_REQUIREMENT, TEXT_BY_TEXT, TEXTS, definition, listing, mapping
 from kubesim.api.selectors import Selector, from_object
-from kubesim.apiserver.requests import Object
 from kubesim.kubelet.models.annotations import PREFIX
 from kubesim.kubelet.models.contract import ContainerBehaviour
 from kubesim.kubelet.models.settings import SETTINGS, apply_setting
+from kubesim.types import Object
 
 if TYPE_CHECKING:
     from kubesim.kubelet.kubelets import Kubelets

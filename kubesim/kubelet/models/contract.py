@@ -7,10 +7,10 @@ Durations are ns. A model is shared by all nodes of a cluster.
 from typing import Any, NamedTuple, Protocol
 
 from kubesim.api.curve import Curve
-from kubesim.apiserver.requests import Object
 from kubesim.kernel.rng import Stream
 from kubesim.kubelet.facts import ContainerFacts
 from kubesim.kubelet.models.distribution import Distribution, Drawn
+from kubesim.types import Object
 
 
 class Image(NamedTuple):

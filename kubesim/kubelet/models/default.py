@@ -9,13 +9,13 @@ from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 
 from kubesim.api.memo import IdentityMemo
-from kubesim.apiserver.requests import Object
 from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import MILLISECOND, SECOND
 from kubesim.kubelet.facts import INIT, LIVENESS, ContainerFacts
 from kubesim.kubelet.models.annotations import PLAIN, behaviour_of
 from kubesim.kubelet.models.contract import Answer, ContainerBehaviour, Image, PodBehaviour
 from kubesim.kubelet.models.distribution import Distribution, drawn
+from kubesim.types import Object
 
 MEBIBYTE = 1 << 20
 Range = tuple[int, int]  # from, to; both ends can be drawn

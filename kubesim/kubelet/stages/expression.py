@@ -8,8 +8,8 @@ from typing import Any
 
 from kubesim.api import cel, jq
 from kubesim.api.cel.values import Duration
-from kubesim.apiserver.requests import Object
 from kubesim.kernel.time import parse_duration, parse_time
+from kubesim.types import Object
 
 Outputs = Callable[[Object], list[Any] | None]  # None: the expression could not be asked of this object
 Test = Callable[[Object], bool]

@@ -14,7 +14,7 @@ from kubesim.api.documents import TextError, read_documents
 from kubesim.api.errors import ApiError
 from kubesim.api.go_template import TemplateError
 from kubesim.api.kinds import KINDS
-from kubesim.apiserver.requests import Object, Request, delete
+from kubesim.apiserver.requests import Request, delete
 from kubesim.client.contract import Standing
 from kubesim.client.events import EventRecorder
 from kubesim.kernel.loop import PRIORITY_NORMAL, PRIORITY_STANDING
@@ -24,6 +24,7 @@ from kubesim.kubelet.registration import address_of, lease_of
 from kubesim.kubelet.stages.definition import RESOURCE
 from kubesim.kubelet.stages.functions import FUNCTIONS
 from kubesim.kubelet.stages.stage import Patch, Stage, Step, choose, read_stage
+from kubesim.types import Object
 
 if TYPE_CHECKING:
     from kubesim.kubelet.kubelets import Kubelets

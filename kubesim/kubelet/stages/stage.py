@@ -8,10 +8,10 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from kubesim.api.go_template import Template, TemplateError
-from kubesim.apiserver.requests import Object
 from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import MILLISECOND
 from kubesim.kubelet.stages.expression import Outputs, Test, read_cel, read_jq, requirement, span_of, whole_of
+from kubesim.types import Object
 
 Functions = Mapping[str, Callable[..., Any]]
 

@@ -40,8 +40,8 @@ from kubesim.scheduler.device_allocation import Allocator, InUse, devices_in_use
 from kubesim.scheduler.devices import DeviceError, pools_of
 from kubesim.scheduler.node_selector import compile_terms, term_matches
 from kubesim.scheduler.pod_facts import PodInfo
+from kubesim.types import Object
 
-Object = dict[str, Any]
 RESERVATIONS_MAX = 256
 SUB_REQUESTS_MAX = 8
 FINALIZER = "resource.kubernetes.io/delete-protection"

@@ -46,6 +46,7 @@ from kubesim.scheduler.contract import (
 from kubesim.scheduler.domains import Domains
 from kubesim.scheduler.pod_facts import NO_LABELS, PodInfo
 from kubesim.scheduler.pod_index import AffinityTerm, Carrier, Counter, Question
+from kubesim.types import ReadOnlyObject
 
 AFFINITY, ANTI, EXISTING = 1, 2, 3
 REJECTIONS = {
@@ -54,7 +55,6 @@ REJECTIONS = {
     EXISTING: Rejection(UNSCHEDULABLE, ("node(s) didn't satisfy existing pods anti-affinity rules",)),
 }
 HARD_WEIGHT_DEFAULT = 1
-Object = Mapping[str, Any]
 
 
 class Required(NamedTuple):
@@ -313,7 +313,7 @@ class InterPodAffinity(Plugin):
         pods = (ASSIGNED_POD_ADD, ASSIGNED_POD_LABEL, ASSIGNED_POD_DELETE)
         return {**dict.fromkeys(pods, self._is_welcome), **dict.fromkeys((NODE_ADD, NODE_LABEL), self._has_moved), POD_LABEL: always}
 
-    def _is_welcome(self, pod: PodInfo, old: Object | None, new: Object | None) -> bool:
+    def _is_welcome(self, pod: PodInfo, old: ReadOnlyObject | None, new: ReadOnlyObject | None) -> bool:
         """A Pod that this one wants to be near is there now, or one that it cannot be near is not any more."""
         near, away = _required_terms(pod)
         is_near, was_near = (bool(near) and obj is not None and all(_means(term, obj) for term in near) for obj in (new, old))
@@ -324,7 +324,7 @@ class InterPodAffinity(Plugin):
         carried = carried_terms(old["spec"], old["metadata"].get("namespace") or "default") if new is None else ()
         return any(term.kind == REQUIRED_ANTI and _means(term, pod.obj) for term in carried)
 
-    def _has_moved(self, pod: PodInfo, old: Object | None, new: Object) -> bool:
+    def _has_moved(self, pod: PodInfo, old: ReadOnlyObject | None, new: ReadOnlyObject) -> bool:
         """The node came into a domain of a required term, or left one of anti-affinity; a new node may do where nothing is to be near.
 
         Upstream does not ask again for a new node when only other Pods' anti-affinity is in the way: the flush after five minutes does.
@@ -345,7 +345,7 @@ def _required_terms(pod: PodInfo) -> tuple[list[AffinityTerm], list[AffinityTerm
     return [term for term in terms if term.kind == REQUIRED_AFFINITY], [term for term in terms if term.kind == REQUIRED_ANTI]
 
 
-def _means(term: AffinityTerm, obj: Object) -> bool:
+def _means(term: AffinityTerm, obj: ReadOnlyObject) -> bool:
     """Whether a term is about a Pod, for a hint: those do not know the labels of namespaces, upstream's neither."""
     metadata = obj["metadata"]
     return term.matches(metadata.get("namespace") or "default", metadata.get("labels") or NO_LABELS, NO_LABELS)

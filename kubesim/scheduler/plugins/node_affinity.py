@@ -18,7 +18,6 @@ from kubesim.scheduler.contract import (
     Handle,
     Hint,
     Normalization,
-    Object,
     Plugin,
     Prepared,
     Rejection,
@@ -36,6 +35,7 @@ from kubesim.scheduler.node_selector import (
     term_matches_rows,
 )
 from kubesim.scheduler.pod_facts import PodInfo
+from kubesim.types import Object
 
 POD, ENFORCED = 1, 2
 REJECTIONS = {

@@ -15,7 +15,6 @@ from kubesim.scheduler.contract import (
     UNSCHEDULABLE,
     ClusterEvent,
     Hint,
-    Object,
     Plugin,
     Prepared,
     Rejection,
@@ -25,6 +24,7 @@ from kubesim.scheduler.contract import (
 )
 from kubesim.scheduler.node_columns import collides
 from kubesim.scheduler.pod_facts import PodInfo, PortKey, host_ports
+from kubesim.types import Object
 
 REJECTION = Rejection(UNSCHEDULABLE, ("node(s) didn't have free ports for the requested pod ports",))
 Ports = tuple[PortKey, ...]

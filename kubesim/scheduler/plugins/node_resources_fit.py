@@ -33,7 +33,6 @@ from kubesim.scheduler.contract import (
     ClusterEvent,
     Handle,
     Hint,
-    Object,
     Plugin,
     Prepared,
     Rejection,
@@ -44,6 +43,7 @@ from kubesim.scheduler.contract import (
 from kubesim.scheduler.pod_facts import PodInfo
 from kubesim.scheduler.requests import PODS, amounts_of, requests_of
 from kubesim.scheduler.resource_columns import ResourceColumns, columns_for, use_after, weighted_resources
+from kubesim.types import Object
 
 STRATEGIES = {"LeastAllocated": LEAST, "MostAllocated": MOST, "RequestedToCapacityRatio": RATIO}
 SHAPE_SCORE_SCALE = 10  # a shape's scores go from 0 to 10

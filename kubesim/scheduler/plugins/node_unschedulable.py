@@ -18,7 +18,6 @@ from kubesim.scheduler.contract import (
     UNRESOLVABLE,
     ClusterEvent,
     Hint,
-    Object,
     Plugin,
     Prepared,
     Rejection,
@@ -26,6 +25,7 @@ from kubesim.scheduler.contract import (
 )
 from kubesim.scheduler.pod_facts import PodInfo
 from kubesim.scheduler.toleration import UNSCHEDULABLE_TAINT, tolerated
+from kubesim.types import Object
 
 REJECTION = Rejection(UNRESOLVABLE, ("node(s) were unschedulable",))
 

@@ -19,7 +19,6 @@ from kubesim.scheduler.contract import (
     ClusterEvent,
     Hint,
     Normalization,
-    Object,
     Plugin,
     Prepared,
     Rejection,
@@ -37,6 +36,7 @@ from kubesim.scheduler.toleration import (
     first_untolerated,
     tolerated,
 )
+from kubesim.types import Object
 
 REJECTION = Rejection(UNRESOLVABLE, ("node(s) had untolerated taint(s)",))
 REJECTING = (NO_SCHEDULE, NO_EXECUTE)

@@ -38,7 +38,6 @@ from kubesim.scheduler.pod_facts import PodInfo
 from kubesim.scheduler.volume_writes import VolumeWrites
 from kubesim.scheduler.volumes import (
     SELECTED_NODE,
-    Object,
     Reach,
     capacity_reach,
     claim_is_for,
@@ -59,6 +58,7 @@ from kubesim.scheduler.volumes import (
     volumes_for,
     waits_for_consumer,
 )
+from kubesim.types import Object
 
 CONFLICT, NO_VOLUME, NO_SPACE, GONE = 1, 2, 4, 8
 TEXTS = {

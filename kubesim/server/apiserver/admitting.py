@@ -17,8 +17,8 @@ from kubesim.apiserver.server import ApiServer
 from kubesim.server.apiserver.call import Call
 from kubesim.server.apiserver.encoding.schemas import SCHEMAS
 from kubesim.server.apiserver.watching import is_true
+from kubesim.types import Object
 
-Object = dict[str, Any]
 CONNECTIONS = ("exec", "attach", "portforward", "proxy")
 STREAMS = {"stdin": False, "stdout": True, "stderr": True, "tty": False}  # and whether they are meant when nothing is said
 

@@ -17,8 +17,8 @@ import yaml
 
 from kubesim.kernel.time import format_micro_time
 from kubesim.server.apiserver.call import Call
+from kubesim.types import Object
 
-Object = dict[str, Any]
 API_VERSION = "audit.k8s.io/v1"
 NONE, METADATA, REQUEST, REQUEST_RESPONSE = LEVELS = ("None", "Metadata", "Request", "RequestResponse")
 RECEIVED, STARTED, COMPLETE, PANIC = STAGES = ("RequestReceived", "ResponseStarted", "ResponseComplete", "Panic")

@@ -9,8 +9,7 @@ from kubesim.server.apiserver.auth.users import NOBODY, User
 from kubesim.server.apiserver.discovery.routes import Route
 from kubesim.server.apiserver.encoding.media import DEFAULT, Form
 from kubesim.server.apiserver.target import Target, parse_target
-
-Object = dict[str, Any]
+from kubesim.types import Object
 
 
 class Call:

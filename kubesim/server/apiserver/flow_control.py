@@ -5,11 +5,10 @@ util/flowcontrol/apf_controller.go for their status.
 """
 
 from collections.abc import Iterator
-from typing import Any
 
 from kubesim.apiserver.requests import Request
+from kubesim.types import Object
 
-Object = dict[str, Any]
 GROUP = "flowcontrol.apiserver.k8s.io"
 LEVELS, SCHEMAS = f"prioritylevelconfigurations.{GROUP}", f"flowschemas.{GROUP}"
 MANAGER = {"defaultManager": "api-priority-and-fairness-config-producer-v1"}

@@ -6,14 +6,13 @@ pkg/controlplane/apiserver/server.go.
 
 import base64
 import hashlib
-from typing import Any
 
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.server import ApiServer
 from kubesim.kernel.loop import PRIORITY_STANDING
 from kubesim.kernel.time import SECOND, format_micro_time
+from kubesim.types import Object
 
-Object = dict[str, Any]
 RESOURCE, NAMESPACE = "leases.coordination.k8s.io", "kube-system"
 DURATION_SECONDS = 3600
 RENEW_NS = 10 * SECOND

@@ -27,8 +27,8 @@ from kubesim.server.apiserver.encoding import bodies, representations
 from kubesim.server.apiserver.encoding.encoder import Encoder
 from kubesim.server.apiserver.encoding.media import JSON, PARTIAL, TABLE, Form
 from kubesim.server.apiserver.encoding.views import View, view_of
+from kubesim.types import Object
 
-Object = dict[str, Any]
 BINDINGS = "bindings"
 Objects = list[Object]  # ``list`` is a method of the class below
 

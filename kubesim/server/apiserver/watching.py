@@ -25,8 +25,8 @@ from kubesim.server.apiserver.encoding.media import JSON, PARTIAL_LIST, PROTOBUF
 from kubesim.server.apiserver.faults import WatchFaults
 from kubesim.server.apiserver.faulty_watch import Cut, FaultyWatch
 from kubesim.server.apiserver.outbound.converting import Converting
+from kubesim.types import Object
 
-Object = dict[str, Any]
 INITIAL_END = "k8s.io/initial-events-end"
 NOT_OLDER_THAN = "NotOlderThan"
 BOOKMARK_SECONDS = 60.0

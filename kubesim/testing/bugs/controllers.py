@@ -5,7 +5,7 @@ from itertools import pairwise
 from typing import Any
 
 from kubesim.api.errors import ApiError
-from kubesim.apiserver.requests import Object, Request, get, update
+from kubesim.apiserver.requests import Request, get, update
 from kubesim.controllers.contract import DONE, Burst, Intent, Result, View
 from kubesim.controllers.daemonset import DaemonSetController
 from kubesim.controllers.daemonset.template import Template
@@ -17,6 +17,7 @@ from kubesim.controllers.service_account import ServiceAccountController
 from kubesim.controllers.statefulset import StatefulSetController
 from kubesim.testing.bugs import scenario
 from kubesim.testing.bugs.lab import Lab, job, template, workload
+from kubesim.types import Object
 
 
 @scenario("k8s-67662", "a create that timed out counts as done, and the Pod is never tried again", "E1", "bug")

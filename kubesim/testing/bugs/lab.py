@@ -8,7 +8,7 @@ from typing import Any
 
 from kubesim.api.errors import ApiError
 from kubesim.api.kinds import KINDS
-from kubesim.apiserver.requests import Object, Request, create, delete, get, list_, patch
+from kubesim.apiserver.requests import Request, create, delete, get, list_, patch
 from kubesim.apiserver.server import ApiServer
 from kubesim.client.link import DirectLink
 from kubesim.cluster.config import ClusterConfig
@@ -22,6 +22,7 @@ from kubesim.kernel.time import SECOND
 from kubesim.kubelet.models.recorded import RecordedModel
 from kubesim.scheduler.scheduler import Scheduler
 from kubesim.testing.faulty_link import FaultyLink
+from kubesim.types import Object
 
 
 class Lab:

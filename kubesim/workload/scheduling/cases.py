@@ -12,9 +12,9 @@ from typing import Any
 from kubesim.api.documents import Document, TextError, read_documents
 from kubesim.api.kinds import KINDS
 from kubesim.api.schema import check
+from kubesim.types import Object
 from kubesim.workload.manifests import ManifestError, Problem, shown
 
-Object = dict[str, Any]
 SHIPPED = Path(__file__).parent
 SUFFIX = ".yaml"
 COUNT_MAX = 1_000_000

@@ -13,10 +13,10 @@ from kubesim.kernel.rng import Stream
 from kubesim.scheduler import Decision, SchedulerConfig, SchedulingEngine
 from kubesim.scheduler.pod_facts import PodInfo
 from kubesim.scheduler.queue import QueuedPod, SchedulingQueue
+from kubesim.types import Object
 from kubesim.workload.nodes import from_template
 from kubesim.workload.scheduling.cases import Case, Workload
 
-Object = dict[str, Any]
 NODE_CAPACITY = {"cpu": "4", "memory": "32Gi", "pods": "110"}  # scheduler_perf's default node
 CHURN_INTERVAL_PODS = 100
 PERCENTS = (50, 90, 95, 99)

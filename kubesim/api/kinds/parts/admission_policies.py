@@ -1,6 +1,5 @@
 """What validating and mutating admission policies share, and their bindings. Upstream: pkg/apis/admissionregistration/validation."""
 
-from typing import Any
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
@@ -14,8 +13,8 @@ from kubesim.api.kinds.parts.metadata import metadata_errors
 from kubesim.api.kinds.parts.policy_expressions import Environment, condition_errors, variable_errors
 from kubesim.api.kinds.parts.shape import change, get_in
 from kubesim.api.selectors import as_go_prints
+from kubesim.types import Object
 
-Object = dict[str, Any]
 UNSET = "<unset>"
 MUTABLE = ("*", "CONNECT", "CREATE", "UPDATE")
 

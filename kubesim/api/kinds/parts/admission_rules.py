@@ -1,7 +1,6 @@
 """What webhook configurations and admission policies share: rules of resources, selectors. Upstream: pkg/apis/admissionregistration."""
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
@@ -10,8 +9,8 @@ from kubesim.api.kinds.parts.label_selector import label_selector_errors
 from kubesim.api.kinds.parts.policy_expressions import condition_errors
 from kubesim.api.kinds.parts.shape import change, change_each, fill
 from kubesim.api.kinds.parts.webhook_clients import client_errors
+from kubesim.types import Object
 
-Object = dict[str, Any]
 OPERATIONS = ("*", "CONNECT", "CREATE", "DELETE", "UPDATE")
 FAILURE_POLICIES = ("Fail", "Ignore")
 MATCH_POLICIES = ("Equivalent", "Exact")

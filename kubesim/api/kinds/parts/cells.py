@@ -7,8 +7,8 @@ from kubesim.api.kinds.contract import Column
 from kubesim.api.kinds.parts.shape import get_in
 from kubesim.api.kinds.parts.table import UNKNOWN, container_images, container_names, human_duration, selector_text
 from kubesim.kernel.time import parse_time
+from kubesim.types import Object
 
-Object = dict[str, Any]
 Cell = Callable[[Object, int], Any]
 SECOND_NS = 1_000_000_000
 

@@ -1,7 +1,6 @@
 """Defaults and validation of volume claims, of their own and inside other objects. Upstream: ValidatePersistentVolumeClaimSpec."""
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import field, names, quantity
 from kubesim.api.errors import FieldError
@@ -10,8 +9,8 @@ from kubesim.api.kinds.parts.containers import canonical_resources
 from kubesim.api.kinds.parts.label_selector import label_selector_errors
 from kubesim.api.kinds.parts.shape import change, fill
 from kubesim.api.meta import annotations_of
+from kubesim.types import Object
 
-Object = dict[str, Any]
 ACCESS_MODES = ("ReadOnlyMany", "ReadWriteMany", "ReadWriteOnce", "ReadWriteOncePod")
 SHORT_MODES = {"ReadWriteOnce": "RWO", "ReadOnlyMany": "ROX", "ReadWriteMany": "RWX", "ReadWriteOncePod": "RWOP"}
 NOT_POSITIVE = "must be greater than zero"

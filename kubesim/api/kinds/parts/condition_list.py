@@ -2,13 +2,12 @@
 
 import re
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.parts.checks import text_errors
+from kubesim.types import Object
 
-Object = dict[str, Any]
 REASON_SIZE_MAX, MESSAGE_SIZE_MAX = 1024, 32 * 1024
 _REASON = "[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?"
 _REASON_WRONG = (

@@ -1,7 +1,7 @@
 """Validation of containers, init containers and ephemeral containers. Upstream: validateContainers and its helpers."""
 
 from collections.abc import Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
@@ -11,8 +11,8 @@ from kubesim.api.kinds.parts.env_validation import env_errors
 from kubesim.api.kinds.parts.mount_validation import mounts_errors
 from kubesim.api.kinds.parts.probe_validation import probes_errors
 from kubesim.api.kinds.parts.resource_validation import requirements_errors
+from kubesim.types import Object
 
-Object = dict[str, Any]
 Volumes = Mapping[str, Object]  # the valid volumes of the Pod, by name
 _PROTOCOLS = ("SCTP", "TCP", "UDP")
 _PULL_POLICIES = ("Always", "IfNotPresent", "Never")

@@ -8,8 +8,8 @@ from typing import Any
 
 from kubesim.api import quantity
 from kubesim.api.kinds.parts.shape import change, change_each, fill
+from kubesim.types import Object
 
-Object = dict[str, Any]
 AMOUNTS_MAX = 4096
 _CONTAINER = {"resources": {}, "terminationMessagePath": "/dev/termination-log", "terminationMessagePolicy": "File"}
 _PROBE = {"timeoutSeconds": 1, "periodSeconds": 10, "successThreshold": 1, "failureThreshold": 3}

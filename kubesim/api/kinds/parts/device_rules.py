@@ -13,8 +13,8 @@ from kubesim.api.cel.errors import CompileError
 from kubesim.api.cel.types import BOOL, DYN, STRING, Type, parse_type
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.parts.checks import choice_errors, driver_name_errors, text_errors
+from kubesim.types import Object
 
-Object = dict[str, Any]
 Judge = Callable[[Any, str], list[FieldError]]
 LIST_MAX, ID_SIZE_MAX, TEXT_SIZE_MAX = 32, 32, 10 * 1024
 EFFECTS = ("NoExecute", "NoSchedule", "None")

@@ -1,7 +1,6 @@
 """Requests for devices: what claims and their templates share. Upstream: pkg/apis/resource/v1/defaults.go, pkg/apis/resource/validation."""
 
 from collections.abc import Callable, Sequence
-from typing import Any
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
@@ -16,8 +15,8 @@ from kubesim.api.kinds.parts.device_rules import (
 )
 from kubesim.api.kinds.parts.go_struct import Member
 from kubesim.api.kinds.parts.shape import change, change_each
+from kubesim.types import Object
 
-Object = dict[str, Any]
 REQUESTS_MAX, ALTERNATIVES_MAX = 32, 8
 _EXACT = (
     Member("deviceClassName", "DeviceClassName"), Member("selectors", "Selectors", None), Member("allocationMode", "AllocationMode"),

@@ -1,13 +1,12 @@
 """Validation of environment variables and field references. Upstream: ValidateEnv, validateEnvVarValueFrom."""
 
 import re
-from typing import Any
 
 from kubesim.api import field, names, quantity
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.parts.checks import no_way_up_errors, required_text_errors, text_errors
+from kubesim.types import Object
 
-Object = dict[str, Any]
 _SOURCES = ("fieldRef", "resourceFieldRef", "configMapKeyRef", "secretKeyRef", "fileKeyRef")
 _ONE_OF = "must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef`, `secretKeyRef` or `fileKeyRef`"
 ENV_PATHS = (

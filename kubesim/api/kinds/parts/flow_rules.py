@@ -1,14 +1,13 @@
 """Which requests a FlowSchema is about: who asks, and for what. Upstream: pkg/apis/flowcontrol/validation/validation.go."""
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.parts.checks import required_text_errors, text_errors
 from kubesim.api.kinds.parts.shape import get_in
+from kubesim.types import Object
 
-Object = dict[str, Any]
 VERBS = ("create", "delete", "deletecollection", "get", "list", "patch", "proxy", "update", "watch")
 _SUBJECTS = {"ServiceAccount": "serviceAccount", "User": "user", "Group": "group"}
 _NAMESPACE = "each member of this list must be '*' or a DNS-1123 label; "

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 import orjson
 
-Object = dict[str, Any]
+from kubesim.types import Object
 
 
 class Member(NamedTuple):

@@ -1,7 +1,6 @@
 """Defaults and validation of a Job's spec, of its own and in a CronJob. Upstream: pkg/apis/batch/{v1/defaults,validation/validation}.go."""
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
@@ -12,8 +11,8 @@ from kubesim.api.kinds.parts.label_selector import label_selector_errors
 from kubesim.api.kinds.parts.pod_spec import default_template
 from kubesim.api.kinds.parts.shape import change, change_each, fill
 from kubesim.api.kinds.parts.workload import pod_template_errors
+from kubesim.types import Object
 
-Object = dict[str, Any]
 NON_INDEXED, INDEXED = "NonIndexed", "Indexed"
 INDEXED_PODS_MAX, MANY_INDEXES_MAX = 100_000, 10_000
 MANAGER_SIZE_MAX, INDEXES_SIZE_MAX = 63, 64 * 1024

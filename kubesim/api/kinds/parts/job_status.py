@@ -4,7 +4,6 @@ Upstream: ValidateJobStatusUpdate in pkg/apis/batch/validation/validation.go, ge
 """
 
 from collections.abc import Iterator
-from typing import Any
 
 from kubesim.api import field
 from kubesim.api.conditions import TRUE
@@ -12,8 +11,8 @@ from kubesim.api.errors import FieldError
 from kubesim.api.kinds.parts import job_indexes
 from kubesim.api.kinds.parts.checks import not_negative
 from kubesim.api.kinds.parts.job_spec import INDEXED
+from kubesim.types import Object
 
-Object = dict[str, Any]
 _CONDITIONS = "status.conditions"
 _ENDED = frozenset(("Complete", "Failed"))
 

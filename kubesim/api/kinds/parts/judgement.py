@@ -13,8 +13,7 @@ from kubesim.api import names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Kind
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
-
-Object = dict[str, Any]
+from kubesim.types import Object
 
 
 def create_errors(kind: Kind, obj: Object) -> Sequence[FieldError]:

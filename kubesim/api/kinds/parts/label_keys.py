@@ -12,8 +12,8 @@ from kubesim.api.errors import FieldError
 from kubesim.api.kinds.parts.checks import text_errors
 from kubesim.api.memo import IdentityMemo
 from kubesim.api.names import check_qualified_name
+from kubesim.types import Object
 
-Object = dict[str, Any]
 SPREAD = "topologySpreadConstraints"
 _AFFINITIES = ("podAffinity", "podAntiAffinity")
 _OPERATORS = (("matchLabelKeys", "In"), ("mismatchLabelKeys", "NotIn"))

@@ -1,11 +1,9 @@
 """Validation of LabelSelector objects. Upstream: apimachinery/pkg/apis/meta/v1/validation."""
 
-from typing import Any
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
-
-Object = dict[str, Any]
+from kubesim.types import Object
 
 
 def label_selector_errors(selector: Object | None, path: str, allow_invalid_values: bool = False) -> list[FieldError]:

@@ -10,8 +10,8 @@ from kubesim._core.support import texts
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.go_dump import as_struct
+from kubesim.types import Object
 
-Object = dict[str, Any]
 IMMUTABLE = "field is immutable"
 _STANDARD_FINALIZERS = frozenset(("orphan", "foregroundDeletion", "kubernetes"))
 NO_ERRORS: tuple[FieldError, ...] = ()

@@ -4,13 +4,12 @@ Upstream: ValidateVolumeMounts and ValidateVolumeDevices in pkg/apis/core/valida
 """
 
 from collections.abc import Mapping
-from typing import Any
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.parts.checks import choice_errors, local_path_errors
+from kubesim.types import Object
 
-Object = dict[str, Any]
 Volumes = Mapping[str, Object]  # the valid volumes of the Pod, by name
 _PROPAGATIONS = ("Bidirectional", "HostToContainer", "None")
 

@@ -7,8 +7,8 @@ Pods of the template, so that what is remembered of a spec by its identity holds
 from typing import Any
 
 from kubesim.api.memo import IdentityMemo, make_room
+from kubesim.types import Object
 
-Object = dict[str, Any]
 OWN_FIELDS = ("affinity", "hostname", "nodeName", "subdomain")
 PARTS_MAX = 4096
 

@@ -4,15 +4,14 @@ Upstream: validateAffinity, ValidateTolerations, validateTopologySpreadConstrain
 """
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.parts.checks import choice_errors, text_errors
 from kubesim.api.kinds.parts.label_keys import label_key_errors
 from kubesim.api.kinds.parts.label_selector import label_selector_errors
+from kubesim.types import Object
 
-Object = dict[str, Any]
 EFFECTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")
 _REQUIRED, _PREFERRED = "requiredDuringSchedulingIgnoredDuringExecution", "preferredDuringSchedulingIgnoredDuringExecution"
 _WEIGHT_WRONG = "must be in the range 1-100"

@@ -5,12 +5,11 @@ Upstream: ValidatePodSpecificAnnotations and ValidatePodSpecificAnnotationUpdate
 
 import re
 from collections.abc import Mapping
-from typing import Any
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
+from kubesim.types import Object
 
-Object = dict[str, Any]
 Annotations = Mapping[str, str]
 DELETION_COST, MIRROR = "controller.kubernetes.io/pod-deletion-cost", "kubernetes.io/config.mirror"
 _COST = re.compile(r"(0|-[0-9]+|[1-9][0-9]*)\Z", re.ASCII)

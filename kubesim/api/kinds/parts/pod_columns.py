@@ -4,7 +4,7 @@ Upstream: printPod in pkg/printers/internalversion/printers.go.
 """
 
 from collections.abc import Sequence
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from kubesim.api.conditions import get_condition, is_true
 from kubesim.api.kinds.contract import Column
@@ -12,8 +12,7 @@ from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.shape import get_in
 from kubesim.api.kinds.parts.table import NONE, human_duration
 from kubesim.kernel.time import parse_time
-
-Object = dict[str, Any]
+from kubesim.types import Object
 
 
 def _is_sidecar(container: Object) -> bool:

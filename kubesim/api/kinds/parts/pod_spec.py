@@ -6,7 +6,6 @@ by identity, so that a default of something known is a few dictionary look-ups.
 """
 
 from collections.abc import Callable
-from typing import Any
 
 from kubesim.api.kinds.parts.containers import (
     canonical_amounts,
@@ -18,8 +17,8 @@ from kubesim.api.kinds.parts.shape import change, each, fill, put
 from kubesim.api.kinds.parts.volumes import default_volume
 from kubesim.api.memo import IdentityMemo
 from kubesim.api.resources import container_requests, is_pod_level
+from kubesim.types import Object
 
-Object = dict[str, Any]
 _TEMPLATE = {
     "restartPolicy": "Always",
     "terminationGracePeriodSeconds": 30,

@@ -1,14 +1,13 @@
 """What may change in the spec of a Pod that exists. Upstream: ValidatePodUpdate."""
 
-from typing import Any
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
 from kubesim.api.go_dump import POD_SPEC, as_struct, diff
 from kubesim.api.kinds.parts.container_validation import padded_image_errors
 from kubesim.api.kinds.parts.placement_validation import toleration_errors
+from kubesim.types import Object
 
-Object = dict[str, Any]
 _TERM = "io.k8s.api.core.v1.NodeSelectorTerm"
 _FORBIDDEN = (
     "pod updates may not change fields other than `spec.containers[*].image`,`spec.initContainers[*].image`,"

@@ -6,7 +6,6 @@ options say.
 
 import re
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
@@ -17,8 +16,8 @@ from kubesim.api.kinds.parts.resource_validation import pod_resources_errors, re
 from kubesim.api.kinds.parts.system_validation import each_container, system_errors
 from kubesim.api.kinds.parts.volume_validation import volumes_errors
 from kubesim.api.memo import IdentityMemo
+from kubesim.types import Object
 
-Object = dict[str, Any]
 RESTART_POLICIES = ("Always", "OnFailure", "Never")
 DNS_POLICIES = ("ClusterFirstWithHostNet", "ClusterFirst", "Default", "None")
 _SYSCTL = re.compile(r"([a-z0-9]([-_a-z0-9]*[a-z0-9])?[\\./])*[a-z0-9]([-_a-z0-9]*[a-z0-9])?\Z")

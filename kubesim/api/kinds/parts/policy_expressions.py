@@ -8,7 +8,6 @@ apiserver/pkg/cel/mutation.
 
 import re
 from collections.abc import Mapping, Sequence
-from typing import Any
 
 from kubesim.api import field, names
 from kubesim.api.cel.checker import check
@@ -18,8 +17,8 @@ from kubesim.api.cel.types import BOOL, BYTES, DYN, NULL, SCALARS, STRING, Decla
 from kubesim.api.crd.declared import objects_of
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.parts.checks import choice_errors, required_text_errors, text_errors
+from kubesim.types import Object
 
-Object = dict[str, Any]
 _FIELDS = {  # of the types that every expression knows
     "kubernetes.GroupVersionKind": "group string, version string, kind string",
     "kubernetes.GroupVersionResource": "group string, version string, resource string",

@@ -10,8 +10,8 @@ from typing import Any
 from kubesim.api import field
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Kind
+from kubesim.types import Object
 
-Object = dict[str, Any]
 POD_SPECS = {  # where each kind keeps the spec of its Pods
     "pods": ("spec",),
     "podtemplates": ("template", "spec"),

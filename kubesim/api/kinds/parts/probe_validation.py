@@ -1,12 +1,11 @@
 """Validation of probes and lifecycle hooks. Upstream: validateProbe and validateHandler."""
 
-from typing import Any
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.parts.checks import choice_errors, not_negative, port_errors, text_errors
+from kubesim.types import Object
 
-Object = dict[str, Any]
 _HANDLERS = ("exec", "httpGet", "tcpSocket", "grpc", "sleep")
 _COUNTS = ("initialDelaySeconds", "timeoutSeconds", "periodSeconds", "successThreshold", "failureThreshold")
 

@@ -11,8 +11,8 @@ from kubesim.api.kinds.parts.go_struct import Member, go_text
 from kubesim.api.kinds.parts.label_selector import label_selector_errors
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.shape import change, change_each, fill
+from kubesim.types import Object
 
-Object = dict[str, Any]
 GROUP = "rbac.authorization.k8s.io"
 _REFERENCE = (Member("apiGroup", "APIGroup"), Member("kind", "Kind"), Member("name", "Name"))
 

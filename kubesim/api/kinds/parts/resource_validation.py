@@ -1,14 +1,13 @@
 """Validation of resource names and amounts. Upstream: ValidateContainerResourceRequirements and its helpers."""
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any
 
 from kubesim.api import field, names, quantity
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.parts.checks import text_errors
 from kubesim.api.resources import container_requests, is_pod_level
+from kubesim.types import Object
 
-Object = dict[str, Any]
 _CONTAINER = frozenset(("cpu", "memory", "ephemeral-storage"))
 _COUNTED = frozenset(
     (

@@ -8,8 +8,8 @@ from kubesim.api.errors import FieldError
 from kubesim.api.kinds.parts.checks import choice_errors, text_errors
 from kubesim.api.kinds.parts.metadata import metadata_errors
 from kubesim.api.kinds.parts.shape import get_in
+from kubesim.types import Object
 
-Object = dict[str, Any]
 TYPES = ("ClusterIP", "ExternalName", "LoadBalancer", "NodePort")
 _EXTERNAL = ("NodePort", "LoadBalancer")
 _POLICIES = ("Cluster", "Local")

@@ -7,8 +7,8 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from kubesim._core.support import revised
+from kubesim.types import Object
 
-Object = dict[str, Any]
 Transform = Callable[[Any], Any]
 keep_all_but_status = revised.keep_all_but_status
 _NOT_THROUGH_STATUS = ("labels", "annotations", "finalizers", "ownerReferences")

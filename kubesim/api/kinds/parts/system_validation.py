@@ -1,13 +1,12 @@
 """What a Pod may not say that runs on the other operating system. Upstream: validateOS, validateLinux and validateWindows."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.parts.checks import choice_errors
+from kubesim.types import Object
 
-Object = dict[str, Any]
 _NOT_ON_WINDOWS = (  # of a Pod, in upstream's order; a name with a dot is of its security context
     "securityContext.appArmorProfile", "securityContext.seLinuxOptions", "hostUsers", "hostPID", "hostIPC",
     "securityContext.seccompProfile", "securityContext.fsGroup", "securityContext.fsGroupChangePolicy", "securityContext.sysctls",

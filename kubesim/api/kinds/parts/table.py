@@ -1,11 +1,10 @@
 """Cells of printer columns: ages, counts, lists. Upstream: pkg/printers/internalversion/printers.go."""
 
 from collections.abc import Iterable
-from typing import Any
 
 from kubesim.kernel.time import parse_time
+from kubesim.types import Object
 
-Object = dict[str, Any]
 NONE = "<none>"
 UNKNOWN = "<unknown>"
 NAME_FORMAT = "name"

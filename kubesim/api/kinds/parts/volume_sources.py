@@ -6,7 +6,6 @@ Upstream: the functions validate...VolumeSource in pkg/apis/core/validation/vali
 
 import re
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any
 
 from kubesim.api import field, names, quantity
 from kubesim.api.errors import FieldError
@@ -21,8 +20,8 @@ from kubesim.api.kinds.parts.checks import (
 from kubesim.api.kinds.parts.claim import claim_template_errors
 from kubesim.api.kinds.parts.env_validation import FILE_PATHS, field_ref_errors, resource_ref_errors
 from kubesim.api.kinds.parts.label_selector import label_selector_errors
+from kubesim.types import Object
 
-Object = dict[str, Any]
 Check = Callable[[Object, str], list[FieldError]]
 HOST_PATH_TYPES = ("", "BlockDevice", "CharDevice", "Directory", "DirectoryOrCreate", "File", "FileOrCreate", "Socket")
 MODE_WRONG = "must be a number between 0 and 0777 (octal), both inclusive"

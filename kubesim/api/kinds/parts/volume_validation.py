@@ -1,14 +1,13 @@
 """Validation of the volumes of a Pod. Upstream: ValidateVolumes and validateVolumeSource."""
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.parts.checks import required_text_errors
 from kubesim.api.kinds.parts.volume_sources import sources_errors
+from kubesim.types import Object
 
-Object = dict[str, Any]
 SOURCES = (  # in upstream's order: the first that is set is the volume's, every further one is forbidden
     "emptyDir", "hostPath", "gitRepo", "gcePersistentDisk", "awsElasticBlockStore", "secret", "nfs", "iscsi", "glusterfs", "flocker",
     "persistentVolumeClaim", "rbd", "cinder", "cephfs", "quobyte", "downwardAPI", "fc", "flexVolume", "configMap", "azureFile",

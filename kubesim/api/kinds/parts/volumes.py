@@ -1,10 +1,9 @@
 """Defaults of volumes: a volume without a source is an emptyDir. Upstream: pkg/apis/core/v1/defaults.go."""
 
-from typing import Any
 
 from kubesim.api.kinds.parts.shape import change, change_each, fill
+from kubesim.types import Object
 
-Object = dict[str, Any]
 _MODE = {"defaultMode": 420}
 _FIELD_REF = {"apiVersion": "v1"}
 _TOKEN = {"expirationSeconds": 3600}

@@ -1,12 +1,11 @@
 """How a webhook is reached: by URL or by Service. Upstream: apiserver/pkg/util/webhook/validation.go."""
 
-from typing import Any
 from urllib.parse import urlsplit
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
+from kubesim.types import Object
 
-Object = dict[str, Any]
 _FORM = "; desired format: https://host[/path]"
 
 

@@ -1,6 +1,5 @@
 """What validating and mutating webhook configurations share. Upstream: defaults and validation of pkg/apis/admissionregistration."""
 
-from typing import Any
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
@@ -10,8 +9,8 @@ from kubesim.api.kinds.parts.cells import size
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.metadata import metadata_errors
 from kubesim.api.kinds.parts.shape import change, fill
+from kubesim.types import Object
 
-Object = dict[str, Any]
 DEFAULTS: Object = {"failurePolicy": "Fail", "timeoutSeconds": 10}
 COLUMNS = (NAME, Column("Webhooks", "integer", size("webhooks")), AGE)
 

@@ -13,8 +13,8 @@ from kubesim.api.kinds.parts.metadata import not_negative_errors
 from kubesim.api.kinds.parts.pod_annotations import pod_annotation_errors
 from kubesim.api.kinds.parts.pod_validation import pod_spec_errors
 from kubesim.api.memo import IdentityMemo
+from kubesim.types import Object
 
-Object = dict[str, Any]
 SELECTOR_MISMATCH = "`selector` does not match template `labels`"
 
 

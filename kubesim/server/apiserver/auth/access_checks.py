@@ -1,13 +1,12 @@
 """What an access review may ask. Upstream: pkg/apis/authorization/validation/validation.go."""
 
-from typing import Any
 
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError, invalid
 from kubesim.api.go_order import in_go_order
 from kubesim.api.schema import Field
+from kubesim.types import Object
 
-Object = dict[str, Any]
 GROUP = "authorization.k8s.io"
 METADATA = Field("@", ref="io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta")
 UNHEARD = ("managedFields", "namespace", "uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "selfLink")

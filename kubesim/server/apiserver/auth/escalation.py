@@ -3,7 +3,6 @@
 Checked before the write, as the user of the call: ``escalate`` and ``bind`` lift the rule. Upstream: pkg/registry/rbac/*/policybased.
 """
 
-from typing import Any
 
 from kubesim.api.errors import ApiError, forbidden
 from kubesim.server.apiserver.auth.rbac import (
@@ -19,8 +18,7 @@ from kubesim.server.apiserver.auth.rbac import (
 )
 from kubesim.server.apiserver.auth.users import MASTERS, User
 from kubesim.server.apiserver.call import Call
-
-Object = dict[str, Any]
+from kubesim.types import Object
 
 
 def check(rbac: Rbac, call: Call, resource: str, obj: Object, old: Object | None) -> None:

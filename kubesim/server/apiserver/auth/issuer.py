@@ -7,7 +7,6 @@ pkg/serviceaccount/{jwt,claims}.go.
 import base64
 import hashlib
 from pathlib import Path
-from typing import Any
 
 import orjson
 from cryptography.exceptions import InvalidSignature
@@ -19,8 +18,8 @@ from kubesim.apiserver.server import ApiServer
 from kubesim.kernel.time import SECOND
 from kubesim.server.apiserver.auth.certificates import write_private
 from kubesim.server.apiserver.auth.users import CREDENTIAL, SERVICE_ACCOUNT_PREFIX, User, authenticated
+from kubesim.types import Object
 
-Object = dict[str, Any]
 KEY_BITS = 2048
 REMEMBERED_NS = 10 * SECOND
 REMEMBERED_MAX = 4096

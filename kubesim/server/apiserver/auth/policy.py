@@ -11,8 +11,8 @@ from typing import Any
 
 from kubesim.apiserver.requests import Request, create
 from kubesim.server.apiserver.auth.rbac import BINDINGS, CLUSTER_BINDINGS, CLUSTER_ROLES, GROUP, ROLES
+from kubesim.types import Object
 
-Object = dict[str, Any]
 READ = ("get", "list", "watch")
 READ_WRITE = ("create", "delete", "deletecollection", "get", "list", "patch", "update", "watch")
 WRITE = ("create", "delete", "deletecollection", "patch", "update")

@@ -9,8 +9,8 @@ from typing import Any, NamedTuple
 
 from kubesim.apiserver.server import ApiServer
 from kubesim.server.apiserver.auth.users import MASTERS, SERVICE_ACCOUNT_PREFIX, User
+from kubesim.types import Object
 
-Object = dict[str, Any]
 GROUP = "rbac.authorization.k8s.io"
 ROLES, CLUSTER_ROLES = f"roles.{GROUP}", f"clusterroles.{GROUP}"
 BINDINGS, CLUSTER_BINDINGS = f"rolebindings.{GROUP}", f"clusterrolebindings.{GROUP}"

@@ -21,8 +21,8 @@ from kubesim.server.apiserver.auth.users import AUTHENTICATED, Authenticator, Us
 from kubesim.server.apiserver.call import Call
 from kubesim.server.apiserver.encoding import bodies
 from kubesim.server.apiserver.encoding.encoder import Encoder
+from kubesim.types import Object
 
-Object = dict[str, Any]
 AUTHENTICATION, AUTHORIZATION = "authentication.k8s.io", "authorization.k8s.io"
 EXPIRATION_SECONDS = 3600
 EXPIRATION_SECONDS_MIN, EXPIRATION_SECONDS_MAX = 600, 2**32

@@ -14,12 +14,12 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from kubesim.apiserver.requests import Object
 from kubesim.controllers.certificate_requests import Requested
 from kubesim.kernel.time import HOUR, MINUTE, SECOND
 from kubesim.server.apiserver.auth.certificates import Pair
 from kubesim.server.apiserver.auth.rbac import AlwaysAllow, Attributes, Rbac
 from kubesim.server.apiserver.auth.users import User
+from kubesim.types import Object
 
 EXTENDED = {
     "client auth": ExtendedKeyUsageOID.CLIENT_AUTH,

@@ -9,15 +9,15 @@ Upstream: kube-aggregator/pkg/controllers/{openapi,openapiv3}/aggregator, kube-o
 import asyncio
 import re
 from collections.abc import Callable, Iterable, Mapping
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import orjson
 
 from kubesim.apiserver.api_services import Backend
 from kubesim.apiserver.outside import Outside, Reply
 from kubesim.kernel.time import SECOND
+from kubesim.types import Object
 
-Object = dict[str, Any]
 ASKER = {"username": "system:aggregator", "groups": ["system:authenticated"]}
 TIMEOUT_NS = 5 * SECOND
 DEFINITIONS = "#/definitions/"

@@ -5,14 +5,13 @@ Upstream: pkg/controlplane/apiserver/aggregator.go, pkg/controlplane/controller/
 """
 
 from collections.abc import Iterator
-from typing import Any
 
 from kubesim.apiserver.api_services import RESOURCE
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.server import ApiServer
 from kubesim.server.apiserver.discovery.groups import FIRST, Priority, built_in, custom
+from kubesim.types import Object
 
-Object = dict[str, Any]
 LABEL, ON_START, ALWAYS = "kube-aggregator.kubernetes.io/automanaged", "onstart", "true"
 
 

@@ -8,7 +8,6 @@ from base64 import b64encode
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from hashlib import sha256
-from typing import Any
 
 from kubesim.api import schema
 from kubesim.api.crd.conversion import client_of
@@ -19,8 +18,8 @@ from kubesim.apiserver.server import ApiServer
 from kubesim.server.apiserver.call import Call
 from kubesim.server.apiserver.discovery.routes import Routes, route_of
 from kubesim.server.apiserver.encoding.views import View
+from kubesim.types import Object
 
-Object = dict[str, Any]
 VERBS = ["delete", "deletecollection", "get", "list", "patch", "create", "update", "watch"]
 SUBRESOURCE_VERBS = ["get", "patch", "update"]
 DESCRIBED = "io.k8s.api.core.v1.ConfigMap"  # has the sentences about the fields that every object has

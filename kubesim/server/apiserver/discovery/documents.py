@@ -3,11 +3,10 @@
 Upstream: apiserver/pkg/endpoints/discovery (and its aggregated package).
 """
 
-from typing import Any
 
 from kubesim.server.apiserver.discovery.routes import Route, Routes
+from kubesim.types import Object
 
-Object = dict[str, Any]
 DISCOVERY_VERSION = "apidiscovery.k8s.io/v2"
 
 

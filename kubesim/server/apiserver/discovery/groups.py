@@ -12,8 +12,8 @@ from kubesim.api.crd.custom_kind import served_versions, version_rank
 from kubesim.api.kinds.registry import resource_table
 from kubesim.apiserver.server import ApiServer
 from kubesim.server.apiserver.discovery.routes import Routes
+from kubesim.types import Object
 
-Object = dict[str, Any]
 Version = tuple[str, str]  # group and version
 FIRST = "apiregistration.k8s.io"  # before all priorities: no APIService is about it
 GROUP_PRIORITIES = {

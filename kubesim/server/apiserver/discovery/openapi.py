@@ -8,7 +8,6 @@ Upstream: kube-openapi (builder3, handler3).
 
 import hashlib
 from collections.abc import Callable
-from typing import Any
 
 import orjson
 
@@ -22,9 +21,9 @@ from kubesim.server.apiserver.discovery.custom_routes import component
 from kubesim.server.apiserver.discovery.openapi_protobuf import version_2_protobuf
 from kubesim.server.apiserver.discovery.routes import Route, Routes
 from kubesim.server.apiserver.encoding.media import JSON, OFFERED, PROTOBUF, negotiate, not_acceptable
+from kubesim.types import Object
 from kubesim.version import VERSION
 
-Object = dict[str, Any]
 META = "io.k8s.apimachinery.pkg.apis.meta.v1."
 QUANTITY, INT_OR_STRING = "io.k8s.apimachinery.pkg.api.resource.Quantity", "io.k8s.apimachinery.pkg.util.intstr.IntOrString"
 REFERENCE = "#/components/schemas/"

@@ -4,20 +4,18 @@ The messages are gnostic's (openapiv2/OpenAPIv2.proto): maps are lists of named 
 what a Kubernetes document has; responses are left empty.
 """
 
-from collections.abc import Mapping
-from typing import Any
 
 import orjson
 
 from kubesim.api.protobuf import write_varint
+from kubesim.types import ReadOnlyObject
 
-Object = Mapping[str, Any]
 METHODS = {"get": 2, "put": 3, "post": 4, "delete": 5, "options": 6, "head": 7, "patch": 8}
 SCHEMA_TEXTS = {"$ref": 1, "format": 2, "title": 3, "description": 4}
 PLACES = {"query": 3, "path": 4}  # of a parameter: its message in NonBodyParameter
 
 
-def version_2_protobuf(document: Object) -> bytes:
+def version_2_protobuf(document: ReadOnlyObject) -> bytes:
     """A Document. O(its size)."""
     info = document["info"]
     paths = [_named(name, _path_item(item)) for name, item in document["paths"].items()]
@@ -46,17 +44,17 @@ def _named(name: str, value: bytes) -> bytes:
     return _text(1, name) + _bytes(2, value)
 
 
-def _extensions(number: int, value: Object) -> bytes:
+def _extensions(number: int, value: ReadOnlyObject) -> bytes:
     """What begins with ``x-``, as NamedAny with YAML (of which JSON is a part)."""
     found = [_named(key, _text(2, orjson.dumps(each).decode())) for key, each in value.items() if key.startswith("x-")]
     return b"".join(_bytes(number, each) for each in found)
 
 
-def _path_item(item: Object) -> bytes:
+def _path_item(item: ReadOnlyObject) -> bytes:
     return b"".join(_bytes(METHODS[method], _operation(operation)) for method, operation in item.items() if method in METHODS)
 
 
-def _operation(operation: Object) -> bytes:
+def _operation(operation: ReadOnlyObject) -> bytes:
     parameters = b"".join(_bytes(8, _bytes(1, _parameter(each))) for each in operation.get("parameters") or ())
     return b"".join((
         _texts(1, operation.get("tags") or []),
@@ -67,7 +65,7 @@ def _operation(operation: Object) -> bytes:
     ))  # fmt: skip
 
 
-def _parameter(parameter: Object) -> bytes:
+def _parameter(parameter: ReadOnlyObject) -> bytes:
     name, place = parameter["name"], parameter["in"]
     if place == "body":
         return _bytes(1, _text(2, name) + _text(3, place) + _bytes(5, _schema(parameter["schema"])))
@@ -76,7 +74,7 @@ def _parameter(parameter: Object) -> bytes:
     return _bytes(2, _bytes(PLACES[place], required + _text(2, place) + _text(4, name) + _text(type_, parameter.get("type", "string"))))
 
 
-def _schema(schema: Object) -> bytes:
+def _schema(schema: ReadOnlyObject) -> bytes:
     out = [_text(number, schema[key]) for key, number in SCHEMA_TEXTS.items() if schema.get(key)]
     out.append(_texts(19, schema.get("required") or []))
     out += [_bytes(20, _text(2, orjson.dumps(value).decode())) for value in schema.get("enum") or ()]

@@ -1,6 +1,5 @@
 """Bodies to objects: JSON, YAML and protobuf, by what the Content-Type says; the rest is ``apiserver.decoding``."""
 
-from typing import Any
 
 from kubesim.api.errors import bad_request
 from kubesim.api.kinds.contract import Kind
@@ -10,8 +9,8 @@ from kubesim.server.apiserver.call import Call
 from kubesim.server.apiserver.encoding import protobuf
 from kubesim.server.apiserver.encoding.media import JSON, PROTOBUF, YAML, content_type_of, unsupported_body, unsupported_patch
 from kubesim.server.apiserver.encoding.schemas import SCHEMAS
+from kubesim.types import Object
 
-Object = dict[str, Any]
 BODY_BYTES_MAX = 3 * 1024 * 1024
 PATCH_TYPES = {
     "application/json-patch+json": "json",

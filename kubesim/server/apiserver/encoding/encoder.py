@@ -16,8 +16,8 @@ from kubesim.apiserver.requests import Request
 from kubesim.server.apiserver.encoding import protobuf, yaml_text
 from kubesim.server.apiserver.encoding.media import JSON, YAML
 from kubesim.server.apiserver.encoding.schemas import SCHEMAS
+from kubesim.types import Object
 
-Object = dict[str, Any]
 REMEMBERED_MAX = 200_000
 OPTIONS = orjson.OPT_NON_STR_KEYS
 

@@ -17,8 +17,8 @@ from kubesim.api.protobuf import (
 )
 from kubesim.apiserver.decoding import unrecognized
 from kubesim.server.apiserver.encoding.schemas import SCHEMAS
+from kubesim.types import Object
 
-Object = dict[str, Any]
 MAGIC = b"k8s\0"
 _ENVELOPE = "k8s.io.apimachinery.pkg.runtime.Unknown"
 _META_KINDS = frozenset((

@@ -5,14 +5,13 @@ apiextensions' and printers' table generators.
 """
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api import schema
 from kubesim.api.errors import ApiError, bad_request
 from kubesim.api.kinds.contract import Column, Kind
 from kubesim.server.apiserver.encoding.media import PARTIAL, PARTIAL_LIST, TABLE, Form
+from kubesim.types import Object
 
-Object = dict[str, Any]
 OBJECT_META = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"
 INCLUDES = ("", "None", "Metadata", "Object")
 

@@ -17,8 +17,8 @@ from kubesim.api import selectors
 from kubesim.api.errors import bad_request
 from kubesim.api.kinds import KINDS
 from kubesim.api.kinds.contract import Kind
+from kubesim.types import Object
 
-Object = dict[str, Any]
 PREFIX = "autoscaling.alpha.kubernetes.io/"
 METRICS, BEHAVIOR, CONDITIONS, CURRENT = f"{PREFIX}metrics", f"{PREFIX}behavior", f"{PREFIX}conditions", f"{PREFIX}current-metrics"
 EVENT_FIELDS = {  # events.k8s.io -> core

@@ -10,14 +10,13 @@ import base64
 import posixpath
 import re
 from collections.abc import Callable, Iterator, Mapping
-from typing import Any
 
 from kubesim.api import quantity
 from kubesim.apiserver.server import ApiServer
 from kubesim.kubelet.doors.volumes import EmptyDirs, locate
 from kubesim.kubelet.kubelets import Kubelets
+from kubesim.types import Object
 
-Object = dict[str, Any]
 Key = tuple[str, str, str]  # the Pod's uid, a volume or a container's number, the path in it
 WRITTEN_BYTES_MAX = 64 << 20
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"

@@ -7,7 +7,6 @@ Upstream: pkg/registry/core/pod/strategy.go (LogLocation), kubelet/server.
 """
 
 from collections.abc import Mapping
-from typing import Any
 
 from kubesim.api import field
 from kubesim.api.errors import ApiError, bad_request, invalid, not_found
@@ -17,8 +16,7 @@ from kubesim.kubelet.doors.volumes import Line
 from kubesim.kubelet.kubelets import Kubelets
 from kubesim.server.apiserver.exec.container_files import Files, Written
 from kubesim.server.apiserver.exec.container_shell import Shell
-
-Object = dict[str, Any]
+from kubesim.types import Object
 
 
 class Containers:

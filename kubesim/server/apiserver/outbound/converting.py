@@ -11,8 +11,8 @@ from kubesim.api.errors import ApiError
 from kubesim.apiserver.outside import Suspended
 from kubesim.apiserver.server import ApiServer
 from kubesim.server.apiserver.discovery.custom_routes import Converted
+from kubesim.types import Object
 
-Object = dict[str, Any]
 Event = tuple[str, Object]  # type, object as stored
 Shown = tuple[str, Object, Object | None]  # and as it is shown, None for what is not converted
 WITHOUT = ("BOOKMARK", "ERROR")

@@ -18,7 +18,6 @@ from kubesim.apiserver.server import ApiServer
 from kubesim.kernel.time import SECOND
 from kubesim.server.apiserver.outbound.connections import FAILURES, Exchange, Headers, exchange, go_words, trusting
 
-Object = dict[str, Any]
 ADDRESS = "kubesim.dev/address"
 HEADER_CHARACTERS = "!#$&'*+-.^_`|~"  # that a header's name may have beside letters and digits
 

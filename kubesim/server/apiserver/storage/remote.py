@@ -19,7 +19,7 @@ from kubesim._core.store.records import KeyValue, record_of
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.outside import Suspended
 from kubesim.apiserver.replica import Replica
-from kubesim.apiserver.requests import Object, Request
+from kubesim.apiserver.requests import Request
 from kubesim.apiserver.selection import compile_selection
 from kubesim.apiserver.server import ApiServer
 from kubesim.apiserver.standing import STANDING
@@ -28,6 +28,7 @@ from kubesim.apiserver.watch_cache import OnReady, Watch
 from kubesim.etcd.errors import OUT_OF_RANGE, EtcdError
 from kubesim.kernel.loop import Kernel
 from kubesim.server.etcd.client import RemoteEtcd
+from kubesim.types import Object
 
 KV, LEASE = "/etcdserverpb.KV/", "/etcdserverpb.Lease/"
 STARTS_KEY = b"/kubesim/starts"  # every start of a server puts it, for the revision
