@@ -1,57 +1,58 @@
-"""The house style, as far as a program can check it."""
+"""Rules about the source that ruff and import-linter cannot express: one test per rule."""
 
 import ast
-import re
 from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).resolve().parents[2]
-MODULES = sorted(path for path in (ROOT / "kubesim").rglob("*.py") if path.stat().st_size)
-STREET = ("drive", "cli", "server", "__main__.py")
-AMBIENT = {"time", "random", "os", "threading", "asyncio", "socket", "uuid", "datetime", "secrets", "multiprocessing", "subprocess"}
-CALENDARS = {"api/zones.py"}  # time zones need the calendar of datetime, not its clock
-NUMPY_ROOMS = ("scheduler", "observe", "workload", "testing")
+PACKAGE = Path(__file__).resolve().parents[2] / "kubesim"
+IO_LAYER = ("drive/", "cli/", "server/", "__main__.py")
+AMBIENT = {"time", "random", "os", "threading", "asyncio", "socket", "uuid", "secrets", "multiprocessing", "subprocess"}
+WITHOUT_NUMPY = ("kernel/", "api/", "etcd/", "apiserver/", "client/", "controllers/", "kubelet/", "proxy/", "network/", "cloud/", "server/")
 
 
-def room_of(path: Path) -> str:
-    return path.relative_to(ROOT / "kubesim").parts[0]
+@pytest.fixture(scope="module")
+def modules():
+    paths = (path for path in sorted(PACKAGE.rglob("*.py")) if path.stat().st_size)
+    return {path.relative_to(PACKAGE).as_posix(): ast.parse(path.read_text(encoding="utf-8")) for path in paths}
 
 
-def imports(path: Path) -> set[str]:
-    names: set[str] = set()
-    for node in ast.walk(ast.parse(path.read_text(encoding="utf-8"))):
+def imports(tree):
+    for node in ast.walk(tree):
         if isinstance(node, ast.Import):
-            names.update(alias.name.partition(".")[0] for alias in node.names)
+            yield from (alias.name.partition(".")[0] for alias in node.names)
         elif isinstance(node, ast.ImportFrom) and node.module and not node.level:
-            names.add(node.module.partition(".")[0])
-    return names
+            yield node.module.partition(".")[0]
 
 
-@pytest.mark.parametrize("path", MODULES, ids=lambda path: str(path.relative_to(ROOT)))
-def test_a_module_says_what_it_is(path: Path) -> None:
-    assert ast.get_docstring(ast.parse(path.read_text(encoding="utf-8"))), "a module starts with a docstring"
+def public(parent):
+    """(parent, definition) of each public class, function and method."""
+    for node in parent.body:
+        if isinstance(node, ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef) and not node.name.startswith("_"):
+            if not any(ast.unparse(mark).endswith((".setter", "overload")) for mark in node.decorator_list):
+                yield parent, node
+            if isinstance(node, ast.ClassDef):
+                yield from public(node)
 
 
-@pytest.mark.parametrize("path", MODULES, ids=lambda path: str(path.relative_to(ROOT)))
-def test_only_the_street_touches_the_world(path: Path) -> None:
-    if room_of(path) not in STREET:
-        allowed = {"datetime"} if path.relative_to(ROOT / "kubesim").as_posix() in CALENDARS else set()
-        assert not (imports(path) & AMBIENT) - allowed, "ambient time, randomness, environment, threads and sockets belong to floor 7"
+def test_only_the_io_layer_uses_clocks_randomness_threads_and_sockets(modules):
+    assert [(name, each) for name, tree in modules.items() if not name.startswith(IO_LAYER) for each in AMBIENT & {*imports(tree)}] == []
 
 
-@pytest.mark.parametrize("path", MODULES, ids=lambda path: str(path.relative_to(ROOT)))
-def test_numpy_stays_in_its_rooms(path: Path) -> None:
-    if room_of(path) not in NUMPY_ROOMS:
-        assert "numpy" not in imports(path)
+def test_plain_python_components_do_not_import_numpy(modules):
+    assert [name for name, tree in modules.items() if name.startswith(WITHOUT_NUMPY) and "numpy" in imports(tree)] == []
 
 
-@pytest.mark.parametrize("path", MODULES, ids=lambda path: str(path.relative_to(ROOT)))
-def test_no_notes_to_self(path: Path) -> None:
-    text = path.read_text(encoding="utf-8")
-    assert not re.search(r"\b(TODO|FIXME|XXX|HACK)\b", text), "finish it, or write it into the table of deviations"
+def test_public_names_have_a_docstring_unless_they_implement_a_documented_interface(modules):
+    documented = {node.name for name, tree in modules.items() if name.endswith("contract.py") for _, node in public(tree)}
+    missing = [
+        f"{name}:{node.name}"
+        for name, tree in modules.items()
+        for parent, node in public(tree)
+        if not ast.get_docstring(node) and not (getattr(parent, "bases", None) and node.name in documented)
+    ]
+    assert missing == []
 
 
-@pytest.mark.parametrize("path", sorted((ROOT / "kubesim" / "_core").rglob("*.pyx")), ids=lambda path: path.name)
-def test_a_compiled_module_has_its_stub(path: Path) -> None:
-    assert path.with_suffix(".pyi").exists(), "each .pyx has a .pyi"
+def test_compiled_modules_have_stubs():
+    assert [path.name for path in PACKAGE.rglob("*.pyx") if not path.with_suffix(".pyi").exists()] == []
