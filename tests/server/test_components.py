@@ -7,7 +7,7 @@ garbage collector finds nothing in discovery that it cannot watch.
 import orjson
 import pytest
 
-from kubesim.api.protobuf import message, read_message
+from kubesim.api.protobuf import message
 from kubesim.server.apiserver.encoding import protobuf
 
 WATCH_LIST = "allowWatchBookmarks=true&resourceVersionMatch=NotOlderThan&sendInitialEvents=true&timeout=7m&timeoutSeconds=420&watch=true"
@@ -59,9 +59,8 @@ def events_of(body: bytes, content_type: str) -> list[tuple[str, dict]]:
     while at < len(body):
         size = int.from_bytes(body[at : at + 4], "big")
         frame = body[at + 4 : at + 4 + size]
-        fields = protobuf.plain_fields(frame, 0, len(frame))
-        raw = protobuf.plain_fields(fields[2], 0, len(fields[2]))[1]
-        found.append((fields[1].decode(), protobuf.decode(raw)))
+        event = message("k8s.io.apimachinery.pkg.apis.meta.v1.WatchEvent").decode(frame)
+        found.append((event["type"], protobuf.decode(event["object"]["raw"])))
         at += 4 + size
     return found
 
@@ -149,5 +148,5 @@ def test_a_cut_body_is_refused(door, cut: int) -> None:
 
 def test_the_frames_hold_what_the_table_says(door) -> None:
     frame = protobuf.watch_frame("ADDED", {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}})
-    event = read_message(message("k8s.io.apimachinery.pkg.apis.meta.v1.WatchEvent"), b"\x0a\x05ADDED", 0, 7)
+    event = message("k8s.io.apimachinery.pkg.apis.meta.v1.WatchEvent").decode(b"\x0a\x05ADDED")
     assert (event, int.from_bytes(frame[:4], "big")) == ({"type": "ADDED"}, len(frame) - 4)

@@ -8,16 +8,21 @@ KINDS: dict[str, int]
 class DecodeError(ValueError): ...
 
 class Layout:
-    def __init__(self) -> None: ...
+    def __init__(self, is_proto2: bool = False) -> None: ...
     def add(
         self,
         name: str,
         number: int,
         kind: str,
-        in_union: bool,
-        is_repeated: bool,
+        in_union: bool = False,
+        is_repeated: bool = False,
         enum: tuple[str, ...] = (),
         message: Layout | None = None,
+        *,
+        keeps_zero: bool = False,
+        is_inline: bool = False,
+        is_map: bool = False,
+        convert: tuple[Any, Any] = ...,
     ) -> None: ...
     def encode(self, value: dict[str, Any]) -> bytes: ...
     def decode(self, data: bytes) -> dict[str, Any]: ...

@@ -1,15 +1,18 @@
 # cython: overflowcheck=False
-"""Protobuf messages as bytes, from a table of their fields: dicts in, dicts out. A KeyValue of the store is encoded as it is.
+"""The protobuf codec of etcd's and Kubernetes' messages: dicts in, dicts out, driven by one ``Layout`` per message type.
 
-``Layout`` is one message's table. Fields at their default are left out, unknown ones are skipped, repeated numbers are sent packed, of a
-union the last member counts. Its plain twin, which says the same in Python, is in tests/etcd/plain_codec.py.
+In proto3 (etcd) a zero is not sent and repeated numbers are packed. In proto2 (Kubernetes) every present field is sent, unpacked. Unknown
+fields are skipped, and the last member of a union wins. A KeyValue of the store is encoded directly. The reference implementations are
+tests/etcd/plain_codec.py and Google's library.
 """
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 from cpython.unicode cimport PyUnicode_DecodeUTF8
-from libc.stdint cimport int64_t, uint64_t
+from libc.stdint cimport int32_t, int64_t, uint64_t
 from libc.stdlib cimport free, malloc, realloc
 from libc.string cimport memcpy, memmove
+
+from struct import pack, unpack
 
 from kubesim._core.store.records cimport KeyValue
 
@@ -31,8 +34,11 @@ cdef enum Kind:
     STRING = 5
     ENUM = 6
     MESSAGE = 7
+    INT32 = 8
+    DOUBLE = 9
 
 KINDS = {"int64": INT64, "uint64": UINT64, "uint32": UINT32, "bool": BOOL, "bytes": BYTES, "string": STRING, "enum": ENUM, "message": MESSAGE}
+KINDS |= {"int32": INT32, "double": DOUBLE}
 
 
 class DecodeError(ValueError):
@@ -139,19 +145,24 @@ cdef int put_key_value(Writer* writer, KeyValue record) except -1:
     return 0
 
 
-cdef int put_message(Writer* writer, Layout layout, dict value) except -1:
+cdef int put_message(Writer* writer, Layout layout, object value) except -1:
     cdef Field field
+    if not isinstance(value, dict):
+        raise TypeError(f"a message must be a dict, not {type(value).__name__}")
     for field in layout.fields:
-        item = value.get(field.name)
+        item = value if field.is_inline else (<dict> value).get(field.name)
         if item is None:
             continue
-        if field.is_repeated:
-            if field.kind == BYTES or field.kind == STRING or field.kind == MESSAGE:
+        if field.is_map:
+            for key in sorted(item):
+                put_one(writer, field, {"key": key, "value": item[key]})
+        elif field.is_repeated:
+            if field.tag & 7 == WIRE_BYTES or layout.is_proto2:
                 for one in item:
                     put_one(writer, field, one)
             elif item:
                 put_packed(writer, field, item)
-        elif field.kind == MESSAGE:
+        elif field.kind == MESSAGE or layout.is_proto2:
             put_one(writer, field, item)
         elif field.kind == ENUM:
             if number_of(field, item):
@@ -162,19 +173,26 @@ cdef int put_message(Writer* writer, Layout layout, dict value) except -1:
 
 
 cdef int put_one(Writer* writer, Field field, object item) except -1:
-    cdef Py_ssize_t start
+    cdef Py_ssize_t start, before = writer.size
+    if field.to_wire is not None:
+        item = field.to_wire(item)
     put_varint(writer, field.tag)
     if field.kind == BYTES:
         put_sized(writer, <bytes?> item)
     elif field.kind == STRING:
-        put_sized(writer, (<str?> item).encode("utf-8", "surrogateescape"))
+        put_sized(writer, str(item).encode("utf-8", "surrogateescape"))
+    elif field.kind == DOUBLE:
+        put_raw(writer, pack("<d", item))
     elif field.kind == MESSAGE:
         start = writer.size
         if type(item) is KeyValue:
             put_key_value(writer, <KeyValue> item)
         else:
             put_message(writer, field.message, item)
-        put_size_before(writer, start)
+        if field.is_inline and writer.size == start:
+            writer.size = before
+        else:
+            put_size_before(writer, start)
     else:
         put_varint(writer, number_of(field, item))
     return 0
@@ -210,12 +228,14 @@ cdef uint64_t take_varint(Reader* reader) except? 0xFFFFFFFFFFFFFFFF:
             return number
         shift += 7
         if shift > 63:
-            raise DecodeError("integer overflow")
+            raise DecodeError("proto: integer overflow")
 
 
 cdef object from_number(Field field, uint64_t number):
     if field.kind == INT64:
         return <int64_t> number
+    if field.kind == INT32:
+        return <int32_t> number
     if field.kind == BOOL:
         return number != 0
     if field.kind == ENUM:
@@ -225,12 +245,18 @@ cdef object from_number(Field field, uint64_t number):
 
 cdef int put_item(dict value, Field field, object item) except -1:
     cdef list items
-    if field.is_repeated:
+    if field.from_wire is not None:
+        item = field.from_wire(item)
+    if field.is_map:
+        value.setdefault(field.name, {})[item[0]] = item[1]
+    elif field.is_inline:
+        value.update(item)
+    elif field.is_repeated:
         items = value.get(field.name)
         if items is None:
             value[field.name] = items = []
         items.append(item)
-    elif field.in_union or field.kind == MESSAGE or item:
+    elif item is not None and (field.keeps_zero or item):
         value[field.name] = item
     else:
         value.pop(field.name, None)
@@ -242,6 +268,9 @@ cdef dict take_message(Reader* reader, Layout layout, Py_ssize_t stop, int depth
     cdef Field field
     cdef uint64_t tag, size
     cdef Py_ssize_t end
+    cdef const char* errors = "surrogateescape"
+    if layout.is_proto2:
+        errors = "replace"  # Kubernetes objects must also be valid JSON
     if depth > DEPTH_MAX:
         raise DecodeError("the message is nested too deeply")
     while reader.at < stop:
@@ -254,6 +283,10 @@ cdef dict take_message(Reader* reader, Layout layout, Py_ssize_t stop, int depth
             for other in layout.union:  # the last one counts
                 if other != field.name:
                     value.pop(other, None)
+        if tag & 7 == WIRE_64:
+            skip(reader, tag)
+            put_item(value, field, unpack("<d", reader.data[reader.at - 8 : reader.at])[0])
+            continue
         if tag & 7 != WIRE_BYTES:
             put_item(value, field, from_number(field, take_varint(reader)))
             continue
@@ -265,11 +298,11 @@ cdef dict take_message(Reader* reader, Layout layout, Py_ssize_t stop, int depth
             put_item(value, field, PyBytes_FromStringAndSize(<const char*> reader.data + reader.at, end - reader.at))
             reader.at = end
         elif field.kind == STRING:
-            put_item(value, field, PyUnicode_DecodeUTF8(<const char*> reader.data + reader.at, end - reader.at, "surrogateescape"))
+            put_item(value, field, PyUnicode_DecodeUTF8(<const char*> reader.data + reader.at, end - reader.at, errors))
             reader.at = end
         elif field.kind == MESSAGE:
-            part = take_message(reader, field.message, end, depth + 1)
-            if not field.is_repeated and field.name in value:
+            part = take_message(reader, field.message, end, depth + (not field.is_map))
+            if not field.is_repeated and field.from_wire is None and not field.is_inline and field.name in value:
                 part = {**<dict> value[field.name], **part}  # a message that comes in parts is one message
             put_item(value, field, part)
         else:  # packed numbers
@@ -293,7 +326,7 @@ cdef int skip(Reader* reader, uint64_t tag) except -1:
     elif tag & 7 == WIRE_32:
         size = 4
     else:
-        raise DecodeError(f"wire type {tag & 7} is not used")
+        raise DecodeError(f"proto: illegal wireType {tag & 7}")
     if size > <uint64_t> (reader.size - reader.at):
         raise DecodeError("unexpected EOF")
     reader.at += <Py_ssize_t> size
@@ -308,7 +341,8 @@ cdef class Field:
     cdef str name
     cdef uint64_t tag
     cdef Kind kind
-    cdef bint in_union, is_repeated
+    cdef bint in_union, is_repeated, is_map, is_inline, keeps_zero
+    cdef object to_wire, from_wire
     cdef tuple enum
     cdef dict enum_numbers
     cdef Layout message
@@ -320,28 +354,39 @@ cdef class Layout:
     cdef list fields
     cdef dict by_tag
     cdef list union
+    cdef bint is_proto2
 
-    def __init__(self):
+    def __init__(self, bint is_proto2=False):
+        self.is_proto2 = is_proto2
         self.fields = []
         self.by_tag = {}
         self.union = []
 
-    def add(self, str name not None, int number, str kind not None, bint in_union, bint is_repeated, tuple enum=(), Layout message=None):
-        """Add a field; ``enum`` are its names by number, ``message`` its own layout. ``in_union``: sent at its default too."""
+    def add(
+        self, str name not None, int number, str kind not None, bint in_union=False, bint is_repeated=False, tuple enum=(), Layout message=None,
+        *, bint keeps_zero=False, bint is_inline=False, bint is_map=False, tuple convert=(None, None),
+    ):
+        """Add a field. ``enum`` holds its names by number, and ``message`` is the layout of its type.
+
+        ``keeps_zero``: a decoded zero stays in the dict. ``is_inline``: the nested message's fields are in the parent's dict. ``convert`` is
+        the pair of functions to and from the wire value. ``is_map``: the message has a key and a value, and ``convert`` returns that pair.
+        """
         cdef Field field = Field()
+        field.keeps_zero, field.is_inline, field.is_map = keeps_zero or in_union or message is not None, is_inline, is_map
+        field.to_wire, field.from_wire = convert
         field.name, field.kind, field.in_union, field.is_repeated = name, KINDS[kind], in_union, is_repeated
         field.enum, field.message = enum, message
         field.enum_numbers = {each: i for i, each in enumerate(enum)}
         is_sized = field.kind in (BYTES, STRING, MESSAGE)
-        field.tag = number << 3 | (WIRE_BYTES if is_sized else WIRE_VARINT)
+        field.tag = number << 3 | (WIRE_BYTES if is_sized else WIRE_64 if field.kind == DOUBLE else WIRE_VARINT)
         self.fields.append(field)
         self.by_tag[field.tag] = field
-        if is_repeated and not is_sized:
+        if is_repeated and field.tag & 7 == WIRE_VARINT:
             self.by_tag[number << 3 | WIRE_BYTES] = field  # packed
         if in_union:
             self.union.append(name)
 
-    def encode(self, dict value not None):
+    def encode(self, value):
         """Return the bytes of a message; what is no field of it is not looked for. O(bytes · depth)."""
         cdef unsigned char[FIRST_BYTES] first
         cdef Writer writer

@@ -4,89 +4,76 @@ The messages are gnostic's (openapiv2/OpenAPIv2.proto): maps are lists of named 
 what a Kubernetes document has; responses are left empty.
 """
 
-
 import orjson
 
-from kubesim.api.protobuf import write_varint
-from kubesim.types import ReadOnlyObject
+from kubesim.etcd.wire.schema import schema as read_messages
+from kubesim.types import Object, ReadOnlyObject
 
-METHODS = {"get": 2, "put": 3, "post": 4, "delete": 5, "options": 6, "head": 7, "patch": 8}
-SCHEMA_TEXTS = {"$ref": 1, "format": 2, "title": 3, "description": 4}
-PLACES = {"query": 3, "path": 4}  # of a parameter: its message in NonBodyParameter
+MESSAGES = read_messages("""
+Document: swagger=1 string, info=2 Info, paths=8 Paths, definitions=9 Schemas
+Info: title=1 string, version=2 string
+Paths: entries=2 NamedPath*
+NamedPath: name=1 string, value=2 Path
+Path: get=2 Operation, put=3 Operation, post=4 Operation, delete=5 Operation, options=6 Operation, head=7 Operation, patch=8 Operation
+Operation: tags=1 string*, consumes=7 string*, parameters=8 ParametersItem*, responses=9 Responses, extensions=13 NamedAny*
+Responses:
+ParametersItem: parameter=1 Parameter
+Parameter: body=1 BodyParameter, other=2 OtherParameter
+BodyParameter: name=2 string, in=3 string, schema=5 Schema
+OtherParameter: query=3 QueryParameter, path=4 PathParameter
+QueryParameter: required=1 bool, in=2 string, name=4 string, type=6 string
+PathParameter: required=1 bool, in=2 string, name=4 string, type=5 string
+Schemas: entries=1 NamedSchema*
+NamedSchema: name=1 string, value=2 Schema
+Schema: $ref=1 string, format=2 string, title=3 string, description=4 string, required=19 string*, enum=20 Any*, \
+additionalProperties=21 OneSchema, type=22 Type, items=23 OneSchema, allOf=24 Schema*, properties=25 Schemas, extensions=31 NamedAny*
+OneSchema: schema=1 Schema
+Type: value=1 string
+NamedAny: name=1 string, value=2 Any
+Any: yaml=2 string
+""")
 
 
 def version_2_protobuf(document: ReadOnlyObject) -> bytes:
     """A Document. O(its size)."""
-    info = document["info"]
-    paths = [_named(name, _path_item(item)) for name, item in document["paths"].items()]
-    definitions = [_named(name, _schema(schema)) for name, schema in document["definitions"].items()]
-    return b"".join((
-        _text(1, document["swagger"]),
-        _bytes(2, _text(1, info["title"]) + _text(2, info["version"])),
-        _bytes(8, b"".join(_bytes(2, each) for each in paths)),
-        _bytes(9, b"".join(_bytes(1, each) for each in definitions)),
-    ))  # fmt: skip
+    paths = [{"name": name, "value": _path(item)} for name, item in document["paths"].items()]
+    return MESSAGES["Document"].layout.encode({**document, "paths": {"entries": paths}, "definitions": _schemas(document["definitions"])})
 
 
-def _bytes(number: int, data: bytes) -> bytes:
-    return write_varint(number << 3 | 2) + write_varint(len(data)) + data
+def _any(value: object) -> Object:
+    return {"yaml": orjson.dumps(value).decode()}  # JSON is valid YAML
 
 
-def _text(number: int, text: str) -> bytes:
-    return _bytes(number, text.encode())
+def _extensions(value: Object) -> list[Object]:
+    return [{"name": key, "value": _any(each)} for key, each in value.items() if key.startswith("x-")]
 
 
-def _texts(number: int, texts: list[str]) -> bytes:
-    return b"".join(_text(number, text) for text in texts)
+def _path(item: Object) -> Object:
+    return {
+        method: {**operation, "parameters": map(_parameter, operation.get("parameters") or ()), "extensions": _extensions(operation)}
+        for method, operation in item.items()
+        if method in MESSAGES["Path"].by_name
+    }
 
 
-def _named(name: str, value: bytes) -> bytes:
-    return _text(1, name) + _bytes(2, value)
+def _parameter(parameter: Object) -> Object:
+    if parameter["in"] == "body":
+        return {"parameter": {"body": {**parameter, "schema": _schema(parameter["schema"])}}}
+    return {"parameter": {"other": {parameter["in"]: {"type": "string", **parameter}}}}
 
 
-def _extensions(number: int, value: ReadOnlyObject) -> bytes:
-    """What begins with ``x-``, as NamedAny with YAML (of which JSON is a part)."""
-    found = [_named(key, _text(2, orjson.dumps(each).decode())) for key, each in value.items() if key.startswith("x-")]
-    return b"".join(_bytes(number, each) for each in found)
+def _schemas(schemas: Object) -> Object:
+    return {"entries": [{"name": name, "value": _schema(schema)} for name, schema in schemas.items()]}
 
 
-def _path_item(item: ReadOnlyObject) -> bytes:
-    return b"".join(_bytes(METHODS[method], _operation(operation)) for method, operation in item.items() if method in METHODS)
-
-
-def _operation(operation: ReadOnlyObject) -> bytes:
-    parameters = b"".join(_bytes(8, _bytes(1, _parameter(each))) for each in operation.get("parameters") or ())
-    return b"".join((
-        _texts(1, operation.get("tags") or []),
-        _texts(7, operation.get("consumes") or []),
-        parameters,
-        _bytes(9, b""),
-        _extensions(13, operation),
-    ))  # fmt: skip
-
-
-def _parameter(parameter: ReadOnlyObject) -> bytes:
-    name, place = parameter["name"], parameter["in"]
-    if place == "body":
-        return _bytes(1, _text(2, name) + _text(3, place) + _bytes(5, _schema(parameter["schema"])))
-    required = b"\x08\x01" if parameter.get("required") else b""
-    type_ = 6 if place == "query" else 5
-    return _bytes(2, _bytes(PLACES[place], required + _text(2, place) + _text(4, name) + _text(type_, parameter.get("type", "string"))))
-
-
-def _schema(schema: ReadOnlyObject) -> bytes:
-    out = [_text(number, schema[key]) for key, number in SCHEMA_TEXTS.items() if schema.get(key)]
-    out.append(_texts(19, schema.get("required") or []))
-    out += [_bytes(20, _text(2, orjson.dumps(value).decode())) for value in schema.get("enum") or ()]
-    if isinstance(schema.get("additionalProperties"), dict):
-        out.append(_bytes(21, _bytes(1, _schema(schema["additionalProperties"]))))
-    if schema.get("type"):
-        out.append(_bytes(22, _text(1, schema["type"])))
-    if "items" in schema:
-        out.append(_bytes(23, _bytes(1, _schema(schema["items"]))))
-    out += [_bytes(24, _schema(each)) for each in schema.get("allOf") or ()]
-    if schema.get("properties"):
-        properties = [_named(name, _schema(each)) for name, each in schema["properties"].items()]
-        out.append(_bytes(25, b"".join(_bytes(1, each) for each in properties)))
-    out.append(_extensions(31, schema))
-    return b"".join(out)
+def _schema(schema: Object) -> Object:
+    nested = ("items", "additionalProperties")
+    return {
+        **schema,
+        **{key: {"schema": _schema(schema[key])} if isinstance(schema.get(key), dict) else None for key in nested},
+        "enum": map(_any, schema.get("enum") or ()),
+        "type": {"value": schema["type"]} if schema.get("type") else None,
+        "allOf": map(_schema, schema.get("allOf") or ()),
+        "properties": _schemas(schema["properties"]) if schema.get("properties") else None,
+        "extensions": _extensions(schema),
+    }

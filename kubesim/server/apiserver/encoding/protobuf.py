@@ -1,20 +1,9 @@
 """Whole bodies in protobuf: the magic, the envelope with the type, and the frames of a watch stream."""
 
-from typing import Any
 
 from kubesim.api.errors import ApiError, bad_request
 from kubesim.api.kinds import KINDS
-from kubesim.api.protobuf import (
-    META,
-    BadProtobuf,
-    has_message,
-    message,
-    message_name,
-    plain_fields,
-    read_message,
-    write_message,
-    write_varint,
-)
+from kubesim.api.protobuf import META, BadProtobuf, has_message, message, message_name
 from kubesim.apiserver.decoding import unrecognized
 from kubesim.server.apiserver.encoding.schemas import SCHEMAS
 from kubesim.types import Object
@@ -62,18 +51,14 @@ def encode(obj: Object) -> bytes:
     version = obj.get("apiVersion", "")
     if not version and kind in ("APIVersions", "APIResourceList"):
         version = "v1"
-    data = write_message(message(message_of(version, kind)), obj)
-    envelope = {"typeMeta": {"apiVersion": version, "kind": kind}}
-    head = write_message(message(_ENVELOPE), envelope)
-    return MAGIC + head + b"\x12" + write_varint(len(data)) + data + b"\x1a\x00\x22\x00"
+    data = message(message_of(version, kind)).encode(obj)
+    envelope = {"typeMeta": {"apiVersion": version, "kind": kind}, "raw": data, "contentEncoding": "", "contentType": ""}
+    return MAGIC + message(_ENVELOPE).encode(envelope)
 
 
 def watch_frame(type_: str, obj: Object) -> bytes:
     """An event of a stream: four bytes of length, and the event that holds an encoded object."""
-    inner = encode(obj)
-    raw = b"\x0a" + write_varint(len(inner)) + inner
-    text = type_.encode()
-    event = b"\x0a" + write_varint(len(text)) + text + b"\x12" + write_varint(len(raw)) + raw
+    event = message(f"{META}WatchEvent").encode({"type": type_, "object": {"raw": encode(obj)}})
     return len(event).to_bytes(4, "big") + event
 
 
@@ -85,22 +70,16 @@ def decode(body: bytes, api_version: str = "", wanted: str = "") -> Object:
             raise BadProtobuf("provided data does not appear to be a protobuf message, expected prefix [107 56 115 0]")
         if body == MAGIC:
             raise BadProtobuf("empty body")
-        spans = _envelope(body[len(MAGIC) :])
-        type_ = spans.get(1, b"")
-        values: dict[str, Any] = read_message(message("k8s.io.apimachinery.pkg.runtime.TypeMeta"), type_, 0, len(type_))
+        envelope = message(_ENVELOPE).decode(body[len(MAGIC) :])
+        values = envelope.get("typeMeta", {})
         kind, version = values.get("kind") or wanted, values.get("apiVersion") or api_version
-        data = spans.get(2, b"")
-        obj = read_message(message(message_of(version, kind)), data, 0, len(data))
-    except (BadProtobuf, RecursionError) as error:
-        why = str(error) if isinstance(error, BadProtobuf) else "too deep"
+        obj = message(message_of(version, kind)).decode(envelope.get("raw", b""))
+    except BadProtobuf as error:
+        why = str(error)
         if kind:
             raise bad_request(f'{kind} in version "{version.rpartition("/")[2]}" cannot be handled as a {wanted}: {why}') from None
         raise unrecognized(wanted, why, body) from None
     return {"apiVersion": version, "kind": kind, **obj}
-
-
-def _envelope(data: bytes) -> dict[int, bytes]:
-    return {number: value for number, value in plain_fields(data, 0, len(data)).items() if isinstance(value, bytes)}
 
 
 __all__ = ["ApiError", "can_encode", "decode", "encode", "watch_frame"]
