@@ -1,0 +1,13 @@
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+_T = TypeVar("_T")
+
+class NotJson(ValueError):
+    path: str
+
+def copy(value: _T) -> _T: ...
+
+class TreeInterner:
+    def __init__(self, convert: Callable[[Any], Any], size_max: int, depth_max: int, count_max: int) -> None: ...
+    def __call__(self, value: Any) -> Any: ...

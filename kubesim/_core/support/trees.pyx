@@ -1,0 +1,173 @@
+"""Copy JSON-shaped values at the public boundary: interned on the way in, unshared on the way out.
+
+Every object that a caller passes or receives goes through one of these walks. The reference implementation is in
+``tests/api/test_plain.py``.
+"""
+
+cimport cython
+from cpython.dict cimport PyDict_Copy, PyDict_Next
+from cpython.long cimport PyLong_AsLongLongAndOverflow
+from cpython.object cimport PyObject
+from libc.math cimport fabs, floor, isfinite
+from libc.stdint cimport uint64_t
+
+from sys import intern
+
+from kubesim._core.support.memo import make_room
+
+cdef extern from "Python.h":
+    bint PyUnicode_IS_ASCII(object text)
+    int PyUnicode_CHECK_INTERNED(object text)
+    int Py_EnterRecursiveCall(const char* where)
+    void Py_LeaveRecursiveCall()
+
+cdef double EXACT_MAX = 9007199254740992.0  # 2**53: a double holds every integer up to here
+
+
+class NotJson(ValueError):
+    """A value that JSON cannot hold. ``path`` is its field path, such as ``.spec.ports[0]``."""
+
+    path = ""
+
+
+cpdef object copy(object value):
+    """Return a deep copy made of plain dicts and lists, in which no container appears twice."""
+    cdef dict result
+    if not isinstance(value, (dict, list)):
+        return value
+    if Py_EnterRecursiveCall(" while copying an object"):
+        raise RecursionError("the value is nested too deeply to copy")
+    try:
+        if isinstance(value, list):
+            return [copy(item) for item in value]
+        result = PyDict_Copy(value)
+        for key, item in result.items():
+            if isinstance(item, (dict, list)):
+                result[key] = copy(item)
+        return result
+    finally:
+        Py_LeaveRecursiveCall()
+
+
+@cython.overflowcheck(False)
+cdef inline uint64_t mix(uint64_t state, uint64_t value) noexcept:
+    state = (state ^ value) * 0x9E3779B97F4A7C15ULL
+    return state ^ (state >> 29)
+
+
+cdef inline bint same(object one, object other) except -1:
+    """Compare two interned values: containers by identity, scalars by type and value (``True`` is not ``1``)."""
+    return one is other or (type(one) is type(other) and type(one) is not dict and type(one) is not list and one == other)
+
+
+cdef bint same_members(object one, object other) except -1:
+    cdef Py_ssize_t position = 0
+    cdef PyObject* key
+    cdef PyObject* item
+    if type(one) is not type(other) or len(one) != len(other):
+        return False
+    if type(one) is list:
+        for position in range(len(one)):
+            if not same((<list> one)[position], (<list> other)[position]):
+                return False
+        return True
+    for name, value in (<dict> one).items():
+        PyDict_Next(other, &position, &key, &item)
+        if name is not <object> key or not same(value, <object> item):
+            return False
+    return True
+
+
+cdef class TreeInterner:
+    """Copy values so that equal dicts and lists, with their keys in equal order, are one object.
+
+    ``convert`` turns a value of any other type into a JSON type or raises ``NotJson``. At most ``size_max`` containers are kept; the
+    oldest go first. The results are read-only.
+    """
+
+    cdef object convert
+    cdef dict table  # content hash -> container
+    cdef Py_ssize_t size_max, depth_max, count_max
+
+    def __init__(self, convert, Py_ssize_t size_max, Py_ssize_t depth_max, Py_ssize_t count_max):
+        self.convert = convert
+        self.table = {}
+        self.size_max = size_max
+        self.depth_max = depth_max
+        self.count_max = count_max
+
+    def __call__(self, value):
+        cdef uint64_t digest = 0
+        cdef Py_ssize_t count = 0
+        return self.walk(value, 0, &digest, &count)
+
+    cdef object walk(self, object value, Py_ssize_t depth, uint64_t* digest, Py_ssize_t* count):
+        """Return the interned value and mix its content into ``digest``."""
+        cdef int overflow = 0
+        cdef double number
+        count[0] += 1
+        if type(value) is str:
+            value = self.text(value)
+        elif type(value) is int:
+            digest[0] = mix(mix(digest[0], 1), <uint64_t> PyLong_AsLongLongAndOverflow(value, &overflow))
+            if not overflow:
+                return value
+            return self.walk(self.convert(value), depth, digest, count)
+        elif type(value) is float:
+            number = value
+            if not isfinite(number):
+                raise NotJson(f"the value is {value}; expected a finite number")
+            if number == floor(number) and fabs(number) <= EXACT_MAX:  # Go's clients send 2.0 as 2
+                return self.walk(int(value), depth, digest, count)
+        elif value is not None and value is not True and value is not False:
+            if depth > self.depth_max:
+                raise NotJson(f"the value is nested too deeply or contains itself; expected at most {self.depth_max} levels")
+            if count[0] > self.count_max:
+                raise NotJson(f"the object has too many values; expected at most {self.count_max}")
+            if type(value) is dict or type(value) is list:
+                return self.container(value, depth, digest, count)
+            return self.walk(self.convert(value), depth, digest, count)
+        digest[0] = mix(digest[0], <uint64_t> hash(value))
+        return value
+
+    cdef object text(self, object value):
+        if PyUnicode_IS_ASCII(value):
+            return value
+        return value.encode("utf-16", "surrogatepass").decode("utf-16", "replace")  # Go reads a lone surrogate as U+FFFD
+
+    cdef object key(self, object name):
+        if type(name) is not str:
+            name = self(name)
+            if type(name) is not str and type(name) is not int:
+                raise NotJson(f"a key is {name!r}; expected a string")
+            name = str(name)
+        name = self.text(name)
+        return name if PyUnicode_CHECK_INTERNED(name) else intern(name)
+
+    cdef object container(self, object value, Py_ssize_t depth, uint64_t* digest, Py_ssize_t* count):
+        cdef bint is_dict = type(value) is dict
+        cdef uint64_t own = mix(0x243F6A8885A308D3ULL, is_dict)
+        cdef object result = {} if is_dict else []
+        cdef object name = None
+        try:
+            if is_dict:
+                for name, item in (<dict> value).items():
+                    name = self.key(name)
+                    own = mix(own, <uint64_t> hash(name))
+                    (<dict> result)[name] = self.walk(item, depth + 1, &own, count)
+            else:
+                for item in <list> value:
+                    (<list> result).append(self.walk(item, depth + 1, &own, count))
+        except NotJson as error:
+            error.path = (f".{name}" if is_dict else f"[{len(result)}]") + error.path
+            raise
+        own = mix(own, len(result) + 1)
+        digest[0] = mix(digest[0], own)
+        cdef object slot = own
+        known = self.table.get(slot)
+        if known is not None and same_members(known, result):
+            return known
+        if len(self.table) >= self.size_max:
+            make_room(self.table, self.size_max)
+        self.table[slot] = result
+        return result
