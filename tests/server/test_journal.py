@@ -50,14 +50,14 @@ def test_a_store_comes_back(tmp_path: Path) -> None:
 
 def test_a_torn_tail_is_dropped(tmp_path: Path) -> None:
     asyncio.run(_write(tmp_path))
-    log = tmp_path / "00000001.log"
-    log.write_bytes(log.read_bytes()[:-3])
+    log = tmp_path / "wal/0000000000000001.wal"
+    log.write_bytes(log.read_bytes().partition(b'"n":3')[0])
     assert _shown(_read(tmp_path)) == [(b"/a", {"metadata": {"n": 1}}, 2, 2, 1), (b"/b", {"n": 2}, 3, 3, 1)]
 
 
 def test_damage_is_refused(tmp_path: Path) -> None:
     asyncio.run(_write(tmp_path))
-    log = tmp_path / "00000001.log"
+    log = tmp_path / "wal/0000000000000001.wal"
     data = bytearray(log.read_bytes())
     data[40] ^= 1
     log.write_bytes(data)
@@ -67,6 +67,6 @@ def test_damage_is_refused(tmp_path: Path) -> None:
 
 def test_one_server_at_a_time(tmp_path: Path) -> None:
     journal = Journal(tmp_path)
-    with pytest.raises(BadJournal, match="in use by another server"):
+    with pytest.raises(BadJournal, match="in use by another process"):
         Journal(tmp_path)
     journal.close()

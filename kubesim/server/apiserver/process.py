@@ -144,7 +144,7 @@ class Process:
         if self._journal is not None and saved is not None:
             self._journal.restore(saved, etcd.state, kernel.now_ns)
         if self._journal is not None:
-            self._journal.attach(etcd.store)
+            self._journal.attach(etcd.store, kernel)
         kinds = KINDS if flags.allows_privileged() else forbid_privileged(KINDS)
         options: dict[str, Any] = {
             "kinds": kinds, "profile": flags.profile(), "service_cidr": flags.service_cluster_ip_range,

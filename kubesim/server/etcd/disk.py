@@ -13,13 +13,13 @@ import os
 from asyncio import AbstractEventLoop
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
 from kubesim.etcd import wal
 from kubesim.etcd.disk import DiskStorage, Record, Recovered, replay
 from kubesim.etcd.raft.messages import CONF_CHANGE, CONF_CHANGE_V2, NORMAL, Entry, HardState, Snapshot
 from kubesim.etcd.wire.codec import DecodeError
 from kubesim.etcd.wire.plain import pack, unpack
+from kubesim.server.datadir.log import SegmentLog
 from kubesim.server.etcd.files import BadDataDir, DataDir
 
 SEGMENT_BYTES = 64 << 20
@@ -40,25 +40,25 @@ class FileDisk:
     def __init__(self, directory: DataDir, loop: AbstractEventLoop, wake: Done, *, is_synced: bool = True) -> None:
         self.storage = DiskStorage()  # its snapshot has no data: one for a follower is made when it is needed
         self.on_trouble: Callable[[OSError | None], object] = lambda error: None  # None: it works again
-        self.fsync_count = 0
         self._directory = directory
         self._loop = loop
         self._wake = wake  # to be called before anything that comes from outside: the time is another one
         self._is_synced = is_synced
         self._executor = ThreadPoolExecutor(1, "etcd-disk")
-        self._handle = -1
-        self._number = 0
-        self._crc = 0
-        self._good_bytes = 0  # of the present segment: written, and synced if that is asked for
+        self._log = SegmentLog(directory, is_synced)
         self._last_index: dict[int, int] = {}  # segment -> the last entry in it
         self._hard_state: HardState | None = None  # not written yet
         self._written_hard_state = HardState()
-        self._log_bytes = 0  # since the last snapshot file
-        self._file_bytes = 0  # of that file
+        self._file_bytes = 0  # of the last snapshot file
         self._child: tuple[int, int] | None = None  # process, and index of the snapshot it writes
         self._segment_bytes_max = SEGMENT_BYTES
         self._in_trouble = False
         self._is_open = True
+
+    @property
+    def fsync_count(self) -> int:
+        """How often the log was synced."""
+        return self._log.sync_count
 
     # -- writing
 
@@ -82,24 +82,23 @@ class FileDisk:
         if self._hard_state is not None:
             self._written_hard_state, self._hard_state = self._hard_state, None
             records.append(_hard_state_record(self._written_hard_state))
-        data, crc = wal.encode(records, self._crc)
         if not self._is_synced and not self._in_trouble:
             try:
-                self._put(data, False)
+                self._log.append(records)
             except OSError as error:
-                self._fail(error, lambda: self._submit(snapshot, entries, data, crc, done))
+                self._fail(error, lambda: self._submit(snapshot, entries, records, done))
                 return True
-            self._wrote(snapshot, entries, data, crc)
+            self._wrote(snapshot, entries)
             return False
-        self._submit(snapshot, entries, data, crc, done)
+        self._submit(snapshot, entries, records, done)
         return True
 
     def _write_again(self, snapshot: Snapshot | None, entries: tuple[Entry, ...], must_sync: bool, done: Done) -> None:
         if not self.write(snapshot, entries, None, must_sync, done):
             done()
 
-    def _submit(self, snapshot: Snapshot | None, entries: tuple[Entry, ...], data: bytes, crc: int, done: Done) -> None:
-        future = self._executor.submit(self._put, data, self._is_synced)
+    def _submit(self, snapshot: Snapshot | None, entries: tuple[Entry, ...], records: list[wal.Record], done: Done) -> None:
+        future = self._executor.submit(self._log.append, records)
 
         def finished() -> None:
             if not self._is_open:
@@ -107,13 +106,13 @@ class FileDisk:
             self._wake()
             error = future.exception()
             if isinstance(error, OSError):
-                self._fail(error, lambda: self._submit(snapshot, entries, data, crc, done))
+                self._fail(error, lambda: self._submit(snapshot, entries, records, done))
                 return
             future.result()
             if self._in_trouble:
                 self._in_trouble = False
                 self.on_trouble(None)
-            self._wrote(snapshot, entries, data, crc)
+            self._wrote(snapshot, entries)
             done()
 
         future.add_done_callback(lambda _: self._call_soon(finished))
@@ -121,16 +120,6 @@ class FileDisk:
     def _call_soon(self, function: Done) -> None:
         if not self._loop.is_closed():
             self._loop.call_soon_threadsafe(function)
-
-    def _put(self, data: bytes, is_synced: bool) -> None:
-        """Write where what is good ends. After a failed fsync nobody knows which pages are on the disk: then all of it is written again."""
-        door = self._directory.door
-        if self._in_trouble:
-            door.cut(self._handle, self._good_bytes)
-        door.write_all(self._handle, data, self._good_bytes)
-        if is_synced:
-            door.sync(self._handle)
-            self.fsync_count += 1
 
     def _fail(self, error: OSError, again: Done) -> None:
         self._in_trouble = True
@@ -142,51 +131,27 @@ class FileDisk:
             self._wake()
             again()
 
-    def _wrote(self, snapshot: Snapshot | None, entries: tuple[Entry, ...], data: bytes, crc: int) -> None:
-        self._good_bytes += len(data)
-        self._log_bytes += len(data)
-        self._crc = crc
+    def _wrote(self, snapshot: Snapshot | None, entries: tuple[Entry, ...]) -> None:
         if entries:
-            self._last_index[self._number] = entries[-1].index
+            self._last_index[self._log.number] = entries[-1].index
         if snapshot is not None:
             self.storage.apply_snapshot(snapshot._replace(data=None))
-            self._drop_segments(self._number)
-            self._directory.drop_snapshots()
+            self._prune(self._log.number)
         self.storage.append(entries)
-        if self._good_bytes > self._segment_bytes_max:
+        if self._log.segment_bytes > self._segment_bytes_max:
             try:
                 self._begin_segment([])
             except OSError:
-                self._segment_bytes_max = self._good_bytes + SEGMENT_BYTES  # no room for a new one now: this one goes on
+                self._segment_bytes_max = self._log.segment_bytes + SEGMENT_BYTES  # no room for a new one now: this one goes on
 
     def _begin_segment(self, records: list[wal.Record]) -> None:
         """Go on in a new segment, which begins with the hard state. Raises OSError, and then the present one goes on."""
-        door, number = self._directory.door, self._number + 1
-        head = wal.begin(number, self._crc)
-        data, crc = wal.encode([*records, _hard_state_record(self._written_hard_state)], self._crc)
-        handle = door.create(self._directory.segment_path(number))
-        try:
-            door.write_all(handle, head + data)
-            if self._is_synced:
-                door.sync(handle)
-            door.sync_dir(self._directory.wal)
-        except OSError:
-            door.close(handle)
-            door.delete(self._directory.segment_path(number))
-            raise
-        if self._handle >= 0:
-            door.close(self._handle)
-        self._handle, self._number, self._crc = handle, number, crc
-        self._good_bytes = len(head) + len(data)
+        self._log.rotate([*records, _hard_state_record(self._written_hard_state)])
         self._segment_bytes_max = SEGMENT_BYTES
 
-    def _drop_segments(self, before: int, index: int | None = None) -> None:
-        """Delete the segments before number ``before``, as far as their entries are up to ``index``."""
-        for number, path in self._directory.segments():
-            if number >= before or (index is not None and self._last_index.get(number, 0) > index):
-                return
-            self._directory.door.delete(path)
-            self._last_index.pop(number, None)
+    def _prune(self, first_segment: int) -> None:
+        self._directory.prune(first_segment)
+        self._last_index = {number: last for number, last in self._last_index.items() if number >= first_segment}
 
     # -- snapshots
 
@@ -200,8 +165,8 @@ class FileDisk:
             return
         storage.snapshot_state = Snapshot(index, storage.term(index), storage.snapshot_state.conf_state)
         self._forget(index - keep_count)
-        if self._child is None and self._log_bytes >= max(self._file_bytes, LOG_BYTES_MIN) and not self._in_trouble:
-            self._log_bytes = 0
+        if self._child is None and self._log.total_bytes >= max(self._file_bytes, LOG_BYTES_MIN) and not self._in_trouble:
+            self._log.total_bytes = 0
             self._write_file(index, make)
 
     def _forget(self, index: int) -> None:
@@ -222,7 +187,8 @@ class FileDisk:
             try:
                 # When the member is killed, nothing of it may stay: its lock, its addresses, its clients' connections.
                 os.closerange(HANDLES_KEPT, HANDLES_MAX)
-                os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))  # it has time, also where the member has real-time priority
+                if hasattr(os, "SCHED_BATCH"):  # Linux: give up the member's real-time priority, if it has one
+                    os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
                 os.nice(CHILD_NICENESS)
                 self._directory.save_snapshot(index, pack(make()))
                 status = 0
@@ -241,8 +207,7 @@ class FileDisk:
             return
         self._child = None
         if status == 0:
-            self._drop_segments(self._number, index)
-            self._directory.drop_snapshots()
+            self._prune(min((number for number, last in self._last_index.items() if last > index), default=self._log.number))
             self._file_bytes = self._directory.snapshot_bytes()
 
     # -- the beginning and the end
@@ -250,7 +215,7 @@ class FileDisk:
     def format(self, entries: Iterable[Entry], hard_state: HardState) -> None:
         """Write the log that a new member of a new cluster begins with."""
         data, _ = wal.encode([*(_entry_record(entry) for entry in entries), _hard_state_record(hard_state)], 0)
-        self._directory.door.write_whole(self._directory.segment_path(1), wal.begin(1) + data)
+        self._directory.files.write_whole(self._directory.segment_path(1), wal.begin(1) + data)
 
     def recover(self) -> Recovered:
         """Read what there is, cut a torn tail off, and set ``storage`` to it. Raises BadDataDir for damaged data."""
@@ -278,8 +243,7 @@ class FileDisk:
         self.storage = DiskStorage()
         self.storage.start_from(recovered.snapshot._replace(data=None), recovered.entries, recovered.hard_state)
         self._file_bytes = self._directory.snapshot_bytes()
-        if not self._handle >= 0:
-            self._begin_segment([])
+        self._begin_segment([])
         return recovered
 
     def _read_snapshots(self) -> dict[int, Snapshot]:
@@ -292,36 +256,11 @@ class FileDisk:
         return found
 
     def _read_log(self) -> Iterable[Record | wal.Record]:
-        segments = self._directory.segments()
-        crc = None
-        for position, (number, path) in enumerate(segments):
-            is_last = position == len(segments) - 1
-            data = path.read_bytes()
+        for record in self._log.replay():
             try:
-                segment = wal.decode(data, is_last)
-            except wal.Corrupt as error:
-                raise BadDataDir(f"{path} is damaged: {error}") from None
-            if segment.torn and not segment.size:
-                path.unlink()  # not even its header was written
-                continue
-            self._check_chain(path, number, segment, crc, data)
-            crc = segment.crc
-            self._log_bytes += segment.size  # a member that restarts often must not let its log grow for ever
-            if segment.torn:
-                _cut(path, segment.size)
-            for record in segment.records:
-                try:
-                    yield self._read_record(number, record)
-                except (DecodeError, ValueError, IndexError) as error:
-                    raise BadDataDir(f"{path} has a record that cannot be read: {error}") from None
-        self._number = segments[-1][0] if segments else 0
-        self._crc = crc or 0
-
-    def _check_chain(self, path: Path, number: int, segment: wal.Segment, crc: int | None, data: bytes) -> None:
-        if segment.number != number:
-            raise BadDataDir(f"{path} is damaged: it is segment {segment.number} by its header")
-        if crc is not None and data[12:16] != crc.to_bytes(4, "little"):
-            raise BadDataDir(f"{path} is damaged: it does not follow the segment before it")
+                yield self._read_record(self._log.number, record)
+            except (DecodeError, ValueError, IndexError) as error:
+                raise BadDataDir(f"{self._directory.segment_path(self._log.number)} has a record that cannot be read: {error}") from None
 
     def _read_record(self, number: int, record: wal.Record) -> Record | wal.Record:
         if record.type == wal.ENTRY:
@@ -342,9 +281,7 @@ class FileDisk:
             return
         self._is_open = False
         self._executor.shutdown(wait=True)
-        if self._handle >= 0:
-            os.close(self._handle)
-            self._handle = -1
+        self._log.close()
         if self._child is not None:
             os.waitpid(self._child[0], 0)
             self._child = None
@@ -357,13 +294,6 @@ def _entry_record(entry: Entry) -> wal.Record:
 
 def _hard_state_record(state: HardState) -> wal.Record:
     return wal.Record(wal.HARD_STATE, wal.hard_state_payload(*state))
-
-
-def _cut(path: Path, size: int) -> None:
-    with path.open("r+b") as file:
-        file.truncate(size)
-        file.flush()
-        os.fsync(file.fileno())
 
 
 def is_full(error: OSError) -> bool:

@@ -20,12 +20,13 @@ from kubesim.etcd.member import Member
 from kubesim.etcd.membership import MemberInfo, cluster_id_of, member_id_of
 from kubesim.etcd.raft.messages import NONE
 from kubesim.etcd.service import Service
+from kubesim.server.datadir.directory import RELEASE_LOOK_SECONDS, RELEASE_SECONDS_MAX, BadDataDir
+from kubesim.server.datadir.filesystem import FileSystem
 from kubesim.server.etcd.clock import Clock
 from kubesim.server.etcd.compaction import Compactor
 from kubesim.server.etcd.disk import FileDisk, is_full
-from kubesim.server.etcd.door import Door
 from kubesim.server.etcd.errors import UNAVAILABLE, Refused
-from kubesim.server.etcd.files import RELEASE_LOOK_SECONDS, RELEASE_SECONDS_MAX, BadDataDir, DataDir
+from kubesim.server.etcd.files import DataDir
 from kubesim.server.etcd.flags import BadFlags, Flags, Tls, urls
 from kubesim.server.etcd.front import Front
 from kubesim.server.etcd.peers import Incoming, Peers, ask_members
@@ -48,7 +49,7 @@ class CannotStart(Exception):
 class Process:
     """One member and everything around it."""
 
-    def __init__(self, flags: Flags, loop: asyncio.AbstractEventLoop, door: Door | None = None) -> None:
+    def __init__(self, flags: Flags, loop: asyncio.AbstractEventLoop, door: FileSystem | None = None) -> None:
         self.flags = flags
         self.loop = loop
         self.stopped = asyncio.Event()

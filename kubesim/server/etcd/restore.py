@@ -12,14 +12,14 @@ from kubesim.etcd.membership import MemberInfo, Members, cluster_id_of, member_i
 from kubesim.etcd.raft.messages import NONE, ConfState, Snapshot
 from kubesim.etcd.snapshot_file import BadSnapshot, SnapshotStatus, read_file, status_of_file
 from kubesim.etcd.wire.plain import pack
-from kubesim.server.etcd.door import Door
+from kubesim.server.datadir.filesystem import FileSystem
 from kubesim.server.etcd.files import BadDataDir, DataDir
 from kubesim.server.etcd.flags import Flags
 
 FIRST_TERM = 1
 
 
-def restore(file: Path, flags: Flags, checks_hash: bool = True, door: Door | None = None) -> None:
+def restore(file: Path, flags: Flags, checks_hash: bool = True, door: FileSystem | None = None) -> None:
     """Write the data directory of the member that ``flags`` name. Raises BadSnapshot, BadFlags, BadDataDir; then nothing was written."""
     flags.check()
     members = flags.members()
@@ -39,7 +39,7 @@ def restore(file: Path, flags: Flags, checks_hash: bool = True, door: Door | Non
         snapshot = Snapshot(len(infos), FIRST_TERM, ConfState(voters), content)
         directory.save_snapshot(snapshot.index, pack(snapshot))
         records, _ = wal.encode([wal.Record(wal.HARD_STATE, wal.hard_state_payload(FIRST_TERM, NONE, snapshot.index))], 0)
-        directory.door.write_whole(directory.segment_path(1), wal.begin(1) + records)
+        directory.files.write_whole(directory.segment_path(1), wal.begin(1) + records)
         directory.identify(own, cluster_id_of([info.member_id for info in infos]), True)
     finally:
         directory.close()

@@ -4,10 +4,10 @@ import errno
 import os
 from pathlib import Path
 
-from kubesim.server.etcd.door import Door
+from kubesim.server.datadir.filesystem import FileSystem
 
 
-class Faulty(Door):
+class Faulty(FileSystem):
     """A disk that fails on command and knows what is durable: path -> bytes."""
 
     def __init__(self) -> None:

@@ -1,15 +1,14 @@
-"""The durable log of ``--data-dir``: every change of the store is on the disk before its writer is answered.
+"""``--data-dir``: every change of the store is on disk before its writer gets a response.
 
-A directory holds one *generation*: ``N.snapshot``, the whole store as of the start of the generation, and ``N.log``, the changes since,
-in the records of etcd's write-ahead log (``etcd/wal.py``: check sums, a torn tail is dropped, corruption is refused). Many changes
-share one sync. A log that has grown beyond ``LOG_BYTES_MAX`` is followed by the next generation.
+Changes are logged in batches, each with the cluster's time, and concurrent writers share a sync. Once the log is longer than
+``LOG_BYTES_MAX`` and than the last snapshot, a new snapshot replaces it. docs/guides/serve.md describes the format.
 """
 
 import asyncio
 import contextlib
-import fcntl
-import os
+import json
 from concurrent.futures import ThreadPoolExecutor
+from itertools import groupby
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -17,109 +16,80 @@ import orjson
 
 from kubesim._core.store.records import record_of
 from kubesim._core.store.revision_store import RevisionStore
+from kubesim.api.json_text import loads
 from kubesim.apiserver.event_leases import EVENT_TTL_SECONDS, LONGER_SECONDS
 from kubesim.etcd import wal
 from kubesim.etcd.lease import LeaseRecord
 from kubesim.etcd.state import State, StateDump
+from kubesim.kernel.loop import Kernel
+from kubesim.server.apiserver.storage import legacy
+from kubesim.server.datadir.directory import BadDataDir, Directory
+from kubesim.server.datadir.filesystem import FileSystem
+from kubesim.server.datadir.log import SegmentLog
 
-CHANGES = 16  # the type of our records; below are etcd's
+FORMAT = 1
+BATCH = 17  # record type; those below 16 are etcd's
 LOG_BYTES_MAX = 64 << 20
-OPTIONS = orjson.OPT_NON_STR_KEYS
-
-
-class BadJournal(Exception):
-    """A data directory that cannot be used; the message is one sentence."""
+RETRY_SECONDS = 0.5
+BadJournal = BadDataDir
 
 
 class Saved(NamedTuple):
-    """What a directory holds: a store's records and counters, and the changes since."""
+    """What a directory holds: a snapshot's records and revision, the changes since, and the last time logged."""
 
     records: list[Any]
     revision: int
-    compact_revision: int
     changes: list[Any]
+    time_ns: int
 
     @property
     def last_revision(self) -> int:
         """The revision of the newest change."""
-        return max(self.revision, self.changes[-1][0] if self.changes else 0)
+        return self.changes[-1][0] if self.changes else self.revision
 
 
 class Journal:
-    """The log of one store. ``read`` and ``restore`` first, then ``attach``."""
+    """The log of one store: ``read``, ``restore``, then ``attach``. Each raises BadDataDir or OSError."""
 
-    def __init__(self, directory: Path) -> None:
-        self._directory = directory
+    def __init__(self, directory: Path, files: FileSystem | None = None) -> None:
+        self.error: OSError | None = None  # of the last write, until a retry succeeds
+        self._directory = Directory(directory, files)
+        self._directory.open()
+        self._log = SegmentLog(self._directory)
         self._executor = ThreadPoolExecutor(1, "journal")
-        self._pending: list[bytes] = []
-        self._number = 0
-        self._crc = 0
-        self._file: Any = None
-        self._size = 0
-        self._store: RevisionStore
-        self._seen = 0
-        self._durable = 0
-        self._waiting: list[tuple[int, asyncio.Future[None]]] = []
-        self._is_flushing = False
-        self._is_scheduled = False
-        self.error: OSError | None = None
-        try:
-            directory.mkdir(parents=True, exist_ok=True, mode=0o700)
-            self._lock = open(directory / "lock", "w")  # noqa: SIM115
-            fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            self._lock.close()
-            self._executor.shutdown()
-            raise BadJournal(f"{directory} is in use by another server") from None
-        except OSError as error:
-            raise BadJournal(f"{directory}: {error.strerror}") from None
-
-    # -- the past --
+        self._pending: list[wal.Record] = []
+        self._waiting: list[asyncio.Future[OSError | None]] = []
+        self._has_work = asyncio.Event()
+        self._writer: asyncio.Task[None] | None = None
 
     def read(self) -> Saved | None:
-        """What the directory holds, or None for a new one. Raises BadJournal when it is damaged."""
-        numbers = sorted(int(path.stem) for path in self._directory.glob("*.snapshot") if path.stem.isdecimal())
-        if not numbers:
+        """What the directory holds, or None for a new one."""
+        directory = self._directory
+        legacy.upgrade(directory, lambda *content: directory.save_snapshot(*_snapshot(*content)))
+        if not directory.snapshots():
+            if directory.segments():
+                raise BadDataDir(f"{directory.path} has a log but no snapshot")
             return None
-        self._number = numbers[-1]
-        try:
-            snapshot = orjson.loads(self._path("snapshot").read_bytes())
-            log = self._path("log")
-            data = log.read_bytes() if log.exists() else b""
-            segment = wal.decode(data)
-        except (OSError, orjson.JSONDecodeError, wal.Corrupt) as error:
-            raise BadJournal(f"{self._path('log')}: {error}") from None
-        if segment.torn and segment.size:
-            os.truncate(log, segment.size)
-        elif segment.torn:
-            log.unlink(missing_ok=True)
-        self._crc, self._size = segment.crc, segment.size
-        changes = [change for record in segment.records if record.type == CHANGES for change in orjson.loads(record.payload)]
-        return Saved(snapshot["records"], snapshot["revision"], snapshot["compactRevision"], changes)
+        snapshot = loads(directory.read_snapshot(directory.snapshots()[-1][1]))
+        if snapshot["format"] > FORMAT:
+            raise BadDataDir(f"{directory.path} was written by a newer version (format {snapshot['format']}); this one reads {FORMAT}")
+        batches = [loads(record.payload) for record in self._log.replay()]
+        changes = [change for batch in batches for change in batch["changes"] if change[0] > snapshot["revision"]]
+        return Saved(snapshot["records"], snapshot["revision"], changes, max(each["time"] for each in (snapshot, *batches)))
 
     def restore(self, saved: Saved, state: State, now_ns: int) -> None:
-        """Put a store back as it was."""
-        records = [record_of(key.encode(), value, *numbers) for key, value, *numbers in saved.records]
-        state.load(StateDump(records, saved.revision, saved.compact_revision, [], None), now_ns)
+        """Fill a fresh store."""
+        records = [record_of(key.encode(), *rest) for key, *rest in saved.records]
+        records.sort(key=lambda record: (record.mod_revision, record.sub))
+        state.load(StateDump(records, saved.revision, saved.revision, [], None), now_ns)
         store = state.store
-        at = saved.revision
-        is_open = False
-        for revision, key, lease, value, is_delete in saved.changes:
-            if revision <= saved.revision:
-                continue
-            if revision != at:
-                if is_open:
-                    store.commit()
-                store.begin()
-                at, is_open = revision, True
-            if is_delete:
-                store.delete(key.encode())
-            else:
-                store.put(key.encode(), value, lease)
-        if is_open:
+        for revision, changes in groupby(saved.changes, lambda change: change[0]):
+            if revision != store.revision + 1:
+                raise BadDataDir(f"{self._directory.wal} is damaged: revision {revision} follows {store.revision}")
+            store.begin()
+            for _, key, lease, value, is_delete in changes:
+                store.delete(key.encode()) if is_delete else store.put(key.encode(), value, lease)
             store.commit()
-        if store.revision != saved.last_revision:
-            raise BadJournal(f"{self._directory}: the log ends at revision {store.revision}; expected {saved.last_revision}")
         leases: dict[int, list[bytes]] = {}
         for kv in store.range(b"\0", b"\0").kvs:
             if kv.lease:
@@ -127,137 +97,89 @@ class Journal:
         ttl = EVENT_TTL_SECONDS + LONGER_SECONDS
         state.leases.load([LeaseRecord(lease, ttl, tuple(keys)) for lease, keys in sorted(leases.items())], now_ns)
 
-    # -- the present --
-
-    def attach(self, store: RevisionStore) -> None:
-        """Log the changes of a store from now on. What it holds already is in the log, or becomes the first snapshot."""
-        self._store = store
+    def attach(self, store: RevisionStore, kernel: Kernel | None = None) -> None:
+        """Log the changes of a store from now on, with the kernel's time."""
+        self._store, self._kernel = store, kernel or Kernel()
         self._seen = self._durable = store.revision
-        if not self._number or self._size > LOG_BYTES_MAX or not self._path("log").exists():
-            self._next_generation()
-        else:
-            self._file = open(self._path("log"), "ab")  # noqa: SIM115
+        if not self._directory.snapshots():
+            self._directory.save_snapshot(*self._capture())
+        self._log.rotate()
         store.before_compact(self._drain)
-        self._listener = store.on_change(self._changed)
+        self._listener = store.on_change(self._has_work.set)
         self._listener.arm()
+        self._writer = asyncio.get_running_loop().create_task(self._run())
 
-    def _path(self, kind: str) -> Path:
-        return self._directory / f"{self._number:08d}.{kind}"
+    async def durable(self, revision: int | None = None) -> None:
+        """Wait until a revision is on disk; without one, everything up to now and the time itself. Raises OSError."""
+        if revision is None or revision > self._durable:
+            self._waiting.append(asyncio.get_running_loop().create_future())
+            self._has_work.set()
+            if error := await self._waiting[-1]:
+                raise OSError(error.errno, error.strerror)
 
-    def _next_generation(self) -> None:
-        """Write the whole store, begin a log, and take away what came before. Raises OSError."""
-        store, old = self._store, self._number
-        self._number += 1
-        records = [
-            [kv.key.decode(), kv.value, kv.create_revision, kv.mod_revision, kv.version, kv.lease, kv.sub]
-            for kv in store.range(b"\0", b"\0").kvs
-        ]
-        document = {"revision": store.revision, "compactRevision": store.revision, "records": records}
-        temporary = self._directory / "snapshot.tmp"
-        with open(temporary, "wb") as file:
-            file.write(orjson.dumps(document, option=OPTIONS))
-            file.flush()
-            os.fsync(file.fileno())
-        if self._file is not None:
-            self._file.close()
-        self._crc = 0
-        self._file = open(self._path("log"), "wb")  # noqa: SIM115
-        self._file.write(wal.begin(self._number))
-        self._file.flush()
-        os.fsync(self._file.fileno())
-        self._size = self._file.tell()
-        temporary.rename(self._path("snapshot"))
-        _sync_directory(self._directory)
-        for kind in ("snapshot", "log") if old else ():
-            (self._directory / f"{old:08d}.{kind}").unlink(missing_ok=True)
-
-    def _changed(self) -> None:
-        # Called inside a write: what is written is read after it, in a turn of its own.
-        if not self._is_scheduled:
-            self._is_scheduled = True
-            asyncio.get_running_loop().call_soon(self._flush)
+    async def _run(self) -> None:
+        loop = asyncio.get_running_loop()
+        while await self._has_work.wait():
+            self._has_work.clear()
+            self._listener.arm()
+            self._drain()
+            waiting, self._waiting, revision = self._waiting, [], self._seen
+            try:
+                await loop.run_in_executor(self._executor, self._write)
+                self._durable, self.error = revision, None
+            except OSError as error:
+                self.error = error
+            for future in waiting:
+                if not future.done():
+                    future.set_result(self.error)
+            if self.error is not None:
+                await asyncio.sleep(RETRY_SECONDS)
+                self._has_work.set()
+            elif self._log.total_bytes > LOG_BYTES_MAX:
+                with contextlib.suppress(OSError):  # the log still has everything
+                    if self._log.total_bytes > self._directory.snapshot_bytes():
+                        await loop.run_in_executor(self._executor, self._replace_log, *self._capture())
 
     def _drain(self) -> None:
-        """Take what is new in the store. O(changes)."""
-        store = self._store
-        if store.revision == self._seen:
-            return
-        rows = [[each.revision, each.key.decode(), each.lease, each.value, each.is_delete] for each in store.changes(self._seen)]
-        self._seen = store.revision
-        self._pending.append(orjson.dumps(rows, option=OPTIONS))
+        """Queue a record of what is new in the store. O(changes)."""
+        rows = [[each.revision, each.key.decode(), each.lease, each.value, each.is_delete] for each in self._store.changes(self._seen)]
+        self._pending.append(wal.Record(BATCH, _encode({"time": self._kernel.now_ns, "changes": rows})))
+        self._seen = self._store.revision
 
-    def _flush(self) -> None:
-        self._is_scheduled = False
-        if self._is_flushing or self.error is not None:
-            return
-        self._drain()
-        self._listener.arm()
-        if not self._pending:
-            return
-        data, self._crc = wal.encode([wal.Record(CHANGES, payload) for payload in self._pending], self._crc)
-        self._pending.clear()
-        self._is_flushing = True
-        task = asyncio.get_running_loop().run_in_executor(self._executor, self._write, data)
-        revision = self._seen
-        task.add_done_callback(lambda done: self._written(done, revision))
+    def _write(self) -> None:
+        records = self._pending[:]  # the event loop may append more meanwhile
+        self._log.append(records)
+        del self._pending[: len(records)]
 
-    def _write(self, data: bytes) -> None:
-        self._file.write(data)
-        self._file.flush()
-        os.fdatasync(self._file.fileno())
+    def _capture(self) -> tuple[int, bytes]:
+        kvs = self._store.range(b"\0", b"\0").kvs
+        records = [[kv.key.decode(), kv.value, kv.create_revision, kv.mod_revision, kv.version, kv.lease, kv.sub] for kv in kvs]
+        return _snapshot(records, self._store.revision, self._kernel.now_ns)
 
-    def _written(self, done: "asyncio.Future[None]", revision: int) -> None:
-        self._is_flushing = False
-        error = done.exception()
-        if error is not None:
-            self.error = error if isinstance(error, OSError) else OSError(str(error))
-        else:
-            self._durable = revision
-            self._size = self._file.tell()
-        waiting, self._waiting = self._waiting, []
-        for wanted, future in waiting:
-            if future.done():
-                continue
-            if self.error is not None:
-                future.set_exception(self.error)
-            elif wanted <= self._durable:
-                future.set_result(None)
-            else:
-                self._waiting.append((wanted, future))
-        if self.error is None and self._size > LOG_BYTES_MAX:
-            self._drain()
-            self._pending.clear()
-            self._next_generation()
-            self._durable = self._seen
-        self._flush()
-
-    async def durable(self, revision: int) -> None:
-        """Wait until a revision is on the disk. Raises OSError when it cannot be."""
-        if self.error is not None:
-            raise self.error
-        if revision <= self._durable:
-            return
-        future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._waiting.append((revision, future))
-        self._changed()
-        await future
+    def _replace_log(self, revision: int, snapshot: bytes) -> None:
+        self._log.total_bytes = 0
+        self._directory.save_snapshot(revision, snapshot)
+        self._log.rotate()
+        self._directory.prune(self._log.number)
 
     def close(self) -> None:
-        """Write what is left and close."""
+        """Write what is left and unlock the directory."""
         self._executor.shutdown(wait=True)
-        if self._file is not None and self.error is None:
+        if self._writer is not None:
+            self._writer.cancel()
             with contextlib.suppress(OSError):
                 self._drain()
-                data, self._crc = wal.encode([wal.Record(CHANGES, payload) for payload in self._pending], self._crc)
-                self._write(data)
-        if self._file is not None:
-            self._file.close()
-        self._lock.close()
+                self._write()
+        self._log.close()
+        self._directory.close()
 
 
-def _sync_directory(path: Path) -> None:
-    descriptor = os.open(path, os.O_RDONLY)
+def _snapshot(records: list[Any], revision: int, time_ns: int) -> tuple[int, bytes]:
+    return revision, _encode({"format": FORMAT, "revision": revision, "time": time_ns, "records": records})
+
+
+def _encode(document: Any) -> bytes:
     try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
+        return orjson.dumps(document, option=orjson.OPT_NON_STR_KEYS)
+    except orjson.JSONEncodeError:  # a sum beyond 64 bits, or an object from Python code: one odd value must not stop the log
+        return json.dumps(document, default=str, skipkeys=True).encode()

@@ -1,11 +1,22 @@
-"""What a member asks of its disk, one system call each: the place where a test puts a disk that is full, breaks or loses its power."""
+"""The system calls of durable storage, behind an interface that tests replace with a failing disk."""
 
+import contextlib
+import fcntl
 import os
 from pathlib import Path
 
 
-class Door:
-    """The disk door. Blocking calls; all raise OSError."""
+def sync(handle: int) -> None:
+    """Make a file's data durable. macOS has no fdatasync, and its fsync leaves data in the drive's cache."""
+    if hasattr(fcntl, "F_FULLFSYNC"):
+        with contextlib.suppress(OSError):  # not every file system supports it
+            fcntl.fcntl(handle, fcntl.F_FULLFSYNC)
+            return
+    getattr(os, "fdatasync", os.fsync)(handle)
+
+
+class FileSystem:
+    """Blocking calls; all raise OSError."""
 
     def create(self, path: Path) -> int:
         """Create a file, or empty it; its handle."""
@@ -17,7 +28,7 @@ class Door:
 
     def sync(self, handle: int) -> None:
         """Make what was written durable."""
-        os.fdatasync(handle)
+        sync(handle)
 
     def cut(self, handle: int, size: int) -> None:
         """Make a file shorter."""
@@ -51,13 +62,17 @@ class Door:
             view, offset = view[count:], offset + count
 
     def write_whole(self, path: Path, data: bytes) -> None:
-        """Write a file so that after a crash it is there whole or not at all."""
-        part = path.with_suffix(f".{os.getpid()}.part")  # a child of a killed member may still write the same file
+        """Write a file of mode 600 so that after a crash it is there whole or not at all."""
+        part = Path(f"{path}.{os.getpid()}.part")  # a child of a killed member may still write the same file
         handle = self.create(part)
         try:
             self.write_all(handle, data)
             self.sync(handle)
+            self.rename(part, path)
         finally:
             self.close(handle)
-        self.rename(part, path)
+            self.delete(part)
         self.sync_dir(path.parent)
+
+
+Door = FileSystem  # its name in 0.1.0

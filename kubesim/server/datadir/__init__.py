@@ -1,0 +1,1 @@
+"""Durable storage shared by ``kubesim etcd`` and ``kubesim serve``: a locked directory, a segmented log and snapshots."""

@@ -1,0 +1,85 @@
+"""The log manager: appends records to the segments of a data directory and reads them back. All calls block."""
+
+from collections.abc import Iterable, Iterator
+
+from kubesim.etcd import wal
+from kubesim.server.datadir.directory import BadDataDir, Directory
+from kubesim.server.datadir.filesystem import sync
+
+
+class SegmentLog:
+    """A write-ahead log: exhaust ``replay``, then ``rotate``, then ``append``. A call that raised OSError can be repeated."""
+
+    def __init__(self, directory: Directory, is_synced: bool = True) -> None:
+        self.number = 0  # of the current segment
+        self.segment_bytes = 0  # written to it successfully
+        self.total_bytes = 0  # replayed and appended; the owner resets it at a snapshot
+        self.sync_count = 0
+        self._directory = directory
+        self._is_synced = is_synced
+        self._handle = -1
+        self._crc = 0
+        self._has_failed = False
+
+    def replay(self) -> Iterator[wal.Record]:
+        """Yield every record and cut off a torn tail; ``number`` is the segment being read. Raises BadDataDir, OSError."""
+        segments = self._directory.segments()
+        for number, path in segments:
+            data = path.read_bytes()
+            try:
+                segment = wal.decode(data, is_last=number == segments[-1][0])
+            except wal.Corrupt as error:
+                raise BadDataDir(f"{path} is damaged: {error}") from None
+            if not segment.size:
+                path.unlink()  # not even its header was written
+                continue
+            if segment.number != number:
+                raise BadDataDir(f"{path} is damaged: it is segment {segment.number} by its header")
+            if self.number and not data.startswith(wal.begin(number, self._crc)):
+                raise BadDataDir(f"{path} is damaged: it does not follow the segment before it")
+            if segment.torn:
+                with path.open("r+b") as file:
+                    file.truncate(segment.size)
+                    sync(file.fileno())
+            self.number, self._crc = number, segment.crc
+            self.total_bytes += segment.size
+            yield from segment.records
+
+    def append(self, records: Iterable[wal.Record]) -> None:
+        """Write records with one sync."""
+        files = self._directory.files
+        data, crc = wal.encode(records, self._crc)
+        if self._has_failed:  # after a failed write or sync, the bytes past the last good record are unknown
+            files.cut(self._handle, self.segment_bytes)
+        self._has_failed = True
+        files.write_all(self._handle, data, self.segment_bytes)
+        if self._is_synced:
+            files.sync(self._handle)
+            self.sync_count += 1
+        self._has_failed, self._crc = False, crc
+        self.segment_bytes += len(data)
+        self.total_bytes += len(data)
+
+    def rotate(self, records: Iterable[wal.Record] = ()) -> None:
+        """Continue in a new segment that begins with ``records``. After an OSError the current segment stays in use."""
+        files, path = self._directory.files, self._directory.segment_path(self.number + 1)
+        data, crc = wal.encode(records, self._crc)
+        data = wal.begin(self.number + 1, self._crc) + data
+        handle = files.create(path)
+        try:
+            files.write_all(handle, data)
+            if self._is_synced:
+                files.sync(handle)
+            files.sync_dir(path.parent)
+        except OSError:
+            files.close(handle)
+            files.delete(path)
+            raise
+        self.close()
+        self._handle, self.number, self._crc, self.segment_bytes = handle, self.number + 1, crc, len(data)
+
+    def close(self) -> None:
+        """Close the current segment."""
+        if self._handle >= 0:
+            self._directory.files.close(self._handle)
+            self._handle = -1
