@@ -198,12 +198,12 @@ def test_requests_are_counted_by_upstreams_names(door) -> None:
     door.ask("GET", f"{CONFIG_MAPS}/b")
     door.ask("GET", f"{CONFIG_MAPS}?watch=1&timeoutSeconds=1")
     lines = door.ask("GET", "/metrics").body.decode().splitlines()
-    rest = 'group="",resource="configmaps",scope="{}",subresource="",verb="{}",version="v1"}} 1'
+    rest = 'group="",resource="configmaps",scope="{}",subresource="",verb="{}",version="v1"}} 1.0'
     for code, scope, verb in ((201, "resource", "POST"), (200, "resource", "GET"), (404, "resource", "GET"), (200, "namespace", "WATCH")):
         assert f'apiserver_request_total{{code="{code}",component="apiserver",dry_run="",{rest.format(scope, verb)}' in lines
-    assert 'apiserver_resource_objects{group="",resource="configmaps"} 1' in lines
+    assert 'apiserver_resource_objects{group="",resource="configmaps"} 1.0' in lines
     counts = [line for line in lines if line.startswith("apiserver_request_duration_seconds_count{") and 'verb="GET"' in line]
-    assert counts[0].endswith(" 2")
+    assert counts[0].endswith(" 2.0")
 
 
 @pytest.mark.parametrize(

@@ -119,7 +119,7 @@ def watches(served: Served) -> int:
     """How many watches the server has open, by its metrics."""
     served.connection.request("GET", "/metrics", headers={"Authorization": f"Bearer {ADMIN}"})
     text = served.connection.getresponse().read().decode()
-    return sum(int(line.rpartition(" ")[2]) for line in text.splitlines() if line.startswith("apiserver_longrunning_requests{"))
+    return sum(int(float(line.rpartition(" ")[2])) for line in text.splitlines() if line.startswith("apiserver_longrunning_requests{"))
 
 
 def open_watch(served: Served) -> socket.socket:

@@ -4,6 +4,7 @@ from collections.abc import Callable
 from urllib.parse import parse_qs
 
 import orjson
+from prometheus_client import CollectorRegistry, Counter, Gauge, generate_latest
 
 from kubesim.etcd.api.calls import start
 from kubesim.etcd.api.context import CLUSTER_VERSION, VERSION, Context
@@ -93,12 +94,11 @@ def metrics(context: Context, query: str, answer: Answer) -> None:
         ("etcd_debugging_auth_revision", "gauge", "The current revision of auth store.", state.auth.revision),
         ("etcd_debugging_lease_total", "gauge", "Total number of leases.", len(state.leases)),
     ]
-    lines: list[str] = []
+    registry = CollectorRegistry()
     for name, kind, description, value in rows:
-        lines += (f"# HELP {name} {description}", f"# TYPE {name} {kind}", f"{name} {value + 0}")
-    lines += ("# HELP etcd_server_version Which version is running.", "# TYPE etcd_server_version gauge")
-    lines.append(f'etcd_server_version{{server_version="{VERSION}"}} 1')
-    answer(200, ("\n".join(lines) + "\n").encode(), METRICS_TYPE)
+        (Gauge if kind == "gauge" else Counter)(name, description, registry=registry).inc(value)
+    Gauge("etcd_server_version", "Which version is running.", ["server_version"], registry=registry).labels(VERSION).set(1)
+    answer(200, generate_latest(registry), METRICS_TYPE)
 
 
 PAGES: dict[str, Callable[[Context, str, Answer], None]] = {

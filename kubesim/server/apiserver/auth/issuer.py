@@ -4,14 +4,14 @@ JSON web tokens, RS256. A token that was good is good for ten more seconds, as u
 pkg/serviceaccount/{jwt,claims}.go.
 """
 
-import base64
 import hashlib
 from pathlib import Path
+from typing import Any
 
-import orjson
-from cryptography.exceptions import InvalidSignature
-from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import padding, rsa
+import jwt
+from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric import rsa
+from jwt.utils import base64url_encode, to_base64url_uint
 
 from kubesim.api.errors import ApiError, conflict
 from kubesim.apiserver.server import ApiServer
@@ -25,14 +25,8 @@ REMEMBERED_NS = 10 * SECOND
 REMEMBERED_MAX = 4096
 LEEWAY_SECONDS = 60
 BINDABLE = {("v1", "Pod"): "pods", ("v1", "Secret"): "secrets", ("v1", "Node"): "nodes"}
-
-
-def _encode(data: bytes) -> str:
-    return base64.urlsafe_b64encode(data).rstrip(b"=").decode()
-
-
-def _decode(text: str) -> bytes:
-    return base64.urlsafe_b64decode(text + "=" * (-len(text) % 4))
+# PyJWT would compare times with the wall clock, but they are the cluster's. The audience depends on the caller.
+DECODE_OPTIONS: Any = {"verify_exp": False, "verify_nbf": False, "verify_iat": False, "verify_aud": False, "require": ["exp", "nbf"]}
 
 
 class Issuer:
@@ -64,7 +58,7 @@ class Issuer:
 
     def _key_id(self) -> str:
         spki = serialization.PublicFormat.SubjectPublicKeyInfo
-        return _encode(hashlib.sha256(self._key.public_key().public_bytes(serialization.Encoding.DER, spki)).digest())
+        return base64url_encode(hashlib.sha256(self._key.public_key().public_bytes(serialization.Encoding.DER, spki)).digest()).decode()
 
     def sign(self, account: Object, audiences: list[str], seconds: int, bound: Object | None) -> str:
         """A token for a service account."""
@@ -88,28 +82,17 @@ class Issuer:
             "nbf": now,
             "sub": f"{SERVICE_ACCOUNT_PREFIX}{namespace}:{name}",
         }
-        head = {"alg": "RS256", "kid": self._key_id()}
-        text = f"{_encode(orjson.dumps(head))}.{_encode(orjson.dumps(claims))}"
-        signature = self._key.sign(text.encode(), padding.PKCS1v15(), hashes.SHA256())
-        return f"{text}.{_encode(signature)}"
+        return jwt.encode(claims, self._key, "RS256", headers={"kid": self._key_id(), "typ": None})
 
     def claims(self, token: str) -> Object | None:
         """What a token of this issuer says, or None when it is none, or its time is over."""
-        parts = token.split(".")
-        if len(parts) != 3:
+        if token.count(".") != 2:  # not worth generating the key for
             return None
         try:
-            head, claims, signature = orjson.loads(_decode(parts[0])), orjson.loads(_decode(parts[1])), _decode(parts[2])
-            if head.get("alg") != "RS256":
-                return None
-            self._key.public_key().verify(signature, f"{parts[0]}.{parts[1]}".encode(), padding.PKCS1v15(), hashes.SHA256())
-        except (ValueError, InvalidSignature, AttributeError):
+            claims: Object = jwt.decode(token, self._key.public_key(), ["RS256"], DECODE_OPTIONS, issuer=self.url)
+        except jwt.InvalidTokenError:
             return None
-        now = self._server.kernel.now_ns // SECOND
-        if claims.get("iss") != self.url or not claims["nbf"] - LEEWAY_SECONDS <= now < claims["exp"]:
-            return None
-        found: Object = claims
-        return found
+        return claims if claims["nbf"] - LEEWAY_SECONDS <= self._server.kernel.now_ns // SECOND < claims["exp"] else None
 
     def verify(self, token: str) -> tuple[User, tuple[str, ...]] | None:
         """The user of a token and its audiences, or None for one that is not good."""
@@ -174,9 +157,8 @@ class Issuer:
     def keys(self) -> Object:
         """The public keys."""
         numbers = self._key.public_key().public_numbers()
-        modulus = numbers.n.to_bytes((numbers.n.bit_length() + 7) // 8, "big")
-        key = {"use": "sig", "kty": "RSA", "kid": self._key_id(), "alg": "RS256", "n": _encode(modulus), "e": "AQAB"}
-        return {"keys": [key]}
+        modulus, exponent = (to_base64url_uint(number).decode() for number in (numbers.n, numbers.e))
+        return {"keys": [{"use": "sig", "kty": "RSA", "kid": self._key_id(), "alg": "RS256", "n": modulus, "e": exponent}]}
 
 
 def _user_of(claims: Object) -> User:
