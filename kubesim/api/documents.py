@@ -1,7 +1,6 @@
 """Turn text into documents: plain values, and where each of them stands in the text.
 
-JSON is a text that starts with ``{``; several may follow one another. Everything else is YAML (``yaml_documents.py``). This module knows
-nothing of Kubernetes.
+A text that starts with ``{`` is read as a stream of JSON values if it is one. Everything else is YAML (``yaml_documents.py``).
 """
 
 import json
@@ -9,7 +8,8 @@ import re
 from collections.abc import Callable, Iterator
 from typing import Any
 
-BYTES_MAX = 64 << 20
+BYTES_MAX = 512 << 20
+_SPACE = re.compile(r"\s*")
 _PATH_TOKEN = re.compile(r"\[([^\]]*)\]|([^.\[\]]+)")
 
 
@@ -55,12 +55,27 @@ def read_documents(text: str) -> Iterator[Document]:
     """Yield the documents of ``text``, empty ones too; raise TextError where it is neither YAML nor JSON."""
     if len(text) > BYTES_MAX:
         raise TextError(f"the text has {len(text)} characters; expected at most {BYTES_MAX}")
-    if text.lstrip()[:1] == "{":
-        yield from _read_json(text)
-    else:
-        from kubesim.api.yaml_documents import read_yaml  # a run without manifests does without the whole of PyYAML
+    text = text.removeprefix("\ufeff")
+    if not text.startswith("{", _skip_space(text, 0)):
+        return _read_yaml(text)
+    try:
+        return iter(list(_read_json(text)))
+    except TextError as not_json:
+        try:
+            return iter(list(_read_yaml(text)))
+        except TextError as not_yaml:  # the parser that came further knows the language
+            raise max(not_json, not_yaml, key=lambda error: (error.line, error.column)) from None
 
-        yield from read_yaml(text)
+
+def _read_yaml(text: str) -> Iterator[Document]:
+    from kubesim.api.yaml_documents import read_yaml  # a run without manifests does not import PyYAML
+
+    return read_yaml(text)
+
+
+def _skip_space(text: str, position: int) -> int:
+    match = _SPACE.match(text, position)
+    return match.end() if match else position
 
 
 def tokens(path: str) -> list[str]:
@@ -83,7 +98,7 @@ def value_at(value: Any, path: str) -> Any:
 def _read_json(text: str) -> Iterator[Document]:
     decoder, position, number = json.JSONDecoder(), 0, 0
     while True:
-        rest = len(text) - len(text[position:].lstrip())
+        rest = _skip_space(text, position)
         if rest >= len(text):
             return
         number += 1
@@ -91,6 +106,8 @@ def _read_json(text: str) -> Iterator[Document]:
             value, position = decoder.raw_decode(text, rest)
         except json.JSONDecodeError as error:
             raise TextError(f"not JSON: {error.msg}", number, error.lineno, error.colno) from None
+        except ValueError:
+            raise TextError("a number has too many digits", number) from None
         except RecursionError:
             raise TextError("the value is nested too deeply", number) from None
         yield Document(number, value)

@@ -14,7 +14,7 @@ from kubesim._core.support.trees import NotJson, TreeInterner, copy
 
 __all__ = ["DEPTH_MAX", "Interner", "NotJson", "copy", "is_object", "to_json_type"]
 
-DEPTH_MAX = 200
+DEPTH_MAX = 128
 VALUES_MAX = 5_000_000  # in one object
 PARTS_MAX = 1 << 16  # dicts and lists that an interner keeps
 JSON_TYPES = (dict, list, str, int, float, bool, type(None))
@@ -34,7 +34,9 @@ class Interner(TreeInterner):
 
 def is_object(value: Any) -> bool:
     """Whether a value is a mapping, or a client library's model of one."""
-    return isinstance(value, Mapping) or any(hasattr(value, name) for name in ("attribute_map", "model_dump", "to_dict"))
+    if isinstance(value, Mapping):
+        return True
+    return any(hasattr(value, name) for name in ("attribute_map", "model_dump", "to_dict"))
 
 
 def to_json_type(value: Any) -> Any:

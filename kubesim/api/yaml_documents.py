@@ -1,58 +1,38 @@
 """Read YAML as kubectl reads it (sigs.k8s.io/yaml, which is go-yaml v2).
 
-Timestamps and ``22:22`` are strings, ``yes`` and ``on`` are booleans, ``0644`` is octal, keys become strings. A key that appears twice
-counts with its last value, as with kubectl, and is reported in ``Document.warnings``: a forgotten ``---`` looks like this.
+Values are built straight from libyaml's events: that is several times faster than PyYAML's node tree, allows an anchor to be
+redefined, and stops at the depth limit. Line numbers are found by a second pass, only when a message needs one.
+
+A key that appears twice counts with its last value and is reported in ``Document.warnings``: a forgotten ``---`` looks like this.
 """
 
-import math
-import re
+import json
 from collections.abc import Iterator
-from functools import partial
-from typing import Any
+from functools import cached_property, partial
+from typing import Any, NoReturn
 
 import yaml
+from yaml import AliasEvent, MappingEndEvent, MappingStartEvent, ScalarEvent, SequenceEndEvent, SequenceStartEvent
 
 from kubesim.api.documents import Document, TextError
+from kubesim.api.plain import DEPTH_MAX
+from kubesim.api.yaml_scalars import TAG, resolve, resolve_tagged
 
-NODES_MAX = 5_000_000  # values after expanding aliases: stops a file of nested aliases that would fill the memory
-DEPTH_MAX = 200
-
-_BASE: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
-_TRUE = frozenset(("y", "Y", "yes", "Yes", "YES", "on", "On", "ON", "true", "True", "TRUE"))
-_FALSE = frozenset(("n", "N", "no", "No", "NO", "off", "Off", "OFF", "false", "False", "FALSE"))
-_SPECIAL_FLOATS = {".inf": math.inf, "+.inf": math.inf, "-.inf": -math.inf, ".nan": math.nan}
-_TAG = "tag:yaml.org,2002:"
-
-
-class _Loader(_BASE):
-    """PyYAML's safe loader with go-yaml's idea of what a plain scalar is."""
-
-
-_Loader.yaml_implicit_resolvers = {}
-for _tag, _pattern, _first in (
-    ("bool", r"^(?:y|Y|yes|Yes|YES|n|N|no|No|NO|true|True|TRUE|false|False|FALSE|on|On|ON|off|Off|OFF)$", "yYnNtTfFoO"),
-    ("int", r"^[-+]?(?:0b[01_]+|0x[0-9a-fA-F_]+|0o?[0-7_]+|0|[1-9][0-9_]*)$", "-+0123456789"),
-    (
-        "float",
-        r"^[-+]?(?:\.[0-9]+|[0-9]+(?:\.[0-9]*)?)(?:[eE][-+]?[0-9]+)?$|^[-+]?\.(?:inf|Inf|INF)$|^\.(?:nan|NaN|NAN)$",
-        "-+.0123456789",
-    ),
-    ("null", r"^(?:~|null|Null|NULL|)$", ["~", "n", "N", ""]),
-    ("merge", r"^<<$", "<"),
-):
-    _Loader.add_implicit_resolver(_TAG + _tag, re.compile(_pattern), list(_first))
+NODES_MAX = 2_000_000  # values that the aliases of a text may expand to, beyond one for each of its characters
+_Parser: Any = getattr(yaml, "CBaseLoader", yaml.BaseLoader)
+_OPEN = object()  # the value of an anchor whose node has not ended
+_Place = tuple[int, dict[str, Any]]  # a line, and the places below it by key or index
 
 
 def read_yaml(text: str) -> Iterator[Document]:
     """Yield the documents of ``text``, empty ones too; raise TextError where it is no YAML."""
-    number = 1
-    loader: Any = None
+    number, lines = 1, _Lines(text)
     try:
-        loader = _Loader(text)
-        while loader.check_node():
-            node = loader.get_node()
-            builder = _Builder(number)
-            yield Document(number, builder.value(node, 0), partial(_line_of, node), builder.warnings, builder.duplicates)
+        parser = _Parser(text)
+        builder = _Builder(parser, NODES_MAX + len(text))
+        for root in _roots(parser):
+            value = builder.document(root, number)
+            yield Document(number, value, partial(lines.find, number), builder.warnings, builder.duplicates)
             number += 1
     except yaml.MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
@@ -61,9 +41,15 @@ def read_yaml(text: str) -> Iterator[Document]:
         raise TextError(f"not YAML: {what}", number, line, column, _go_message(error)) from None
     except yaml.YAMLError as error:  # a character that YAML forbids: the reader's error carries no mark
         raise TextError(f"not YAML: {str(error).splitlines()[0]}", number, go_message=f"yaml: {_reader_problem(error)}") from None
-    finally:
-        if loader is not None:
-            loader.dispose()
+    except UnicodeEncodeError:
+        raise TextError("not YAML: the text has a lone surrogate", number) from None
+
+
+def _roots(parser: Any) -> Iterator[Any]:
+    """Yield the first event of each document's value."""
+    for event in iter(parser.get_event, None):
+        if type(event) is yaml.DocumentStartEvent:
+            yield parser.get_event()
 
 
 def _go_message(error: yaml.MarkedYAMLError) -> str:
@@ -79,76 +65,114 @@ def _reader_problem(error: yaml.YAMLError) -> str:
     return "control characters are not allowed" if "control characters" in text or "special characters" in text else text
 
 
-class _Builder:
-    """Makes plain values from the nodes of one document."""
+class _Scalars(dict[str, Any]):
+    """Plain scalars by their text: each is resolved once, and equal strings share their memory."""
 
-    def __init__(self, document: int) -> None:
-        self.document = document
+    def __missing__(self, text: str) -> Any:
+        value = self[text] = resolve(text)
+        return value
+
+
+class _Builder:
+    """Builds plain values from a parser's events."""
+
+    def __init__(self, parser: Any, expansion_max: int) -> None:
+        self._next = parser.get_event
+        self._expansion_left = expansion_max
+        self._scalars = _Scalars()
+
+    def document(self, root: Any, number: int) -> Any:
+        """Build the value of one document; ``warnings`` and ``duplicates`` then describe it."""
+        self._number = number
+        self._anchors: dict[str, Any] = {}
         self.warnings: list[str] = []
         self.duplicates: list[tuple[int, str]] = []
-        self.count = 0
+        return self._value(root, 0)
 
-    def value(self, node: yaml.Node, depth: int) -> Any:
-        self.count += 1
-        if depth > DEPTH_MAX or self.count > NODES_MAX:
-            self._fail(node, "the value is nested too deeply, or its aliases expand to too many values")
-        if isinstance(node, yaml.ScalarNode):
-            return self._scalar(node)
-        if isinstance(node, yaml.SequenceNode):
-            return [self.value(item, depth + 1) for item in node.value]
-        return self._mapping(node, depth)
+    def _value(self, event: Any, depth: int) -> Any:
+        kind, anchor = type(event), event.anchor
+        if kind is ScalarEvent:
+            try:
+                if event.tag is not None:
+                    value = resolve_tagged(event.value, event.tag)
+                else:
+                    value = event.value if event.style else self._scalars[event.value]
+            except ValueError as error:
+                self._fail(event, str(error))
+            if anchor is not None:
+                self._anchors[anchor] = value
+            return value
+        if kind is AliasEvent:
+            return self._alias(event, depth)
+        if depth > DEPTH_MAX:
+            self._fail(event, f"the value is nested too deeply; expected at most {DEPTH_MAX} levels")
+        if anchor is not None:
+            self._anchors[anchor] = _OPEN
+        value = self._mapping(depth + 1) if kind is MappingStartEvent else self._sequence(depth + 1)
+        if anchor is not None and self._anchors[anchor] is _OPEN:  # unless it was redefined inside
+            self._anchors[anchor] = value
+        return value
 
-    def _mapping(self, node: yaml.Node, depth: int) -> dict[str, Any]:
+    def _sequence(self, depth: int) -> list[Any]:
+        result = []
+        while type(event := self._next()) is not SequenceEndEvent:
+            result.append(self._value(event, depth))
+        return result
+
+    def _mapping(self, depth: int) -> dict[str, Any]:
         result: dict[str, Any] = {}
-        merged: dict[str, Any] = {}
         lines: dict[str, int] = {}
         twice: dict[str, int] = {}
-        for key_node, value_node in node.value:
-            if key_node.tag == _TAG + "merge":
-                self._merge(merged, value_node, depth)
+        while type(event := self._next()) is not MappingEndEvent:
+            key = self._value(event, depth)
+            if type(key) is not str:
+                key = self._key(key, event)
+            elif key == "<<" and type(event) is ScalarEvent and (event.implicit[0] or event.tag == TAG + "merge"):
+                self._merge(result, self._next(), depth)
                 continue
-            key = self._key(key_node)
-            line = key_node.start_mark.line + 1
-            if key in result:
+            line = event.start_mark.line + 1
+            if key in lines:
                 self.duplicates.append((line, key))
-            if lines.setdefault(key, line) != line:
                 twice.setdefault(key, line)
-            result[key] = self.value(value_node, depth + 1)
+            else:
+                lines[key] = line
+            result[key] = self._value(self._next(), depth)
         if twice:
             self.warnings.append(_twice(twice, lines))
-        return {**merged, **result} if merged else result
+        return result
 
-    def _merge(self, merged: dict[str, Any], node: yaml.Node, depth: int) -> None:
-        parts = node.value if isinstance(node, yaml.SequenceNode) else [node]
-        for part in parts:
-            if not isinstance(part, yaml.MappingNode):
-                self._fail(part, 'the value of "<<" is not a mapping')
-            for key, value in self._mapping(part, depth + 1).items():
-                merged.setdefault(key, value)
+    def _key(self, value: Any, event: Any) -> str:
+        if isinstance(value, dict | list):
+            self._fail(event, "a key is a list or a mapping; expected a string")
+        return json.dumps(value)
 
-    def _key(self, node: yaml.Node) -> str:
-        if not isinstance(node, yaml.ScalarNode):
-            self._fail(node, "a key is a list or a mapping; expected a string")
-        value = self._scalar(node)
-        if isinstance(value, bool):
-            return "true" if value else "false"
-        return "null" if value is None else str(value)
+    def _merge(self, result: dict[str, Any], event: Any, depth: int) -> None:
+        """go-yaml v2 merges in place, so ``<<`` overrides the keys before it. Of several mappings the first wins."""
+        value = self._value(event, depth)
+        for part in reversed(value) if isinstance(value, list) else [value]:
+            if not isinstance(part, dict):
+                self._fail(event, 'the value of "<<" is not a mapping')
+            result.update(part)
 
-    def _scalar(self, node: yaml.Node) -> Any:
-        tag, text = node.tag, node.value
-        try:
-            if tag == _TAG + "int":
-                return _integer(text)
-            if tag == _TAG + "bool":
-                return _boolean(text)
-            if tag == _TAG + "float":
-                return _SPECIAL_FLOATS[text.lower()] if text.lower() in _SPECIAL_FLOATS else float(text)
-        except ValueError:
-            self._fail(node, f"{text!r} does not have the type of its tag {tag.removeprefix(_TAG)!r}")
-        return None if tag == _TAG + "null" else text
+    def _alias(self, event: Any, depth: int) -> Any:
+        name = event.anchor
+        if name not in self._anchors:
+            self._fail(event, f"undefined alias *{name}", f"yaml: unknown anchor '{name}' referenced")
+        if self._anchors[name] is _OPEN:
+            self._fail(event, f"the anchor &{name} contains itself", f"yaml: anchor '{name}' value contains itself")
+        return self._expand(self._anchors[name], event, depth)
 
-    def _fail(self, node: yaml.Node, what: str) -> None:
-        raise TextError(what, self.document, node.start_mark.line + 1, node.start_mark.column + 1)
+    def _expand(self, value: Any, event: Any, depth: int) -> Any:
+        """Copy an anchor's value. A long string counts as several values, since it is written out in full later."""
+        self._expansion_left -= 1 + (len(value) // 64 if type(value) is str else 0)
+        if self._expansion_left < 0 or depth > DEPTH_MAX:
+            self._fail(event, "the aliases expand to too many values or levels", "yaml: document contains excessive aliasing")
+        if type(value) is dict:
+            return {key: self._expand(item, event, depth + 1) for key, item in value.items()}
+        return [self._expand(item, event, depth + 1) for item in value] if type(value) is list else value
+
+    def _fail(self, event: Any, message: str, go_message: str = "") -> NoReturn:
+        raise TextError(message, self._number, event.start_mark.line + 1, event.start_mark.column + 1, go_message) from None
 
 
 def _twice(twice: dict[str, int], lines: dict[str, int]) -> str:
@@ -160,42 +184,38 @@ def _twice(twice: dict[str, int], lines: dict[str, int]) -> str:
     )
 
 
-def _integer(text: str) -> int:
-    digits = text.replace("_", "")
-    unsigned = digits.lstrip("+-")
-    if len(unsigned) > 1 and unsigned[0] == "0" and unsigned[1] in "01234567":
-        digits = digits.replace("0", "0o", 1)  # YAML 1.1: a leading zero means octal
-    return int(digits, 0)
+class _Lines:
+    """The lines of the values in a text, read as far as they are asked for."""
 
+    def __init__(self, text: str) -> None:
+        self._text = text
+        self._documents: list[_Place] = []
 
-def _boolean(text: str) -> bool:
-    if text in _TRUE:
-        return True
-    if text in _FALSE:
-        return False
-    raise ValueError(text)
+    def __reduce__(self) -> tuple[Any, ...]:
+        return _Lines, (self._text,)
 
+    @cached_property
+    def _parser(self) -> Any:
+        return _Parser(self._text)
 
-def _line_of(node: yaml.Node, path: list[str]) -> int:
-    """The line of the value at a path below a node, or of its nearest parent."""
-    line = node.start_mark.line
-    for token in path:
-        found = _child(node, token)
-        if found is None:
-            break
-        line, node = found
-    return line + 1
+    def find(self, number: int, path: list[str]) -> int:
+        """The line of the value at a path in a document, or of its nearest parent."""
+        while len(self._documents) < number:
+            root = next(_roots(self._parser))
+            self._documents.append((root.start_mark.line, self._children(root)))
+        line, children = self._documents[number - 1]
+        for token in path:
+            if token not in children:
+                break
+            line, children = children[token]
+        return line + 1
 
-
-def _child(node: yaml.Node, token: str) -> tuple[int, yaml.Node] | None:
-    """The line and node of one step down: of the last key with this name, as the value is the last one's."""
-    if isinstance(node, yaml.SequenceNode):
-        if token.isdigit() and int(token) < len(node.value):
-            item = node.value[int(token)]
-            return item.start_mark.line, item
-        return None
-    if isinstance(node, yaml.MappingNode):
-        for key, value in reversed(node.value):
-            if key.value == token:
-                return key.start_mark.line, value
-    return None
+    def _children(self, start: Any) -> dict[str, _Place]:
+        children: dict[str, _Place] = {}
+        if type(start) is SequenceStartEvent:
+            while type(event := self._parser.get_event()) is not SequenceEndEvent:
+                children[str(len(children))] = event.start_mark.line, self._children(event)
+        elif type(start) is MappingStartEvent:
+            while type(event := self._parser.get_event()) is not MappingEndEvent:
+                children[getattr(event, "value", "")] = event.start_mark.line, self._children(self._parser.get_event())
+        return children

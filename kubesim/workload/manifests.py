@@ -1,48 +1,27 @@
 """Turn manifests into objects with an address: source, document, line. Lists are unrolled, and every problem is one sentence.
 
-Checks here need no cluster: a mapping, apiVersion, kind, a name, no object twice. Whether the kind exists and its fields are right
+Checks here need no cluster: a mapping, apiVersion, kind, a name. Whether the kind exists and its fields are right
 is the apiserver's business (``kubesim.cluster.apply``), which reports through the same ``Problem``.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from kubesim.api.documents import Document, TextError, read_documents
+from kubesim.api.documents import Document
+from kubesim.api.files import INLINE, parse_documents, read_text, source_name
+from kubesim.api.plain import Interner, NotJson
+from kubesim.api.problems import ManifestError, Problem, refusal
 from kubesim.types import Object
 
 ITEMS_MAX = 1_000_000
+PROBLEMS_MAX = 50
+PATH_LENGTH_MAX = 120
 SUFFIXES = (".yaml", ".yml", ".json")
-INLINE = "<text>"
-
-
-@dataclass(frozen=True, slots=True)
-class Problem:
-    """One thing that is wrong: where (source, document, object, line), and what with what was expected."""
-
-    source: str
-    message: str
-    document: int = 0
-    label: str = ""
-    line: int = 0
-    column: int = 0
-
-    def __str__(self) -> str:
-        where = [f"document {self.document}" + (f" ({self.label})" if self.label else "")] if self.document else []
-        if self.label and not self.document:
-            where.append(self.label)
-        if self.line:
-            where.append(f"line {self.line}" + (f", column {self.column}" if self.column else ""))
-        return ": ".join([self.source, *([", ".join(where)] if where else []), self.message])
-
-
-class ManifestError(ValueError):
-    """A manifest that cannot be applied; ``problems`` has every problem that was found, ``str()`` one per line."""
-
-    def __init__(self, problems: Sequence[Problem]) -> None:
-        super().__init__("\n".join(str(problem) for problem in problems))
-        self.problems = tuple(problems)
+NO_OBJECTS = "holds no objects; expected at least one Kubernetes object"
+NO_FILE = "there is no such file; expected a YAML or JSON manifest"
+NO_MANIFEST = f"the directory holds no manifest; expected files named *{', *'.join(SUFFIXES)}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +36,8 @@ class Item:
     @property
     def label(self) -> str:
         """``Deployment "web"``; empty while the object is not even that."""
+        if not isinstance(self.object, dict):
+            return ""
         kind, metadata = self.object.get("kind"), self.object.get("metadata")
         if not isinstance(kind, str) or not isinstance(metadata, dict):
             return ""
@@ -69,6 +50,21 @@ class Item:
         line = self.document.line_of(at) if self.document else 0
         return Problem(self.source, f"{at.rstrip('.')}: {message}" if at else message, number, self.label, line)
 
+    def warning(self, message: str) -> Problem:
+        """A warning about this object as a whole."""
+        return Problem(self.source, message, label=self.label)
+
+    def with_object(self, obj: Object) -> "Item":
+        """Another object at the same place."""
+        return self if obj is self.object else Item(self.source, obj, self.document, self.prefix)
+
+    def interned(self, intern: Interner) -> "Item":
+        """This item with an interned copy of its object. Raises ManifestError for a value that JSON cannot hold."""
+        try:
+            return self.with_object(intern(self.object))
+        except NotJson as error:
+            raise ManifestError([self.problem(error.path.lstrip(".")[:PATH_LENGTH_MAX], str(error))]) from None
+
 
 @dataclass(frozen=True, slots=True)
 class Manifest:
@@ -79,62 +75,70 @@ class Manifest:
     warnings: tuple[Problem, ...] = ()
 
 
+def is_manifest(path: Path) -> bool:
+    """Whether a folder's entry is a visible YAML or JSON file, compressed or not."""
+    return path.name.lower().removesuffix(".gz").endswith(SUFFIXES) and not path.name.startswith(".") and path.is_file()
+
+
 def sources(path: str | Path) -> list[Path]:
     """The files that ``path`` means: itself, or the manifests of a directory by name; ManifestError where there is none."""
     place = Path(path)
     if not place.exists():
-        raise ManifestError([Problem(str(path), "there is no such file; expected a YAML or JSON manifest")])
-    if not place.is_dir():
-        return [place]
-    files = sorted(child for child in place.iterdir() if child.suffix in SUFFIXES and child.is_file())
-    if not files:
-        raise ManifestError([Problem(str(path), f"the directory holds no manifest; expected files named *{', *'.join(SUFFIXES)}")])
-    return files
+        raise refusal(str(path), NO_FILE)
+    found = sorted(filter(is_manifest, place.iterdir())) if place.is_dir() else [place]
+    if not found:
+        raise refusal(str(path), NO_MANIFEST)
+    return found
 
 
 def read(path: str | Path) -> Manifest:
     """Read one file; raise ManifestError when it cannot be read or holds no valid objects."""
-    try:
-        text = Path(path).read_text(encoding="utf-8")
-    except UnicodeDecodeError as error:
-        raise ManifestError([Problem(str(path), f"byte {error.start} is not UTF-8; expected a YAML or JSON text")]) from None
-    except OSError as error:
-        raise ManifestError([Problem(str(path), f"cannot be read: {error.strerror}; expected a YAML or JSON manifest")]) from None
-    return parse(text, str(path))
+    return parse(read_text(path), source_name(path))
 
 
 def parse(text: str, source: str = INLINE) -> Manifest:
     """Parse YAML or JSON text into a manifest; raise ManifestError with every problem found."""
+    documents = parse_documents(text, source)
+    if not documents:
+        raise refusal(source, NO_OBJECTS)
+    return from_documents(documents, source)
+
+
+def from_documents(documents: list[Document], source: str) -> Manifest:
+    """A manifest of parsed documents; the same checks."""
+    warnings = tuple(Problem(source, warning, each.number) for each in documents for warning in each.warnings)
+    return Manifest(source, unrolled(Item(source, each.value, each) for each in documents), warnings)
+
+
+def from_objects(objects: Iterable[Any], source: str = "<objects>", intern: Interner | None = None) -> Manifest:
+    """A manifest of copies of dicts or client models; the same checks."""
+    intern = intern or Interner()
+    return Manifest(source, unrolled(Item(source, obj).interned(intern) for obj in objects))
+
+
+def interned(manifest: Manifest, intern: Interner) -> Manifest:
+    """A copy of a manifest whose objects share their equal parts."""
+    return Manifest(manifest.source, tuple(item.interned(intern) for item in manifest.items), manifest.warnings)
+
+
+def unrolled(given: Iterable[Item]) -> tuple[Item, ...]:
+    """The objects of some items, with Lists replaced by their members. Raises ManifestError."""
     items: list[Item] = []
-    warnings: list[Problem] = []
     problems: list[Problem] = []
-    try:
-        for document in read_documents(text):
-            warnings.extend(Problem(source, warning, document.number) for warning in document.warnings)
-            if document.value is not None:
-                unroll(Item(source, document.value, document), items, problems)
-    except TextError as error:
-        raise ManifestError([Problem(source, str(error), error.document, "", error.line, error.column)]) from None
-    if not items and not problems:
-        problems.append(Problem(source, "holds no objects; expected at least one Kubernetes object"))
-    return _checked(source, items, warnings, problems)
-
-
-def from_objects(objects: Iterable[Object], source: str = "<objects>") -> Manifest:
-    """A manifest of objects that are in memory already; the same checks."""
-    items: list[Item] = []
-    problems: list[Problem] = []
-    for obj in objects:
-        unroll(Item(source, obj), items, problems)
-    return _checked(source, items, [], problems)
-
-
-def _checked(source: str, items: list[Item], warnings: list[Problem], problems: list[Problem]) -> Manifest:
-    if not problems:
-        problems = _duplicates(items)
+    for item in given:
+        unroll(item, items, problems)
+        if len(items) > ITEMS_MAX:
+            raise refusal(item.source, f"holds too many objects; expected at most {ITEMS_MAX} in one source")
+        if len(problems) >= PROBLEMS_MAX:
+            break
     if problems:
-        raise ManifestError(problems)
-    return Manifest(source, tuple(items), tuple(warnings))
+        raise ManifestError(problems[:PROBLEMS_MAX])
+    return tuple(items)
+
+
+def _is_list(obj: Object) -> bool:
+    """A custom kind may end in "List" too, but has no ``items``."""
+    return obj["kind"].endswith("List") and "items" in obj and isinstance(obj["items"], list | None)
 
 
 def unroll(item: Item, items: list[Item], problems: list[Problem]) -> None:
@@ -143,10 +147,10 @@ def unroll(item: Item, items: list[Item], problems: list[Problem]) -> None:
     if wrong:
         problems.extend(wrong)
         return
-    children = item.object.get("items")
-    if not (item.object["kind"].endswith("List") and isinstance(children, list)):
+    if not _is_list(item.object):
         items.append(item)
         return
+    children = item.object["items"] or ()
     if len(items) + len(children) > ITEMS_MAX:
         problems.append(item.problem("items", f"{len(children)} objects; expected at most {ITEMS_MAX} in one source"))
         return
@@ -168,17 +172,14 @@ def _shape(item: Item) -> list[Problem]:
     """What keeps the value from being an object at all."""
     value: Any = item.object
     if not isinstance(value, dict):
-        number = item.document.number if item.document else 0
-        message = f"the value is {shown(value)}; expected a mapping with apiVersion, kind and metadata"
-        line = item.document.line_of(item.prefix.rstrip(".")) if item.document else 0
-        return [Problem(item.source, f"{item.prefix.rstrip('.')}: {message}" if item.prefix else message, number, "", line)]
+        return [item.problem("", f"the value is {shown(value)}; expected a mapping with apiVersion, kind and metadata")]
     problems = []
     for key, example in (("apiVersion", "apps/v1"), ("kind", "Deployment")):
         found = value.get(key)
         if not isinstance(found, str) or not found:
             what = "missing" if key not in value else shown(found)
             problems.append(item.problem(key, f'{what}; expected a string such as "{example}"'))
-    if problems or value["kind"].endswith("List"):
+    if problems or _is_list(value):
         return problems
     metadata = value.get("metadata")
     if not isinstance(metadata, dict):
@@ -189,23 +190,6 @@ def _shape(item: Item) -> list[Problem]:
             problems.append(item.problem(f"metadata.{key}", f"Invalid value: {shown(metadata[key])}: expected a string"))
     if not metadata.get("name") and not metadata.get("generateName"):
         problems.append(item.problem("metadata.name", "missing; expected the object's name"))
-    return problems
-
-
-def _duplicates(items: Sequence[Item]) -> list[Problem]:
-    first: dict[tuple[str, str, str, str], Item] = {}
-    problems = []
-    for item in items:
-        metadata = item.object["metadata"]
-        name = metadata.get("name")
-        if not name:
-            continue
-        group = item.object["apiVersion"].rpartition("/")[0]
-        key = (group, item.object["kind"], metadata.get("namespace") or "", name)
-        before = first.setdefault(key, item)
-        if before is not item:
-            where = f"document {before.document.number}" if before.document else "an earlier object"
-            problems.append(item.problem("metadata.name", f'Duplicate value: "{name}": {where} is the same object; expected it once'))
     return problems
 
 

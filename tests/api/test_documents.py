@@ -18,7 +18,12 @@ SCALARS = [
     ("1_000", 1000),
     ("yes", True),
     ("off", False),
-    ("1e3", 1000.0),
+    ("1e3", 1000),
+    ("1234e567", "1234e567"),  # a commit hash
+    ("100000000000000000000", 1e20),
+    ("!!binary aGk=", "hi"),
+    ("!!str 5", "5"),
+    ("=", "="),
     ("0.5", 0.5),
     ("-3", -3),
     ("1.2.3", "1.2.3"),
@@ -27,7 +32,7 @@ SCALARS = [
     ('"5"', "5"),
     ("500m", "500m"),
     ("0", 0),
-    ("08", 8.0),  # not octal, so a number like any other: as go-yaml has it
+    ("08", 8),  # not octal, so a number like any other: as go-yaml has it
 ]
 
 
@@ -48,6 +53,20 @@ def test_anchors_and_merges() -> None:
     (document,) = read_documents("base: &base {a: 1, b: 2}\nit: {<<: *base, b: 3}\nmany: {<<: [*base, {c: 4}]}\n")
     assert document.value["it"] == {"a": 1, "b": 3}
     assert document.value["many"] == {"a": 1, "b": 2, "c": 4}
+
+
+@pytest.mark.parametrize(
+    ("text", "values"),
+    [
+        ("[&a 1, *a, &a 2, *a]", [[1, 1, 2, 2]]),
+        ("{a: 1, <<: {a: 2}}", [{"a": 2}]),
+        ("<<: [{a: 1}, {a: 2}]", [{"a": 1}]),
+        ('"<<": 1', [{"<<": 1}]),
+        ('{"a": 1}\n---\nb: 2', [{"a": 1}, {"b": 2}]),
+    ],
+)
+def test_go_yaml_rules(text, values):
+    assert [each.value for each in read_documents(text)] == values
 
 
 def test_documents_are_counted_from_one_also_the_empty_ones() -> None:
@@ -83,8 +102,10 @@ BAD = [
     ("a: *b", "undefined alias", 1, 4),
     ("a:\n\t- x", "cannot start any token", 2, 1),
     ("a: \x00", "control characters", 0, 0),
-    ('{"a": }', "not JSON", 1, 7),
-    ("&a [*a]", "nested too deeply", 1, 1),
+    ('{"a": ]', "not JSON", 1, 7),
+    ("a: .inf", "not a finite number", 1, 4),
+    ("[" * 130, "nested too deeply", 1, 130),
+    ("&a [*a]", "contains itself", 1, 5),
     ("? [1]\n: 2", "expected a string", 1, 3),
     ("a: !!int x", "type of its tag 'int'", 1, 4),
     ("<<: 3", 'the value of "<<" is not a mapping', 1, 5),

@@ -71,10 +71,6 @@ FILES = {
         'document 1 (Deployment "web"), line 17: spec.template.spec.containers[0].resources.requests.cpu: Invalid value: "1x": '
         'expected a quantity such as "500m" or "1Gi"',
     ),
-    "a duplicate name": (
-        DEPLOYMENT + "---\n" + DEPLOYMENT,
-        'document 2 (Deployment "web"), line 22: metadata.name: Duplicate value: "web": document 1 is the same object; expected it once',
-    ),
     "a selector that does not match": (
         changed("labels: {app: web}", "labels: {app: other}"),
         'document 1 (Deployment "web"), line 11: spec.template.metadata.labels: Invalid value: {"app":"other"}: `selector` does not match '

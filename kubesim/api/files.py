@@ -1,0 +1,104 @@
+"""The one loader behind every file option: bytes to text to documents, with errors that name the file and the line.
+
+A file may be compressed with gzip and saved as UTF-8, UTF-16 or UTF-32, with or without a byte order mark, or as Windows-1252.
+``-`` is standard input.
+"""
+
+import gzip
+import io
+import json
+import re
+import sys
+import zlib
+from collections.abc import Callable
+from pathlib import Path
+
+from kubesim.api.documents import BYTES_MAX, Document, TextError, read_documents
+from kubesim.api.problems import ManifestError, Problem, refusal
+
+STDIN = "-"
+INLINE = "<text>"
+CHUNK_BYTES = 1 << 20
+_GZIP = b"\x1f\x8b"
+_NOT_UTF8 = re.compile("[\udc80-\udcff]+")  # what the error handler surrogateescape leaves
+_TEMPLATE = re.compile(r"\{\{.{0,80}\.(?:Values|Release|Chart)\b")
+
+
+def source_name(path: str | Path) -> str:
+    """The name of a file in messages."""
+    return "<stdin>" if path == STDIN else str(path)
+
+
+def read_text(path: str | Path) -> str:
+    """Return the text of a file. Raises ManifestError."""
+    source = source_name(path)
+    try:
+        if path != STDIN:
+            with Path(path).expanduser().open("rb") as file:
+                return decode(_bounded(file.read, source), source)
+        if not hasattr(sys.stdin, "buffer"):  # replaced by a text stream
+            return sys.stdin.read()
+        return decode(_bounded(sys.stdin.buffer.read, source), source)
+    except OSError as error:
+        raise refusal(source, f"cannot be read: {error.strerror}") from None
+
+
+def decode(raw: bytes, source: str) -> str:
+    """Return the text in the bytes of a file, with LF line ends and no byte order marks. Raises ManifestError."""
+    if raw.startswith(_GZIP):
+        try:
+            raw = _bounded(gzip.GzipFile(fileobj=io.BytesIO(raw)).read, source)
+        except (OSError, EOFError, zlib.error) as error:
+            raise refusal(source, f"the gzip data is damaged: {error}") from None
+    encoding = json.detect_encoding(raw)
+    try:
+        text = raw.decode(encoding)
+    except UnicodeDecodeError as error:
+        if b"\0" in raw:
+            raise refusal(source, f"byte {error.start} is not valid {error.encoding.upper()}; expected a text file") from None
+        text = _NOT_UTF8.sub(_as_windows_1252, raw.decode("utf-8-sig", "surrogateescape"))
+    text = text.replace("\r\n", "\n").replace("\r", "\n")
+    return text.replace("\n\ufeff", "\n").lstrip("\ufeff").removesuffix("\x1a")  # what `cat` and `copy` leave in joined files
+
+
+def _as_windows_1252(match: re.Match[str]) -> str:
+    return match[0].encode(errors="surrogateescape").decode("cp1252", "replace")
+
+
+def _bounded(read: Callable[[int], bytes], source: str) -> bytes:
+    content = io.BytesIO()
+    while chunk := read(CHUNK_BYTES):
+        content.write(chunk)
+        if content.tell() > BYTES_MAX:
+            raise refusal(source, f"the file is too large; expected at most {BYTES_MAX >> 20} MiB, uncompressed")
+    return content.getvalue()
+
+
+def parse_documents(text: str, source: str = INLINE) -> list[Document]:
+    """Return the YAML or JSON documents of a text, without the empty ones. Raises ManifestError."""
+    try:
+        return [document for document in read_documents(text) if document.value is not None]
+    except TextError as error:
+        hint = ". This looks like a Helm template: pass the chart's folder instead" if _TEMPLATE.search(text) else ""
+        raise ManifestError([Problem(source, f"{error}{hint}", error.document, "", error.line, error.column)]) from None
+
+
+def load_documents(path: str | Path) -> list[Document]:
+    """Return the YAML or JSON documents of a file, without the empty ones. Raises ManifestError."""
+    return parse_documents(read_text(path), source_name(path))
+
+
+def load_document(path: str | Path) -> Document:
+    """Return the only document of a configuration file. Raises ManifestError, also for a key that appears twice."""
+    documents = load_documents(path)
+    if len(documents) != 1:
+        raise refusal(source_name(path), f"has {len(documents)} documents; expected one")
+    return strict(documents[0], source_name(path))
+
+
+def strict(document: Document, source: str) -> Document:
+    """Return a document in which no key appears twice. Raises ManifestError for any other."""
+    if document.duplicates:
+        message = '"{}" appears twice in one mapping; remove one, or add the "---" or "-" that is missing'
+        raise ManifestError([Problem(source, message.format(key), document.number, line=line) for line, key in document.duplicates])
+    return document

@@ -1,0 +1,41 @@
+"""Errors and warnings about a user's input, each with its place."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any
+
+
+@dataclass(frozen=True, slots=True)
+class Problem:
+    """One error or warning: its place (source, document, object, line) and its message."""
+
+    source: str
+    message: str
+    document: int = 0
+    label: str = ""
+    line: int = 0
+    column: int = 0
+
+    def __str__(self) -> str:
+        where = [f"document {self.document}" + (f" ({self.label})" if self.label else "")] if self.document else []
+        if self.label and not self.document:
+            where.append(self.label)
+        if self.line:
+            where.append(f"line {self.line}" + (f", column {self.column}" if self.column else ""))
+        return ": ".join([self.source, *([", ".join(where)] if where else []), self.message])
+
+
+class ManifestError(ValueError):
+    """Input that cannot be read or applied; ``problems`` has every problem that was found, ``str()`` one per line."""
+
+    def __init__(self, problems: Sequence[Problem]) -> None:
+        super().__init__("\n".join(str(problem) for problem in problems))
+        self.problems = tuple(problems)
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return type(self), (self.problems,)
+
+
+def refusal(source: str, message: str) -> ManifestError:
+    """Return the error for a source as a whole."""
+    return ManifestError([Problem(source, message)])

@@ -1,0 +1,176 @@
+"""Collect the objects of files, folders, kustomizations, charts, texts and dicts into one manifest."""
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import groupby
+from pathlib import Path
+from typing import Any
+
+from kubesim.api import files
+from kubesim.api.plain import Interner, is_object
+from kubesim.api.problems import Problem, refusal
+from kubesim.workload import manifests
+from kubesim.workload.manifests import Item, Manifest
+
+# Runs a command line for a source and returns its output; raises ManifestError. See kubesim.drive.render.
+Render = Callable[[Sequence[str], str], str]
+KUSTOMIZATIONS = ("kustomization.yaml", "kustomization.yml", "Kustomization")
+CHART = "Chart.yaml"
+FOLDER_DEPTH_MAX = 32
+
+
+def load(*sources: Any, render: Render, recursive: bool = False, intern: Interner | None = None) -> Manifest:
+    """Read sources into one manifest, in their order.
+
+    Args:
+        sources: Paths, YAML or JSON texts, dicts, client models, manifests, or iterables of these.
+        render: Runs ``kubectl kustomize`` and ``helm template``.
+        recursive: Also read the subfolders of a folder.
+        intern: Copies the objects.
+
+    Raises:
+        ManifestError: A source cannot be read, or files were given and no source holds an object.
+    """
+    reader, intern = _Reader(render, recursive), intern or Interner()
+    parts: list[Manifest] = []
+    for in_memory, group in groupby(_flattened(sources), is_object):
+        if in_memory:
+            parts.append(manifests.from_objects(group, intern=intern))
+        else:
+            parts += [manifests.interned(part, intern) for source in group for part in reader.read(source)]
+    items = tuple(item for part in parts for item in part.items)
+    if reader.empty and not items:
+        raise refusal(reader.empty[0], manifests.NO_OBJECTS)
+    warnings = (*reader.warnings, *(warning for part in parts for warning in part.warnings))
+    return Manifest(parts[0].source if len(parts) == 1 else "<sources>", items, warnings)
+
+
+def _flattened(sources: Iterable[Any]) -> Iterator[Any]:
+    for source in sources:
+        if isinstance(source, dict | str | Path | Manifest) or is_object(source):
+            yield source
+        elif hasattr(source, "__fspath__"):
+            yield Path(source)
+        elif isinstance(source, bytes) or hasattr(source, "read"):
+            content = source if isinstance(source, bytes) else source.read()
+            yield manifests.parse(content if isinstance(content, str) else files.decode(content, files.INLINE))
+        elif isinstance(source, Iterable):
+            yield from _flattened(each for each in source if each is not None)  # yaml.safe_load_all gives None for an empty document
+        else:
+            raise ValueError(f"a source is {source!r:.60}; expected a path, a text, an object or a list of objects")
+
+
+class _Reader:
+    """Reads paths and texts, and notes what it skips."""
+
+    def __init__(self, render: Render, recursive: bool) -> None:
+        self._render = render
+        self._recursive = recursive
+        self.warnings: list[Problem] = []
+        self.empty: list[str] = []  # sources without a document
+
+    def read(self, source: str | Path | Manifest) -> list[Manifest]:
+        if isinstance(source, Manifest):
+            return [source]
+        if isinstance(source, str) and ("\n" in source or not source or source.startswith("{")):
+            return [self._parse(source, files.INLINE)]
+        if source == files.STDIN:
+            return [self._parse(files.read_text(source), files.source_name(source))]
+        if str(source).startswith(("http://", "https://", "oci://")):
+            raise refusal(str(source), "URLs are not supported; download the file first")
+        try:
+            return self._path(Path(source).expanduser())
+        except OSError as error:
+            raise refusal(str(error.filename or source), f"cannot be read: {error.strerror}") from None
+
+    def _parse(self, text: str, source: str) -> Manifest:
+        documents = files.parse_documents(text, source)
+        if not documents:
+            self.empty.append(source)
+        return manifests.from_documents(documents, source)
+
+    def _path(self, path: Path) -> list[Manifest]:
+        if path.is_dir():
+            return self._folder(path)
+        if not path.exists():
+            raise refusal(str(path), manifests.NO_FILE)
+        if path.name in KUSTOMIZATIONS and _is_kustomization(path):
+            return self._kustomization(path)
+        if path.name == CHART or path.suffix == ".tgz":
+            return [self._chart(path.parent if path.name == CHART else path)]
+        return [self._parse(files.read_text(path), str(path))]
+
+    def _folder(self, folder: Path) -> list[Manifest]:
+        paths = list(self._walk(folder, FOLDER_DEPTH_MAX if self._recursive else 0, set()))
+        if not paths:
+            has_more = any(self._walk(folder, FOLDER_DEPTH_MAX, set()))
+            raise refusal(str(folder), manifests.NO_MANIFEST + ("; add -R (recursive=True) to read its subfolders" if has_more else ""))
+        # A base is read only through the overlays that include it.
+        included = {each.resolve() for path in paths if path.name in KUSTOMIZATIONS for each in _references(path)}
+        return [part for path in paths if path.parent.resolve() not in included for part in self._entry(path)]
+
+    def _entry(self, path: Path) -> list[Manifest]:
+        """Read a file that was found in a folder, where other tools' files may lie among the manifests."""
+        if path.name in (*KUSTOMIZATIONS, CHART):
+            return self._path(path)
+        documents = files.load_documents(path)
+        if any(isinstance(each.value, dict) and each.value.keys() & {"apiVersion", "kind", "metadata", "spec"} for each in documents):
+            return [manifests.from_documents(documents, str(path))]
+        if documents:
+            self.warnings.append(Problem(str(path), "skipped: the file holds no Kubernetes object"))
+        self.empty.append(str(path))
+        return []
+
+    def _walk(self, folder: Path, depth: int, seen: set[Path]) -> Iterator[Path]:
+        """Yield the files of a folder by name. A kustomization or a chart stands for its whole folder."""
+        seen.add(folder.resolve())
+        for root in (folder / name for name in (*KUSTOMIZATIONS, CHART)):
+            if root.is_file() and (root.name == CHART or _is_kustomization(root)):
+                yield root
+                return
+        for path in sorted(folder.iterdir()):
+            if manifests.is_manifest(path):
+                yield path
+            elif path.name.startswith(".") or not path.is_dir() or path.resolve() in seen:
+                continue
+            elif depth:
+                yield from self._walk(path, depth - 1, seen)
+            elif any(map(manifests.is_manifest, path.rglob("*"))):
+                self.warnings.append(Problem(str(path), "skipped: add -R (recursive=True) to read subfolders"))
+
+    def _kustomization(self, path: Path) -> list[Manifest]:
+        listed = _references(path)
+        if _fields(path).keys() <= {"apiVersion", "kind", "resources"} and listed and all(each.is_file() for each in listed):
+            return [self._parse(files.read_text(each), str(each)) for each in listed]  # a plain list needs no kubectl
+        text = self._render(["kubectl", "kustomize", _argument(path.parent)], str(path))
+        return [self._parse(text, f"{path.parent} (rendered)")]
+
+    def _chart(self, path: Path) -> Manifest:
+        text = self._render(["helm", "template", "--include-crds", _argument(path)], str(path))
+        rendered = self._parse(text, f"{path} (rendered)")
+        return Manifest(rendered.source, tuple(filter(_is_installed, rendered.items)), rendered.warnings)
+
+
+def _argument(path: Path) -> str:
+    """A path that no program takes for a flag or a repository."""
+    return str(path) if path.is_absolute() else f"./{path}"
+
+
+def _fields(path: Path) -> dict[str, Any]:
+    return next((each.value for each in files.load_documents(path) if isinstance(each.value, dict)), {})
+
+
+def _is_kustomization(path: Path) -> bool:
+    """Flux has a resource of the same kind, often in a file of the same name."""
+    return "fluxcd.io" not in str(_fields(path).get("apiVersion"))
+
+
+def _references(path: Path) -> list[Path]:
+    """The files and folders that a kustomization includes."""
+    lists = map(_fields(path).get, ("resources", "bases", "components"))
+    return [path.parent / str(name) for names in lists if isinstance(names, list) for name in names]
+
+
+def _is_installed(item: Item) -> bool:
+    """Whether ``helm install`` creates an object: it does not run the hooks of tests, upgrades and deletions."""
+    annotations = item.object["metadata"].get("annotations")
+    return not isinstance(annotations, dict) or "install" in str(annotations.get("helm.sh/hook", "install"))
