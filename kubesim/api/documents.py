@@ -8,12 +8,14 @@ import re
 from collections.abc import Callable, Iterator
 from typing import Any
 
+from kubesim.errors import PicklableError
+
 BYTES_MAX = 512 << 20
 _SPACE = re.compile(r"\s*")
 _PATH_TOKEN = re.compile(r"\[([^\]]*)\]|([^.\[\]]+)")
 
 
-class TextError(ValueError):
+class TextError(PicklableError, ValueError):
     """The text is not YAML or JSON; ``line`` and ``column`` count from 1 (0: unknown). ``go_message`` is what go-yaml says."""
 
     def __init__(self, message: str, document: int = 0, line: int = 0, column: int = 0, go_message: str = "") -> None:

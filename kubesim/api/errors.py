@@ -6,6 +6,8 @@ Codes, reasons and messages are upstream's (apimachinery/pkg/api/errors/errors.g
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
+from kubesim.errors import PicklableError
+
 FieldErrorReason = str
 REQUIRED = "FieldValueRequired"
 INVALID = "FieldValueInvalid"
@@ -26,7 +28,7 @@ class FieldError(NamedTuple):
     message: str
 
 
-class ApiError(Exception):
+class ApiError(PicklableError):
     """An expected failure of a request; ``status`` is the Status object that a client gets."""
 
     def __init__(self, code: int, reason: str, message: str, details: dict[str, Any] | None = None) -> None:

@@ -5,6 +5,7 @@ attributes; ``status_of`` gives the code and message of any error that this room
 """
 
 from kubesim._core.store.revision_store import Compacted, FutureRevision
+from kubesim.errors import PicklableError
 
 INVALID_ARGUMENT = 3
 NOT_FOUND = 5
@@ -12,7 +13,7 @@ FAILED_PRECONDITION = 9
 OUT_OF_RANGE = 11
 
 
-class EtcdError(Exception):
+class EtcdError(PicklableError):
     """A request that etcd refuses. ``code`` is the gRPC status code, ``message`` etcd's own text."""
 
     code = INVALID_ARGUMENT

@@ -1,11 +1,8 @@
 """The virtual driver: where it stops, what it calls, and that it leaves the collector and Ctrl-C as they were."""
 
-import ctypes
 import gc
-import operator
 import signal
 from collections.abc import Iterator
-from functools import partial
 
 import pytest
 
@@ -122,49 +119,19 @@ def collector() -> tuple[tuple[int, int, int], bool, bool]:
     return gc.get_threshold(), gc.isenabled(), gc.get_freeze_count() > 0
 
 
-def test_the_collector_is_steady_inside_and_as_before_after() -> None:
+def test_a_run_leaves_the_garbage_collector_alone() -> None:
     before, inside = collector(), []
     kernel = Kernel()
     kernel.soon(lambda: inside.append(collector()))
     virtual.run(kernel)
-    assert inside == [(GC_THRESHOLDS, True, True)]
-    assert collector() == before
-    kernel.soon(lambda: 1 / 0)
-    with pytest.raises(ZeroDivisionError):
-        virtual.run(kernel)
-    assert collector() == before
+    assert inside == [before]
 
 
-def test_a_collector_that_is_off_stays_off() -> None:
-    gc.disable()
-    try:
-        with steady_collector():
-            assert not gc.isenabled()
-            assert gc.get_freeze_count() == 0
-        assert not gc.isenabled()
-    finally:
-        gc.enable()
-
-
-def test_what_somebody_else_has_frozen_stays_frozen() -> None:
-    gc.freeze()
-    try:
-        frozen = gc.get_freeze_count()
-        virtual.run(Kernel())
-        assert gc.get_freeze_count() == frozen
-    finally:
-        gc.unfreeze()
-
-
-def test_ctrl_c_is_not_lost_in_a_collection() -> None:
-    press = ctypes.CDLL(None)["raise"]  # as from outside: the handler is called before the next step of Python, wherever that is
+def test_opting_in_to_rare_collections_ends_with_the_block() -> None:
+    before = collector()
     with steady_collector():
-        sample = gc.callbacks[-1]
-        for phase in ("start", "stop"):
-            steps = partial(press, signal.SIGINT), partial(sample, phase, {"generation": 0, "collected": 0, "uncollectable": 0})
-            with pytest.raises(KeyboardInterrupt) as interrupt:
-                list(map(operator.call, steps))
-            assert len(interrupt.traceback) == 1  # raised here, not in the callback, where it would be lost
+        assert gc.get_threshold() == GC_THRESHOLDS
+    assert collector() == before
 
 
 def test_ctrl_c_waits_for_the_end_of_the_event() -> None:

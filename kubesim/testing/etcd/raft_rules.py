@@ -21,6 +21,7 @@ content, which is one look-up per new entry. ``tests/etcd/cluster`` holds them t
 
 from typing import Any
 
+from kubesim.errors import PicklableError
 from kubesim.etcd.member import Member
 from kubesim.etcd.raft import quorum
 from kubesim.etcd.raft.core import CANDIDATE, FOLLOWER, LEADER, Raft
@@ -28,7 +29,7 @@ from kubesim.etcd.raft.log import Compacted, MemoryStorage, RaftLog, Unavailable
 from kubesim.etcd.raft.messages import APPEND, APPEND_RESPONSE, PRE_VOTE, PRE_VOTE_RESPONSE, VOTE, VOTE_RESPONSE, Entry, Message
 
 
-class Broken(AssertionError):
+class Broken(PicklableError, AssertionError):
     """A rule does not hold. ``rule`` is its name (S1, K1, ...)."""
 
     def __init__(self, rule: str, text: str) -> None:
