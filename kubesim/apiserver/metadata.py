@@ -7,7 +7,6 @@ that is written after the store knows the revision.
 
 from typing import Any
 
-from kubesim._core.support.prefetch import Prefetcher
 from kubesim.api import field
 from kubesim.api.errors import ApiError, bad_request, invalid
 from kubesim.api.kinds import KINDS
@@ -18,7 +17,6 @@ from kubesim.types import Object
 GENERATED_BASE_SIZE_MAX = 58  # 63 for the name, 5 for the suffix
 KEPT_AT_CREATE = ("labels", "annotations", "ownerReferences", "finalizers", "managedFields")
 IMMUTABLE = ("name", "namespace", "uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds")
-_STAMPS = Prefetcher("*.metadata.resourceVersion")  # of key-values
 
 
 def stamped(found: Any) -> Object:
@@ -31,7 +29,7 @@ def stamped(found: Any) -> Object:
 
 def all_stamped(found: list[Any]) -> list[Object]:
     """The same for many."""
-    return [stamped(each) for each in _STAMPS.each(found)]
+    return [stamped(each) for each in found]
 
 
 def stamp(obj: Object, revision: int) -> None:

@@ -1,36 +1,40 @@
-"""Put a cluster together: the only file that names every room.
+"""Build a control plane in one process: kernel, etcd, apiserver, then the components that watch it.
 
-The order is the order of dependence: time, etcd, the apiserver with what every cluster has from the start, then those who watch it.
-Each component gets a link of its own, so that audit, trace and timeline say who did what.
+Each component has its own API client, so audit, trace and timeline name the actor of every write.
 """
 
+from collections import Counter
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
-from kubesim.apiserver.requests import create
+from kubesim._core.store.revision_store import RevisionStore
+from kubesim.apiserver.requests import Request, create
 from kubesim.apiserver.server import ApiServer, Audit
 from kubesim.client.link import DirectLink
 from kubesim.cluster import metrics_api
-from kubesim.cluster.config import ClusterConfig
+from kubesim.cluster.config import ClusterConfig, configure
+from kubesim.cluster.control_plane import ControlPlane
 from kubesim.cluster.kubelets import make_kubelets
 from kubesim.controllers import all_controllers
 from kubesim.controllers.runner import ControllerManager
 from kubesim.etcd.local import LocalEtcd
+from kubesim.faults.contract import End, for_each
+from kubesim.faults.scenario import ScenarioError
 from kubesim.kernel.loop import Kernel
 from kubesim.kubelet.kubelets import Kubelets
 from kubesim.scheduler.scheduler import Scheduler
 
-if TYPE_CHECKING:
-    from kubesim.cluster.masters import Masters
-
 CONTROLLER_MANAGER = "kube-controller-manager"
+SERVERS = ("kube-apiserver", "etcd")
 STORAGE_CLASS, STORAGE_DRIVER = "standard", "csi.kubesim.dev"
 
 
 @dataclass(slots=True)
-class Parts:
-    """The rooms of one running cluster; controllers and scheduler are others after a crash."""
+class LocalControlPlane:
+    """A ``ControlPlane`` in one process, without a network or Raft.
+
+    A crashed component is disconnected for good and replaced. An apiserver or etcd outage pauses every client, since all of them retry.
+    """
 
     kernel: Kernel
     etcd: LocalEtcd
@@ -38,21 +42,90 @@ class Parts:
     controllers: ControllerManager
     scheduler: Scheduler
     kubelets: Kubelets
-    link: Callable[[str], DirectLink]  # a way to the apiserver for one more user
-    links: list[DirectLink] = field(default_factory=list)  # all of them
+    link: Callable[[str], DirectLink]
+    links: list[DirectLink] = field(default_factory=list)
+    config: ClusterConfig = field(default_factory=lambda: configure(0, 0))  # for restarted components
+    hosts: None = None
+    _crashes: Counter[str] = field(default_factory=Counter)  # active faults per component
+    _pauses: Counter[DirectLink] = field(default_factory=Counter)  # active faults per client
 
     @property
     def controller_names(self) -> Collection[str]:
         """The names of the controllers that run."""
         return [worker.controller.name for worker in self.controllers.workers]
 
+    @property
+    def store(self) -> RevisionStore:
+        """The state of etcd."""
+        return self.etcd.store
 
-def assemble(config: ClusterConfig, audit: Sequence[Audit] = ()) -> "Parts | Masters":
+    @property
+    def is_settled(self) -> bool:
+        """Whether only background timers are left."""
+        return self.kernel.quiet
+
+    def via(self) -> str:
+        """Requests take no network hops."""
+        return "apiserver → etcd"
+
+    def wait(self, is_answered: Callable[[], bool]) -> None:
+        """Return at once: requests are answered synchronously."""
+
+    def send(self, request: Request) -> None:
+        """Execute a request and ignore the response."""
+        self.apiserver.submit(request, lambda outcome: None)
+
+    def crash(self, component: str, host: str) -> End:
+        """Kill a component; return the function that restarts it."""
+        if component in SERVERS:
+            return self.pause(component, host)
+        self._crashes[component] += 1
+        for link in self.links:
+            if link.user == component:
+                link.cut()
+        if component == CONTROLLER_MANAGER:
+            self.controllers.stop()
+        self.links[:] = [link for link in self.links if not link.is_cut]
+        return lambda: self._restart(component)
+
+    def _restart(self, component: str) -> None:
+        self._crashes[component] -= 1
+        if self._crashes[component]:
+            return
+        if component == CONTROLLER_MANAGER:
+            observers = self.controllers.observers
+            self.controllers = start_controllers(self.config, self.kernel, self.apiserver, links=self.links)
+            self.controllers.observers.extend(observers)
+        else:
+            self.scheduler = start_scheduler(self.config, self.kernel, self.apiserver, self.links)
+
+    def pause(self, component: str, host: str) -> End:
+        """Hold a component's requests and watch events; return the function that releases them."""
+        paused = [link for link in self.links if not link.is_cut and component in (*SERVERS, link.user)]
+        for link in paused:
+            self._pauses[link] += 1
+            link.pause()
+        return for_each(self._resume, paused)
+
+    def _resume(self, link: DirectLink) -> None:
+        self._pauses[link] -= 1
+        if not self._pauses[link]:
+            link.resume()
+
+    def slow_disk(self, host: str, latency_ns: int) -> End:
+        """Raise ScenarioError: this etcd has no disk."""
+        raise ScenarioError(f'host: "{host}": there is no etcd on it')
+
+
+Parts = LocalControlPlane  # the name in 0.1.0
+
+
+def assemble(config: ClusterConfig, audit: Sequence[Audit] = ()) -> ControlPlane:
     """Build and start every component; the nodes register as their kubelets start."""
     if config.is_spread:
-        from kubesim.cluster.masters import Masters  # and Raft with them, which a cluster in one process does without
+        from kubesim.cluster.ha import HAControlPlane  # imports Raft, which most clusters do not need
 
-        return Masters(config, list(audit))
+        return HAControlPlane(config, list(audit))
     kernel = Kernel(seed=config.seed, shuffle_ties=config.shuffle_ties)
     etcd = LocalEtcd(kernel)
     apiserver = ApiServer(kernel, etcd, kinds=config.kinds, debug=config.debug)
@@ -68,7 +141,7 @@ def assemble(config: ClusterConfig, audit: Sequence[Audit] = ()) -> "Parts | Mas
     def link(user: str) -> DirectLink:
         return link_of(config, kernel, apiserver, user, links)
 
-    return Parts(kernel, etcd, apiserver, controllers, scheduler, kubelets, link, links)
+    return LocalControlPlane(kernel, etcd, apiserver, controllers, scheduler, kubelets, link, links, config)
 
 
 def add_storage(config: ClusterConfig, kernel: Kernel, apiserver: ApiServer) -> None:

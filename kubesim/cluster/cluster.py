@@ -12,18 +12,19 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self
 
 from kubesim._core.kernel.fingerprint import Fingerprint
-from kubesim._core.support.prefetch import Prefetcher
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.outside import Callables
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.server import Audit
 from kubesim.cluster import apply as applying
-from kubesim.cluster.assemble import Parts, assemble
+from kubesim.cluster.assemble import assemble
 from kubesim.cluster.conditions import holds, parse_condition
 from kubesim.cluster.config import ClusterConfig, Duration, Nodes, configure, duration_ns
+from kubesim.cluster.control_plane import ControlPlane
 from kubesim.cluster.failing import Failing
 from kubesim.cluster.names import resource_of
 from kubesim.drive import virtual
+from kubesim.errors import PicklableError
 from kubesim.kernel.time import MINUTE, SECOND, format_duration, format_time
 from kubesim.observe.flow import Flow
 from kubesim.observe.metrics import Metrics
@@ -37,7 +38,6 @@ from kubesim.workload.manifests import Manifest, Problem
 
 if TYPE_CHECKING:
     from kubesim.cluster.hosts import Hosts
-    from kubesim.cluster.masters import Masters
     from kubesim.cluster.networking import Connection, Networking
 
 USER = "kubectl"
@@ -46,11 +46,9 @@ Source = str | Path | Mapping[str, Any] | Sequence[Any]
 Predicate = Callable[["Cluster"], bool]
 Waits = list[Wait]
 Entries = list[Entry]
-# Of the records of the store, what a Pod shares with no other.
-STORED = Prefetcher("*.metadata.*", "*.spec", "*.status.*", "*.status.podIPs.*.ip", "*.status.containerStatuses.*.containerID")
 
 
-class NotConverged(TimeoutError):
+class NotConverged(PicklableError, TimeoutError):
     """A run ended before what it was to reach; ``waits`` says what waits for what."""
 
     def __init__(self, message: str, waiting: Sequence[Wait]) -> None:
@@ -75,7 +73,7 @@ class Cluster(Failing):
     """
 
     def __init__(
-        self, nodes: Nodes = 10, seed: int = 0, *, config: ClusterConfig | None = None, parts: Parts | None = None, **options: Any
+        self, nodes: Nodes = 10, seed: int = 0, *, config: ClusterConfig | None = None, parts: ControlPlane | None = None, **options: Any
     ) -> None:
         self.config = configure(nodes, seed, **options) if config is None else config
         self.warnings: list[Problem] = []
@@ -85,16 +83,13 @@ class Cluster(Failing):
         audit: list[Audit] = [self.metrics]
         if self.config.timeline_entries_max:
             audit.append(self._timeline)
-        with virtual.steady_collector():
-            self.parts: Parts | Masters = assemble(self.config, audit) if parts is None else parts
+        self.parts = assemble(self.config, audit) if parts is None else parts
         self.kernel = self.parts.kernel
         self.apiserver = self.parts.apiserver
         if parts is not None:  # those of a cluster that runs already, behind a server: from now on it is looked at
             self.apiserver.audit.extend(audit)
-        elif not isinstance(self.parts, Parts):
-            self._drive(BOOT_NS_MAX + self.kernel.now_ns, None, predicate=self._is_settled)
         else:
-            virtual.run(self.kernel, BOOT_NS_MAX + self.kernel.now_ns, until_quiet=True)
+            self._settle(BOOT_NS_MAX + self.kernel.now_ns, None)
         self.start_ns = self.kernel.now_ns
 
     def __enter__(self) -> Self:
@@ -160,7 +155,7 @@ class Cluster(Failing):
 
     def follow(self) -> Flow:
         """Record the path of the next Deployment that is created, step by step."""
-        flow = Flow(self.apiserver.peek, None if isinstance(self.parts, Parts) else self.parts.via)
+        flow = Flow(self.apiserver.peek, self.parts.via)
         self.apiserver.audit.append(flow.on_write)
         self.parts.controllers.observers.append(flow.on_reconcile)
         return flow
@@ -168,8 +163,8 @@ class Cluster(Failing):
     @property
     def hosts(self) -> "Hosts":
         """The machines of the control plane: ``cluster.hosts["master-1"].kill()``. Raises RuntimeError for one in this process."""
-        if isinstance(self.parts, Parts):
-            raise RuntimeError("the control plane is in one process; expected Cluster(control_planes=3) for one on hosts")
+        if self.parts.hosts is None:
+            raise RuntimeError("Cluster.hosts requires a multi-host control plane; create one with Cluster(control_planes=3)")
         return self.parts.hosts
 
     def fail_node(self, name: str) -> None:
@@ -234,10 +229,13 @@ class Cluster(Failing):
 
         With several masters also: etcd and both managers have their leaders, and nobody waits for an answer.
         """
-        return self.kernel.quiet if isinstance(self.parts, Parts) else self.parts.is_settled
+        return self.parts.is_settled
 
-    def _is_settled(self) -> bool:
-        return self.converged
+    def _settle(self, until_ns: int, progress: Callable[[], object] | None) -> None:
+        if self.parts.hosts is None:  # without a network the event queue alone decides, which is cheaper than a predicate
+            self._drive(until_ns, progress, until_quiet=True)
+        else:
+            self._drive(until_ns, progress, predicate=lambda: self.parts.is_settled)
 
     def run_for(self, duration: Duration, progress: Callable[[], object] | None = None) -> Self:
         """Let time pass: nanoseconds, or a text such as ``"30s"``."""
@@ -252,10 +250,10 @@ class Cluster(Failing):
         """
         test = self._test(condition) if isinstance(condition, str) else condition
         what = condition if isinstance(condition, str) else "the condition"
-        etcd, seen = self.parts.etcd, [-1]
+        seen = [-1]
 
         def reached() -> bool:
-            revision = etcd.store.revision
+            revision = self.parts.store.revision
             if revision == seen[0]:
                 return False
             seen[0] = revision
@@ -267,10 +265,7 @@ class Cluster(Failing):
 
     def run_until_converged(self, timeout: Duration = "1h", progress: Callable[[], object] | None = None) -> Self:
         """Run until nothing more happens by itself. Raises NotConverged when ``timeout`` of virtual time passes before."""
-        if isinstance(self.parts, Parts):
-            self._drive(self._after("timeout", timeout), progress, until_quiet=True)
-        else:
-            self._drive(self._after("timeout", timeout), progress, predicate=self._is_settled)
+        self._settle(self._after("timeout", timeout), progress)
         if not self.converged:
             raise self._not_reached("convergence", timeout)
         return self
@@ -316,7 +311,7 @@ class Cluster(Failing):
         state = Fingerprint()
         state.update(self.kernel.trace.digest().encode())
         start, stop = self.apiserver.registry.resource("events").range("")
-        for pair in chain(*(STORED.each(self.parts.etcd.store.range(*bounds).kvs) for bounds in ((b"\0", start), (stop, b"\0")))):
+        for pair in chain(*(self.parts.store.range(*bounds).kvs for bounds in ((b"\0", start), (stop, b"\0")))):
             state.add(pair.key)
             state.add(pair.value)
         return state.hexdigest()
@@ -347,7 +342,7 @@ class Cluster(Failing):
             "converged": self.converged,
             "seed": self.config.seed,
             "digest": self.digest,
-            "revision": self.parts.etcd.store.revision,
+            "revision": self.parts.store.revision,
             "events": self.kernel.dispatched_count,
             **summarize(objects, self.metrics, self._waits(objects)),
         }

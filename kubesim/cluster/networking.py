@@ -6,12 +6,12 @@ kubelets' containers. Built when it is first asked for; a cluster that nobody as
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from urllib.parse import urlsplit
 
 from kubesim.api.errors import not_found
 from kubesim.client.informer import InformerFactory
-from kubesim.cluster.assemble import Parts
+from kubesim.cluster.control_plane import ControlPlane
 from kubesim.kernel.time import MILLISECOND
 from kubesim.network.dns import Answer, NameNotFound, Zone
 from kubesim.network.links import NodeLinks
@@ -19,9 +19,6 @@ from kubesim.network.policy import Peer, Verdict, check
 from kubesim.proxy.proxies import Proxies
 from kubesim.proxy.route import ACCEPT, DROP, PASS, REJECT, Flow, Route
 from kubesim.types import Object
-
-if TYPE_CHECKING:
-    from kubesim.cluster.masters import Masters
 
 PORTS = {"http": 80, "https": 443}
 SCHEMES = {"http": "TCP", "https": "TCP", "tcp": "TCP", "udp": "UDP", "sctp": "SCTP"}
@@ -55,7 +52,7 @@ class _End(Exception):
 class Networking:
     """The network of a cluster, as its Pods see it. ``links`` are the links between nodes, ``proxies`` the kube-proxies."""
 
-    def __init__(self, parts: "Parts | Masters", proxy_mode: str = "iptables") -> None:
+    def __init__(self, parts: ControlPlane, proxy_mode: str = "iptables") -> None:
         self._parts = parts
         self.links = NodeLinks()
         self._factory = InformerFactory(parts.link("kube-proxy"))
@@ -69,8 +66,7 @@ class Networking:
         self._services = self._factory.informer("services")
         self._slices = self._factory.informer("endpointslices.discovery.k8s.io")
         self._factory.start()
-        if not isinstance(parts, Parts):  # the first lists come over the network
-            parts.apiserver.wait(lambda: self._factory.synced)
+        parts.wait(lambda: self._factory.synced)
 
     # -- questions --
 

@@ -26,7 +26,6 @@ from kubesim.kubelet.models.default import DefaultModel
 from kubesim.kubelet.node_agent import NodeAgent
 from kubesim.kubelet.pod_state import KILL, POKE
 from kubesim.kubelet.pod_worker import PodWorker
-from kubesim.kubelet.prefetching import BEFORE_REPORT
 from kubesim.kubelet.registration import complete_node
 from kubesim.kubelet.shutdown import periods_of
 from kubesim.kubelet.stages.definition import RESOURCE as STAGES
@@ -176,7 +175,7 @@ class Kubelets:
 
     def _write_all(self) -> None:
         changed, self._changed = self._changed, []
-        for worker in BEFORE_REPORT.each(changed):
+        for worker in changed:
             worker.write()
 
     # What Pods refer to

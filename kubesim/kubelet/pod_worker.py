@@ -45,7 +45,6 @@ from kubesim.kubelet.pod_state import (
     PodState,
     StartResult,
 )
-from kubesim.kubelet.prefetching import BEFORE_PULL, BEFORE_START
 from kubesim.kubelet.status import render
 from kubesim.types import Object
 
@@ -290,7 +289,6 @@ class PodWorker:
         node.kernel.at(time_ns, self._finish, self.sync_id, ip, results)
 
     def _resume(self, sync_id: int, ip: str | None, due: tuple[int, ...], position: int, results: list[StartResult]) -> None:
-        BEFORE_PULL.fetch(self)
         if sync_id == self.sync_id and self.node.alive:
             if results:
                 self.handle((SYNC, False, ip, results, ""))
@@ -301,7 +299,6 @@ class PodWorker:
             self._walk(ip, due, position, self.node.kernel.now_ns, [])
 
     def _finish(self, sync_id: int, ip: str | None, results: list[StartResult]) -> None:
-        BEFORE_START.fetch(self)
         if sync_id == self.sync_id and self.node.alive:
             if came_up(self.state, ip, results):
                 self._queue()

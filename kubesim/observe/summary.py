@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Sequence
 
 from kubesim.observe.metrics import Metrics
-from kubesim.observe.waits import POD_STATES, Lister, Wait, endpoint_counts
+from kubesim.observe.waits import Lister, Wait, endpoint_counts
 from kubesim.types import Object
 
 
@@ -37,7 +37,7 @@ def _pods(pods: list[Object], node_count: int) -> Object:
     """
     phases: Counter[str] = Counter()
     nodes: Counter[str] = Counter()
-    for pod in POD_STATES.each(pods):
+    for pod in pods:
         phases["Terminating" if "deletionTimestamp" in pod["metadata"] else (pod.get("status") or {}).get("phase", "Pending")] += 1
         if node := pod["spec"].get("nodeName"):
             nodes[node] += 1

@@ -7,11 +7,9 @@ too few Pods, Services without endpoints. Pods of one owner that wait for the sa
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
 
-from kubesim._core.support.prefetch import Prefetcher
 from kubesim.types import Object
 
 Lister = Callable[[str], Iterable[Object]]  # resource -> its objects, in all namespaces
-POD_STATES = Prefetcher("metadata", "spec.nodeName", "status")
 
 # Kinds that do nothing by themselves: upstream's controller that brings them to life.
 CONTROLLERS = {
@@ -90,7 +88,7 @@ def _claims(objects: Lister, controllers: Collection[str]) -> Iterable[Wait]:
 def _pods(objects: Lister, drivers: Collection[str]) -> Iterable[Wait]:
     counts: dict[tuple[str, str], int] = {}
     owners = _Owners(objects)
-    for pod in POD_STATES.each(list(objects("pods"))):
+    for pod in objects("pods"):
         reason = pod_reason(pod, drivers)
         if reason:
             key = (owners.of(pod), reason)

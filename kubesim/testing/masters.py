@@ -5,7 +5,7 @@ from typing import Any, NamedTuple
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import Request
 from kubesim.cluster.cluster import Cluster
-from kubesim.cluster.masters import Masters
+from kubesim.cluster.ha import HAControlPlane
 from kubesim.kernel.time import SECOND
 
 UNDO = {"kill": "restart", "pause": "resume", "isolate": "rejoin"}
@@ -15,7 +15,7 @@ class Prober:
     """A client that creates one ConfigMap after the other, each once, and remembers what it was told."""
 
     def __init__(self, cluster: Cluster, name: str = "prober") -> None:
-        assert isinstance(cluster.parts, Masters), "expected a cluster of several masters"
+        assert isinstance(cluster.parts, HAControlPlane), "expected a cluster of several masters"
         self.cluster = cluster
         self.name = name
         self.link = cluster.parts.link(name)

@@ -6,7 +6,7 @@ from kubesim import ApiError, Cluster
 from kubesim.apiserver.requests import Request, create
 from kubesim.client.informer import Informer
 from kubesim.client.network_link import NetworkLink
-from kubesim.cluster.masters import Place
+from kubesim.cluster.ha import Place
 from kubesim.kernel.time import MILLISECOND, SECOND, parse_time
 from kubesim.testing.builders import config_map, deployment, service
 from kubesim.testing.masters import Prober, kill_row

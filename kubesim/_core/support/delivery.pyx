@@ -12,8 +12,6 @@ cimport cython
 from cpython.dict cimport PyDict_GetItemWithError
 from cpython.ref cimport PyObject
 
-from kubesim._core.support.lines cimport LINE_BYTES, prefetch, prefetch_block
-from kubesim._core.support.prefetch cimport TOGETHER, Prefetcher
 from kubesim._core.store.records cimport Draft, KeyValue, value_of
 
 cdef extern from "Python.h":
@@ -26,13 +24,8 @@ cdef enum:
     GONE = 4
     FIRST = 8
     LAST = 39
-    FRESH_MAX = 64  # so few changes were written just now, and are still in the processor's caches
 
 PARTS_MAX = LAST - 2  # the bits from FIRST to 1 << LAST
-
-cdef Prefetcher STAMPS = Prefetcher("metadata.resourceVersion", "metadata.name")
-cdef Prefetcher NEW_STATES = Prefetcher("metadata.uid", "spec.nodeName", "status")
-cdef Prefetcher OLD_STATES = Prefetcher("metadata", "spec", "status")
 
 
 cdef class Event:
@@ -183,24 +176,6 @@ cdef int64_t _change_of(Event event, Parts parts) except -1:
     return event.changed
 
 
-cdef void fetch_events(list events, Py_ssize_t start) noexcept:
-    """Fetch the objects of the next few events, and the events after them."""
-    cdef Py_ssize_t index
-    cdef PyObject *event
-    for index in range(start, min(start + 2 * TOGETHER, PyList_GET_SIZE(events))):
-        event = PyList_GET_ITEM(events, index)
-        if index >= start + TOGETHER:
-            prefetch_block(event, 2 * LINE_BYTES)
-        elif type(<object> event) is Event:
-            prefetch(<PyObject *> (<Event> event).key)
-            prefetch(<PyObject *> (<Event> event).old)
-            NEW_STATES.want(<PyObject *> (<Event> event).obj)
-            if (<Event> event).parts is None:  # they are yet to be compared
-                OLD_STATES.want(<PyObject *> (<Event> event).old)
-    NEW_STATES.run()
-    OLD_STATES.run()
-
-
 @cython.final
 cdef class Listener:
     """A function that is called for changes that have one of the bits of ``wanted``: of objects whose ``spec`` has a ``field`` (None: of
@@ -248,8 +223,6 @@ cdef class Cache:
         cdef Event event
         cdef object key, old
         for index in range(start, count):
-            if count > FRESH_MAX and index % TOGETHER == 0:
-                fetch_events(events, index)
             event = events[index]
             if not event.is_plain:
                 return index
@@ -287,23 +260,6 @@ cdef class Cache:
         return 0
 
 
-cdef void fetch_changes(list changes, Py_ssize_t start) noexcept:
-    """Fetch the values of the next few changes, what the changes after them replaced, and the changes after those."""
-    cdef Py_ssize_t index
-    cdef PyObject *change
-    for index in range(start, min(start + 3 * TOGETHER, PyList_GET_SIZE(changes))):
-        change = PyList_GET_ITEM(changes, index)
-        if index >= start + 2 * TOGETHER or type(<object> change) is not KeyValue:
-            prefetch_block(change, 2 * LINE_BYTES)
-        elif index >= start + TOGETHER:
-            prefetch_block(<PyObject *> (<KeyValue> change).older, 2 * LINE_BYTES)
-        else:
-            STAMPS.want(<PyObject *> (<KeyValue> change).held)
-            if (<KeyValue> change).older is not None:
-                prefetch(<PyObject *> (<KeyValue> change).older.held)
-    STAMPS.run()
-
-
 def distribute(
     list changes not None, dict by_type not None, tuple type_fields not None, dict selections_of not None,
     object event_of, object on_unstamped, dict noted not None, dict woken not None, bint skips_drafts=False,
@@ -321,10 +277,7 @@ def distribute(
     cdef str first = type_fields[0], second = type_fields[1]
     cdef object value, typed, kind, old, selection, matches, event, tombstone
     cdef dict selections
-    cdef Py_ssize_t index
-    for index, change in enumerate(changes):
-        if len(changes) > FRESH_MAX and index % TOGETHER == 0:
-            fetch_changes(changes, index)
+    for change in changes:
         previous = change.older
         if previous is not None and previous.version == 0:
             previous = None

@@ -28,7 +28,7 @@ from kubesim.apiserver.server import ApiServer
 from kubesim.client.link import DirectLink
 from kubesim.cluster import apply as applying
 from kubesim.cluster import metrics_api
-from kubesim.cluster.assemble import Parts, link_of, start_controllers, start_kubelets, start_scheduler
+from kubesim.cluster.assemble import LocalControlPlane, link_of, start_controllers, start_kubelets, start_scheduler
 from kubesim.cluster.config import SEED_MAX, ClusterConfig, configure
 from kubesim.controllers.certificate_requests import give_authority
 from kubesim.drive import virtual
@@ -96,7 +96,7 @@ class Process:
         self.has_fallen_behind = False
         self._remote: Remote | None = None
         self.certificates: certificates.Directory
-        self.cluster_parts: tuple[ClusterConfig, Parts] | None = None  # of a cluster that is whole
+        self.cluster_parts: tuple[ClusterConfig, LocalControlPlane] | None = None  # of a cluster that is whole
         self._temporary: str = ""
         self.kubeconfig_path: Path
         self._closers: list[Any] = []
@@ -170,7 +170,7 @@ class Process:
         kubelets = start_kubelets(config, kernel, server, links) if "kubelet" in chosen else None
         if controllers is not None and scheduler is not None and kubelets is not None and remote is None:
             link = partial(link_of, config, kernel, server, links=links)
-            self.cluster_parts = config, Parts(kernel, etcd, server, controllers, scheduler, kubelets, link, links)
+            self.cluster_parts = config, LocalControlPlane(kernel, etcd, server, controllers, scheduler, kubelets, link, links, config)
         if remote is None:
             virtual.run(kernel, kernel.now_ns + BOOT_NS_MAX, until_quiet=True)
             kernel.run_due(EPOCH_NS + BOOT_NS_MAX if is_stepped else max(kernel.now_ns, time.time_ns()))

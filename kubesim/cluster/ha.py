@@ -1,4 +1,4 @@
-"""A control plane of several masters: hosts on the kernel's network, with etcd members, apiservers, and managers elected by Lease.
+"""A highly available control plane: hosts on the kernel's network, with etcd members, apiservers, and managers elected by Lease.
 
 Every component reaches the apiservers through a virtual address that two load balancers share; an apiserver reaches the etcd member on its
 own host (stacked), or all members (external). Kubelets are on one host of the network that never fails, each node for itself does.
@@ -15,6 +15,7 @@ from kubesim.apiserver.outside import Callables
 from kubesim.apiserver.process import ApiProcess, Hops
 from kubesim.apiserver.registry import Registry
 from kubesim.apiserver.replica import Replica
+from kubesim.apiserver.requests import Request
 from kubesim.apiserver.server import ApiServer, Audit
 from kubesim.client.leader_election import LeaderElector
 from kubesim.client.network_link import NetworkLink
@@ -23,12 +24,14 @@ from kubesim.cloud.vrrp import VrrpSettings
 from kubesim.cluster import metrics_api
 from kubesim.cluster.config import ClusterConfig
 from kubesim.cluster.front_door import FrontDoor
-from kubesim.cluster.hosts import Hosts, Process
+from kubesim.cluster.hosts import Host, Hosts, Process
 from kubesim.cluster.kubelets import make_kubelets
 from kubesim.controllers import all_controllers
 from kubesim.controllers.runner import ControllerManager
 from kubesim.etcd.cluster import EtcdCluster
 from kubesim.etcd.member import MemberSettings
+from kubesim.faults.contract import End, for_each
+from kubesim.faults.scenario import ScenarioError
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.network import LinkProfile, Network
 from kubesim.kernel.time import SECOND
@@ -60,15 +63,15 @@ class Place:
 class Candidate:
     """A scheduler or controller manager on a master: it runs while it holds the Lease, and begins anew when it has lost it."""
 
-    def __init__(self, masters: "Masters", master: str, name: str, make: Callable[[NetworkLink], Any]) -> None:
+    def __init__(self, plane: "HAControlPlane", master: str, name: str, make: Callable[[NetworkLink], Any]) -> None:
         self.name = name
         self.master = master
         self.part: Any = None  # what runs while it leads
         self.link: NetworkLink | None = None
         self.elector: LeaderElector | None = None
-        self._masters = masters
+        self._plane = plane
         self._make = make
-        self._place = Place(masters.network, f"{master}/{name}")
+        self._place = Place(plane.network, f"{master}/{name}")
         self._again = 0
         self._start_count = 0
 
@@ -81,16 +84,16 @@ class Candidate:
         """Start the process, unless it runs."""
         if self.link is not None:
             return
-        masters = self._masters
+        plane = self._plane
         self._start_count += 1
-        self.link = masters.new_link(self._place, self.name)
-        identity = f"{self.master}_{masters.kernel.rng(f'{self._place.name}/{self._start_count}').uuid()}"
-        self.elector = LeaderElector(masters.kernel, self.link, self.name, identity, self._lead, self._lost, masters.config.election)
+        self.link = plane.new_link(self._place, self.name)
+        identity = f"{self.master}_{plane.kernel.rng(f'{self._place.name}/{self._start_count}').uuid()}"
+        self.elector = LeaderElector(plane.kernel, self.link, self.name, identity, self._lead, self._lost, plane.config.election)
         self.elector.start()
 
     def stop(self, power_lost: bool = False) -> None:
         """End the process."""
-        self._masters.kernel.cancel(self._again)
+        self._plane.kernel.cancel(self._again)
         if self.elector is not None and self.link is not None:
             self.elector.stop()
             self.link.close()
@@ -113,16 +116,16 @@ class Candidate:
         assert self.link is not None
         self.part = self._make(self.link)
         self.part.start()
-        self._masters.elected(self)
+        self._plane.elected(self)
 
     def _lost(self) -> None:
         """The process ends, as upstream's does, and is started again."""
         self.stop()
-        self._again = self._masters.kernel.after(RESTART_NS, self.start)
+        self._again = self._plane.kernel.after(RESTART_NS, self.start)
 
 
-class Masters:
-    """The parts of a cluster with several masters: the same names as those of one (``assemble.Parts``)."""
+class HAControlPlane:
+    """A ``ControlPlane`` on several hosts of the simulated network."""
 
     def __init__(self, config: ClusterConfig, audit: list[Audit]) -> None:
         self.config = config
@@ -156,6 +159,7 @@ class Masters:
         self.balancers = [self._add_balancer(host, priority) for host, priority in BALANCERS]
         self.apiserver = FrontDoor(self.kernel, self.link("kubectl"), self._store, audit, self._registry, self.outside)
         self.outside.register(metrics_api.PATH, metrics_api.MetricsApi(self.apiserver))
+        self.wait = self.apiserver.wait
         self.kubelets = make_kubelets(config, self.kernel, self.link("kubelet"))
         for process in self.apiservers.values():
             process.start()
@@ -242,11 +246,11 @@ class Masters:
         """A candidate leads."""
         self._last[candidate.name] = candidate.part
 
-    # -- the names of ``assemble.Parts``
+    # -- components
 
     @property
-    def etcd(self) -> "Masters":
-        """Who has the ``store``: this."""
+    def etcd(self) -> "HAControlPlane":
+        """This object, so that ``etcd.store`` works as on a local control plane."""
         return self
 
     @property
@@ -284,7 +288,42 @@ class Masters:
         """The names of the controllers that run."""
         return [worker.controller.name for worker in self.controllers.workers]
 
-    # -- rest
+    # -- faults
+
+    def send(self, request: Request) -> None:
+        """Send a request over its user's connection and ignore the response."""
+        link = next((each for each in self.links if each.host == request.user), None) or self.link(request.user)
+        link.send(request)
+
+    def crash(self, component: str, host: str) -> End:
+        """Kill a component; return the function that restarts it on the hosts that are up."""
+        hosts = self._hosts_with(component, host)
+        for each in hosts:
+            each.kill(component)
+        return for_each(lambda each: each.restart(component) if each.is_up else None, hosts)
+
+    def pause(self, component: str, host: str) -> End:
+        """Freeze a component; return the function that resumes it."""
+        hosts = self._hosts_with(component, host)
+        for each in hosts:
+            each.pause(component)
+        return for_each(lambda each: each.resume(component), hosts)
+
+    def slow_disk(self, host: str, latency_ns: int) -> End:
+        """Set an etcd member's fsync latency; return the function that restores it."""
+        self._hosts_with("etcd", host)
+        cluster, place = self.etcd_cluster, f"{host}/etcd"
+        usual_ns = cluster.machines[place].member.disk.profile.fsync_ns
+        cluster.slow_disk(place, latency_ns)
+        return lambda: cluster.slow_disk(place, usual_ns)
+
+    def _hosts_with(self, component: str, host: str) -> list[Host]:
+        found = [each for name, each in self.hosts.items() if component in each.processes and host in ("", name)]
+        if not found:
+            raise ScenarioError(f'host: "{host}": there is no {component} on it')
+        return found
+
+    # -- idle detection
 
     @property
     def is_settled(self) -> bool:
@@ -309,3 +348,6 @@ class Masters:
         leader = self.etcd_cluster.leader
         hops = [hop.removesuffix("/kube-apiserver") for hop in self.hops[1:]]
         return " → ".join([*hops, "etcd" if leader is None else f"etcd {leader.name.removesuffix('/etcd')}"])
+
+
+Masters = HAControlPlane  # the name in 0.1.0
