@@ -6,27 +6,23 @@ the first Pod that refers to one. Status writes of one instant go out together a
 Upstream: pkg/kubelet (one process per node there).
 """
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable
 from typing import Any
 
 from kubesim.api.conditions import is_true
 from kubesim.apiserver.requests import delete
 from kubesim.client.contract import Link
 from kubesim.client.informer import InformerFactory, only_for
-from kubesim.kernel.loop import PRIORITY_LATE, Kernel
-from kubesim.kernel.wake import Wakeup
+from kubesim.kernel.loop import Kernel
 from kubesim.kubelet.config import KubeletConfig
-from kubesim.kubelet.doors.volumes import File, Line, Missing
-from kubesim.kubelet.eviction.thresholds import parse_thresholds
-from kubesim.kubelet.facts import FactsCache, Need
+from kubesim.kubelet.doors.volumes import File, Line
 from kubesim.kubelet.models.behaviors import RESOURCE as BEHAVIORS
 from kubesim.kubelet.models.behaviors import Behaviors
-from kubesim.kubelet.models.contract import Model, PodBehaviour
-from kubesim.kubelet.models.default import DefaultModel
 from kubesim.kubelet.node_agent import NodeAgent
 from kubesim.kubelet.pod_state import KILL, POKE
 from kubesim.kubelet.pod_worker import PodWorker
 from kubesim.kubelet.registration import complete_node
+from kubesim.kubelet.shared import Shared
 from kubesim.kubelet.shutdown import periods_of
 from kubesim.kubelet.stages.definition import RESOURCE as STAGES
 from kubesim.kubelet.stages.player import Stages
@@ -35,35 +31,19 @@ from kubesim.types import Object
 DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
 
 
-class Kubelets:
+class Kubelets(Shared):
     """The kubelets of a cluster. ``start()``, then ``add_node`` as often as there are nodes; also the other way round.
 
     ``nodes`` are the agents by name, in the order they were added.
     """
 
     def __init__(self, kernel: Kernel, link: Link, config: KubeletConfig | None = None, factory: InformerFactory | None = None) -> None:
-        self.kernel = kernel
-        self.link = link
-        self.config = config or KubeletConfig()
-        self.model: Model = self.config.model or DefaultModel(kernel.seed)
-        config = self.config
-        limits = (config.eviction_hard, config.eviction_soft, config.eviction_soft_grace, config.eviction_reclaim)
-        self.thresholds = parse_thresholds(*limits)
-        self.shutdown_periods = periods_of(config.shutdown_grace_ns, config.shutdown_critical_grace_ns)
-        self.factory = factory or InformerFactory(link)
-        self.facts = FactsCache()
-        self.image_refs: dict[str, str] = {}
-        self.image_errors: dict[str, str] = {}  # pattern of names -> why a pull fails, while a fault lasts
-        self.tampers: list[Callable[[Object, PodBehaviour], PodBehaviour]] = []  # faults that change how containers behave
+        super().__init__(kernel, link, config or KubeletConfig(), factory or InformerFactory(link))
+        self.shutdown_periods = periods_of(self.config.shutdown_grace_ns, self.config.shutdown_critical_grace_ns)
         self.nodes: dict[str, NodeAgent] = {}
         self._node_count = 0  # ever added: addresses are not given out again
         self._orphans: dict[str, dict[str, Object]] = {}  # Pods bound to nodes that are not here, by node and uid
-        self._awaited: dict[tuple[str, str], list[Callable[[], None]]] = {}
-        self._watched: set[str] = set()
-        self._changed: list[PodWorker] = []
-        self._flush = Wakeup(kernel, self._write_all, priority=PRIORITY_LATE)
-        self.behaviors: Behaviors | None = None  # once the kind is served
-        self.stages: Stages | None = None  # the same
+        self.stages: Stages | None = None  # once the kind is served
         self._pods = self.factory.informer("pods")
         self._pods.add_handler(self._on_pod)
         self.factory.informer("nodes").add_handler(self._on_node)
@@ -162,45 +142,18 @@ class Kubelets:
         if new is None or not is_true(new, "Established"):
             return
         if new["metadata"]["name"] == BEHAVIORS and self.behaviors is None:
-            self.behaviors = Behaviors(self)
+            self.behaviors = Behaviors(self.factory, self._reconsider)
             self.behaviors.start()
         elif new["metadata"]["name"] == STAGES and self.stages is None:
-            self.stages = Stages(self)
-            self.stages.start()
+            stages = self.stages = Stages(self)
+            self.is_staged = lambda: stages.plays_pods
+            stages.start()
 
-    def queue(self, worker: PodWorker) -> None:
-        """Have a Pod's status written at the end of this instant."""
-        self._changed.append(worker)
-        self._flush.set()
-
-    def _write_all(self) -> None:
-        changed, self._changed = self._changed, []
-        for worker in changed:
-            worker.write()
-
-    # What Pods refer to
-
-    def caches(self, needs: Iterable[Need]) -> Mapping[str, Mapping[str, Object]]:
-        """The objects by key, per resource named in ``needs``; watching begins with the first question."""
-        caches = {}
-        for need in needs:
-            if need.resource not in caches:
-                informer = self.factory.informer(need.resource)
-                if need.resource not in self._watched:
-                    self._watched.add(need.resource)
-                    informer.start()
-                    informer.add_handler(self._make_handler(need.resource))
-                caches[need.resource] = informer.objects
-        return caches
-
-    def knows(self, needs: Iterable[Need]) -> bool:
-        """Whether the resources named in ``needs`` have been listed; if not, that is under way (``factory.when_synced``)."""
-        self.caches(needs)
-        return all(self.factory.informer(need.resource).synced for need in needs)
-
-    def await_object(self, missing: Missing, function: Callable[[], None]) -> None:
-        """Call ``function`` once when the object that is missing has appeared or changed."""
-        self._awaited.setdefault((missing.resource, missing.key), []).append(function)
+    def _reconsider(self, selects: Callable[[Object], bool]) -> None:
+        for agent in self.nodes.values():
+            for worker in list(agent.workers.values()):
+                if selects(worker.pod["metadata"]):
+                    worker.reconsider()
 
     # Questions
 
@@ -243,12 +196,3 @@ class Kubelets:
     def poke(self, namespace: str, name: str) -> None:
         """Have the probes of a Pod asked again at their next tick, because the model answers otherwise now."""
         self.worker(namespace, name).handle((POKE,))
-
-    def _make_handler(self, resource: str) -> Callable[[Object | None, Object | None], None]:
-        def on_object(old: Object | None, new: Object | None) -> None:
-            if new is not None:
-                metadata = new["metadata"]
-                for function in self._awaited.pop((resource, f"{metadata['namespace']}/{metadata['name']}"), ()):
-                    function()
-
-        return on_object

@@ -6,8 +6,7 @@ informer shows meanwhile is kept, and looked at on return.
 Upstream: pkg/kubelet/kubelet.go (HandlePodAdditions and its siblings), kubelet_node_status.go.
 """
 
-from collections.abc import Sequence
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Sequence
 
 from kubesim.api.errors import ApiError
 from kubesim.api.memo import IdentityMemo
@@ -16,6 +15,7 @@ from kubesim.apiserver.requests import Request, get
 from kubesim.client.contract import Standing
 from kubesim.client.events import EventRecorder
 from kubesim.kubelet.admission import NodeResources, Refusal, admit, tolerates
+from kubesim.kubelet.contract import Worker
 from kubesim.kubelet.doors.cni import CniPlugin
 from kubesim.kubelet.doors.cri import PullOutcome
 from kubesim.kubelet.doors.simulated import SimulatedImages, SimulatedRuntime
@@ -28,13 +28,12 @@ from kubesim.kubelet.pod_state import GONE, REBOOT, REJECT, UPDATE
 from kubesim.kubelet.pod_worker import PodWorker
 from kubesim.kubelet.registration import address_of, lease_of, ready_conditions, registered, reported_images, with_volumes
 from kubesim.kubelet.resizing import look_again
+from kubesim.kubelet.shared import Shared
 from kubesim.kubelet.shutdown import REFUSAL, Shutdown
 from kubesim.kubelet.static_pods import StaticPodWorker, delete_mirror, is_mirror, static_pod
 from kubesim.kubelet.status import Host
+from kubesim.kubelet.worker.context import PodContext
 from kubesim.types import Object
-
-if TYPE_CHECKING:
-    from kubesim.kubelet.kubelets import Kubelets
 
 TERMINAL = ("Succeeded", "Failed")
 REGISTER_RETRY_MAX = 5
@@ -57,7 +56,7 @@ class NodeAgent:
         "runtime", "shutdown", "static", "stream", "user", "workers",
     )  # fmt: skip
 
-    def __init__(self, kubelets: "Kubelets", node: Object) -> None:
+    def __init__(self, kubelets: Shared, node: Object) -> None:
         self.kubelets = kubelets
         self.kernel = kubelets.kernel
         self.link = kubelets.link
@@ -75,8 +74,8 @@ class NodeAgent:
         self.recorder = EventRecorder(kubelets.link, "kubelet", self.name)
         self.workers: dict[str, PodWorker] = {}
         self.inbox: dict[str, Object | None] = {}  # by uid, while nobody listens: the last seen, None when it was deleted
-        self.awaited_images: dict[str, list[tuple[PodWorker, int]]] = {}
-        self.resizes: dict[str, PodWorker] = {}  # by uid: those that wait for room to grow
+        self.awaited_images: dict[str, list[Callable[[], None]]] = {}
+        self.resizes: dict[str, PodContext] = {}  # by uid: those that wait for room to grow
         self.alive = self.connected = True
         self.lease: Standing | None = None
         self.report_is_due = False
@@ -118,7 +117,7 @@ class NodeAgent:
         is_deleted = "deletionTimestamp" in metadata
         if (pod.get("status") or {}).get("phase") in TERMINAL and not is_deleted:
             return
-        if self.kubelets.stages is not None and self.kubelets.stages.plays_pods:
+        if self.kubelets.is_staged():
             return
         facts = self.kubelets.facts.of(spec)
         behaviour = self.adopt_behaviour(pod)
@@ -148,7 +147,7 @@ class NodeAgent:
         if key in self.static:
             raise ValueError(f"static Pod {key[1]!r}: node {self.name!r} has it already")
         facts = self.kubelets.facts.of(spec)
-        worker = StaticPodWorker(self, full, facts, self.adopt_behaviour(full))
+        worker = StaticPodWorker(self, full, facts, self.adopt_behaviour(full), self.mirrors)
         self.workers[worker.uid] = self.static[key] = worker
         self._admit(worker, facts, spec)
 
@@ -191,7 +190,22 @@ class NodeAgent:
             self.runtime.adopt(pod["metadata"]["uid"], behaviour)
         return behaviour
 
-    def forget(self, worker: PodWorker) -> None:
+    def tear_down(self, worker: Worker) -> None:
+        """Release the sandbox and resources of a Pod that has ended."""
+        self.runtime.stop_pod_sandbox(worker.uid)
+        for container in worker.state.facts.containers:
+            self.images.used(container.image, self.kernel.now_ns)
+        if self.monitor is not None:
+            self.monitor.torn_down(worker)
+        if self.shutdown is not None:
+            self.shutdown.torn_down(worker)
+        if worker.taken is not None:
+            self.resources.give_back(worker.taken)
+            worker.taken = None
+            if self.resizes:
+                look_again(self)
+
+    def forget(self, worker: Worker) -> None:
         """A Pod is gone from the API and from the node."""
         self.workers.pop(worker.uid, None)
         self.resizes.pop(worker.uid, None)
@@ -222,15 +236,15 @@ class NodeAgent:
         if self.kubelets.config.report_images and not self.report_is_due:
             self._report_at_next_mark(done_ns)
 
-    def await_image(self, image: str, worker: PodWorker, index: int) -> None:
-        """A container may not pull its image: tell its worker when another one has, perhaps now."""
-        self.awaited_images.setdefault(image, []).append((worker, index))
+    def await_image(self, image: str, function: Callable[[], None]) -> None:
+        """Call ``function`` once the image is present, which may be now."""
+        self.awaited_images.setdefault(image, []).append(function)
         self._image_arrived(image)
 
     def _image_arrived(self, image: str) -> None:
         if self.images.has_image(image, self.kernel.now_ns):
-            for worker, index in self.awaited_images.pop(image, ()):
-                worker.retry_image(index)
+            for function in self.awaited_images.pop(image, ()):
+                function()
 
     def _report_at_next_mark(self, after_ns: int) -> None:
         self.report_is_due = True

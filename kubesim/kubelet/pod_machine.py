@@ -32,7 +32,7 @@ from kubesim.kubelet.pod_state import (
     PodState,
     StartResult,
 )
-from kubesim.kubelet.resizing import must_restart
+from kubesim.kubelet.restart_rules import must_restart
 from kubesim.types import Object
 
 RELIST_NS = SECOND  # a state shows as it is; what the kubelet makes of it (a back-off) shows one relist of the runtime later

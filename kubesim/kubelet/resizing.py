@@ -7,19 +7,17 @@ Upstream: pkg/kubelet/allocation/allocation_manager.go, pkg/kubelet/events/event
 """
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import orjson
 
 from kubesim.kernel.time import SECOND, format_time
 from kubesim.kubelet.admission import room_refusal
-from kubesim.kubelet.facts import ContainerFacts, TemplateFacts
+from kubesim.kubelet.facts import EPHEMERAL, ContainerFacts, TemplateFacts
 from kubesim.kubelet.pod_state import RUNNING, UPDATE
+from kubesim.kubelet.restart_rules import must_restart
+from kubesim.kubelet.worker.context import PodContext, PodHost
 from kubesim.types import Object
-
-if TYPE_CHECKING:
-    from kubesim.kubelet.node_agent import NodeAgent
-    from kubesim.kubelet.pod_worker import PodWorker
 
 PENDING, IN_PROGRESS = "PodResizePending", "PodResizeInProgress"
 RELIST_NS = SECOND  # the runtime has the new amounts; the kubelet sees so one relist later
@@ -31,20 +29,19 @@ def is_resize(old: TemplateFacts, new: TemplateFacts) -> bool:
     return any(_resources(before) != _resources(after) for before, after in zip(old.containers, new.containers))
 
 
-def must_restart(old: ContainerFacts, new: ContainerFacts) -> bool:
-    """Whether a container takes its new resources over only by starting again."""
-    before, after = _resources(old), _resources(new)
-    if before == after:
-        return False
-    policies = {each["resourceName"]: each["restartPolicy"] for each in new.spec.get("resizePolicy") or ()}
-    return any(
-        policies.get(name) == "RestartContainer" and (before.get(part) or {}).get(name) != (after.get(part) or {}).get(name)
-        for part in ("requests", "limits")
-        for name in ("cpu", "memory")
-    )
+def facts_of(worker: PodContext, spec: Object) -> TemplateFacts:
+    """The facts of a changed spec; ephemeral containers keep their indexes, and resources change when the node has allocated them."""
+    known = [each.name for each in worker.state.facts.containers if each.kind == EPHEMERAL]
+    facts = worker.node.kubelets.facts.of(spec, known)
+    if worker.taken is None:
+        return facts
+    if is_resize(worker.taken, facts):
+        return allocate(worker, facts)
+    revert(worker)
+    return facts
 
 
-def allocate(worker: "PodWorker", wanted: TemplateFacts) -> TemplateFacts:
+def allocate(worker: PodContext, wanted: TemplateFacts) -> TemplateFacts:
     """Give an admitted Pod the resources that its spec asks for now, if the node has them. Returns the facts that hold from now on."""
     node, taken = worker.node, worker.taken
     assert taken is not None
@@ -65,27 +62,27 @@ def allocate(worker: "PodWorker", wanted: TemplateFacts) -> TemplateFacts:
     return _with_resources(wanted, taken, are_allocated=True)
 
 
-def revert(worker: "PodWorker") -> None:
+def revert(worker: PodContext) -> None:
     """The spec asks for what is allocated again: nothing is pending."""
     if worker.node.resizes.pop(worker.uid, None) is not None:
         worker.state.resizes.pop(PENDING, None)
         worker.state.dirty = True
 
 
-def look_again(node: "NodeAgent") -> None:
+def look_again(node: PodHost) -> None:
     """The node may have room now: ask again for those that wait, the most important first, and among equals who waited longest."""
     for uid, worker in sorted(node.resizes.items(), key=lambda item: _importance(item[1])):
         if uid in node.resizes and not worker.state.closing:
-            worker.handle((UPDATE, worker.pod, worker.facts_of(worker.pod["spec"])))
+            worker.handle((UPDATE, worker.pod, facts_of(worker, worker.pod["spec"])))
 
 
-def _importance(worker: "PodWorker") -> tuple[Any, ...]:
+def _importance(worker: PodContext) -> tuple[Any, ...]:
     spec = worker.pod["spec"]
     since = worker.state.resizes[PENDING]["lastTransitionTime"]
     return -(spec.get("priority") or 0), QOS_ORDER.index(worker.state.facts.qos), since
 
 
-def _wait(worker: "PodWorker", wanted: TemplateFacts, reason: str, why: str) -> None:
+def _wait(worker: PodContext, wanted: TemplateFacts, reason: str, why: str) -> None:
     generation = worker.pod["metadata"].get("generation", 0)
     known = worker.state.resizes.get(PENDING)
     worker.node.resizes[worker.uid] = worker
@@ -97,7 +94,7 @@ def _wait(worker: "PodWorker", wanted: TemplateFacts, reason: str, why: str) -> 
         worker.record("Warning", "ResizeDeferred", f"Pod resize {reason}: {_summary(wanted, generation, why)}", None)
 
 
-def _taken_over(worker: "PodWorker", wanted: TemplateFacts, generation: int) -> None:
+def _taken_over(worker: PodContext, wanted: TemplateFacts, generation: int) -> None:
     """A relist after the allocation: the containers have their new resources, unless one is still on its way down to start with them."""
     state = worker.state
     if worker.taken is not wanted or state.closing or not worker.node.alive:
@@ -108,10 +105,10 @@ def _taken_over(worker: "PodWorker", wanted: TemplateFacts, generation: int) -> 
     state.resizes = {type_: each for type_, each in state.resizes.items() if type_ != IN_PROGRESS}
     state.dirty = True
     worker.record("Normal", "ResizeCompleted", f"Pod resize completed: {_summary(wanted, generation)}", None)
-    worker.handle((UPDATE, worker.pod, worker.facts_of(worker.pod["spec"])))
+    worker.handle((UPDATE, worker.pod, facts_of(worker, worker.pod["spec"])))
 
 
-def _condition(worker: "PodWorker", type_: str, reason: str, message: str) -> Object:
+def _condition(worker: PodContext, type_: str, reason: str, message: str) -> Object:
     now = format_time(worker.node.kernel.now_ns)
     known = worker.state.resizes.get(type_)
     since = now if known is None or known.get("reason", "") != reason else known["lastTransitionTime"]

@@ -8,7 +8,7 @@ Upstream: pkg/api/v1/pod/util.go (ContainerShouldRestart), pkg/kubelet/container
 """
 
 from kubesim.kubelet import closing
-from kubesim.kubelet.facts import EPHEMERAL, RESTART_ALL
+from kubesim.kubelet.facts import EPHEMERAL, RESTART_ALL, ContainerFacts
 from kubesim.kubelet.pod_state import RUNNING, WAITING, Call, Container, PodState
 
 REASON = "RestartingAllContainers"
@@ -62,3 +62,16 @@ def _reset(container: Container) -> None:
         container.ready = False
         history.reason, history.message = REASON, MESSAGE
         history.last = {"exitCode": 137, "reason": REASON, "message": MESSAGE}
+
+
+def must_restart(old: ContainerFacts, new: ContainerFacts) -> bool:
+    """Whether a container takes its new resources over only by starting again."""
+    before, after = old.spec.get("resources") or {}, new.spec.get("resources") or {}
+    if before == after:
+        return False
+    policies = {each["resourceName"]: each["restartPolicy"] for each in new.spec.get("resizePolicy") or ()}
+    return any(
+        policies.get(name) == "RestartContainer" and (before.get(part) or {}).get(name) != (after.get(part) or {}).get(name)
+        for part in ("requests", "limits")
+        for name in ("cpu", "memory")
+    )

@@ -5,14 +5,10 @@ Upstream: pkg/kubelet/nodeshutdown/nodeshutdown_manager_linux.go (processShutdow
 
 from bisect import bisect_right
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 from kubesim.kernel.time import SECOND, format_time
+from kubesim.kubelet.contract import Node, Worker
 from kubesim.kubelet.pod_state import KILL
-
-if TYPE_CHECKING:
-    from kubesim.kubelet.node_agent import NodeAgent
-    from kubesim.kubelet.pod_worker import PodWorker
 
 CRITICAL_PRIORITY = 2_000_000_000
 MESSAGE = "Pod was terminated in response to imminent node shutdown."
@@ -36,11 +32,11 @@ def group_of(periods: Sequence[Period], priority: int) -> int:
 class Shutdown:
     """One shutdown of one node, under way until ``agent.alive`` is False."""
 
-    def __init__(self, agent: "NodeAgent", periods: Sequence[Period]) -> None:
+    def __init__(self, agent: Node, periods: Sequence[Period]) -> None:
         self.agent = agent
         self._periods = periods
         self._group = -1
-        self._left: list[PodWorker] = []
+        self._left: list[Worker] = []
         self._timer = 0
         agent.event("Normal", "NodeShutdown", "Shutdown manager detected shutdown event")
         now = format_time(agent.kernel.now_ns)
@@ -69,10 +65,10 @@ class Shutdown:
                 return
         agent.kernel.after(0, agent.fail)
 
-    def _index(self, worker: "PodWorker") -> int:
+    def _index(self, worker: Worker) -> int:
         return group_of(self._periods, worker.pod["spec"].get("priority") or 0)
 
-    def torn_down(self, worker: "PodWorker") -> None:
+    def torn_down(self, worker: Worker) -> None:
         """A Pod has left the node: the last one of a group lets the next begin."""
         if worker in self._left:
             self._left.remove(worker)

@@ -8,18 +8,17 @@ Upstream: pkg/kubelet/pod/mirror_client.go, kubelet.go (SyncPod, tryReconcileMir
 """
 
 from hashlib import blake2b
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import Request
 from kubesim.kernel.time import format_time
 from kubesim.kubelet.models.contract import PodBehaviour
 from kubesim.kubelet.pod_state import GONE
-from kubesim.kubelet.pod_worker import WRITE_RETRY_NS, PodWorker
+from kubesim.kubelet.pod_worker import PodWorker
+from kubesim.kubelet.worker.context import PodHost
+from kubesim.kubelet.worker.status_writer import WRITE_RETRY_NS
 from kubesim.types import Object
-
-if TYPE_CHECKING:
-    from kubesim.kubelet.node_agent import NodeAgent
 
 HASH, MIRROR = "kubernetes.io/config.hash", "kubernetes.io/config.mirror"
 SEEN, SOURCE = "kubernetes.io/config.seen", "kubernetes.io/config.source"
@@ -58,12 +57,13 @@ def mirror_of(pod: Object, node: Object) -> Object:
 class StaticPodWorker(PodWorker):
     """The worker of a static Pod; ``pod`` is its mirror once there is one."""
 
-    __slots__ = ("source",)
+    __slots__ = ("mirrors", "source")
 
-    def __init__(self, node: "NodeAgent", pod: Object, facts: Any, behaviour: PodBehaviour) -> None:
+    def __init__(self, node: PodHost, pod: Object, facts: Any, behaviour: PodBehaviour, mirrors: dict[str, "StaticPodWorker"]) -> None:
         super().__init__(node, pod, facts, behaviour)
         self.is_static = True
         self.source = pod
+        self.mirrors = mirrors  # the node's index by mirror uid
         self.api_uid = ""
 
     def write(self) -> None:
@@ -75,7 +75,7 @@ class StaticPodWorker(PodWorker):
         if self.in_flight or self.state.gone or not self.node.connected:
             return
         if "uid" not in self.node.node["metadata"]:  # the node itself is not registered yet
-            self.node.kernel.after(WRITE_RETRY_NS, self._queue)
+            self.node.kernel.after(WRITE_RETRY_NS, self.queue_status)
             return
         self.in_flight = True
         body = mirror_of(self.source, self.node.node)
@@ -86,13 +86,13 @@ class StaticPodWorker(PodWorker):
         if not isinstance(outcome, ApiError):
             self.take_mirror(outcome)
         elif outcome.reason != "AlreadyExists":  # then the informer will show it
-            self.node.kernel.after(WRITE_RETRY_NS, self._queue)
+            self.node.kernel.after(WRITE_RETRY_NS, self.queue_status)
 
     def take_mirror(self, mirror: Object) -> None:
         """This is the mirror from now on; one of another version of the Pod, or one that is being deleted, goes at once."""
         metadata = mirror["metadata"]
         self.api_uid = metadata["uid"]
-        self.node.mirrors[self.api_uid] = self
+        self.mirrors[self.api_uid] = self
         self.pod = mirror
         if "deletionTimestamp" in metadata or metadata["annotations"].get(MIRROR) != self.uid:
             delete_mirror(self.node, mirror)
@@ -102,7 +102,7 @@ class StaticPodWorker(PodWorker):
     def observe_mirror(self, new: Object | None) -> None:
         """The informer shows the mirror, or that it is gone."""
         if new is None:
-            self.node.mirrors.pop(self.api_uid, None)
+            self.mirrors.pop(self.api_uid, None)
             self.api_uid = ""
             self.pod = self.source
             self._say_again()
@@ -118,7 +118,7 @@ class StaticPodWorker(PodWorker):
     def _say_again(self) -> None:
         if not self.state.gone:
             self.state.dirty = True
-            self._queue()
+            self.queue_status()
 
     def _write_failed(self, error: ApiError) -> None:
         if error.reason == "NotFound":  # the mirror has gone; the informer will say so
@@ -133,11 +133,11 @@ class StaticPodWorker(PodWorker):
     def forgotten(self) -> None:
         """Nothing of the Pod runs any more."""
         if self.api_uid and self.node.connected:
-            self.node.mirrors.pop(self.api_uid, None)
+            self.mirrors.pop(self.api_uid, None)
             delete_mirror(self.node, self.pod)
 
 
-def delete_mirror(node: "NodeAgent", mirror: Object) -> None:
+def delete_mirror(node: PodHost, mirror: Object) -> None:
     """Delete a mirror Pod at once."""
     metadata = mirror["metadata"]
     options = {"gracePeriodSeconds": 0, "preconditions": {"uid": metadata["uid"]}}

@@ -3,17 +3,13 @@
 Upstream: pkg/kubelet/eviction/eviction_manager.go (localStorageEviction), qos/policy.go (GetContainerOOMScoreAdjust).
 """
 
-from typing import TYPE_CHECKING
-
 from kubesim.api import quantity
+from kubesim.kubelet.contract import Worker
 from kubesim.kubelet.eviction.ranking import CRITICAL_PRIORITY, amount
 from kubesim.kubelet.eviction.usage import DISK, MEMORY, Running
 from kubesim.kubelet.facts import APP
 from kubesim.kubelet.pod_state import RUNNING
 from kubesim.types import Object
-
-if TYPE_CHECKING:
-    from kubesim.kubelet.pod_worker import PodWorker
 
 EMPTY_DIR = 'Usage of EmptyDir volume "%s" exceeds the limit "%s". '
 POD_LIMIT = "Pod ephemeral local storage usage exceeds the total limit of containers %s. "
@@ -43,7 +39,7 @@ def oom_score_adjust(running: Running, capacity: int) -> int:
     return min(max(1000 - 1000 * asked // capacity, 3), 999)
 
 
-def has_limits(worker: "PodWorker") -> bool:
+def has_limits(worker: Worker) -> bool:
     """Whether a Pod's local storage is limited at all."""
     volumes = worker.pod["spec"].get("volumes") or ()
     return any((volume.get("emptyDir") or {}).get("sizeLimit") for volume in volumes) or any(
@@ -51,7 +47,7 @@ def has_limits(worker: "PodWorker") -> bool:
     )
 
 
-def over_limit(worker: "PodWorker", running: list[Running], time_ns: int) -> str:
+def over_limit(worker: Worker, running: list[Running], time_ns: int) -> str:
     """The message of an eviction for too much local storage, "" while all is within the limits; upstream's order of checks."""
     in_volume: dict[str, int] = {}
     for each in running:

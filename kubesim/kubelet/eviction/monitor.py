@@ -7,12 +7,12 @@ or a full disk has no monitor.
 Upstream: pkg/kubelet/eviction/eviction_manager.go (synchronize), nodestatus/setters.go, oom/oom_watcher_linux.go, qos/policy.go.
 """
 
-from typing import TYPE_CHECKING
 
 from kubesim.api import quantity
 from kubesim.api.curve import NEVER_NS, Curve, first_at_least
 from kubesim.kernel.loop import PRIORITY_NORMAL, PRIORITY_STANDING
 from kubesim.kernel.time import SECOND
+from kubesim.kubelet.contract import Node, Worker
 from kubesim.kubelet.eviction import images as image_gc
 from kubesim.kubelet.eviction import ranking, thresholds
 from kubesim.kubelet.eviction.limits import has_limits, oom_score_adjust, over_limit, request_of
@@ -20,10 +20,6 @@ from kubesim.kubelet.eviction.pressure import REPORTS, condition_of
 from kubesim.kubelet.eviction.ranking import Candidate, Usage
 from kubesim.kubelet.eviction.thresholds import RESOURCES, Observation, Threshold
 from kubesim.kubelet.eviction.usage import DISK, MEMORY, NodeUsage, Running
-
-if TYPE_CHECKING:
-    from kubesim.kubelet.node_agent import NodeAgent
-    from kubesim.kubelet.pod_worker import PodWorker
 
 HARD_GRACE_NS = SECOND
 CLEANUP_NS_MAX = 30 * SECOND
@@ -34,7 +30,7 @@ GC_FAILED = "Failed to garbage collect required amount of images. Attempted to f
 class NodeMonitor:
     """The eviction manager, the image collector and the OOM killer of one node."""
 
-    def __init__(self, agent: "NodeAgent") -> None:
+    def __init__(self, agent: Node) -> None:
         self.agent = agent
         self.kernel = agent.kernel
         self.config = agent.kubelets.config
@@ -44,19 +40,19 @@ class NodeMonitor:
         self._since: dict[Threshold, int] = {}
         self._met: list[Threshold] = []  # whose grace period is over
         self._last_observed_ns: dict[str, int] = {}
-        self._evicted: PodWorker | None = None
+        self._evicted: Worker | None = None
         self._evicted_ns = 0
         self._look = self._oom = self._collect = 0  # handles of the next times
         self._collect_failed = False
 
     # News
 
-    def begin(self, worker: "PodWorker", index: int, started_ns: int, curves: dict[str, Curve], volumes: dict[str, Curve]) -> None:
+    def begin(self, worker: Worker, index: int, started_ns: int, curves: dict[str, Curve], volumes: dict[str, Curve]) -> None:
         """A container that uses something has started."""
         self.usage.running[worker.uid, index] = Running(worker, index, started_ns, curves, volumes)
         self.plan()
 
-    def end(self, worker: "PodWorker", index: int) -> None:
+    def end(self, worker: Worker, index: int) -> None:
         """A container has ended, or what it was going to use is told anew."""
         if self.usage.running.pop((worker.uid, index), None) is not None:
             self.plan()
@@ -66,7 +62,7 @@ class NodeMonitor:
         self.usage.reserved[resource] = amount
         self.plan()
 
-    def torn_down(self, worker: "PodWorker") -> None:
+    def torn_down(self, worker: Worker) -> None:
         """A Pod has left the node."""
         if worker is self._evicted:
             polls = -(-(self.kernel.now_ns - self._evicted_ns) // CLEANUP_POLL_NS)
@@ -184,7 +180,7 @@ class NodeMonitor:
                 self.agent.recorder.event(self.agent.node, "Normal", event, f"Node {self.agent.name} status is now: {event}")
             self.agent.write_conditions({name: condition_of(name, name in held, now_ns) for name in changed})
 
-    def _reclaim(self, seen: dict[str, Observation], now_ns: int) -> "PodWorker | None":
+    def _reclaim(self, seen: dict[str, Observation], now_ns: int) -> Worker | None:
         """Remove what no Pod needs; when that is not enough, evict the Pod whose turn it is. Returns it."""
         threshold = self._met[0]
         resource = RESOURCES[threshold.signal]
@@ -204,7 +200,7 @@ class NodeMonitor:
                 return worker
         return None
 
-    def _candidates(self, workers: "list[PodWorker]", resource: str, now_ns: int) -> list[Candidate]:
+    def _candidates(self, workers: list[Worker], resource: str, now_ns: int) -> list[Candidate]:
         found = []
         for order, worker in enumerate(workers):
             facts = worker.state.facts
@@ -217,13 +213,13 @@ class NodeMonitor:
             found.append(Candidate(order, worker.pod["spec"].get("priority") or 0, worker.is_static, usages, asked))
         return found
 
-    def _used(self, worker: "PodWorker", index: int, resource: str, now_ns: int) -> int:
+    def _used(self, worker: Worker, index: int, resource: str, now_ns: int) -> int:
         running = self.usage.running[worker.uid, index]
         return running.used(resource, now_ns) + (running.in_volumes(now_ns) if resource == DISK else 0)
 
     # Limits of local storage
 
-    def _evict_by_limit(self, now_ns: int) -> "PodWorker | None":
+    def _evict_by_limit(self, now_ns: int) -> Worker | None:
         for uid in self._uids():
             running = self.usage.of_pod(uid)
             worker = running[0].worker

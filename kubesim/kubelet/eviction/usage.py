@@ -5,12 +5,9 @@ fault) are added to the sums. Disk is one file system for images, writable layer
 """
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from kubesim.api.curve import Curve, first_at_least
-
-if TYPE_CHECKING:
-    from kubesim.kubelet.pod_worker import PodWorker
+from kubesim.kubelet.contract import Worker
 
 MEMORY, DISK = "memory", "ephemeral-storage"
 PAGE_BYTES = 4096  # of memory and of the disk: nothing smaller is seen from outside
@@ -21,7 +18,7 @@ class Running:
 
     __slots__ = ("curves", "index", "started_ns", "volumes", "worker")
 
-    def __init__(self, worker: "PodWorker", index: int, started_ns: int, curves: dict[str, Curve], volumes: dict[str, Curve]) -> None:
+    def __init__(self, worker: Worker, index: int, started_ns: int, curves: dict[str, Curve], volumes: dict[str, Curve]) -> None:
         self.worker = worker
         self.index = index
         self.started_ns = started_ns

@@ -14,18 +14,16 @@ one before an earlier one, and a Pod's own annotations before all of them. One t
 """
 
 import re
-from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any, NamedTuple
+from collections.abc import Callable, Iterator
+from typing import Any, NamedTuple
 
 from kubesim.api.crd.build import INT_OR_TEXT, LABEL_REQUIREMENT, TEXT_BY_TEXT, TEXTS, definition, listing, mapping
 from kubesim.api.selectors import Selector, from_object
+from kubesim.client.informer import InformerFactory
 from kubesim.kubelet.models.annotations import PREFIX
 from kubesim.kubelet.models.contract import ContainerBehaviour
 from kubesim.kubelet.models.settings import SETTINGS, apply_setting
 from kubesim.types import Object
-
-if TYPE_CHECKING:
-    from kubesim.kubelet.kubelets import Kubelets
 
 FIELDS = {re.sub("-(.)", lambda match: match[1].upper(), setting): setting for setting in SETTINGS}
 SELECTOR = mapping(namespaces=TEXTS, matchLabels=TEXT_BY_TEXT, matchExpressions=listing(LABEL_REQUIREMENT))
@@ -77,13 +75,14 @@ def _rule_of(behavior: Object) -> _Rule:
 class Behaviors:
     """The Behaviors of a cluster, watched from the moment at which the kind is served."""
 
-    def __init__(self, kubelets: "Kubelets") -> None:
-        self._kubelets = kubelets
+    def __init__(self, factory: InformerFactory, reconsider: Callable[[Callable[[Object], bool]], None]) -> None:
+        self._factory = factory
+        self._reconsider = reconsider  # re-evaluates the running Pods whose metadata match
         self._rules: dict[str, _Rule] = {}
 
     def start(self) -> None:
         """Begin to watch."""
-        informer = self._kubelets.factory.informer(RESOURCE)
+        informer = self._factory.informer(RESOURCE)
         informer.add_handler(self._on_change)
         informer.start()
 
@@ -107,11 +106,7 @@ class Behaviors:
         after = None if new is None else _rule_of(new)
         if after is not None:
             self._rules[name] = after
-        for agent in self._kubelets.nodes.values():
-            for worker in list(agent.workers.values()):
-                metadata = worker.pod["metadata"]
-                if any(rule is not None and rule.selects(metadata) for rule in (before, after)):
-                    worker.reconsider()
+        self._reconsider(lambda metadata: any(rule is not None and rule.selects(metadata) for rule in (before, after)))
 
 
 def _setting(key: str) -> str:

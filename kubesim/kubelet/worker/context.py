@@ -1,0 +1,146 @@
+"""The state that the parts of a Pod worker share, and their view of the node."""
+
+from abc import abstractmethod
+from collections.abc import Callable
+from typing import Protocol
+
+from kubesim.client.contract import Link
+from kubesim.kernel.rng import Stream
+from kubesim.kubelet.admission import NodeResources
+from kubesim.kubelet.contract import Node, Worker
+from kubesim.kubelet.doors.cri import PullOutcome
+from kubesim.kubelet.doors.simulated import SimulatedRuntime
+from kubesim.kubelet.doors.volumes import EmptyDirs, File, Line, locate
+from kubesim.kubelet.eviction.monitor import NodeMonitor
+from kubesim.kubelet.facts import TemplateFacts
+from kubesim.kubelet.models.contract import Model, PodBehaviour
+from kubesim.kubelet.pod_state import (
+    KILL,
+    Event,
+    PodState,
+)
+from kubesim.kubelet.status import Host
+from kubesim.types import Object
+
+STDOUT = "/dev/stdout"
+
+
+class PodHost(Node, Protocol):
+    """A node as its Pod workers see it."""
+
+    user: str
+    link: Link
+    host: Host
+    model: Model
+    stream: Stream
+    runtime: SimulatedRuntime
+    resources: NodeResources
+    monitor: NodeMonitor | None
+    resizes: dict[str, "PodContext"]
+
+    def watch(self) -> NodeMonitor:
+        """The eviction monitor, created on first use."""
+
+    def adopt_behaviour(self, pod: Object) -> PodBehaviour:
+        """Look up how a Pod behaves."""
+
+    def pull(self, image: str) -> PullOutcome:
+        """Start pulling an image."""
+
+    def await_image(self, image: str, function: Callable[[], None]) -> None:
+        """Call ``function`` once the image is present."""
+
+    def tear_down(self, worker: Worker) -> None:
+        """Release the sandbox and resources of a Pod that has ended."""
+
+    def forget(self, worker: Worker) -> None:
+        """Drop the worker of a Pod that is gone."""
+
+
+class PodContext:
+    """One Pod on one node. ``pod`` is the newest version seen, from the informer or from the worker's own write."""
+
+    __slots__ = (
+        "api_uid", "behaviour", "empty_dirs", "files", "in_flight", "is_static", "name", "namespace", "node", "pod", "queued", "state",
+        "stdout", "sync_id", "taken", "uid", "waits", "wants_delete",
+    )  # fmt: skip
+
+    def __init__(self, node: PodHost, pod: Object, facts: TemplateFacts, behaviour: PodBehaviour) -> None:
+        metadata = pod["metadata"]
+        self.node = node
+        self.pod = pod
+        self.uid: str = metadata["uid"]
+        self.api_uid = self.uid  # of the object in the API, which for a static Pod is its mirror
+        self.name: str = metadata["name"]
+        self.namespace: str = metadata["namespace"]
+        self.behaviour = behaviour
+        self.state = PodState(pod, facts)
+        self.sync_id = 0
+        self.queued = self.in_flight = self.wants_delete = self.is_static = False
+        self.taken: TemplateFacts | None = None
+        self.waits: tuple[str, ...] = ()
+        self.empty_dirs: EmptyDirs | None = None
+        self.stdout: dict[str, File] | None = None
+        self.files: dict[int, list[Callable[[int], None]]] | None = None
+
+    @abstractmethod
+    def handle(self, event: Event) -> None:
+        """Feed an event to the Pod's state machine."""
+
+    @abstractmethod
+    def kill_for_memory(self, index: int) -> None:
+        """OOM-kill a container."""
+
+    @abstractmethod
+    def observe(self, new: Object) -> None:
+        """Take a newer version of the Pod."""
+
+    @abstractmethod
+    def write(self) -> None:
+        """Send the Pod's status."""
+
+    def queue_status(self) -> None:
+        """Write the status at the end of this instant, if it has changed."""
+        if not self.queued and self.state.dirty:
+            self.queued = True
+            self.node.kubelets.queue(self.write)
+
+    def record(self, type_: str, reason: str, message: str, index: int | None = None) -> None:
+        """Record an event about the Pod or one of its containers; a node that cannot reach the apiserver says nothing."""
+        if self.node.connected:
+            field_path = "" if index is None else self.state.facts.containers[index].field_path
+            self.node.recorder.event(self.pod, type_, reason, message, field_path)
+
+    def evict(self, message: str, grace_ns: int, disruption: str) -> None:
+        """The node needs what the Pod has: end it. ``disruption`` is the message of its condition DisruptionTarget; "" for none."""
+        self.record("Warning", "Evicted", message)
+        self.handle((KILL, "Evicted", message, grace_ns, disruption))
+
+    def close_files(self, index: int, time_ns: int) -> None:
+        """A container ended: it writes no more."""
+        if self.files is not None:
+            for close in self.files.pop(index, ()):
+                close(time_ns)
+
+    def file(self, container: str, path: str) -> File:
+        """A file as a container sees it: in an emptyDir, or its own standard output. Raises ValueError for any other path."""
+        if path == STDOUT:
+            if self.stdout is None:
+                self.stdout = {}
+            return self.stdout.setdefault(container, File())
+        spec = next((each.spec for each in self.state.facts.containers if each.name == container), None)
+        if spec is None:
+            raise ValueError(f"Pod {self.namespace}/{self.name} has no container {container!r}")
+        place = locate(spec, path, self.state.facts.empty_dirs)
+        if place is None:
+            raise ValueError(f"{path!r} is in no emptyDir that container {container!r} of Pod {self.namespace}/{self.name} mounts")
+        if self.empty_dirs is None:
+            self.empty_dirs = EmptyDirs()
+        return self.empty_dirs.file(*place)
+
+    def log(self, container: str, now_ns: int) -> list[Line]:
+        """What a container has printed: its own lines and those of the files that it follows, in the order of their times."""
+        lines = self.file(container, STDOUT).read(now_ns)
+        for path in self.behaviour.of(container).tails:
+            lines += self.file(container, path).read(now_ns)
+        return sorted(lines, key=lambda line: line.time_ns)

@@ -1,0 +1,106 @@
+"""Running containers: exits, resource usage, OOM kills and probes, as the Pod's behaviour model decides them."""
+
+
+from kubesim.api.curve import Curve, first_at_least
+from kubesim.api.quantity import value
+from kubesim.kubelet.eviction.limits import limit_of
+from kubesim.kubelet.eviction.usage import MEMORY
+from kubesim.kubelet.pod_state import (
+    EXIT,
+    NEVER_NS,
+    PROBE,
+    READY,
+    RUNNING,
+    Call,
+)
+from kubesim.kubelet.worker.context import PodContext
+
+
+def run_container(worker: PodContext, index: int, attempt: int, started_ns: int, stays: bool) -> None:
+    """Have a container do what its behaviour says: end by itself, write to files."""
+    node, container = worker.node, worker.state.containers[index]
+    behaviour = worker.behaviour.of(container.facts.name)
+    run = node.model.run(node.stream, behaviour, container.facts, container.restarts, stays)
+    if run is not None:
+        end_ns = started_ns + run[0]
+        reason = "Completed" if run[1] == 0 else "Error"
+        node.kernel.at(end_ns, exit_container, worker, index, attempt, run[1], reason, end_ns)
+    if behaviour.usage or behaviour.volumes:
+        track_usage(worker, index, attempt, started_ns)
+    if behaviour.writes:
+        if worker.files is None:
+            worker.files = {}
+        worker.files[index] = [
+            worker.file(container.facts.name, path).stream(started_ns, period_ns, text) for path, period_ns, text in behaviour.writes
+        ]
+
+
+def exit_container(worker: PodContext, index: int, attempt: int, exit_code: int, reason: str, finished_ns: int) -> None:
+    """End one attempt of a container, if it is still running."""
+    container = worker.state.containers[index]
+    if worker.node.alive and container.attempt == attempt and container.status == RUNNING:
+        worker.close_files(index, finished_ns)
+        if worker.node.monitor is not None:
+            worker.node.monitor.end(worker, index)
+        worker.handle((EXIT, index, attempt, exit_code, reason, finished_ns))
+
+
+def track_usage(worker: PodContext, index: int, attempt: int, started_ns: int) -> None:
+    """Say what a container uses from its start on, and when it will have used more memory than it may."""
+    node = worker.node
+    facts = worker.state.facts.containers[index]
+    behaviour = worker.behaviour.of(facts.name)
+    if node.monitor is not None:
+        node.monitor.end(worker, index)
+    curves = {name: curve for name, curve in behaviour.usage.items() if name != "cpu"}
+    if curves or behaviour.volumes:
+        node.watch().begin(worker, index, started_ns, curves, behaviour.volumes)
+    memory, limit = curves.get(MEMORY), limit_of(facts.spec, MEMORY)
+    if memory is not None and limit:
+        breaks = [started_ns + each for each in memory.breaks_after(-1)]
+        start_ns = max(started_ns, node.kernel.now_ns)
+        time_ns = first_at_least(lambda now_ns: memory.at(now_ns - started_ns), breaks, start_ns, value(limit) + 1)
+        if time_ns < NEVER_NS:
+            node.kernel.at(time_ns, _out_of_memory, worker, index, attempt, memory)
+
+
+def _out_of_memory(worker: PodContext, index: int, attempt: int, memory: Curve) -> None:
+    """A container needs more memory than its limit: it is killed, unless its behaviour has changed meanwhile."""
+    container = worker.state.containers[index]
+    if container.attempt == attempt and worker.behaviour.of(container.facts.name).usage.get(MEMORY) is memory:
+        worker.kill_for_memory(index)
+
+
+def stop_container(worker: PodContext, call: Call) -> None:
+    """Stop a container within its grace period."""
+    _, index, attempt, grace_ns = call
+    node = worker.node
+    exit_code, reason, duration_ns = node.runtime.stop_container(worker.uid, worker.pod, worker.state.facts.containers[index], grace_ns)
+    end_ns = node.kernel.now_ns + duration_ns
+    node.kernel.at(end_ns, exit_container, worker, index, attempt, exit_code, reason, end_ns)
+
+
+def schedule_probe(worker: PodContext, call: Call) -> None:
+    """Run a probe at the time of the call."""
+    _, index, attempt, kind, time_ns = call
+    worker.node.kernel.at(time_ns, _probe, worker, index, attempt, kind)
+
+
+def _probe(worker: PodContext, index: int, attempt: int, kind: int) -> None:
+    node, container = worker.node, worker.state.containers[index]
+    if not node.alive or container.attempt != attempt or container.status != RUNNING:
+        return
+    behaviour = worker.behaviour.of(container.facts.name)
+    answer = node.model.probe(behaviour, container.facts, kind, container.started_ns, node.kernel.now_ns)
+    worker.handle((PROBE, index, attempt, kind, *answer))
+
+
+def schedule_ready(worker: PodContext, call: Call) -> None:
+    """Mark a container ready at the time of the call."""
+    _, index, attempt, time_ns = call
+    worker.node.kernel.at(time_ns, _ready, worker, index, attempt)
+
+
+def _ready(worker: PodContext, index: int, attempt: int) -> None:
+    if worker.node.alive:
+        worker.handle((READY, index, attempt))

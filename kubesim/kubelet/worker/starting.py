@@ -1,0 +1,184 @@
+"""Start a Pod: the sandbox, then pull, create and start for each container. Steps without a pull share one event.
+
+Upstream: pkg/kubelet/kuberuntime (SyncPod, startContainer), images/image_manager.go.
+"""
+
+from functools import partial
+from typing import Any
+
+from kubesim.kernel.time import MILLISECOND, SECOND, format_duration
+from kubesim.kubelet.facts import INIT
+from kubesim.kubelet.pod_machine import came_up
+from kubesim.kubelet.pod_state import (
+    NEVER_NS,
+    RETRY,
+    SYNC,
+    Call,
+    StartResult,
+)
+from kubesim.kubelet.worker import mounting, running
+from kubesim.kubelet.worker.context import PodContext
+
+INVALID_NAME, NEVER_PULLED, NOT_CONFIGURED = "InvalidImageName", "ErrImageNeverPull", "CreateContainerConfigError"
+CREATED, STARTED = ("Normal", "Created", "Container created"), ("Normal", "Started", "Container started")
+CONFIG_RETRY_NS = 10 * SECOND  # the kubelet looks again at a container that it could not configure
+
+
+def sync_pod(worker: PodContext, call: Call) -> None:
+    """Create the sandbox if needed, then start the containers that are due."""
+    _, needs_sandbox, due = call
+    worker.sync_id += 1
+    node = worker.node
+    now_ns = node.kernel.now_ns
+    if not needs_sandbox:
+        _start_from(worker, None, due, 0, now_ns, [])
+        return
+    ip, error, duration_ns = node.runtime.run_pod_sandbox(worker.uid, worker.state.facts.host_network)
+    if error:
+        node.kernel.after(duration_ns, _sandbox_failed, worker, worker.sync_id, error)
+    else:
+        _start_from(worker, ip, due, 0, now_ns + duration_ns, [])
+
+
+def _sandbox_failed(worker: PodContext, sync_id: int, error: str) -> None:
+    if sync_id == worker.sync_id and worker.node.alive:
+        worker.handle((SYNC, True, None, (), error))
+
+
+def _start_from(worker: PodContext, ip: str | None, due: tuple[int, ...], position: int, time_ns: int, results: list[StartResult]) -> None:
+    """Go on from a container at ``time_ns``; stop where a pull begins later than now, to say so when it does."""
+    node, containers = worker.node, worker.state.facts.containers
+    now_ns = node.kernel.now_ns
+    while position < len(due):
+        container = containers[due[position]]
+        image = container.image
+        index = container.index
+        if container.environment and not node.kubelets.knows(container.environment):
+            again = partial(node.kernel.at, time_ns, _resume, worker, worker.sync_id, ip, due, position, results)
+            node.kubelets.factory.when_synced(again)
+            return
+        present = node.images.has_image(image, time_ns)
+        if container.is_doubtful and (trouble := _config_error(worker, container, present)):
+            results.append((index, time_ns, "", "", None, *trouble))
+            position += 1
+            continue
+        if not present or container.pull_policy == "Always":
+            if time_ns > now_ns:
+                node.kernel.at(time_ns, _resume, worker, worker.sync_id, ip, due, position, results)
+                return
+            worker.record("Normal", "Pulling", f'Pulling image "{image}"', index)
+            error, size_bytes, waited_ns, duration_ns = node.pull(image)
+            time_ns = now_ns + waited_ns + duration_ns
+            if error:
+                text = f'failed to pull and unpack image "{image}": {error}'
+                results.append((index, time_ns, "", "", None, "ErrImagePull", text, 0))
+                position += 1
+                continue
+            message = _pulled(image, duration_ns, waited_ns, size_bytes)
+        else:
+            message = container.present_message
+        attempt = worker.state.containers[index].attempt + 1
+        container_id, reason, error, duration_ns = node.runtime.start_container(worker.uid, worker.pod, container, attempt)
+        time_ns += duration_ns
+        if error:
+            results.append((index, time_ns, "", "", None, reason, error, time_ns + CONFIG_RETRY_NS))
+        else:
+            ready_ns = 0 if worker.behaviour.is_plain else worker.behaviour.of(container.name).ready_after_ns
+            results.append((index, time_ns, container_id, node.images.image_ref(image), ready_ns, "", message, 0))
+        position += 1
+    node.kernel.at(time_ns, _finish, worker, worker.sync_id, ip, results)
+
+
+def _resume(worker: PodContext, sync_id: int, ip: str | None, due: tuple[int, ...], position: int, results: list[StartResult]) -> None:
+    if sync_id == worker.sync_id and worker.node.alive:
+        if results:
+            worker.handle((SYNC, False, ip, results, ""))
+            _after_start(worker, results)
+            if sync_id != worker.sync_id:
+                return
+            ip = None
+        _start_from(worker, ip, due, position, worker.node.kernel.now_ns, [])
+
+
+def _finish(worker: PodContext, sync_id: int, ip: str | None, results: list[StartResult]) -> None:
+    if sync_id == worker.sync_id and worker.node.alive:
+        if came_up(worker.state, ip, results):
+            worker.queue_status()
+        else:
+            worker.handle((SYNC, True, ip, results, ""))
+        _after_start(worker, results)
+
+
+def _config_error(worker: PodContext, container: Any, present: bool) -> tuple[str, str, int] | None:
+    """Why a container cannot be made: (reason, message, when to try again)."""
+    if container.image_error:
+        text = f'couldn\'t parse image name "{container.image}": {container.image_error}'
+        return INVALID_NAME, f'Failed to apply default image tag "{container.image}": {text}', NEVER_NS
+    if container.pull_policy == "Never" and not present:
+        return NEVER_PULLED, f'Container image "{container.image}" is not present with pull policy of Never', NEVER_NS
+    missing = mounting.missing_objects(worker, container.environment)
+    return (NOT_CONFIGURED, missing[0].message, NEVER_NS) if missing else None
+
+
+def _retry_when_available(worker: PodContext, container: Any, reason: str) -> None:
+    """Have a container tried again when what it lacks is there; it may have come since the container was looked at."""
+    node, since_ns = worker.node, worker.node.kernel.now_ns
+
+    def retry() -> None:
+        passed_ns = node.kernel.now_ns - since_ns
+        _retry(worker, container.index, since_ns + max(-(-passed_ns // CONFIG_RETRY_NS), 1) * CONFIG_RETRY_NS)
+
+    if reason == NEVER_PULLED:
+        node.await_image(container.image, lambda: _retry(worker, container.index, node.kernel.now_ns))
+    elif missing := mounting.missing_objects(worker, container.environment):
+        node.kubelets.await_object(missing[0], retry)
+    else:
+        retry()
+
+
+def _retry(worker: PodContext, index: int, time_ns: int) -> None:
+    if worker.node.alive:
+        worker.handle((RETRY, index, time_ns))
+
+
+def _after_start(worker: PodContext, results: list[StartResult]) -> None:
+    """Tell of the containers that were started, and let them live."""
+    for result in results:
+        index, time_ns, _, _, _, reason, message, _ = result
+        if reason:
+            _record_failure(worker, index, reason, message)
+            if reason in (NEVER_PULLED, NOT_CONFIGURED):
+                _retry_when_available(worker, worker.state.facts.containers[index], reason)
+            continue
+        container = worker.state.containers[index]
+        if worker.node.connected:
+            worker.node.recorder.events(worker.pod, container.facts.field_path, ("Normal", "Pulled", message), CREATED, STARTED)
+        stays = container.facts.restart == "Always"
+        if worker.behaviour.is_plain and stays and container.facts.kind != INIT:
+            continue
+        running.run_container(worker, index, container.attempt, time_ns, stays)
+
+
+def _record_failure(worker: PodContext, index: int, reason: str, message: str) -> None:
+    image = worker.state.facts.containers[index].image
+    if reason == "ErrImagePull":
+        worker.record("Warning", "Failed", f'Failed to pull image "{image}": {message}', index)
+        worker.record("Warning", "Failed", "Error: ErrImagePull", index)
+    elif reason in (INVALID_NAME, NEVER_PULLED):
+        worker.record("Warning", "InspectFailed" if reason == INVALID_NAME else reason, message, index)
+        worker.record("Warning", "Failed", f"Error: {reason}", index)
+    else:
+        worker.record("Warning", "Failed", f"Error: {message}", index)
+
+
+def _pulled(image: str, duration_ns: int, waited_ns: int, size_bytes: int) -> str:
+    took = _shown(duration_ns // MILLISECOND)
+    total = _shown((waited_ns + duration_ns) // MILLISECOND) if waited_ns else took
+    return f'Successfully pulled image "{image}" in {took} ({total} including waiting). Image size: {size_bytes} bytes.'
+
+
+def _shown(milliseconds: int) -> str:
+    """Go's notation of a duration; the usual ones without the general way."""
+    if not 0 < milliseconds < 60_000:
+        return format_duration(milliseconds * MILLISECOND)
+    return f"{milliseconds}ms" if milliseconds < 1000 else f"{milliseconds / 1000:g}s"

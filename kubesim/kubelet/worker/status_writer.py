@@ -1,0 +1,96 @@
+"""Status updates and the final delete of a Pod. Upstream: pkg/kubelet/status/status_manager.go."""
+
+from typing import Any
+
+from kubesim.api.errors import ApiError
+from kubesim.apiserver.requests import NO_OPTIONS, Request, get
+from kubesim.kernel.time import SECOND
+from kubesim.kubelet.pod_state import (
+    Call,
+)
+from kubesim.kubelet.status import render
+from kubesim.kubelet.worker.context import PodContext
+from kubesim.types import Object
+
+WRITE_RETRY_NS = SECOND
+
+
+class StatusWriter(PodContext):
+    """Sends at most one update per instant and one at a time; after a conflict it gets the Pod and sends again."""
+
+    __slots__ = ()
+
+    def write(self) -> None:
+        """Report the status, unless a report is under way: then its answer asks again."""
+        self.queued = False
+        state, node = self.state, self.node
+        if self.in_flight or not state.dirty or not node.connected:
+            return
+        status = render(state, self.pod, node.host, node.kernel.now_ns)
+        self.in_flight = True
+        body = {**self.pod, "status": status}
+        request = Request("update", "pods", self.namespace, self.name, body, "status", NO_OPTIONS, node.user)
+        node.link.send(request, self._written)
+
+    def _written(self, outcome: Any) -> None:
+        self.in_flight = False
+        if isinstance(outcome, ApiError):
+            self._write_failed(outcome)
+            return
+        self.pod = outcome
+        if self.state.dirty:
+            self.queue_status()
+        elif self.wants_delete:
+            self._send_delete()
+
+    def _write_failed(self, error: ApiError) -> None:
+        if error.reason == "NotFound" or self.state.gone:
+            self.state.dirty = False
+            return
+        if error.code in (400, 422):
+            raise AssertionError(f"the apiserver refuses the status of Pod {self.namespace}/{self.name}: {error}")
+        self.state.dirty = True
+        if error.reason == "Conflict":
+            self.in_flight = True
+            request = get("pods", self.namespace, self.name)
+            request.user = self.node.user
+            self.node.link.send(request, self._read_again)
+        else:
+            self.node.kernel.after(WRITE_RETRY_NS, self.queue_status)
+
+    def _read_again(self, outcome: Any) -> None:
+        self.in_flight = False
+        if isinstance(outcome, ApiError):
+            if outcome.reason != "NotFound":
+                self.node.kernel.after(WRITE_RETRY_NS, self.queue_status)
+        elif outcome["metadata"]["uid"] == self.api_uid:
+            if int(outcome["metadata"]["resourceVersion"]) > int(self.pod["metadata"]["resourceVersion"]):
+                self.observe(outcome)
+            self.queue_status()
+
+    def _reconcile(self, new: Object) -> None:
+        """Somebody else wrote the status: what is the kubelet's to say is said again (needsReconcile in status_manager.go)."""
+        own = self.state.conditions
+        if own is None or self.state.rejected:
+            return
+        shown = {condition["type"]: condition["status"] for condition in (new.get("status") or {}).get("conditions") or ()}
+        if any(shown.get(condition["type"]) != condition["status"] for condition in own):
+            self.state.dirty = True
+
+    def _delete(self, call: Call) -> None:
+        self.wants_delete = True
+        if not self.state.dirty and not self.in_flight:
+            self._send_delete()
+
+    def _send_delete(self) -> None:
+        if not self.node.connected:
+            return
+        options = {"gracePeriodSeconds": 0, "preconditions": {"uid": self.uid}}
+        self.node.link.send(Request("delete", "pods", self.namespace, self.name, None, "", options, self.node.user))
+
+    def reconnect(self) -> None:
+        """The apiserver can be reached again: say what was held back."""
+        if self.state.dirty:
+            self.queue_status()
+        elif self.wants_delete:
+            self._send_delete()
