@@ -1,0 +1,99 @@
+"""What the results keep of a Pod: its requests, where it ran, why it waited and why it ended."""
+
+import re
+from collections.abc import Mapping
+from functools import lru_cache
+from typing import NamedTuple
+
+from kubesim.api.gpus import GPU, SHARE_RESOURCE, WHOLE, devices_of, share_of
+from kubesim.api.resources import PODS, pod_requests
+from kubesim.types import Object
+
+FINISHED = ("Succeeded", "Failed")
+PREEMPTED = "PreemptionByScheduler"
+_NO_NODE = re.compile(r"0/\d+ nodes are available: (.*?)\.(?: |$)", re.DOTALL)
+
+
+class PodOutcome(NamedTuple):
+    """A Pod without its times. docs/reference/results.md describes the fields that are columns."""
+
+    namespace: str
+    name: str
+    owner: str
+    node: str
+    priority: int
+    phase: str
+    reason: str
+    wait_reason: str
+    amounts: Mapping[str, int]
+    shared_gpu: int | None  # the index of the GPU that it has a share of
+    is_daemon: bool  # a DaemonSet's or static Pod, which does not make its node "in use"
+    is_batch: bool  # it is meant to finish
+    finished: bool  # it ended by itself
+
+
+def amounts(resources: Mapping[str, int], gpu_share: int = 0) -> dict[str, int]:
+    """Return the non-zero requests or capacities, with whole and shared GPUs as one resource "gpu", in thousandths."""
+    merged = {**resources, "gpu": resources.get(GPU, 0) * WHOLE + gpu_share}
+    return {name: amount for name, amount in merged.items() if amount and name not in (GPU, SHARE_RESOURCE)}
+
+
+def pod_amounts(pod: Object) -> dict[str, int]:
+    """Return what a Pod takes from its node, a Pod slot included."""
+    return {**amounts(pod_requests(pod["spec"]), share_of(pod["metadata"].get("labels") or {})), PODS: 1}
+
+
+def outcome_of(pod: Object, unbound_status: Object | None, ended: bool) -> PodOutcome:
+    """Summarise a Pod. ``unbound_status`` is its last status before it was bound."""
+    metadata, spec, status = pod["metadata"], pod["spec"], pod.get("status") or {}
+    owner = next((f"{each['kind']}/{each['name']}" for each in metadata.get("ownerReferences") or () if each.get("controller")), "")
+    scheduled = _condition(unbound_status or {}, "PodScheduled", "False")
+    interruption = _interruption(metadata, status) if ended else ""
+    return PodOutcome(
+        namespace=metadata["namespace"],
+        name=metadata["name"],
+        owner=owner,
+        node=spec.get("nodeName", ""),
+        priority=spec.get("priority", 0),
+        phase=status.get("phase", "Pending"),
+        reason=(interruption or _exit_reason(status)) if ended else _unready_reason(spec, status),
+        wait_reason=_cause(scheduled.get("message") or scheduled.get("reason", "")),
+        amounts=pod_amounts(pod),
+        shared_gpu=next(iter(devices_of(pod)), None) if share_of(metadata.get("labels") or {}) else None,
+        is_daemon=owner.startswith(("DaemonSet/", "Node/")),
+        is_batch=spec.get("restartPolicy", "Always") != "Always",
+        finished=ended and not interruption,
+    )
+
+
+@lru_cache(maxsize=1024)
+def _cause(message: str) -> str:
+    """The scheduler's message without its node counts, so that equal causes are equal strings."""
+    found = _NO_NODE.match(message)
+    return "; ".join(sorted(filter(None, re.split(r"(?:^|, )\d+ ", found[1])))) if found else message
+
+
+def _condition(status: Object, kind: str, value: str) -> Object:
+    return next((each for each in status.get("conditions") or () if each["type"] == kind and each["status"] == value), {})
+
+
+def _interruption(metadata: Object, status: Object) -> str:
+    deleted = "deletionTimestamp" in metadata or status.get("phase") not in FINISHED
+    return _condition(status, "DisruptionTarget", "True").get("reason") or ("Deleted" if deleted else "")
+
+
+def _container_reasons(status: Object, state: str) -> list[str]:
+    containers = (*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ()))
+    return [reason for each in containers if (reason := ((each.get("state") or {}).get(state) or {}).get("reason"))]
+
+
+def _exit_reason(status: Object) -> str:
+    if status["phase"] == "Succeeded":
+        return "Completed"
+    return status.get("reason") or next((each for each in _container_reasons(status, "terminated") if each != "Completed"), "Error")
+
+
+def _unready_reason(spec: Object, status: Object) -> str:
+    if not spec.get("nodeName"):
+        return _condition(status, "PodScheduled", "False").get("reason") or "NotScheduled"
+    return "" if _condition(status, "Ready", "True") else next(iter(_container_reasons(status, "waiting")), "NotReady")

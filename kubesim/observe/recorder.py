@@ -1,0 +1,122 @@
+"""Record the life of every Pod and node from the apiserver's audit hook, for ``Cluster.results()``.
+
+The hook notes times and keeps a reference to the stored object. Everything else is derived once, when the Pod ends or the results
+are read. The recorder sends no request and schedules no event, so it cannot change a run.
+"""
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+from kubesim._core.support.tally import Follower
+from kubesim.apiserver.requests import Request
+from kubesim.observe.pod_outcome import FINISHED, PodOutcome, outcome_of
+from kubesim.observe.summary import condition_is_true
+from kubesim.types import Object
+
+
+@dataclass(slots=True)
+class PodRecord:
+    """One Pod. ``state`` is the stored object while the Pod lives, and the much smaller outcome afterwards."""
+
+    state: Any
+    created_ns: int
+    initial: bool = False  # bound before recording began
+    bound_ns: int | None = None
+    ready_ns: int | None = None
+    ended_ns: int | None = None
+    unbound_status: Object | None = None  # the last status without a node: it says why the Pod waited
+    resizes: tuple[tuple[int, Object], ...] = ()  # (time, the Pod until then)
+
+    def outcome(self) -> PodOutcome:
+        """Return what is known about the Pod now."""
+        return self.state if self.ended_ns is not None else outcome_of(self.state, self.unbound_status, ended=False)
+
+
+class NodeState(NamedTuple):
+    """A node from ``time_ns`` on; ``node`` is None once it is removed."""
+
+    time_ns: int
+    node: Object | None
+    ready: bool
+
+
+def is_removal(obj: Object, revision: int) -> bool:
+    """Whether an audited write removed the object from the store: then it keeps the version of the write before."""
+    return obj["metadata"]["resourceVersion"] != str(revision)
+
+
+class Recorder(Follower):
+    """An audit function that keeps a record per Pod (by uid, in order of creation) and the states of each node (by name)."""
+
+    def __init__(self, start_ns: int, objects: Callable[[str], Iterable[Object]]) -> None:
+        self.start_ns = start_ns
+        self.pods: dict[str, PodRecord] = {}
+        self.nodes: dict[str, list[NodeState]] = {}
+        self.on_pod_end: list[Callable[[PodOutcome], None]] = []
+        self._objects = objects
+        self.resync(start_ns)
+        for record in self.pods.values():
+            record.initial = record.bound_ns is not None or record.ended_ns is not None
+
+    def resync(self, now_ns: int) -> None:
+        """Catch up with the store: with objects older than the recorder, and writes whose apiserver crashed before auditing them."""
+        for node in self._objects("nodes"):
+            self._node_written(now_ns, node)
+        stored = {pod["metadata"]["uid"]: pod for pod in self._objects("pods")}
+        for pod in stored.values():
+            self._pod_written(now_ns, pod)
+        for uid, record in self.pods.items():
+            if record.ended_ns is None and uid not in stored:
+                self._end(now_ns, record)
+
+    def wrote(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
+        """Record one write."""
+        resource = request.resource
+        if resource == "pods":
+            self._pod_written(time_ns, obj, is_removal(obj, revision), request.subresource == "resize")
+        elif resource == "nodes" and is_removal(obj, revision):
+            self.nodes.get(obj["metadata"]["name"], []).append(NodeState(time_ns, None, False))
+        elif resource == "nodes":
+            self._node_written(time_ns, obj)
+
+    def filed(self, time_ns: int, what: Any, sheet: Any, revision: int) -> None:
+        """Ignore Events."""
+
+    def _pod_written(self, time_ns: int, pod: Object, removed: bool = False, resized: bool = False) -> None:
+        uid, status = pod["metadata"]["uid"], pod.get("status") or {}
+        record = self.pods.get(uid)
+        if record is None:
+            record = self.pods[uid] = PodRecord(pod, time_ns)
+        elif record.ended_ns is not None:
+            return
+        if record.bound_ns is not None:
+            if resized:
+                record.resizes += ((time_ns, record.state),)
+        elif pod["spec"].get("nodeName"):
+            record.bound_ns = time_ns
+        elif "conditions" in status:
+            record.unbound_status = status
+        record.state = pod
+        phase = status.get("phase")
+        if removed or phase in FINISHED:
+            self._end(time_ns, record)
+        elif phase == "Running" and record.ready_ns is None and condition_is_true(pod, "Ready"):
+            record.ready_ns = time_ns
+
+    def _end(self, time_ns: int, record: PodRecord) -> None:
+        record.state = outcome_of(record.state, record.unbound_status, ended=True)
+        record.ended_ns, record.unbound_status = time_ns, None
+        for listener in self.on_pod_end:
+            listener(record.state)
+
+    def _node_written(self, time_ns: int, node: Object) -> None:
+        states = self.nodes.setdefault(node["metadata"]["name"], [])
+        ready = condition_is_true(node, "Ready")
+        if not states or states[-1].node is None or states[-1].ready != ready or _traits(states[-1].node) != _traits(node):
+            states.append(NodeState(time_ns, node, ready))
+
+
+def _traits(node: Object) -> tuple[Any, ...]:
+    metadata = node["metadata"]
+    return (node.get("status") or {}).get("allocatable"), metadata.get("labels"), metadata.get("annotations")

@@ -1,0 +1,6 @@
+"""Reports: an answer, figures, charts and tables, as one self-contained HTML file or as Markdown."""
+
+from kubesim.report.charts import Chart
+from kubesim.report.document import Cell, Report, Section
+
+__all__ = ["Cell", "Chart", "Report", "Section"]

@@ -1,0 +1,78 @@
+"""Charts as plotly.js figures. Their size does not grow with the length of a run."""
+
+from collections.abc import Mapping, Sequence
+from html import escape
+from itertools import pairwise
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from kubesim.report.units import time_unit
+
+BUCKETS = 400
+SPANS_MAX = 100
+SPAN_LABELS_MAX = 8
+Line = Sequence[Sequence[float]]  # times in seconds, and the value from each time on
+Span = tuple[str, float, float]  # label, start and end in seconds
+
+
+class Chart(NamedTuple):
+    """A titled plotly.js figure. A ``wide`` chart takes a whole row of the page."""
+
+    title: str
+    data: list[dict[str, Any]]
+    layout: dict[str, Any]
+    wide: bool = False
+
+
+def label(text: str) -> str:
+    """Escape text for plotly.js, which interprets some HTML tags in every string."""
+    return escape(text, quote=False)
+
+
+def thin(times: Any, values: Any) -> Line:
+    """Reduce a step function to the lowest, highest and last point of each time bucket, so that no peak is lost."""
+    times, values = np.asarray(times, float), np.asarray(values, float)
+    keep = {0, len(times) - 1}
+    edges = np.unique(np.searchsorted(times, np.linspace(times[0], times[-1], BUCKETS + 1))).tolist()
+    for start, stop in pairwise(edges):
+        keep |= {start + int(values[start:stop].argmin()), start + int(values[start:stop].argmax()), stop - 1}
+    rows = sorted(keep)
+    return [times[rows].round(4).tolist(), values[rows].round(3).tolist()]
+
+
+def time_chart(title: str, lines: Mapping[str, Line], suffix: str = "", spans: Sequence[Span] = ()) -> Chart:
+    """Step lines over virtual time, with ``spans`` shaded."""
+    end = max((times[-1] for times, _ in lines.values()), default=0)
+    unit, length = time_unit(end)
+    data = [
+        {"name": label(name), "x": [round(time / length, 5) for time in times], "y": values, "mode": "lines", "line": {"shape": "hv"}}
+        for name, (times, values) in lines.items()
+    ]
+    layout = {
+        "xaxis": {"ticksuffix": f" {unit}", "hoverformat": ",.4~r", "range": [-0.01 * end / length, end / length or 1]},
+        "yaxis": {"ticksuffix": suffix, "rangemode": "tozero"},
+        "hovermode": "x unified",
+        **_marks([(name, start / length, stop / length) for name, start, stop in spans[:SPANS_MAX]], end / length),
+    }
+    return Chart(title, data, layout)
+
+
+def _marks(spans: Sequence[Span], end: float) -> dict[str, Any]:
+    band = {"type": "rect", "yref": "paper", "y0": 0, "y1": 1, "layer": "below", "fillcolor": "rgba(200,50,60,.06)"}
+    edge = {"width": 1, "color": "rgba(200,50,60,.3)"}
+    note = {"yref": "paper", "showarrow": False, "bgcolor": "rgba(255,255,255,.8)", "font": {"size": 11, "color": "#b3261e"}}
+    return {
+        "shapes": [{**band, "x0": start, "x1": stop, "line": edge} for _, start, stop in spans],
+        "annotations": [
+            {**note, "text": label(name), "x": start, "y": 0.1 + 0.1 * (index % 3), "xanchor": "left" if start < 0.85 * end else "right"}
+            for index, (name, start, _) in enumerate(spans[:SPAN_LABELS_MAX])
+        ],
+    }
+
+
+def bar_chart(title: str, categories: Sequence[str], groups: Mapping[str, Sequence[float]]) -> Chart:
+    """One bar per category and group."""
+    names = [label(category) for category in categories]
+    data = [{"type": "bar", "name": label(name), "x": names, "y": list(values)} for name, values in groups.items()]
+    return Chart(title, data, {"xaxis": {"type": "category"}, "hovermode": "x unified"})

@@ -1,0 +1,68 @@
+"""The content of a report, independent of its format."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from html import escape
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from kubesim.report.charts import Chart
+
+FORMATS = ("html", "md")
+
+
+class Cell(NamedTuple):
+    """A table cell with a second line, whose ``verdict`` ("good", "bad" or "") sets its colour."""
+
+    text: str
+    note: str = ""
+    verdict: str = ""
+
+
+@dataclass(frozen=True)
+class Section:
+    """A heading with an optional paragraph, charts and table. A ``collapsed`` section opens on a click."""
+
+    heading: str
+    columns: Sequence[str] = ()
+    rows: Sequence[Sequence[Any]] = ()
+    text: str = ""
+    charts: Sequence[Chart] = ()
+    collapsed: bool = False
+
+
+@dataclass(frozen=True)
+class Report:
+    """A report. Every string is plain text and is escaped on output.
+
+    Attributes:
+        title: What was run.
+        answer: The result in a sentence or two; it comes first.
+        verdict: "good", "bad" or "", for the colour beside the answer.
+        figures: The headline figures, as (label, value).
+        sections: The evidence.
+        warnings: What limits the answer.
+    """
+
+    title: str
+    answer: str
+    verdict: str = ""
+    figures: Sequence[tuple[str, str]] = ()
+    sections: Sequence[Section] = ()
+    warnings: Sequence[str] = ()
+
+    def render(self, form: str = "html") -> str:
+        """Return the report as "html", or as "md" (Markdown, without charts)."""
+        from kubesim.report.rendering import render
+
+        if form not in FORMATS:
+            raise ValueError(f"the form of a report is {form!r}; expected {' or '.join(FORMATS)}")
+        return render(f"report.{form}", report=self)
+
+    def write(self, path: str | Path) -> None:
+        """Write the report to a file whose name ends in .html or .md."""
+        Path(path).write_text(self.render(Path(path).suffix[1:]), encoding="utf-8")
+
+    def _repr_html_(self) -> str:
+        style = "width:100%;height:720px;border:0"
+        return f'<iframe sandbox="allow-scripts" title="{escape(self.title)}" style="{style}" srcdoc="{escape(self.render())}"></iframe>'

@@ -1,0 +1,74 @@
+"""A heat map with one tile per node, in blocks: a column per zone and a row per pool."""
+
+from collections import Counter, defaultdict
+from collections.abc import Mapping, Sequence
+from itertools import accumulate
+from math import ceil, sqrt
+from typing import Any
+
+from kubesim.report.charts import Chart, label
+
+TILES_MAX = 10_000  # a larger cluster shows every n-th node of each block
+ZONES_MAX, POOLS_MAX = 6, 12
+WIDTH_PX, LABEL_PX = 960, 16
+COLOURS = [[0, "#e6ebf2"], [0.001, "#d6e6f7"], [0.5, "#5b9bdc"], [1, "#0b2f6b"]]
+Blocks = dict[tuple[str, str], list[int]]  # (zone, pool) -> node indices
+
+
+def heat_map(
+    title: str, names: Sequence[str], zones: Sequence[str], pools: Sequence[str], views: Mapping[str, Sequence[float | None]]
+) -> Chart:
+    """Draw the nodes. Each of ``views`` has a fraction per node; a menu chooses among them, and the first orders the tiles."""
+    first = next(iter(views.values()))
+    keys = list(zip(_largest(zones, ZONES_MAX), _largest(pools, POOLS_MAX)))
+    blocks: Blocks = defaultdict(list)
+    for node in sorted(range(len(names)), key=lambda node: -(first[node] or 0)):
+        blocks[keys[node]].append(node)
+    stride = ceil(len(names) / TILES_MAX)
+    grid, layout = _arrange({key: nodes[::stride] for key, nodes in blocks.items()})
+    layers = [[[None if node is None else round(100 * (view[node] or 0), 1) for node in row] for row in grid] for view in views.values()]
+    gap = 3 if len(names) < 300 else 1
+    trace = {
+        "type": "heatmap", "z": layers[0], "zmin": 0, "zmax": 100, "colorscale": COLOURS, "xgap": gap, "ygap": gap,
+        "text": [["" if node is None else label(names[node]) for node in row] for row in grid],
+        "hovertemplate": "%{text}: %{z} %<extra></extra>", "hoverongaps": False, "texttemplate": "%{z:.0f}" if len(names) <= 60 else "",
+        "colorbar": {"ticksuffix": " %", "thickness": 10, "outlinewidth": 0, "dtick": 50},
+    }  # fmt: skip
+    buttons = [{"label": label(name), "method": "restyle", "args": [{"z": [layer]}]} for name, layer in zip(views, layers)]
+    menu = {"type": "buttons", "direction": "right", "x": 0, "xanchor": "left", "y": 0, "yanchor": "top", "pad": {"t": 12}}
+    layout["updatemenus"] = [{**menu, "buttons": buttons, "bordercolor": "#d9dee6"}]
+    return Chart(title if stride == 1 else f"{title} (one node in {stride})", [trace], layout, wide=True)
+
+
+def _largest(groups: Sequence[str], count_max: int) -> list[str]:
+    kept = dict(Counter(groups).most_common(count_max))
+    return [group if group in kept else "others" for group in groups]
+
+
+def _arrange(blocks: Blocks) -> tuple[list[list[int | None]], dict[str, Any]]:
+    """Return the node of each tile (None between blocks), and the axes that name the blocks."""
+    zones, pools = (sorted(set(part)) for part in zip(*blocks))
+    largest = [max(len(blocks.get((zone, pool), ())) for zone in zones) for pool in pools]
+    across = max(20, sqrt(4 * sum(largest) * len(zones)))  # about four times as wide as high
+    width = min(ceil(across / len(zones)), max(largest))
+    tile_px = min(WIDTH_PX / (len(zones) * (width + 1)), 44)
+    heights = [ceil(count / width) for count in largest]
+    tops = [0, *accumulate(max(height + 1, ceil(LABEL_PX / tile_px)) for height in heights)]
+    grid: list[list[int | None]] = [[None] * (len(zones) * (width + 1) - 1) for _ in range(tops[-1] - 1)]
+    for (zone, pool), nodes in blocks.items():
+        top, left = tops[pools.index(pool)], zones.index(zone) * (width + 1)
+        for place, node in enumerate(nodes):
+            grid[top + place // width][left + place % width] = node
+    layout = {
+        "xaxis": {**_axis(zones, [index * (width + 1) + (width - 1) / 2 for index in range(len(zones))]), "side": "top"},
+        "yaxis": {**_axis(pools, [top + (height - 1) / 2 for top, height in zip(tops, heights)]), "autorange": "reversed"},
+        "height": round(max(len(grid) * tile_px, 70)) + 90,
+        "margin": {"b": 60},
+        "showlegend": False,
+    }
+    return grid, layout
+
+
+def _axis(names: Sequence[str], centres: Sequence[float]) -> dict[str, Any]:
+    ticks = {"tickvals": centres, "ticktext": [label(name) for name in names], "ticks": ""}
+    return {**ticks, "showgrid": False, "showline": False, "zeroline": False, "fixedrange": True}

@@ -1,0 +1,60 @@
+"""The Jinja environment of the report templates."""
+
+import base64
+import gzip
+import re
+from collections.abc import Sequence
+from functools import cache
+from importlib.resources import files
+from typing import Any
+
+import jinja2
+
+from kubesim.report.units import number
+from kubesim.version import VERSION
+
+ROWS_MAX = 200  # per HTML table
+CELL_LENGTH_MAX = 600
+_FIGURE = re.compile(r"[-+−]?[\d,.]+( ?[%a-zA-Z]{1,3})?|–|")
+
+
+def render(template: str, **values: Any) -> str:
+    """Fill a template of the ``templates`` folder."""
+    return _environment().get_template(template).render(**values)
+
+
+@cache
+def _environment() -> jinja2.Environment:
+    environment = jinja2.Environment(
+        loader=jinja2.PackageLoader("kubesim.report"),
+        autoescape=jinja2.select_autoescape(["html"]),
+        undefined=jinja2.StrictUndefined,
+        trim_blocks=True,
+        lstrip_blocks=True,
+    )
+    environment.policies["json.dumps_kwargs"] = {"separators": (",", ":"), "allow_nan": False}
+    environment.filters.update(text=_text, markdown=_markdown, alignments=_alignments)
+    environment.globals.update(chart_library=_chart_library, version=VERSION, rows_max=ROWS_MAX, cell_length_max=CELL_LENGTH_MAX)
+    return environment
+
+
+@cache
+def _chart_library() -> str:
+    """plotly.js from the plotly package, gzipped and in base64: 2 MB in place of 5."""
+    script = (files("plotly") / "package_data" / "plotly.min.js").read_bytes()
+    return base64.b64encode(gzip.compress(script, compresslevel=4, mtime=0)).decode()
+
+
+def _text(value: Any) -> str:
+    if isinstance(value, bool):
+        return "yes" if value else "no"
+    return number(value) if value is None or isinstance(value, int | float) else str(getattr(value, "text", value))
+
+
+def _markdown(value: Any) -> str:
+    return re.sub(r"[\\`*_\[\]<>|&~$#]", r"\\\g<0>", " ".join(_text(value).split()))
+
+
+def _alignments(rows: Sequence[Sequence[Any]]) -> list[str]:
+    """The CSS class of each column: figures are right-aligned."""
+    return ["figure" if all(_FIGURE.fullmatch(_text(cell)) for cell in column) else "words" for column in zip(*rows)]

@@ -1,0 +1,35 @@
+"""Format numbers for reading. A missing value is a dash."""
+
+MISSING = "–"
+_TIME_UNITS = (("d", 86400.0), ("h", 3600.0), ("min", 60.0))
+
+
+def time_unit(seconds: float) -> tuple[str, float]:
+    """Return the unit that suits a duration, and its length in seconds."""
+    small = ("ms", 0.001) if 0 < abs(seconds) < 1 else ("s", 1.0)
+    return next((unit for unit in _TIME_UNITS if abs(seconds) >= 3 * unit[1]), small)
+
+
+def number(value: float | None) -> str:
+    """Return three significant digits, or the whole number from 100 on."""
+    if value is None:
+        return MISSING
+    return f"{value:,.0f}" if abs(value) >= 100 else f"{value:.3g}"
+
+
+def duration(seconds: float | None) -> str:
+    """Return a duration such as "12 ms" or "3.5 h"."""
+    if seconds is None:
+        return MISSING
+    name, length = time_unit(seconds)
+    return f"{number(seconds / length)} {name}"
+
+
+def percent(fraction: float | None) -> str:
+    """Return a fraction as a percentage."""
+    return MISSING if fraction is None else f"{number(round(100 * fraction, 4))} %"
+
+
+def counted(count: int, noun: str) -> str:
+    """Return "1 Pod" or "1,200 Pods"."""
+    return f"{count:,} {noun}{'' if count == 1 else 's'}"

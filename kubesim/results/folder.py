@@ -1,0 +1,60 @@
+"""An output folder. Its manifest says what it holds and in which format version, and protects it from other studies."""
+
+import json
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from kubesim.results.table import Table, require
+from kubesim.version import VERSION
+
+MANIFEST = "kubesim.json"
+FORMAT_VERSION = 1
+TABLE_FORMATS = ("csv", "parquet")
+
+
+def check_unused(folder: Path) -> None:
+    """Raise ValueError unless ``folder`` is empty or can be created."""
+    existing = next(path for path in (folder, *folder.resolve().parents) if path.exists())
+    if not existing.is_dir():
+        raise ValueError(f"{existing} is a file; expected a new or empty folder")
+    if existing == folder and any(folder.iterdir()):
+        content = "the results of another run or study" if (folder / MANIFEST).exists() else "other files"
+        raise ValueError(f"{folder} holds {content}; expected a new or empty folder")
+
+
+def check_format(table_format: str) -> None:
+    """Raise ValueError for an unknown table format, and ImportError if its library is missing."""
+    if table_format not in TABLE_FORMATS:
+        raise ValueError(f"the table format is {table_format!r}; expected {' or '.join(TABLE_FORMATS)}")
+    if table_format == "parquet":
+        require("pyarrow", "tables")
+
+
+def create(folder: Path, kind: str, **fields: Any) -> None:
+    """Claim an unused folder by writing its manifest."""
+    check_unused(folder)
+    text = json.dumps({"kind": kind, "format_version": FORMAT_VERSION, "kubesim_version": VERSION, **fields}, indent=2)
+    folder.mkdir(parents=True, exist_ok=True)
+    with (folder / MANIFEST).open("x", encoding="utf-8") as file:
+        file.write(text + "\n")
+
+
+def read_manifest(folder: Path, kind: str) -> dict[str, Any]:
+    """Return the manifest of a folder of this kind. Raises ValueError for any other folder."""
+    try:
+        manifest = json.loads((folder / MANIFEST).read_bytes())
+        found, is_newer = manifest["kind"], manifest["format_version"] > FORMAT_VERSION
+    except (OSError, ValueError, KeyError, TypeError):
+        raise ValueError(f"{folder} has no readable {MANIFEST}; expected the output folder of a {kind}") from None
+    if is_newer:
+        raise ValueError(f"{folder} has format version {manifest['format_version']}; this kubesim reads up to {FORMAT_VERSION}")
+    if found != kind:
+        raise ValueError(f"{folder} holds the results of a {found}, not of a {kind}; expected another folder")
+    return manifest
+
+
+def write_tables(folder: Path, tables: Mapping[str, Table], table_format: str) -> None:
+    """Write each table to a file of its name."""
+    for name, table in tables.items():
+        (table.to_csv if table_format == "csv" else table.to_parquet)(folder / f"{name}.{table_format}")

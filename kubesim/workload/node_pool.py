@@ -1,0 +1,36 @@
+"""The pool and the price of a Node object."""
+
+from math import isfinite
+
+from kubesim.types import Object
+
+POOL_LABEL = "kubesim.dev/pool"
+PRICE_ANNOTATION = "kubesim.dev/price-per-hour"
+POOL_LABELS = (
+    POOL_LABEL,
+    "karpenter.sh/nodepool",
+    "eks.amazonaws.com/nodegroup",
+    "cloud.google.com/gke-nodepool",
+    "kubernetes.azure.com/agentpool",
+    "pool",
+    "node.kubernetes.io/instance-type",
+)
+
+
+def pool_of(node: Object) -> str:
+    """Return the value of the first of ``POOL_LABELS`` that the node has, or ""."""
+    labels = node["metadata"].get("labels") or {}
+    return next((labels[key] for key in POOL_LABELS if key in labels), "")
+
+
+def price_of(node: Object) -> float | None:
+    """Return the node's hourly price, or None. Raises ValueError for one that is not a number."""
+    text = (node["metadata"].get("annotations") or {}).get(PRICE_ANNOTATION)
+    if text is None:
+        return None
+    try:
+        if isfinite(price := float(text)) and price >= 0:
+            return price
+    except ValueError:
+        pass
+    raise ValueError(f"node {node['metadata']['name']}: {PRICE_ANNOTATION} is {text!r}; expected a number such as 0.38")
