@@ -72,9 +72,17 @@ class Skip:
     def __repr__(self) -> str:
         return "SKIP"
 
+    def __reduce__(self) -> str:
+        return "SKIP"  # a plugin that is pickled by value must find the same object in the worker
+
+
+class _Unsignable:
+    def __reduce__(self) -> str:
+        return "UNSIGNABLE"
+
 
 SKIP = Skip()
-UNSIGNABLE = object()  # a signature part of a Pod that must not share anything with others
+UNSIGNABLE = _Unsignable()  # a signature part of a Pod that must not share anything with others
 
 
 class Prepared(NamedTuple):
