@@ -34,6 +34,11 @@ DEFAULT_NODES = 10
 @click.option("--flow", is_flag=True, help="Print the path of one Deployment, step by step; without a MANIFEST, of a small one.")
 @click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 @click.option("--scheduler-config", metavar="FILE", help="A KubeSchedulerConfiguration: profiles, plugins, weights, arguments.")
+@click.option(
+    "--backlog",
+    type=click.Choice(["screened", "upstream"]),
+    help="Skip scheduling retries that are certain to fail, or make and report all of them.  [default: screened]",
+)
 @click.option("--faults", metavar="FILE", help="A FaultScenario: what fails, when and for how long (docs/faults.md).")
 @click.option("--report", metavar="FILE", help="Write a report; the name ends in .html or .md.")
 def run(
@@ -48,6 +53,7 @@ def run(
     flow: bool,
     as_json: bool,
     scheduler_config: str | None,
+    backlog: str | None,
     faults: str | None,
     report: str | None,
 ) -> None:
@@ -79,8 +85,8 @@ def run(
 
     try:
         where: Any = nodes_file if nodes_file is not None else DEFAULT_NODES if nodes is None else nodes
-        masters: dict[str, Any] = {"control_planes": control_planes, "etcd_members": etcd_members}
-        cluster = Cluster(where, seed, timeline_entries_max=0, scheduler_config=scheduler_config, scheduler_door=post_json, **masters)
+        options: dict[str, Any] = {"backlog": backlog, "control_planes": control_planes, "etcd_members": etcd_members}
+        cluster = Cluster(where, seed, timeline_entries_max=0, scheduler_config=scheduler_config, scheduler_door=post_json, **options)
         follower = cluster.follow() if flow else None
         if faults is not None:
             cluster.inject_file(faults)

@@ -1,7 +1,7 @@
 """What a cluster is made of, checked: nodes, seed, latencies. Every error names the field, the value and what was expected."""
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +17,7 @@ from kubesim.kubelet.models.contract import Model
 from kubesim.proxy.modes import all_modes
 from kubesim.scheduler import Plugin, SchedulerConfig
 from kubesim.scheduler.extender import Door, nobody
+from kubesim.scheduler.profile import default_profile
 from kubesim.types import Object
 from kubesim.workload import nodes as node_maker
 
@@ -88,16 +89,20 @@ def configure(
     watch_latency: Duration = MILLISECOND,
     scheduler_config: SchedulerSource | None = None,
     scheduler_plugins: Iterable[type[Plugin]] = (),
+    backlog: str | None = None,
     **rest: Any,
 ) -> ClusterConfig:
     """A ClusterConfig from a number of nodes, ``{"count": 3, "template": …}``, Node objects, or a file of these.
 
     ``scheduler_config`` is a KubeSchedulerConfiguration or a file of one. ``scheduler_plugins`` are plugin classes of one's own: without a
-    configuration they join the default profile, with one they do what it says.
+    configuration they join the default profile, with one they do what it says. ``backlog`` is "screened" (the default: retries that
+    are certain to fail are skipped) or "upstream" (all are made and reported).
     Durations are nanoseconds or texts such as ``"1ms"``. Raises ValueError (a ManifestError for a file) that names the field.
     """
     plugins = tuple(scheduler_plugins)
     scheduler = scheduling.scheduler_config(scheduler_config, plugins)
+    if backlog is not None:
+        scheduler = replace(scheduler or SchedulerConfig((default_profile(plugins),)), backlog=backlog)
     latency_ns = duration_ns("watch_latency", watch_latency)
     return ClusterConfig(tuple(make_nodes(nodes)), seed, latency_ns, scheduler=scheduler, scheduler_plugins=plugins, **rest)
 

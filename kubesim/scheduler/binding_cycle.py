@@ -19,7 +19,7 @@ from kubesim.scheduler.contract import ERROR, UNSCHEDULABLE, Rejection, Until
 from kubesim.scheduler.diagnosis import fit_message, histogram_of
 from kubesim.scheduler.engine import SchedulingEngine
 from kubesim.scheduler.framework import Framework
-from kubesim.scheduler.queue import QueuedPod
+from kubesim.scheduler.queued_pod import QueuedPod
 from kubesim.scheduler.waiting_pods import WaitingPod
 from kubesim.types import Object
 

@@ -3,7 +3,7 @@
 Upstream: pkg/scheduler/backend/queue/nominator.go.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from kubesim.scheduler.pod_facts import PodInfo
 
@@ -11,11 +11,12 @@ from kubesim.scheduler.pod_facts import PodInfo
 class Nominator(dict[str, str]):
     """The node of each promise by the Pod's uid, and the Pods by node name; every operation is O(1) or O(the node's nominations)."""
 
-    __slots__ = ("_by_node", "version")
+    __slots__ = ("_by_node", "listeners", "version")
 
     def __init__(self) -> None:
         self._by_node: dict[str, dict[str, PodInfo]] = {}
         self.version = 0  # moves with every change
+        self.listeners: list[Callable[[PodInfo, str], None]] = []  # called with the Pod and node of each added or removed nomination
 
     def add(self, info: PodInfo, node_name: str) -> None:
         """Promise a node to a Pod, in place of another promise."""
@@ -23,6 +24,8 @@ class Nominator(dict[str, str]):
         self.version += 1
         self[info.uid] = node_name
         self._by_node.setdefault(node_name, {})[info.uid] = info
+        for listener in self.listeners:
+            listener(info, node_name)
 
     def remove(self, uid: str) -> None:
         """Take a promise back; unknown Pods are ignored."""
@@ -30,9 +33,11 @@ class Nominator(dict[str, str]):
         if node_name is not None:
             self.version += 1
             pods = self._by_node[node_name]
-            del pods[uid]
+            info = pods.pop(uid)
             if not pods:
                 del self._by_node[node_name]
+            for listener in self.listeners:
+                listener(info, node_name)
 
     def node_of(self, uid: str) -> str:
         """The node promised to a Pod, or ""."""

@@ -3,12 +3,13 @@
 Upstream: pkg/scheduler/framework/preemption/preemption.go, plugins/defaultpreemption/default_preemption.go.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from kubesim.scheduler.contract import Rejection
 from kubesim.scheduler.objects import Objects
 from kubesim.scheduler.pod_facts import PodInfo
+from kubesim.types import Object
 
 BUDGETS = "poddisruptionbudgets"
 PRIORITY_OFFSET = 2**31  # makes every priority positive, so that fewer victims have the lower sum
@@ -60,6 +61,16 @@ def split_by_budgets(pods: Sequence[PodInfo], objects: Objects) -> tuple[list[Po
                 hurts |= left[key] < 0
         (violating if hurts else others).append(info)
     return violating, others
+
+
+def nominated_node(pod: Object) -> str:
+    """The Pod's ``status.nominatedNodeName``, or ""."""
+    return (pod.get("status") or {}).get("nominatedNodeName") or ""
+
+
+def awaits_victims(pod: PodInfo, on_node: Iterable[PodInfo]) -> bool:
+    """Whether a preempted Pod of lower priority is still terminating on a node; a Pod nominated there does not preempt again."""
+    return any(other.facts.priority < pod.facts.priority and is_terminating_by_preemption(other) for other in on_node)
 
 
 def is_terminating_by_preemption(info: PodInfo) -> bool:

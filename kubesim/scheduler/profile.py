@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from kubesim.scheduler.contract import Plugin
 
 FIRST, SEEDED = "first", "seeded"
+SCREENED, UPSTREAM = "screened", "upstream"
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,6 +82,7 @@ class SchedulerConfig:
     backoff_max_ns: int = 10 * SECOND
     unschedulable_max_ns: int = 5 * MINUTE  # how long a Pod waits for an event before it is tried anyway
     unschedulable_flush_ns: int = 30 * SECOND
+    backlog: str = SCREENED  # SCREENED skips retries that are certain to fail; UPSTREAM makes and reports every one
 
     def __post_init__(self) -> None:
         names = [profile.scheduler_name for profile in self.profiles]
@@ -88,6 +90,8 @@ class SchedulerConfig:
             raise ValueError(f"profiles: one per scheduler name, at least one, got {names}")
         if self.tie_break not in (FIRST, SEEDED):
             raise ValueError(f"tie_break: must be {FIRST!r} or {SEEDED!r}, got {self.tie_break!r}")
+        if self.backlog not in (SCREENED, UPSTREAM):
+            raise ValueError(f"backlog: must be {SCREENED!r} or {UPSTREAM!r}, got {self.backlog!r}")
         if not 0 <= self.percentage <= 100:
             raise ValueError(f"percentage: must be from 0 to 100, got {self.percentage}")
         if self.cycle_ns < 0 or self.batch_max < 1:

@@ -20,6 +20,7 @@ from kubesim.client.informer import ADDED, FIRST_SIGNAL, GONE, InformerFactory, 
 from kubesim.kernel.loop import PRIORITY_NORMAL, PRIORITY_STANDING, Kernel
 from kubesim.kernel.time import format_time
 from kubesim.kernel.wake import Wakeup
+from kubesim.scheduler.backlog import Screen
 from kubesim.scheduler.binding_cycle import BindingCycles
 from kubesim.scheduler.changes import assigned_pod_changes, node_changes, waiting_pod_changes
 from kubesim.scheduler.contract import ASSIGNED_POD_ADD, ASSIGNED_POD_DELETE, NODE_ADD, NODE_DELETE, POD_ADD, ClusterEvent, Plugin
@@ -29,9 +30,10 @@ from kubesim.scheduler.extender import Door, nobody
 from kubesim.scheduler.objects import SIGNATURE_RESOURCES, key_of
 from kubesim.scheduler.pod_facts import PodInfo, is_terminal
 from kubesim.scheduler.preemption import Candidate
-from kubesim.scheduler.profile import SchedulerConfig
-from kubesim.scheduler.queue import GONE as OUT
-from kubesim.scheduler.queue import QueuedPod, SchedulingQueue
+from kubesim.scheduler.profile import SCREENED, SchedulerConfig
+from kubesim.scheduler.queue import SchedulingQueue
+from kubesim.scheduler.queued_pod import GONE as OUT
+from kubesim.scheduler.queued_pod import QueuedPod
 from kubesim.types import Object
 
 EVENT_MESSAGE_BYTES_MAX = 1024
@@ -86,7 +88,9 @@ class Scheduler:
         frameworks = self.engine.frameworks
         hints = {scheduler_name: framework.hints() for scheduler_name, framework in frameworks.items()}
         sort = next(iter(frameworks.values())).queue_sort  # all profiles have the same
-        self.queue = SchedulingQueue(self.config, self._gate, hints, kernel.now_ns, None if sort is None else sort.sort_key)
+        # When a cycle takes time, futile attempts delay other Pods, so none can be skipped.
+        self._screen = Screen(self.engine) if self.config.backlog == SCREENED and not self.config.cycle_ns else None
+        self.queue = SchedulingQueue(self.config, self._gate, hints, kernel.now_ns, None if sort is None else sort.sort_key, self._screen)
         self.engine.gangs.activate = self.queue.activate
         self.bindings = BindingCycles(kernel, link, self.engine, self._bound, self._unbound)
         self.scheduled_count = 0
@@ -171,7 +175,10 @@ class Scheduler:
             self._happened(ASSIGNED_POD_ADD, None, pod)
 
     def _update_bound(self, old: Object, new: Object) -> None:
-        self.engine.cache.update(self.engine.memo.info(new))
+        info = self.engine.memo.info(new)
+        self.engine.cache.update(info)
+        if self._screen is not None:
+            self._screen.pod_changed(info)
         for event in assigned_pod_changes(old, new):
             self._happened(event, old, new)
 
@@ -278,6 +285,8 @@ class Scheduler:
             self.queue.done(info.uid)
         elif decision.node_name:
             self.bindings.begin(queued, decision.node_name)
+            if self._screen is not None:
+                self._screen.pod_changed(info)
         else:
             self._reject(queued, decision)
 

@@ -25,7 +25,7 @@ from kubesim.scheduler.dry_runs import DryRuns, Preemption
 from kubesim.scheduler.extender_preemption import ExtenderFailed, asked, through_extenders
 from kubesim.scheduler.nominator import Nominator
 from kubesim.scheduler.pod_facts import PodInfo
-from kubesim.scheduler.preemption import NO_VICTIMS, is_terminating_by_preemption
+from kubesim.scheduler.preemption import NO_VICTIMS, awaits_victims, nominated_node
 
 NOT_HELPFUL = Rejection(UNRESOLVABLE, ("Preemption is not helpful for scheduling",))
 PERCENTAGE_DEFAULT, ABSOLUTE_DEFAULT = 10, 100
@@ -88,15 +88,14 @@ class DefaultPreemption(Plugin):
         """Why the Pod may not preempt, or ""."""
         if pod.facts.preemption_policy == "Never":
             return "not eligible due to preemptionPolicy=Never."
-        row = self.table.find((pod.obj.get("status") or {}).get("nominatedNodeName") or "")
+        row = self.table.find(nominated_node(pod.obj))
         if row < 0:
             return ""
         rejected = diagnosis.rejection(row)
         if rejected is not None and not rejected[1].is_resolvable:
             return ""
-        for info in self.table.pods[row].values():
-            if info.facts.priority < pod.facts.priority and is_terminating_by_preemption(info):
-                return "not eligible due to a terminating pod on the nominated node."
+        if awaits_victims(pod, self.table.pods[row].values()):
+            return "not eligible due to a terminating pod on the nominated node."
         return ""
 
     def _dry_runs(self, pod: PodInfo, state: Any) -> DryRuns:

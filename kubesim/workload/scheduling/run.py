@@ -12,7 +12,8 @@ from typing import Any
 from kubesim.kernel.rng import Stream
 from kubesim.scheduler import Decision, SchedulerConfig, SchedulingEngine
 from kubesim.scheduler.pod_facts import PodInfo
-from kubesim.scheduler.queue import QueuedPod, SchedulingQueue
+from kubesim.scheduler.queue import SchedulingQueue
+from kubesim.scheduler.queued_pod import QueuedPod
 from kubesim.types import Object
 from kubesim.workload.nodes import from_template
 from kubesim.workload.scheduling.cases import Case, Workload

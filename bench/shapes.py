@@ -1,0 +1,98 @@
+"""Seeded inputs shaped like real clusters: nodes of mixed sizes, Pods that all differ, small applications, queued Jobs."""
+
+import json
+from collections.abc import Collection
+from random import Random
+from typing import Any
+
+Object = dict[str, Any]  # not imported: the baseline interpreter runs this file too
+ZONE, HOST, GPU = "topology.kubernetes.io/zone", "kubernetes.io/hostname", "nvidia.com/gpu"
+REQUIRED, PREFERRED = "requiredDuringSchedulingIgnoredDuringExecution", "preferredDuringSchedulingIgnoredDuringExecution"
+PRIORITIES = {"low": 10, "normal": 100, "high": 1000}
+ON_SPOT = {"nodeSelector": {"pool": "spot"}, "tolerations": [{"key": "spot", "operator": "Exists"}]}
+
+
+def unshared(value: Any) -> Any:
+    """A copy in which no two objects share a dict, as when they are read from a file."""
+    return json.loads(json.dumps(value))
+
+
+def nodes(count: int, rng: Random) -> list[Object]:
+    """Nodes of 8 to 64 cores in three zones; every fifth is a tainted spot node, every fourth has eight GPUs."""
+    found = []
+    for number in range(count):
+        name, cores, is_spot = f"node-{number:05}", rng.choice([8, 16, 32, 64]), number % 5 == 0
+        size = {"cpu": f"{cores * 1000 - rng.randrange(80, 160)}m", "memory": f"{cores * rng.choice([2, 4, 8])}Gi", "pods": "110"}
+        size |= {GPU: "8"} if number % 4 == 1 else {}
+        labels = {HOST: name, ZONE: f"zone-{number % 3}", "pool": "spot" if is_spot else "general"}
+        spec = {"taints": [{"key": "spot", "effect": "NoSchedule"}]} if is_spot else {}
+        status = {"capacity": size, "allocatable": size}
+        found.append({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name, "labels": labels}, "spec": spec, "status": status})
+    return found
+
+
+def template(app: str, rng: Random, cpu_millicores: tuple[int, int] = (50, 1000)) -> Object:
+    """A Pod template with requests of its own."""
+    requests = {"cpu": f"{rng.randrange(*cpu_millicores)}m", "memory": f"{rng.randrange(64, 2048)}Mi"}
+    container = {"name": "main", "image": f"example.com/app-{rng.randrange(200)}:1", "resources": {"requests": requests}}
+    return {"metadata": {"labels": {"app": app}}, "spec": {"containers": [container]}}
+
+
+def applications(count: int, rng: Random) -> list[tuple[Object, int]]:
+    """(template, replicas) of small applications: half spread over zones, half with anti-affinity, a fifth on spot nodes."""
+    found = []
+    for number in range(count):
+        app = template(f"app-{number}", rng)
+        labels = app["metadata"]["labels"]
+        for share, more in ((0.5, _spread(labels)), (0.5, _apart(labels, is_required=rng.random() < 0.5)), (0.2, ON_SPOT)):
+            app["spec"] |= more if rng.random() < share else {}
+        found.append((app, rng.choice([1, 1, 2, 2, 3, 3, 5, 8])))
+    return found
+
+
+def _spread(labels: Object) -> Object:
+    constraint = {"maxSkew": 1, "topologyKey": ZONE, "whenUnsatisfiable": "DoNotSchedule", "labelSelector": {"matchLabels": labels}}
+    return {"topologySpreadConstraints": [constraint]}
+
+
+def _apart(labels: Object, is_required: bool = True) -> Object:
+    term = {"topologyKey": HOST, "labelSelector": {"matchLabels": labels}}
+    return {"affinity": {"podAntiAffinity": {REQUIRED: [term]} if is_required else {PREFERRED: [{"weight": 100, "podAffinityTerm": term}]}}}
+
+
+def pod(name: str, of: Object) -> Object:
+    """A bare Pod of a template."""
+    return {"apiVersion": "v1", "kind": "Pod", "metadata": {**of["metadata"], "name": name, "namespace": "default"}, "spec": of["spec"]}
+
+
+def deployment(of: Object, replicas: int) -> Object:
+    """A Deployment of a template."""
+    labels = of["metadata"]["labels"]
+    spec = {"replicas": replicas, "selector": {"matchLabels": labels}, "template": of}
+    return {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": labels["app"]}, "spec": spec}
+
+
+def priority_classes() -> list[Object]:
+    """The classes that ``job`` names."""
+    kind = {"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass"}
+    return [kind | {"metadata": {"name": name}, "value": value} for name, value in PRIORITIES.items()]
+
+
+def job(name: str, rng: Random, features: Collection[str] = ()) -> Object:
+    """A Job of 2 to 7 cores and 1 to 15 minutes. ``features``: "priorities", "gpus", "selectors", "anti-affinity", "spread"."""
+    of = template(name, rng, (2000, 7000))
+    spec, team = of["spec"], {"team": rng.choice("abc")}
+    behaviour = {"kubesim.dev/run-for": f"{rng.randrange(60, 900)}s", "kubesim.dev/stop-exit-code": "143"}
+    of["metadata"] = {"labels": {"app": name, **team}, "annotations": behaviour}
+    spec["restartPolicy"] = "Never"
+    if "priorities" in features:
+        spec["priorityClassName"] = rng.choice(list(PRIORITIES))
+    if "gpus" in features and rng.random() < 0.3:
+        spec["containers"][0]["resources"]["limits"] = {GPU: rng.choice("1124")}
+    elif "selectors" in features:
+        spec |= rng.choice([{}, {}, ON_SPOT, {"nodeSelector": {ZONE: f"zone-{rng.randrange(3)}"}}])
+    if "anti-affinity" in features and team["team"] == "a":
+        spec |= _apart(team)
+    if "spread" in features and team["team"] == "b":
+        spec |= _spread(team)
+    return {"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": name}, "spec": {"backoffLimit": 1000, "template": of}}

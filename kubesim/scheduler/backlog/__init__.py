@@ -1,0 +1,5 @@
+"""The backlog screen: proves cheaply that retrying an unschedulable Pod would fail, so that the queue can skip the attempt."""
+
+from kubesim.scheduler.backlog.screen import Screen
+
+__all__ = ["Screen"]

@@ -1,0 +1,163 @@
+"""Classes of waiting Pods: Pods that differ at most in their requests share one mask of the nodes that could take them.
+
+A mask may leave open a row that the filters would reject, never the reverse. A row that opens is marked as changed.
+
+Dimension key: C classes, N rows of the node table.
+"""
+
+from collections.abc import Hashable
+from dataclasses import dataclass
+from typing import Any
+
+import numpy as np
+
+from kubesim.api.selector_index import SelectorIndex
+from kubesim.scheduler.arrays import grown
+from kubesim.scheduler.backlog.filters import Filters, passes
+from kubesim.scheduler.backlog.room import AFTER_PREEMPTION, FREE, RowChanges
+from kubesim.scheduler.backlog.topology import Topology
+from kubesim.scheduler.contract import Plugin, Scope
+from kubesim.scheduler.node_table import NodeTable
+from kubesim.scheduler.pod_facts import PodInfo
+from kubesim.scheduler.pod_index import AffinityTerm
+
+RETRY = 0  # the number of a class without a mask, whose Pods always pass the screen
+
+
+@dataclass(slots=True, eq=False)
+class PodClass:
+    """One class; ``pod`` is any of its Pods. ``local`` filters are no part of the mask: they are asked when a Pod's requests fit."""
+
+    pod: PodInfo
+    filters: Filters
+    preempts: bool
+    local: tuple[Plugin, ...]
+    topology: Topology | None = None
+    key: Hashable = None
+    number: int = RETRY
+    pod_count: int = 0
+    computed_at: int = -1  # the clock of ``RowChanges`` when the mask was made
+
+
+class PodClasses:
+    """The classes that have Pods, by number. ``masks_C`` and ``plane_C`` are the inputs of ``first_fit``, current after ``refresh``."""
+
+    def __init__(self, table: NodeTable, changes: RowChanges) -> None:
+        self._table, self._changes = table, changes
+        self.by_number: dict[int, PodClass] = {}
+        self.masks_C: list[bytes | None] = [None]
+        self.plane_C = bytearray(1)
+        self._by_key: dict[Hashable, PodClass] = {}
+        self._free: list[int] = []
+        self._stale: dict[PodClass, None] = {}
+        self._selecting: SelectorIndex[tuple[PodClass, int]] = SelectorIndex()
+        self._repelled: dict[AffinityTerm, dict[PodClass, None]] = {}
+        self._nodes_version = (-1, -1)
+
+    def join(self, wanted: PodClass) -> PodClass:
+        """Add a Pod to the class that equals ``wanted``, which becomes that class if there is none."""
+        signatures = [(plugin, plugin.signature(wanted.pod)) for plugin in (*wanted.filters.static, *wanted.local)]
+        wanted.key = (wanted.filters, wanted.preempts, wanted.topology and wanted.topology.key, *signatures)
+        found = self._by_key.setdefault(wanted.key, wanted)
+        if found is wanted:
+            self._register(found)
+        if found is wanted or found.topology is not None:
+            self._stale[found] = None
+        found.pod_count += 1
+        return found
+
+    def _register(self, new: PodClass) -> None:
+        if not self._free:
+            self._free.append(len(self.masks_C))
+            self.masks_C.append(None)
+            self.plane_C.append(FREE)
+        new.number = self._free.pop()
+        self.by_number[new.number] = new
+        self.plane_C[new.number] = AFTER_PREEMPTION if new.preempts else FREE
+        if new.topology is not None:
+            for index, selector in enumerate(new.topology.selectors):
+                self._selecting.set((new, index), selector, None)
+            for term in new.topology.repelling:
+                self._repelled.setdefault(term, {})[new] = None
+
+    def leave(self, number: int) -> None:
+        """Take a Pod out of its class."""
+        if number != RETRY:
+            found = self.by_number[number]
+            found.pod_count -= 1
+            if not found.pod_count:
+                self.dissolve(found)
+                del self.by_number[number]
+                self._free.append(number)
+
+    def dissolve(self, old: PodClass) -> None:
+        """Let all Pods of a class pass the screen. Those that fail again join a new class."""
+        if self._by_key.get(old.key) is not old:
+            return
+        del self._by_key[old.key]
+        self._stale.pop(old, None)
+        self.masks_C[old.number] = None
+        if old.topology is not None:
+            for index in range(len(old.topology.selectors)):
+                self._selecting.remove((old, index))
+            for term in old.topology.repelling:
+                del self._repelled[term][old]
+                if not self._repelled[term]:
+                    del self._repelled[term]
+
+    @property
+    def follows_pods(self) -> bool:
+        """Whether any mask depends on other Pods."""
+        return bool(self._selecting.selectors or self._repelled)
+
+    def pod_changed(self, pod: PodInfo) -> None:
+        """A Pod came to a node, left it or changed there: the masks that count it are stale."""
+        for found, _ in self._selecting.selecting(pod.namespace, pod.labels):
+            self._stale[found] = None
+        for term in pod.facts.terms(pod.namespace):
+            self._stale.update(self._repelled.get(term, ()))
+
+    def refresh(self) -> bool:
+        """Recompute the stale masks, all of them after a change of a node; whether a Pod may pass now that did not before."""
+        self._changes.follow()
+        version = (self._table.node_log.end, self._table.row_count)
+        if version != self._nodes_version:
+            self._nodes_version = version
+            self._stale = dict.fromkeys(self._by_key.values())
+        has_opened = False
+        while self._stale:
+            found, _ = self._stale.popitem()
+            if found.computed_at != self._changes.clock:
+                has_opened |= self._recompute(found)
+                found.computed_at = self._changes.clock
+        return has_opened
+
+    def _recompute(self, found: PodClass) -> bool:
+        table, before = self._table, self.masks_C[found.number]
+        open_N = table.alive_N[: table.row_count].astype(bool) & passes(found.filters.static, found.pod, table.index(None))
+        if found.topology is None:
+            # The first matching node makes the reported reason wrong, so these Pods get an attempt even if that node is full.
+            is_outdated = before is not None and 1 not in before and open_N.any()
+        else:
+            is_outdated = not found.topology.is_current()
+            open_N &= found.topology.open_rows(self._changes)
+        if is_outdated:
+            self.dissolve(found)
+            return True
+        self.masks_C[found.number] = open_N.tobytes()
+        opened = () if before is None else np.flatnonzero(open_N & ~grown(np.frombuffer(before, bool), len(open_N)))
+        if len(opened):
+            self._changes.mark(opened)
+        return len(opened) > 0
+
+    def narrowed(self, found: PodClass, mask: bytes, rows: Any, priority: int) -> bytes:
+        """The mask without those of ``rows`` that a local filter rejects, unless evicting Pods below ``priority`` could change that."""
+        table, open_N = self._table, np.frombuffer(mask, bool).copy()
+        may_evict = found.preempts and table.has_pods_below(priority)
+        for plugin in found.local:
+            rows = rows[open_N[rows]]
+            closed = rows[~passes((plugin,), found.pod, rows)]
+            if may_evict and plugin.filter_scope is Scope.ROW:
+                closed = [row for row in closed.tolist() if all(pod.facts.priority >= priority for pod in table.pods[row].values())]
+            open_N[closed] = False
+        return open_N.tobytes()

@@ -1,0 +1,107 @@
+"""The backlog screen skips only attempts that would fail, and leaves the schedule as upstream's retries make it."""
+
+from random import Random
+
+import pytest
+
+from bench import shapes
+from bench.backlog import FEATURES, run_queue, schedule_of
+from kubesim import Cluster
+from kubesim.scheduler import ScalarPlugin
+from kubesim.scheduler.backlog import Screen
+from tests.scheduler.builders import node, pod
+
+
+class TwoPerTeam(ScalarPlugin):
+    name = "TwoPerTeam"
+
+    def filter_node(self, pod, node):
+        team = pod["metadata"]["labels"]["team"]
+        return "node(s) had two of the team" if sum(other["metadata"]["labels"]["team"] == team for other in node.pods) > 1 else None
+
+
+def failures(cluster):
+    return cluster.parts.scheduler.failed_count
+
+
+def message(cluster, name):
+    return cluster.get("Pod", name)["status"]["conditions"][0]["message"]
+
+
+def random_pod(name, rng):
+    of = shapes.job(name, rng, [feature for feature in FEATURES if rng.random() < 0.7])["spec"]["template"]
+    term = {"topologyKey": rng.choice([shapes.ZONE, shapes.HOST]), "labelSelector": {"matchLabels": {"team": rng.choice("abc")}}}
+    if rng.random() < 0.3:
+        of["spec"]["affinity"] = {rng.choice(["podAffinity", "podAntiAffinity"]): {shapes.REQUIRED: [term]}}
+    if rng.random() < 0.15:
+        of["spec"]["containers"][0]["ports"] = [{"containerPort": 80, "hostPort": 80}]
+    return shapes.pod(name, of)
+
+
+def disturb(cluster, rng, step):
+    name, node_name = (rng.choice(list(cluster.objects(resource)))["metadata"]["name"] for resource in ("pods", "nodes"))
+    rng.choice([
+        lambda: cluster.apply([random_pod(f"late-{step}-{number}", rng) for number in range(3)]),
+        lambda: cluster.apply([random_pod(f"late-{step}", rng)]),
+        lambda: cluster.delete("Pod", name),
+        lambda: cluster.patch("Pod", name, {"metadata": {"labels": {"team": rng.choice("abc")}}}),
+        lambda: cluster.patch("Node", node_name, {"spec": {"unschedulable": rng.random() < 0.3}}),
+        lambda: cluster.patch("Node", node_name, {"metadata": {"labels": {shapes.ZONE: f"zone-{rng.randrange(3)}"}}}),
+    ])()  # fmt: skip
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_every_skipped_attempt_would_have_failed(seed, monkeypatch):
+    rng, first, skipped = Random(seed), Screen.first, []
+    cluster = Cluster(shapes.nodes(5, rng), scheduler_plugins=[TwoPerTeam] * (seed % 2))
+    scheduler = cluster.parts.scheduler
+
+    def checked(screen, slots, priority, since):
+        index = first(screen, slots, priority, since)
+        for queued in scheduler.queue:
+            if queued.slot in slots[:index]:
+                decision = scheduler.engine.decide(queued.info)
+                assert not decision.node_name and not decision.post_filter.node_name, decision
+                skipped.append(queued)
+        return index
+
+    monkeypatch.setattr(Screen, "first", checked)
+    monkeypatch.setattr("kubesim.scheduler.backlog.screen.REPORTED_PODS_MAX", 0)
+    cluster.apply([*shapes.priority_classes(), *(random_pod(f"pod-{number}", rng) for number in range(35))])
+    for step in range(30):
+        cluster.run_for(rng.choice(["1ms", "1s", "20s", "100s"]))
+        scheduler.queue.check()
+        disturb(cluster, rng, step)
+    assert len(skipped) > 100
+
+
+@pytest.mark.parametrize(("features", "waves"), [((), 1), (("priorities", "gpus", "selectors"), 20)])
+def test_makespan_and_mean_wait_agree_with_upstreams_retries(features, waves):
+    screened, upstream = (run_queue(90, 5, features, waves=waves, backlog=mode) for mode in ("screened", "upstream"))
+    assert schedule_of(screened) == pytest.approx(schedule_of(upstream), rel=0.02)
+    assert failures(screened) * 5 < failures(upstream)
+
+
+def test_failed_attempts_grow_with_the_jobs_and_not_with_their_square():
+    assert failures(run_queue(300, 6, FEATURES, waves=10)) < 3 * 300
+
+
+def test_pods_that_never_fit_are_not_retried_every_five_minutes():
+    cluster = Cluster([node("small")])
+    cluster.apply([pod(f"large-{number}", str(5 + number)) for number in range(30)])
+    after_an_hour = failures(cluster.run_for("1h"))
+    assert failures(cluster.run_for("24h")) == after_an_hour < 60
+
+
+@pytest.mark.parametrize("count", [20, 120])
+def test_the_reported_reason_follows_a_change_of_the_nodes(count):
+    cluster = Cluster([node("small")])
+    cluster.apply([pod(f"large-{number}", "5", nodeSelector={"pool": "a"}) for number in range(count)])
+    assert "didn't match Pod's node affinity" in message(cluster.run_until_converged(), "large-19")
+    cluster.patch("Node", "small", {"metadata": {"labels": {"pool": "a"}}})
+    assert "1 Insufficient cpu" in message(cluster.run_until_converged(), "large-19")
+
+
+def test_an_unknown_mode_is_refused():
+    with pytest.raises(ValueError, match="backlog: must be 'screened' or 'upstream', got 'fast'"):
+        Cluster(backlog="fast")
