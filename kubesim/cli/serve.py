@@ -1,5 +1,4 @@
-"""``kubesim serve``: a whole cluster behind a real API server, in real time or faster. What cannot be is one sentence, and exit status
-2."""
+"""``kubesim serve``: a simulated cluster behind the Kubernetes HTTP API."""
 
 import sys
 from collections.abc import Callable
@@ -11,54 +10,60 @@ from kubesim.cli.main import EXIT_BAD_INPUT
 from kubesim.server.apiserver.flags import BadFlags, Flags
 
 DEFAULTS = Flags()
+BOOLEAN = "[true|false]"
 Command = Callable[..., Any]
 
 
-def _flag(name: str, help_text: str) -> Callable[[Command], Command]:
+def _flag(name: str, metavar: str, help_text: str) -> Callable[[Command], Command]:
     default = getattr(DEFAULTS, name.replace("-", "_"))
-    if isinstance(default, bool):
-        return click.option(f"--{name}", type=bool, is_flag=False, flag_value=True, default=default, show_default=True, help=help_text)
-    return click.option(f"--{name}", type=type(default), default=default, show_default=default != "", help=help_text)
+    more: dict[str, Any] = {"is_flag": False, "flag_value": "true"} if metavar == BOOLEAN else {}
+    shown = default != ""
+    return click.option(f"--{name}", type=type(default), default=default, show_default=shown, metavar=metavar, help=help_text, **more)
 
 
 @click.command("serve", context_settings={"help_option_names": ["-h", "--help"]})
 @click.argument("manifests", nargs=-1)
-@_flag("nodes", "How many nodes, or a file of Nodes.")
-@_flag("time", "real, or stepped: the clock stands until POST /kubesim/advance moves it.")
-@_flag("time-scale", "Virtual seconds per real second.")
-@_flag("bind-address", "Where to listen.")
-@_flag("port", "The TLS port; 0 takes any free one.")
-@_flag("kubeconfig", "Where to write the kubeconfig; in the data directory if not given.")
-@_flag("data-dir", "Keep everything here, so that a restart brings it back.")
-@_flag("components", "What runs.")
-@_flag("controllers", "Which controllers run: names, * for all, -NAME for none of this name.")
-@_flag("disable-admission-plugins", "Admission plugins that do not run.")
-@_flag("enable-admission-plugins", "Accepted for upstream's command lines; all that are known run by default.")
-@_flag("authorization-mode", "RBAC or AlwaysAllow.")
-@_flag("anonymous-auth", "Whether requests without credentials are somebody.")
-@_flag("allow-privileged", "Whether containers may be privileged; true by default where kubelets run.")
-@_flag("token-auth-file", 'A CSV file of tokens: token,user,uid,"group1,group2".')
-@_flag("client-ca-file", "Whom to trust for client certificates, beside this server's own authority.")
-@_flag("audit-log-path", "Where requests are logged by the audit policy; - is standard output.")
-@_flag("audit-policy-file", "Which requests are logged, and how much of them; without it none is.")
-@_flag("service-cluster-ip-range", "The addresses of Services.")
-@_flag("etcd-compaction-interval", "How often old versions are forgotten; 0 never.")
-@_flag("advertise-address", "The server's address inside of the simulated network.")
-@_flag("advertise-port", "The server's port inside of the simulated network.")
-@_flag("service-account-issuer", "Who issues the tokens of service accounts.")
-@_flag("etcd-servers", "Where an etcd listens that keeps everything, with commas: http://127.0.0.1:2379. In this process if not given.")
-@_flag("etcd-cafile", "Whom to trust for etcd's certificates.")
-@_flag("etcd-certfile", "The certificate to show to etcd.")
-@_flag("etcd-keyfile", "Its key.")
-@_flag("api-faults", "A YAML file of faults that befall requests and watches (docs/testing.md).")
-@_flag("cert-dir", "Where certificates and keys are kept or made; pki in the data directory if not given.")
-@_flag("seed", "Decides everything that is random.")
-def serve(manifests: tuple[str, ...], **given: Any) -> None:
-    """Serve the Kubernetes API for a simulated cluster; MANIFESTS are applied at the start.
+@_flag("nodes", "N|FILE", "Number of nodes, or a file of Node objects.")
+@_flag("time", "real|stepped", "With stepped, the clock moves only on POST /kubesim/advance.")
+@_flag("time-scale", "FACTOR", "Virtual seconds per real second.")
+@_flag("bind-address", "ADDRESS", "Address to listen on.")
+@_flag("port", "PORT", "HTTPS port; 0 picks a free one.")
+@_flag("kubeconfig", "FILE", "Add the context 'kubesim' to this file and make it current. Default: a new file, printed at startup.")
+@_flag("data-dir", "DIR", "Store the cluster here, so that it survives a restart. Default: memory only.")
+@_flag("components", "LIST", "Components to simulate. Leave one out to run the real one.")
+@_flag("controllers", "LIST", "Controllers to run: * for the default set, NAME to add one, -NAME to remove one.")
+@_flag("default-storage-class", BOOLEAN, "Create the StorageClass 'standard' in a new, fully simulated cluster if MANIFESTS have no class.")
+@_flag("disable-admission-plugins", "LIST", "Admission plugins to turn off.")
+@_flag("enable-admission-plugins", "LIST", "Admission plugins to run in addition to the default ones.")
+@_flag("authorization-mode", "LIST", "RBAC, AlwaysAllow or AlwaysDeny.")
+@_flag("anonymous-auth", BOOLEAN, "Treat requests without credentials as system:anonymous; if false, they get 401.")
+@_flag("allow-privileged", BOOLEAN, "Allow privileged containers. Default: true if kubelets are simulated.")
+@_flag("token-auth-file", "FILE", 'CSV file of bearer tokens: token,user,uid,"group1,group2".')
+@_flag("client-ca-file", "FILE", "Also accept client certificates signed by these CAs.")
+@_flag("audit-log-path", "FILE", "Write the audit log here; - is standard output. Needs --audit-policy-file.")
+@_flag("audit-policy-file", "FILE", "Audit policy: which requests to log, and in how much detail.")
+@_flag("service-cluster-ip-range", "CIDR", "IPv4 range for the cluster IPs of Services.")
+@_flag("etcd-compaction-interval", "DURATION", "How often to discard old revisions; 0 keeps them all.")
+@_flag("advertise-address", "ADDRESS", "Address published in discovery and in the endpoints of the Service 'kubernetes'.")
+@_flag("advertise-port", "PORT", "Port published with --advertise-address.")
+@_flag("service-account-issuer", "URL", "Issuer and default audience of ServiceAccount tokens.")
+@_flag("etcd-servers", "LIST", "Store the cluster in an external etcd, for example http://127.0.0.1:2379.")
+@_flag("etcd-cafile", "FILE", "CA certificate to verify etcd with.")
+@_flag("etcd-certfile", "FILE", "Client certificate for etcd.")
+@_flag("etcd-keyfile", "FILE", "Private key of --etcd-certfile.")
+@_flag("api-faults", "FILE", "YAML file of errors and delays to inject into requests and watches.")
+@_flag("cert-dir", "DIR", "Directory of certificates and keys; missing ones are created. Default: pki in --data-dir.")
+@_flag("seed", "N", "Seed for all random choices.")
+@click.option("--outbound-loopback-only", is_flag=True, help="Connect to webhooks, aggregated APIs and etcd on loopback addresses only.")
+@click.option("--json", "as_json", is_flag=True, help="Print the URL and the kubeconfig path as one line of JSON when ready.")
+def serve(manifests: tuple[str, ...], as_json: bool, **given: Any) -> None:
+    """Serve a simulated cluster to kubectl, helm and other Kubernetes clients.
+
+    MANIFESTS are applied at startup. Separate the items of a LIST with commas. Stop the server with Ctrl-C.
 
     \b
     Example:
-      kubesim serve --nodes 100 --kubeconfig cluster.kubeconfig
+      kubesim serve --nodes 100 --kubeconfig cluster.kubeconfig &
       kubectl --kubeconfig cluster.kubeconfig get nodes
     """
     try:
@@ -66,10 +71,10 @@ def serve(manifests: tuple[str, ...], **given: Any) -> None:
     except ImportError as error:
         if (error.name or "").startswith("kubesim"):
             raise
-        print(f"kubesim serve needs the package {error.name}; install kubesim[server]", file=sys.stderr)
+        print(f'kubesim serve needs the package {error.name}; run pip install ".[server]" in the checkout', file=sys.stderr)
         raise SystemExit(EXIT_BAD_INPUT) from None
     try:
-        run(Flags(**given), manifests)
+        run(Flags(**given), manifests, as_json)
     except (BadFlags, CannotStart) as error:
         for line in str(error).splitlines():
             print(f"kubesim serve: {line}", file=sys.stderr)

@@ -55,7 +55,7 @@ class Door:
         Groups(routes, self.server)
         authenticator = Authenticator({"admin-token": ADMIN, "alice-token": ALICE}, issuer.user_of)
         self.app = App(self.server, lambda: self.kernel.run_due(self.kernel.now_ns), routes, authenticator, authorizer)
-        self.app.pages = Pages(routes, self.app.encoder, "192.0.2.1:6443", lambda: False, self.app.metrics, None, issuer)
+        self.app.pages = Pages(routes, self.app.encoder, "192.0.2.1:6443", self.app.failing_checks, self.app.metrics, None, issuer)
         self.app.reviews = Reviews(self.server, self.app.encoder, authenticator, authorizer, issuer)
 
     def ask(self, method: str, path: str, body: Any = None, user: str | None = "admin", headers: Mapping[str, str] | None = None) -> Reply:

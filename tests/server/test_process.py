@@ -205,7 +205,7 @@ def test_flags_that_cannot_be(given: dict[str, Any], expected: str) -> None:
         (["--time-scale", "0"], "--time-scale is 0.0; expected a number above 0"),
         (["--components", "kubelett"], "--components has 'kubelett'; expected some of"),
         (["--etcd-compaction-interval", "soon"], "--etcd-compaction-interval is 'soon'; expected a duration"),
-        (["--token-auth-file", "/nowhere/tokens"], "--token-auth-file /nowhere/tokens: No such file or directory"),
+        (["--token-auth-file", "/nowhere/tokens"], "--token-auth-file /nowhere/tokens: cannot be read: No such file or directory"),
         (["--authorization-mode", "Maybe"], "--authorization-mode has 'Maybe'; expected one of"),
     ],
 )
@@ -215,3 +215,21 @@ def test_bad_flags_are_one_sentence(flags: list[str], expected: str) -> None:
     assert done.returncode == 2
     assert done.stderr.startswith(f"kubesim serve: {expected}")
     assert done.stderr.count("\n") == 1
+
+
+@pytest.mark.parametrize(
+    ("given", "expected"),
+    [
+        ({"time": "stepped", "time_scale": 5}, "--time-scale has no effect"),
+        ({"audit_log_path": "a"}, "--audit-log-path has no effect"),
+        ({"audit_policy_file": "a"}, "--audit-policy-file has no effect"),
+        ({"components": "apiserver", "nodes": "3"}, "--nodes has no effect"),
+        ({"components": "apiserver", "controllers": "job-controller"}, "--controllers has no effect"),
+        ({"components": "kubelet"}, "--components leaves out apiserver"),
+        ({"controllers": "*,-jobs"}, "--controllers -jobs has no effect"),
+        ({"authorization_mode": "Node,RBAC"}, "--authorization-mode Node grants nothing"),
+    ],
+)
+def test_a_flag_without_effect_gets_a_warning(given, expected):
+    [warning] = Flags(**given).warnings()
+    assert warning.startswith(expected)

@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, MutableMapping
 from typing import Any, TypeVar
 from urllib.parse import unquote
 
-from kubesim.api.errors import ApiError, too_large
+from kubesim.api.errors import ApiError, bad_request, too_large
 from kubesim.apiserver.outside import Suspended
 from kubesim.apiserver.registry import no_such_resource
 from kubesim.apiserver.server import ApiServer
@@ -102,7 +102,7 @@ class App:
             else:
                 outcome = await self._handle(call)
             if self.journal is not None and call.method not in READS:
-                await self.journal.durable(self.server.store.revision)
+                await self.journal.durable(None if call.path.startswith(CONTROL_PREFIX) else self.server.store.revision)
         except ApiError as error:
             outcome = self.refusal(call, error)
         except OSError as error:
@@ -183,8 +183,8 @@ class App:
         size = 0
         while True:
             message = await receive()
-            if message["type"] == "http.disconnect":
-                return b"".join(parts)
+            if message["type"] == "http.disconnect":  # half of a YAML body may well be a valid object
+                raise bad_request("unexpected EOF")
             part = message.get("body", b"")
             size += len(part)
             if size > BODY_BYTES_MAX:
@@ -362,6 +362,13 @@ class App:
         """Whether a watch has events that its client has not been sent yet."""
         return any(stream.is_ready for stream in self.streams)
 
+    def failing_checks(self) -> dict[str, str]:
+        """The health checks that fail now, with the reason."""
+        failing = {"shutdown": "process is shutting down"} if self.is_stopping else {}
+        if self.journal is not None and self.journal.error is not None:
+            failing |= dict.fromkeys(("etcd", "etcd-readiness"), f"cannot write the log: {self.journal.error.strerror}")
+        return failing
+
     def metrics(self) -> str:
         """The metrics as Prometheus reads them."""
         return metrics_text(self.server, self.requests, Counter(map(subject_of, self.streams.values())), VERSION)
@@ -472,7 +479,7 @@ class App:
             headers.append((name.lower().encode("latin-1"), value.encode("utf-8")))
         loop = asyncio.get_running_loop()
         timeout_text = call.query.get("timeoutSeconds", "")
-        timeout = float(timeout_text) if timeout_text.isdecimal() and int(timeout_text) else float(TIMEOUT_SECONDS_MIN)
+        timeout = (float(timeout_text) if timeout_text.isdecimal() else 0) or TIMEOUT_SECONDS_MIN
         deadline = loop.time() + timeout
         gone = loop.create_task(self._until_gone(receive, stream))
         self.streams[stream] = call

@@ -8,13 +8,12 @@ Upstream: apiserver/pkg/audit (policy/checker.go, request.go), apiserver/pkg/end
 
 import sys
 from collections.abc import Callable, Mapping, Sequence
-from pathlib import Path
 from typing import Any, NamedTuple
 from urllib.parse import unquote
 
 import orjson
-import yaml
 
+from kubesim.api.files import load_document
 from kubesim.kernel.time import format_micro_time
 from kubesim.server.apiserver.call import Call
 from kubesim.types import Object
@@ -62,11 +61,9 @@ class Record(NamedTuple):
 def read_policy(path: str) -> Policy:
     """The policy in a file. Raises ValueError naming file, field, value and expectation."""
     try:
-        document = yaml.safe_load(Path(path).read_text(encoding="utf-8"))
-    except OSError as error:
-        raise ValueError(f"--audit-policy-file {path}: {error.strerror}") from None
-    except (yaml.YAMLError, UnicodeDecodeError) as error:
-        raise ValueError(f"--audit-policy-file {path}: {str(error).splitlines()[0]}; expected YAML") from None
+        document = load_document(path).value
+    except ValueError as error:
+        raise ValueError(f"--audit-policy-file {error}") from None
     try:
         return policy_of(document)
     except ValueError as error:

@@ -22,6 +22,9 @@ from kubesim.server.apiserver.discovery.aggregation import api_service_requests
 from kubesim.server.apiserver.flow_control import flow_control_requests
 
 KEEP_NS = 10 * SECOND
+FROM_FLAGS = (
+    ("configmaps", "extension-apiserver-authentication"), ("endpoints", "kubernetes"), ("endpointslices.discovery.k8s.io", "kubernetes"),
+)  # fmt: skip
 HEADERS = {
     "requestheader-allowed-names": [FRONT_PROXY],
     "requestheader-extra-headers-prefix": ["X-Remote-Extra-"],
@@ -75,16 +78,19 @@ def is_missing(server: ApiServer, request: Request) -> bool:
     return found is None or (request.verb == "patch" and not (found.get("status") or {}).get("conditions"))
 
 
-def bootstrap(server: ApiServer, requests: Iterable[Request]) -> None:
-    """Do what is missing. Raises ApiError."""
+def bootstrap(server: ApiServer, requests: Iterable[Request]) -> list[str]:
+    """Create what is missing and update what follows from the flags. Returns the refusals: a stored policy must not prevent a start."""
+    refusals = []
     for request in requests:
-        if not is_missing(server, request):
-            continue
         try:
-            server.call(request)
+            if is_missing(server, request):
+                server.call(request)
+            elif (request.resource, request.name) in FROM_FLAGS:
+                options = {"patchType": "merge"}
+                server.call(Request("patch", request.resource, request.namespace, request.name, request.obj, "", options, USER))
         except ApiError as error:
-            if error.code != 409:
-                raise
+            refusals.append(f"cannot restore {request.resource} {request.name}: {error.message}")
+    return refusals
 
 
 def keep_service(server: ApiServer, service_cidr: str, address: str, port: int) -> None:

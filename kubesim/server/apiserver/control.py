@@ -23,12 +23,13 @@ from kubesim.cluster.config import duration_ns
 from kubesim.cluster.names import resource_of
 from kubesim.drive.guest import Guest
 from kubesim.drive.stepped import Stepped
-from kubesim.kernel.time import format_micro_time
+from kubesim.kernel.time import DAY, format_micro_time
 from kubesim.server.apiserver.answers import Answer
 from kubesim.server.apiserver.call import Call
 from kubesim.server.apiserver.faults import Faults, read_faults
 
 PREFIX = "/kubesim/"
+ADVANCE_DAYS_MAX = 3660
 Driver = Guest | Stepped
 
 
@@ -70,7 +71,10 @@ class Control:
         if not isinstance(document, dict) or not {"duration"} <= document.keys() <= {"duration", "until"}:
             raise ValueError(f'the body is {document!r:.60}; expected {{"duration": "5m"}}, perhaps with "until"')
         until = condition(self._server, str(document["until"])) if "until" in document else None
-        reached = await self._driver.advance(duration_ns("duration", document["duration"]), until)
+        span_ns = duration_ns("duration", document["duration"])
+        if span_ns > ADVANCE_DAYS_MAX * DAY:
+            raise ValueError(f"duration is {document['duration']!r}; expected at most {ADVANCE_DAYS_MAX}d in one request")
+        reached = await self._driver.advance(span_ns, until)
         return _answer({**self._time(), **({"reached": reached} if until is not None else {})})
 
     def _on_faults(self, call: Call, number: int) -> Answer:

@@ -1,20 +1,21 @@
 """The flags of ``kubesim serve`` as one record, checked. Those that upstream has keep upstream's names and meanings."""
 
 import ipaddress
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from pathlib import Path
 
-import yaml
-
+from kubesim.api.files import load_document
+from kubesim.api.problems import ManifestError
 from kubesim.apiserver.admission import SERVE_PROFILE
 from kubesim.controllers import all_controllers
 from kubesim.kernel.time import MINUTE, SECOND, parse_duration
 from kubesim.server.apiserver.faults import Fault, read_faults
+from kubesim.server.apiserver.outbound.dialer import is_loopback
 from kubesim.server.etcd.client import BadEndpoint, Endpoint, read_endpoints
 
 COMPONENTS = ("apiserver", "controller-manager", "scheduler", "kubelet")
 OFF_BY_DEFAULT = ("service-lb-controller",)  # a cluster without a cloud has none
+TIME_SCALE_MAX = 1_000_000
 TIMES = ("real", "stepped")
 AUTHORIZATION_MODES = ("RBAC", "AlwaysAllow", "Node", "AlwaysDeny")
 # Upstream's, whether they do something here or not. Upstream: pkg/kubeapiserver/options/plugins.go.
@@ -66,13 +67,15 @@ class Flags:
     etcd_keyfile: str = ""
     cert_dir: str = ""
     seed: int = 0
+    outbound_loopback_only: bool = False
+    default_storage_class: bool = True
 
     def check(self) -> None:
         """Raise BadFlags for the first flag that cannot be."""
         if self.time not in TIMES:
             raise BadFlags(f"--time is {self.time!r}; expected one of {', '.join(TIMES)}")
-        if not 0 < self.time_scale < float("inf"):
-            raise BadFlags(f"--time-scale is {self.time_scale}; expected a number above 0: virtual seconds per real second")
+        if not 0 < self.time_scale <= TIME_SCALE_MAX:
+            raise BadFlags(f"--time-scale is {self.time_scale}; expected a number above 0 and at most {TIME_SCALE_MAX:,}")
         if not 0 <= self.port <= 65535:
             raise BadFlags(f"--port is {self.port}; expected a number from 0 (any free one) to 65535")
         self.chosen_components()
@@ -86,6 +89,28 @@ class Flags:
         unknown = [mode for mode in modes if mode not in AUTHORIZATION_MODES]
         if unknown:
             raise BadFlags(f"--authorization-mode has {unknown[0]!r}; expected one of {', '.join(AUTHORIZATION_MODES)}")
+
+    def warnings(self) -> Iterator[str]:
+        """A sentence for each valid flag that has no effect in this combination."""
+        default, running = Flags(), self.chosen_components()
+        for name, needs, is_met in (
+            ("time_scale", "--time real", self.time == "real"),
+            ("audit_log_path", "--audit-policy-file", self.audit_policy_file),
+            ("audit_policy_file", "--audit-log-path", self.audit_log_path),
+            ("controllers", "controller-manager in --components", "controller-manager" in running),
+            ("nodes", "kubelet in --components", "kubelet" in running or self.nodes == "0"),
+            ("etcd_cafile", "https in --etcd-servers", "https:" in self.etcd_servers),
+            ("etcd_certfile", "https in --etcd-servers", "https:" in self.etcd_servers),
+        ):
+            if not is_met and getattr(self, name) != getattr(default, name):
+                yield f"--{name.replace('_', '-')} has no effect without {needs}"
+        if "apiserver" not in running:
+            yield "--components leaves out apiserver, which always runs"
+        if "Node" in self.authorization_mode.split(","):
+            yield "--authorization-mode Node grants nothing; bind the ClusterRole system:node to the group system:nodes instead"
+        for name in _names(self.controllers):
+            if name[0] == "-" and name[1:] not in _controller_names():
+                yield f"--controllers {name} has no effect; the controllers are {', '.join(_controller_names())}"
 
     def _check_addresses(self) -> None:
         try:
@@ -109,7 +134,7 @@ class Flags:
                     raise BadFlags(f"--{flag}-admission-plugins has {name!r}; expected some of {', '.join(ADMISSION_PLUGINS.split())}")
         wanted = [name for name in _names(self.controllers) if name != "*" and name[0] != "-"]
         if wanted:
-            known = [controller.name for controller in all_controllers(for_clients=True, for_cloud=True)]
+            known = _controller_names()
             for name in wanted:
                 if name not in known:
                     raise BadFlags(f"--controllers has {name!r}; expected * or some of {', '.join(known)}")
@@ -124,10 +149,12 @@ class Flags:
             self.endpoints()
         except BadEndpoint as error:
             raise BadFlags(f"--etcd-servers has {error}") from None
+        if self.outbound_loopback_only and not all(is_loopback(endpoint.host) for endpoint in self.endpoints()):
+            raise BadFlags(f"--etcd-servers is {self.etcd_servers!r}; expected loopback addresses with --outbound-loopback-only")
         if self.data_dir:
-            raise BadFlags(f"--data-dir is {self.data_dir!r}; expected none with --etcd-servers, which is where everything is kept")
+            raise BadFlags(f"--data-dir is {self.data_dir!r}; expected none with --etcd-servers, because etcd stores the data")
         if self.time == "stepped":
-            raise BadFlags("--time is 'stepped'; expected real with --etcd-servers, whose clock does not stand")
+            raise BadFlags("--time is 'stepped'; expected real with --etcd-servers, because etcd's clock cannot be paused")
         if bool(self.etcd_certfile) != bool(self.etcd_keyfile):
             raise BadFlags("--etcd-certfile and --etcd-keyfile go together; expected both or none")
 
@@ -140,11 +167,9 @@ class Flags:
         if not self.api_faults:
             return []
         try:
-            return read_faults(yaml.safe_load(Path(self.api_faults).read_text()))
-        except OSError as error:
-            raise BadFlags(f"--api-faults {self.api_faults}: {error.strerror}") from None
-        except yaml.YAMLError as error:
-            raise BadFlags(f"--api-faults {self.api_faults}: {' '.join(str(error).split())}") from None
+            return read_faults(load_document(self.api_faults).value)
+        except ManifestError as error:
+            raise BadFlags(f"--api-faults {error}") from None
         except (ValueError, TypeError) as error:
             raise BadFlags(f"--api-faults {self.api_faults}: {error}") from None
 
@@ -184,6 +209,10 @@ class Flags:
         """Whether a controller runs: named, or all that run by default by ``*``, but not when named with a minus in front."""
         names = _names(self.controllers)
         return lambda name: f"-{name}" not in names and (name in names or ("*" in names and name not in OFF_BY_DEFAULT))
+
+
+def _controller_names() -> list[str]:
+    return [controller.name for controller in all_controllers(for_clients=True, for_cloud=True)]
 
 
 def _names(text: str) -> tuple[str, ...]:

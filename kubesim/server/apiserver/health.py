@@ -4,8 +4,6 @@ The checks are upstream's list (pkg/controlplane, apiserver/pkg/server/healthz).
 or is not a thing here; the ones with a meaning of their own are ``etcd``, ``shutdown`` and ``ping``.
 """
 
-from collections.abc import Callable
-
 from kubesim.server.apiserver.answers import Answer, text
 
 _BEGIN = (
@@ -33,20 +31,23 @@ LISTED = {  # what / names beside the three
     "livez": (*CHECKS["livez"], "loopback-serving-certificate"),
     "readyz": CHECKS["readyz"],
 }
+UNLISTED = {"readyz": ("etcd", "etcd-readiness")}  # the recorded v1.36 server does not list them, but clients ask for them
 
 
-def answer(path: str, query: dict[str, str], is_stopping: Callable[[], bool]) -> Answer | None:
-    """The answer at a health path, or None when it is none."""
+def answer(path: str, query: dict[str, str], failing: dict[str, str]) -> Answer | None:
+    """The answer at a health path, or None when it is none. ``failing`` has the reason of each check that fails."""
     prefix, _, check = path.strip("/").partition("/")
     checks = CHECKS.get(prefix)
     if checks is None:
         return None
+    unlisted = UNLISTED.get(prefix, ())
     if check:
-        if check not in LISTED[prefix]:
+        if check not in (*LISTED[prefix], *unlisted):
             return None
-        return text("ok") if not (check == "shutdown" and is_stopping()) else text("internal server error: process is shutting down\n", 500)
+        return text(f"internal server error: {failing[check]}\n", 500) if check in failing else text("ok")
+    checks = (*checks, *(name for name in unlisted if name in failing))
     excluded = query.get("exclude", "").split(",")
-    failed = [name for name in checks if name == "shutdown" and is_stopping() and name not in excluded]
+    failed = [name for name in checks if name in failing and name not in excluded]
     if not failed and "verbose" not in query:
         return text("ok")
     lines = []

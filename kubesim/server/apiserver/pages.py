@@ -49,13 +49,13 @@ class Pages:
     """Answers calls that are for no resource."""
 
     def __init__(
-        self, routes: Routes, encoder: Encoder, server_address: str, is_stopping: Callable[[], bool], metrics: Callable[[], str],
+        self, routes: Routes, encoder: Encoder, server_address: str, failing: Callable[[], dict[str, str]], metrics: Callable[[], str],
         openapi: Any = None, issuer: Any = None,
     ) -> None:  # fmt: skip
         self._routes = routes
         self._encoder = encoder
         self._server_address = server_address
-        self._is_stopping = is_stopping
+        self._failing = failing
         self._metrics = metrics
         self.openapi = openapi
         self._issuer = issuer
@@ -68,7 +68,7 @@ class Pages:
         if call.method != "GET" and self._is_only_read(path, parts):
             raise no_such_method()
         if parts[0] in health.CHECKS:
-            return health.answer(path, call.query, self._is_stopping)
+            return health.answer(path, call.query, self._failing())
         if parts[0] == "openapi" and self.openapi is not None:
             found: Answer | None = self.openapi.answer(call, parts[1:])
             return found

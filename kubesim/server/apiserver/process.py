@@ -3,22 +3,20 @@
 import asyncio
 import contextlib
 import gc
-import logging
+import json
 import shutil
-import signal
 import socket
 import ssl
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any
 
-import uvicorn
-
 from kubesim.api.errors import ApiError
+from kubesim.api.files import read_text
 from kubesim.api.kinds import KINDS
 from kubesim.api.kinds.parts.privileged import forbid_privileged
 from kubesim.apiserver.bootstrap import bootstrap_requests
@@ -28,7 +26,7 @@ from kubesim.apiserver.server import ApiServer
 from kubesim.client.link import DirectLink
 from kubesim.cluster import apply as applying
 from kubesim.cluster import metrics_api
-from kubesim.cluster.assemble import LocalControlPlane, link_of, start_controllers, start_kubelets, start_scheduler
+from kubesim.cluster.assemble import LocalControlPlane, add_storage, link_of, start_controllers, start_kubelets, start_scheduler
 from kubesim.cluster.config import SEED_MAX, ClusterConfig, configure
 from kubesim.controllers.certificate_requests import give_authority
 from kubesim.drive import virtual
@@ -39,15 +37,16 @@ from kubesim.etcd.errors import EtcdError
 from kubesim.etcd.local import LocalEtcd
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import EPOCH_NS, SECOND
+from kubesim.kubelet.kubelets import Kubelets
 from kubesim.server.apiserver.app import App
-from kubesim.server.apiserver.audit import Audit, read_policy
+from kubesim.server.apiserver.audit import Audit, Policy, read_policy
 from kubesim.server.apiserver.auth import certificates, kubeconfig
 from kubesim.server.apiserver.auth.expression_authorizer import decider
 from kubesim.server.apiserver.auth.issuer import Issuer
-from kubesim.server.apiserver.auth.rbac import AlwaysAllow, Rbac
+from kubesim.server.apiserver.auth.rbac import AlwaysAllow, AlwaysDeny, Rbac
 from kubesim.server.apiserver.auth.reviews import Reviews
 from kubesim.server.apiserver.auth.signing import CertificateAuthority
-from kubesim.server.apiserver.auth.users import Authenticator, read_token_file
+from kubesim.server.apiserver.auth.users import Authenticator, User, read_token_file
 from kubesim.server.apiserver.bootstrap import USER, bootstrap, is_missing, keep_service
 from kubesim.server.apiserver.bootstrap import bootstrap_requests as served_requests
 from kubesim.server.apiserver.control import Control
@@ -61,9 +60,10 @@ from kubesim.server.apiserver.exec.streams import Streams
 from kubesim.server.apiserver.faults import Faults
 from kubesim.server.apiserver.flags import BadFlags, Flags
 from kubesim.server.apiserver.identity import IdentityLease
+from kubesim.server.apiserver.listener import BACKLOG, Listener
+from kubesim.server.apiserver.outbound.dialer import Dialer
 from kubesim.server.apiserver.outbound.hooks import HttpHooks
 from kubesim.server.apiserver.pages import Pages
-from kubesim.server.apiserver.protocol import Protocol, SocketProtocol
 from kubesim.server.apiserver.storage.journal import BadJournal, Journal, Saved
 from kubesim.server.apiserver.storage.remote import Remote, RemoteServer
 from kubesim.server.etcd.client import RemoteEtcd
@@ -72,11 +72,9 @@ from kubesim.workload import manifests
 HOST = "kubesim"  # of the simulated machine that the server runs on
 BOOT_NS_MAX = 60 * SECOND  # of virtual time, for the nodes to register
 HOOKS_NS = 2 * SECOND  # that a real server has run, and renewed its Lease, before it says that it is ready
-BACKLOG = 2048
-KEEP_ALIVE_SECONDS = 180
+RESUME_NS = SECOND  # for the components to load a stored cluster
 WATCH_HISTORY_EVENTS_MAX = 10_000
-STOP_SECONDS_MAX = 2
-TICK_SECONDS = 0.1
+Authorizer = Rbac | AlwaysAllow
 
 
 class CannotStart(Exception):
@@ -86,13 +84,14 @@ class CannotStart(Exception):
 class Process:
     """One server and the cluster behind it."""
 
-    def __init__(self, flags: Flags, sources: Sequence[str] = ()) -> None:
+    def __init__(self, flags: Flags, sources: Sequence[str] = (), as_json: bool = False) -> None:
         self.flags = flags
+        self._as_json = as_json
         self._sources = sources
         self.socket: socket.socket
         self.app: App
         self.guest: Guest | Stepped
-        self.server: _Server
+        self.server: Listener
         self.has_fallen_behind = False
         self._remote: Remote | None = None
         self.certificates: certificates.Directory
@@ -106,8 +105,8 @@ class Process:
     @property
     def url(self) -> str:
         """Where clients find the server."""
-        host = self.flags.bind_address
-        return f"https://{'127.0.0.1' if host in ('0.0.0.0', '::') else host}:{self.socket.getsockname()[1]}"
+        host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(self.flags.bind_address, self.flags.bind_address)
+        return f"https://{f'[{host}]' if ':' in host else host}:{self.socket.getsockname()[1]}"
 
     def listen(self) -> None:
         """Take the port, so that what is wrong with it is known before anything else. Raises CannotStart."""
@@ -131,20 +130,54 @@ class Process:
             files = [manifests.read(path) for source in self._sources for path in manifests.sources(source)]
         except ValueError as error:
             raise BadFlags(str(error)) from None
-        saved = self._open_journal()
-        # Another life draws other numbers: a uid of the one before must not come again.
-        seed = flags.seed ^ (saved.last_revision << 1) if saved is not None else flags.seed
-        is_stepped = flags.time == "stepped"
         remote = await self._connect(files) if flags.etcd_servers else None
-        if remote is not None:
-            seed ^= remote.identity << 1
-        start_ns = EPOCH_NS if is_stepped else time.time_ns() - (BOOT_NS_MAX + HOOKS_NS if remote is None else 0)
+        with _file_errors():
+            saved = self._journal.read() if self._journal is not None else None
+            kernel, etcd = self._start_store(saved)
+        server = await self._start_apiserver(kernel, etcd, loop)
+        modes = flags.authorization_mode.split(",")
+        authorizer = AlwaysAllow() if "AlwaysAllow" in modes else Rbac(server) if "RBAC" in modes else AlwaysDeny(server)
+        kubelets = self._start_components(config, etcd, server, authorizer)
+        has_storage = any(item.object.get("kind") == "StorageClass" for manifest in files for item in manifest.items)
+        if flags.default_storage_class and self.cluster_parts is not None and saved is None and not has_storage:
+            add_storage(config, kernel, server)
+        is_stepped = flags.time == "stepped"
+        if remote is None:
+            if saved is None:
+                virtual.run(kernel, kernel.now_ns + BOOT_NS_MAX, until_quiet=True)
+                kernel.run_due(EPOCH_NS + BOOT_NS_MAX if is_stepped else max(kernel.now_ns, time.time_ns()))
+            self.guest = Stepped(kernel, loop) if is_stepped else Guest(kernel, loop, flags.time_scale)
+        try:
+            for manifest in files:
+                applying.apply(server, manifest)
+        except (ApiError, ValueError) as error:
+            raise CannotStart(error.message if isinstance(error, ApiError) else str(error)) from None
+        self._start_outbound(server, kubelets is not None)
+        self._start_app(server, authorizer, kubelets, tokens, policy)
+        if saved is not None:  # only now, so that the components' writes reach stored webhooks
+            await self.guest.advance(RESUME_NS)
+
+    def _start_store(self, saved: Saved | None) -> tuple[Kernel, LocalEtcd]:
+        """The kernel and the store, where the last run left them: the clock never goes back, and no UID is drawn twice."""
+        seed, is_stepped = self.flags.seed, self.flags.time == "stepped"
+        if saved is not None:
+            seed ^= saved.last_revision << 1
+            start_ns = max(saved.time_ns, EPOCH_NS if is_stepped else time.time_ns() - RESUME_NS)
+        elif self._remote is not None:
+            seed ^= self._remote.identity << 1
+            start_ns = time.time_ns()
+        else:
+            start_ns = EPOCH_NS if is_stepped else time.time_ns() - BOOT_NS_MAX - HOOKS_NS
         kernel = Kernel(seed & SEED_MAX, start_ns)
         etcd = LocalEtcd(kernel)
-        if self._journal is not None and saved is not None:
-            self._journal.restore(saved, etcd.state, kernel.now_ns)
         if self._journal is not None:
+            if saved is not None:
+                self._journal.restore(saved, etcd.state, kernel.now_ns)
             self._journal.attach(etcd.store, kernel)
+        return kernel, etcd
+
+    async def _start_apiserver(self, kernel: Kernel, etcd: LocalEtcd, loop: asyncio.AbstractEventLoop) -> ApiServer:
+        flags, remote = self.flags, self._remote
         kinds = KINDS if flags.allows_privileged() else forbid_privileged(KINDS)
         options: dict[str, Any] = {
             "kinds": kinds, "profile": flags.profile(), "service_cidr": flags.service_cluster_ip_range,
@@ -153,12 +186,19 @@ class Process:
         server: ApiServer
         if remote is None:
             server = ApiServer(kernel, etcd, **options)
-            bootstrap(server, self._served_requests(server))
+            _warn(bootstrap(server, self._served_requests(server)))
         else:
             server = await self._join(kernel, loop, remote, options)
+        stored = server.peek("servicecidrs.networking.k8s.io", "", "kubernetes")
+        if stored is not None and flags.service_cluster_ip_range not in (ranges := stored["spec"]["cidrs"]):
+            _warn([f"--service-cluster-ip-range is {flags.service_cluster_ip_range}, but existing Services are from {ranges[0]}"])
+        server.has_quotas = bool(server.peek_all("resourcequotas"))
         IdentityLease(server, HOST if remote is None else f"{HOST}-{self.socket.getsockname()[1]}", USER).renew()
         keep_service(server, flags.service_cluster_ip_range, flags.advertise_address, flags.advertise_port)
-        authorizer = AlwaysAllow() if "AlwaysAllow" in flags.authorization_mode.split(",") else Rbac(server)
+        return server
+
+    def _start_components(self, config: ClusterConfig, etcd: LocalEtcd, server: ApiServer, authorizer: Authorizer) -> Kubelets | None:
+        flags, kernel, remote = self.flags, server.kernel, self._remote
         chosen = flags.chosen_components()
         links: list[DirectLink] = []
         controllers = None
@@ -171,15 +211,21 @@ class Process:
         if controllers is not None and scheduler is not None and kubelets is not None and remote is None:
             link = partial(link_of, config, kernel, server, links=links)
             self.cluster_parts = config, LocalControlPlane(kernel, etcd, server, controllers, scheduler, kubelets, link, links, config)
-        if remote is None:
-            virtual.run(kernel, kernel.now_ns + BOOT_NS_MAX, until_quiet=True)
-            kernel.run_due(EPOCH_NS + BOOT_NS_MAX if is_stepped else max(kernel.now_ns, time.time_ns()))
-            self.guest = Stepped(kernel, loop) if is_stepped else Guest(kernel, loop, flags.time_scale)
-        try:
-            for manifest in files:
-                applying.apply(server, manifest)
-        except ApiError as error:
-            raise CannotStart(error.message) from None
+        return kubelets
+
+    def _start_outbound(self, server: ApiServer, runs_kubelets: bool) -> None:
+        flags, pods = self.flags, None
+        if runs_kubelets:
+            pods = Callables(server.kernel)
+            pods.register(metrics_api.PATH, metrics_api.MetricsApi(server))
+        hooks = server.outside = HttpHooks(server, self.guest.wake, self.certificates.pair_files(certificates.FRONT_PROXY), pods)
+        reserved = (flags.service_cluster_ip_range, Flags().advertise_address)
+        hooks.dialer = Dialer(server.peek_all, runs_kubelets, flags.outbound_loopback_only, reserved)
+
+    def _start_app(
+        self, server: ApiServer, authorizer: Authorizer, kubelets: Kubelets | None, tokens: dict[str, User], policy: Policy | None
+    ) -> None:
+        flags, kernel = self.flags, server.kernel
         routes = Routes()
         CustomRoutes(routes, server.custom_resources)
         Groups(routes, server)
@@ -188,17 +234,11 @@ class Process:
         key_path = self._certificate_directory(Path(flags.data_dir)) / "sa.key" if keeps_keys else None
         issuer = Issuer(server, flags.service_account_issuer, key_path)
         authenticator = Authenticator(tokens, issuer.user_of, flags.anonymous_auth)
-        proxy = self.certificates.pair_files(certificates.FRONT_PROXY)
-        pods = None
-        if kubelets is not None:
-            pods = Callables(kernel)
-            pods.register(metrics_api.PATH, metrics_api.MetricsApi(server))
-        server.outside = HttpHooks(server, self.guest.wake, proxy, pods)
         server.api_services.start()
         server.dynamic.decide = decider(authorizer)
         app = self.app = App(server, self.guest.wake, routes, authenticator, authorizer)
         app.journal = self._journal
-        app.remote = remote
+        app.remote = self._remote
         if policy is not None and flags.audit_log_path:
             try:
                 app.audit = Audit(policy, flags.audit_log_path, lambda: server.kernel.now_ns, kernel.rng("kube-apiserver/audit").uuid)
@@ -209,10 +249,10 @@ class Process:
         faults.add(flags.faults())
         app.control = Control(server, self.guest, faults)
         self.guest.is_watched = lambda: bool(app.streams)
-        app.operations.components = chosen
+        app.operations.components = flags.chosen_components()
         app.channels = Streams(Containers(server, kubelets), self.guest.wake, lambda: app.is_stopping)
         place = f"{flags.advertise_address}:{flags.advertise_port}"
-        app.pages = Pages(routes, app.encoder, place, lambda: app.is_stopping, app.metrics, OpenApi(routes), issuer)
+        app.pages = Pages(routes, app.encoder, place, app.failing_checks, app.metrics, OpenApi(routes), issuer)
         app.reviews = Reviews(server, app.encoder, authenticator, authorizer, issuer)
 
     async def _connect(self, files: list[Any]) -> Remote:
@@ -246,7 +286,6 @@ class Process:
                 if isinstance(outcome, ApiError) and outcome.code not in (404, 409):
                     raise CannotStart(f"--etcd-servers {self.flags.etcd_servers}: {outcome.message}")
         server.custom_resources.start()
-        server.has_quotas = bool(server.peek_all("resourcequotas"))
         return server
 
     def _served_requests(self, server: ApiServer) -> Iterator[Request]:
@@ -261,45 +300,44 @@ class Process:
         if hasattr(self, "server"):
             self.server.end()
 
-    def _open_journal(self) -> Saved | None:
-        if not self.flags.data_dir:
-            return None
-        try:
-            self._journal = Journal(Path(self.flags.data_dir) / "log")
-            self._closers.append(self._journal.close)
-            return self._journal.read()
-        except BadJournal as error:
-            raise CannotStart(str(error)) from None
-
     def _certificate_directory(self, home: Path) -> Path:
         return Path(self.flags.cert_dir) if self.flags.cert_dir else home / "pki"
 
     def write_files(self) -> ssl.SSLContext:
-        """Write certificates and kubeconfig; return the TLS of the listener. Raises CannotStart."""
+        """Lock the data directory and write the certificates; return the TLS context of the listener. Raises CannotStart."""
         flags = self.flags
         if flags.data_dir:
             home = Path(flags.data_dir)
         else:
             self._temporary = tempfile.mkdtemp(prefix="kubesim-")
             home = Path(self._temporary)
-        try:
+        with _file_errors():
+            self.kubeconfig_path = Path(flags.kubeconfig).expanduser() if flags.kubeconfig else home / "kubeconfig"
+            kubeconfig.read(self.kubeconfig_path)
+            if flags.data_dir:
+                self._journal = Journal(home / "log")
+                self._closers.append(self._journal.close)
+        with _file_errors(f"the certificates in {self._certificate_directory(home)}"):
             files = self.certificates = certificates.Directory(
                 self._certificate_directory(home), [flags.bind_address, flags.advertise_address]
             )
             self._client_authority = files.authority.certificate.decode()
-            self.kubeconfig_path = Path(flags.kubeconfig) if flags.kubeconfig else home / "kubeconfig"
-            kubeconfig.write(self.kubeconfig_path, kubeconfig.kubeconfig(self.url, files.authority.certificate, files.admin))
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
             context.load_cert_chain(files.file("apiserver.crt"), files.file("apiserver.key"))
             context.load_verify_locations(files.file("ca.crt"))
-            if flags.client_ca_file:
-                context.load_verify_locations(flags.client_ca_file)
-                self._client_authority += Path(flags.client_ca_file).read_text(encoding="utf-8")
-        except (OSError, ssl.SSLError) as error:
-            raise CannotStart(f"{getattr(error, 'filename', None) or flags.client_ca_file}: {error.strerror or error}") from None
+        if flags.client_ca_file:
+            with _file_errors(f"--client-ca-file {flags.client_ca_file}"):
+                trusted = read_text(flags.client_ca_file)
+                context.load_verify_locations(cadata=trusted.encode("ascii", "ignore").decode())
+                self._client_authority += trusted
         context.verify_mode = ssl.CERT_OPTIONAL
         context.set_alpn_protocols(["http/1.1"])
         return context
+
+    def _write_kubeconfig(self) -> None:
+        files = self.certificates
+        with _file_errors(f"--kubeconfig {self.kubeconfig_path}"):
+            kubeconfig.write(self.kubeconfig_path, kubeconfig.kubeconfig(self.url, files.authority.certificate, files.admin))
 
     async def run(self, on_ready: Callable[[], object] | None = None) -> None:
         """Serve until told to stop. Raises CannotStart, BadFlags.
@@ -307,6 +345,7 @@ class Process:
         A process of its own says where it is, takes the signals and the collector; in somebody else's, ``on_ready`` is called.
         """
         self.flags.check()
+        _warn(self.flags.warnings())
         try:
             await self._run(on_ready)
         finally:
@@ -318,21 +357,16 @@ class Process:
         loop = asyncio.get_running_loop()
         context = self.write_files()
         await self.build(loop)
-        config = uvicorn.Config(
-            self.app, http=Protocol, ws=SocketProtocol, lifespan="off", log_level=logging.CRITICAL, access_log=False, server_header=False,
-            backlog=BACKLOG, timeout_keep_alive=KEEP_ALIVE_SECONDS, timeout_graceful_shutdown=STOP_SECONDS_MAX, interface="asgi3",
-            proxy_headers=False,
-        )  # fmt: skip
-        config.load()
-        config.ssl = context
-        server = self.server = _Server(config, self.app, takes_signals=on_ready is None)
+        self._write_kubeconfig()
+        server = self.server = Listener(self.app, context, takes_signals=on_ready is None)
         self.guest.wake()
         self.socket.listen(BACKLOG)
         if on_ready is None:
             gc.collect()
             gc.freeze()
             gc.set_threshold(*GC_THRESHOLDS)
-            print(f"kubesim serve: {self.url} kubeconfig {self.kubeconfig_path}", flush=True)
+            ready = {"url": self.url, "kubeconfig": str(self.kubeconfig_path)}
+            print(json.dumps(ready) if self._as_json else "kubesim serve: {url} kubeconfig {kubeconfig}".format_map(ready), flush=True)
         else:
             on_ready()
         await server.serve([self.socket])
@@ -349,53 +383,20 @@ class Process:
             shutil.rmtree(self._temporary, ignore_errors=True)
 
 
-class _Server(uvicorn.Server):
-    """uvicorn's server; the first signal ends the streams, so that it can wait for the rest."""
-
-    def __init__(self, config: uvicorn.Config, app: App, takes_signals: bool) -> None:
-        super().__init__(config)
-        self._app = app
-        self._takes_signals = takes_signals
-        self._is_told = asyncio.Event()
-
-    def handle_exit(self, sig: int, frame: Any) -> None:
-        """Begin to stop."""
-        self._app.stop()
-        super().handle_exit(sig, frame)
-
-    def end(self) -> None:
-        """Stop at once, without waiting for clients; from the loop's own thread."""
-        self._app.stop()
-        self.should_exit = self.force_exit = True
-        self._is_told.set()
-
-    async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
-        """Close what is open: with time for clients to take their answers, or at once."""
-        if not self.force_exit:
-            await super().shutdown(sockets)
-            return
-        for server in self.servers:
-            server.close()
-        for connection in list(self.server_state.connections):
-            connection.transport.abort()
-        await asyncio.sleep(0)
-
-    async def main_loop(self) -> None:
-        """Tick as uvicorn does, and notice at once when it is told to end."""
-        counter = 0
-        while not await self.on_tick(counter):
-            counter = (counter + 1) % 864_000
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(TICK_SECONDS):
-                    await self._is_told.wait()
-
-    @contextlib.contextmanager
-    def capture_signals(self) -> Any:
-        """Take the two signals that end a process, and do not raise them again afterwards: the stop is complete by then."""
-        loop = asyncio.get_running_loop()
-        for number in (signal.SIGINT, signal.SIGTERM) if self._takes_signals else ():
-            loop.add_signal_handler(number, self.handle_exit, number, None)
+@contextlib.contextmanager
+def _file_errors(subject: str = "") -> Iterator[None]:
+    """Turn the errors of unusable files into CannotStart."""
+    try:
         yield
+    except OSError as error:
+        raise CannotStart(f"{subject or error.filename or '--data-dir'}: {error.strerror or error}") from None
+    except (BadJournal, ValueError) as error:
+        raise CannotStart(f"{subject}: {error}" if subject else str(error)) from None
+
+
+def _warn(messages: Iterable[str]) -> None:
+    for message in messages:
+        print(f"kubesim serve: warning: {message}", file=sys.stderr)
 
 
 def loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
@@ -408,9 +409,9 @@ def loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
     return factory
 
 
-def run(flags: Flags, sources: Sequence[str] = ()) -> None:
+def run(flags: Flags, sources: Sequence[str] = (), as_json: bool = False) -> None:
     """Run a server to its end. Raises CannotStart, BadFlags."""
-    process = Process(flags, sources)
+    process = Process(flags, sources, as_json)
     try:
         with asyncio.Runner(loop_factory=loop_factory()) as runner:
             runner.run(process.run())

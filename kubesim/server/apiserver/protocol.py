@@ -18,6 +18,11 @@ from kubesim.server.apiserver.exec.spdy_session import UPGRADE, SpdySession
 KNOWN = frozenset((
     b"GET", b"HEAD", b"POST", b"PUT", b"PATCH", b"DELETE", b"OPTIONS", b"TRACE", b"CONNECT",
 ))  # fmt: skip
+HEAD_BYTES_MAX = 1 << 20  # request line and headers, as in Go's net/http
+HEAD_TOO_LARGE = (
+    b"HTTP/1.1 431 Request Header Fields Too Large\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\n\r\n"
+    b"431 Request Header Fields Too Large: limit is %d bytes" % HEAD_BYTES_MAX
+)
 REPLACEMENT = b"TRACE"
 SPDY_PATHS = (b"/exec", b"/attach", b"/portforward")
 _LINE = re.compile(rb"([A-Z]{1,20}) [^ \r\n]+ HTTP/1\.[01]\r\n")
@@ -65,6 +70,7 @@ class Protocol(HttpToolsProtocol):
 
     _certificate: Any = None
     _odd_method = ""
+    _head_bytes = 0  # received since the parser last finished a head or delivered body bytes
 
     def connection_made(self, transport: Any) -> None:
         """Remember whom the TLS layer has verified."""
@@ -74,6 +80,7 @@ class Protocol(HttpToolsProtocol):
 
     def on_headers_complete(self) -> None:
         """Begin to answer; the task that does so starts in a later turn of the loop, so that it sees what is set here."""
+        self._head_bytes = 0
         super().on_headers_complete()
         if self.cycle is not None:
             self.cycle.transport = self._joined  # type: ignore[assignment]
@@ -85,7 +92,16 @@ class Protocol(HttpToolsProtocol):
             if match is not None and match[1] not in KNOWN:
                 self._odd_method = match[1].decode()
                 data = REPLACEMENT + data[match.end(1) :]
+        self._head_bytes += len(data)
         super().data_received(data)
+        if self._head_bytes > HEAD_BYTES_MAX and not self.transport.is_closing():
+            self.transport.write(HEAD_TOO_LARGE)
+            self.transport.close()
+
+    def on_body(self, body: bytes) -> None:
+        """Take a part of the body, which has its own limit."""
+        self._head_bytes = 0
+        super().on_body(body)
 
     def on_message_begin(self) -> None:
         """Begin a request."""

@@ -16,8 +16,11 @@ from kubesim.api import field
 from kubesim.api.errors import ApiError, invalid
 from kubesim.api.kinds.contract import Kind
 from kubesim.apiserver.registry import Resource
+from kubesim.apiserver.requests import Request
 from kubesim.apiserver.server import ApiServer
 from kubesim.apiserver.verbs.read import UINT64_MAX
+from kubesim.kernel.loop import PRIORITY_STANDING
+from kubesim.kernel.time import SECOND
 from kubesim.server.apiserver.discovery.custom_routes import Converted
 from kubesim.server.apiserver.encoding import protobuf, representations
 from kubesim.server.apiserver.encoding.encoder import OPTIONS, Encoder
@@ -30,6 +33,8 @@ from kubesim.types import Object
 INITIAL_END = "k8s.io/initial-events-end"
 NOT_OLDER_THAN = "NotOlderThan"
 BOOKMARK_SECONDS = 60.0
+LEASES = "leases.coordination.k8s.io"
+LEASE_POLL_NS = 5 * SECOND
 TIMEOUT_SECONDS_MIN = 1800  # of a watch that names none; upstream draws between this and twice as much
 
 
@@ -148,6 +153,14 @@ class Stream:
                 if error.code not in (410,):
                     raise
                 self.expire(error)
+        if resource.name == LEASES:
+            self._poll_leases(namespace)
+
+    def _poll_leases(self, namespace: str) -> None:
+        """Node Leases are renewed when they are read, so an open watch must keep reading them."""
+        if not self.is_over:
+            self._server.submit(Request("list", LEASES, namespace), lambda outcome: None)
+            self._server.kernel.after(LEASE_POLL_NS, self._poll_leases, namespace, priority=PRIORITY_STANDING)
 
     def _begin_with_state(self, selection: dict[str, str], marked: bool) -> None:
         items, revision, self._watch = self._server.watch_list(self._resource.name, on_ready=self._ready.set, **selection)
@@ -221,5 +234,6 @@ class Stream:
 
     def close(self) -> None:
         """Watch no longer."""
+        self.is_over = True
         if hasattr(self, "_watch"):
             self._watch.cancel()

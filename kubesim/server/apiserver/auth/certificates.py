@@ -6,7 +6,6 @@ for real clients.
 
 import datetime
 import ipaddress
-import os
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -16,6 +15,9 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from kubesim.server.datadir.filesystem import FileSystem
+
+AUTHORITY = "kubesim-ca"
 VALID_DAYS = 3650
 NAMES = ("localhost", "kubernetes", "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc.cluster.local")
 FRONT_PROXY = "front-proxy-client"  # as whom the server hands requests on to aggregated APIs
@@ -52,7 +54,7 @@ def _builder(subject: x509.Name, issuer: x509.Name, key: Key) -> x509.Certificat
     )
 
 
-def make_authority(common_name: str = "kubesim-ca") -> Pair:
+def make_authority(common_name: str = AUTHORITY) -> Pair:
     """A self-signed authority."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = _name(common_name)
@@ -99,6 +101,15 @@ def make_client(authority: Pair, common_name: str, organizations: Sequence[str])
     return _signed(authority, builder.add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH]), critical=False), key)
 
 
+def _with_addresses(server: Pair, addresses: Sequence[str]) -> list[str]:
+    """The addresses to reissue a server certificate for; none if it has them all, or if the user supplied it."""
+    certificate = x509.load_pem_x509_certificate(server.certificate)
+    if certificate.issuer != _name(AUTHORITY):
+        return []
+    known = [str(name.value) for name in certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value]
+    return [] if set(addresses) <= set(known) else [name for name in (*known, *addresses) if name not in NAMES]
+
+
 class Directory:
     """The certificates of a server in a directory; those that are missing are made. Raises OSError."""
 
@@ -107,6 +118,9 @@ class Directory:
         path.mkdir(parents=True, exist_ok=True, mode=0o700)
         authority = self._pair("ca", make_authority)
         self.server = self._pair("apiserver", lambda: make_server(authority, addresses))
+        if wanted := _with_addresses(self.server, addresses):
+            self.file("apiserver.crt").unlink()
+            self.server = self._pair("apiserver", lambda: make_server(authority, wanted))
         self.admin = self._pair("admin", lambda: make_client(authority, "kubernetes-admin", ["system:masters"]))
         self.authority = authority
         self.proxy_authority = self._pair("front-proxy-ca", lambda: make_authority("front-proxy-ca"))
@@ -126,12 +140,11 @@ class Directory:
             return Pair(certificate.read_bytes(), key.read_bytes())
         pair = make()
         write_private(key, pair.key)
-        certificate.write_bytes(pair.certificate)
+        write_private(certificate, pair.certificate)
+        certificate.chmod(0o644)
         return pair
 
 
 def write_private(path: Path, data: bytes) -> None:
-    """Write a file that only its owner can read."""
-    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
-    with os.fdopen(descriptor, "wb") as file:
-        file.write(data)
+    """Atomically write a file that only its owner can read."""
+    FileSystem().write_whole(path, data)

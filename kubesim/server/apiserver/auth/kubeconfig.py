@@ -1,10 +1,17 @@
 """The kubeconfig that a started server writes: where it is, whom to trust, and the administrator's certificate."""
 
 import base64
+import contextlib
+import fcntl
+import os
 from pathlib import Path
 
+from kubesim.api.files import load_documents, parse_documents, strict
 from kubesim.server.apiserver.auth.certificates import Pair, write_private
 from kubesim.server.apiserver.encoding import yaml_text
+from kubesim.types import Object
+
+SECTIONS = ("clusters", "users", "contexts")
 
 
 def kubeconfig(server: str, authority: bytes, admin: Pair, name: str = "kubesim") -> bytes:
@@ -27,6 +34,47 @@ def kubeconfig(server: str, authority: bytes, admin: Pair, name: str = "kubesim"
 
 
 def write(path: Path, content: bytes) -> None:
-    """Write a kubeconfig, readable by its owner only. Raises OSError."""
+    """Merge a kubeconfig into a file, atomically and with mode 600. Entries with other names are kept.
+
+    Raises:
+        ValueError: The file exists and is not a kubeconfig; it is left as it is.
+        OSError: The file cannot be written.
+    """
+    if path.exists() and not path.is_file():  # a device or a pipe must not be replaced
+        path.write_bytes(content)
+        return
+    path = path.resolve()  # a symbolic link stays one
     path.parent.mkdir(parents=True, exist_ok=True)
-    write_private(path, content)
+    lock = os.open(path.parent, os.O_RDONLY)
+    try:
+        with contextlib.suppress(OSError):  # NFS cannot lock a directory
+            fcntl.flock(lock, fcntl.LOCK_EX)
+        write_private(path, yaml_text.dump(_merged(read(path), parse_documents(content.decode())[0].value)))
+    finally:
+        os.close(lock)
+
+
+def read(path: Path) -> Object:
+    """The kubeconfig in a file; empty if there is none yet. Raises ValueError for a file with other content."""
+    documents = load_documents(path) if path.is_file() else []
+    config = strict(documents[0], str(path)).value if documents else {}
+    is_config = isinstance(config, dict) and (not config or config.get("kind") == "Config" or any(name in config for name in SECTIONS))
+    if len(documents) > 1 or not is_config or not all(_is_section(config.get(name) or []) for name in SECTIONS):
+        raise ValueError(f"{path} exists and is not a kubeconfig; choose another --kubeconfig")
+    return config
+
+
+def _is_section(entries: object) -> bool:
+    return isinstance(entries, list) and all(isinstance(entry, dict) for entry in entries)
+
+
+def _merged(old: Object, new: Object) -> Object:
+    merged = old | new
+    for section in SECTIONS:
+        [ours] = new[section]
+        for entry in old.get(section) or ():
+            if entry.get("name") != ours["name"]:
+                merged[section].append(entry)
+            elif section == "contexts" and isinstance(entry.get("context"), dict):
+                ours["context"] = entry["context"] | ours["context"]  # keeps the namespace that the user chose
+    return merged

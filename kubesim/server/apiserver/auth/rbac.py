@@ -137,6 +137,13 @@ class Rbac:
         return role.get("rules") or (), ""
 
 
+class AlwaysDeny(Rbac):
+    """``--authorization-mode`` without RBAC: only the group system:masters is allowed anything."""
+
+    def _grants_of(self, user: User) -> list[Grant]:
+        return []
+
+
 def _reasons(errors: Sequence[str]) -> str:
     if not errors:
         return ""

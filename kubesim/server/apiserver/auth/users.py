@@ -13,6 +13,7 @@ from urllib.parse import unquote
 
 from kubesim.api.errors import ApiError, bad_request
 from kubesim.api.field import quote
+from kubesim.api.files import read_text
 
 MASTERS, AUTHENTICATED, UNAUTHENTICATED = "system:masters", "system:authenticated", "system:unauthenticated"
 ANONYMOUS = "system:anonymous"
@@ -63,16 +64,17 @@ def read_token_file(path: str | Path) -> dict[str, User]:
     """The users of a static token file: lines of ``token,user,uid[,"group1,group2"]``. Raises ValueError that names file and line."""
     users: dict[str, User] = {}
     try:
-        with open(path, newline="", encoding="utf-8") as file:
-            for number, row in enumerate(csv.reader(file, skipinitialspace=True), 1):
-                if not row or row[0].startswith("#"):
-                    continue
-                if len(row) < 3 or not row[0]:
-                    raise ValueError(f"--token-auth-file {path}, line {number}: expected token,user,uid and optionally groups")
-                groups = tuple(group.strip() for group in row[3].split(",") if group.strip()) if len(row) > 3 else ()
-                users[row[0]] = authenticated(User(row[1], groups, row[2]))
-    except OSError as error:
-        raise ValueError(f"--token-auth-file {path}: {error.strerror}") from None
+        rows = list(csv.reader(read_text(path).split("\n"), skipinitialspace=True))
+    except (ValueError, csv.Error) as error:
+        raise ValueError(f"--token-auth-file {error}") from None
+    for number, cells in enumerate(rows, 1):
+        row = [cell.strip() for cell in cells]
+        if not any(row) or row[0].startswith("#"):
+            continue
+        if len(row) < 3 or not row[0]:
+            raise ValueError(f"--token-auth-file {path}, line {number}: expected token,user,uid and optionally groups")
+        groups = tuple(group.strip() for group in row[3].split(",") if group.strip()) if len(row) > 3 else ()
+        users[row[0]] = authenticated(User(row[1], groups, row[2]))
     return users
 
 

@@ -5,13 +5,15 @@ What goes wrong is told in Go's words, for it becomes part of what the client of
 
 import socket
 import ssl
-from asyncio import StreamReader, StreamWriter, open_connection
+from asyncio import StreamReader, StreamWriter
 from collections.abc import AsyncIterator, Sequence
 from functools import lru_cache
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
 import h11
+
+from kubesim.server.apiserver.outbound.dialer import Dialer
 
 REPLY_BYTES_MAX = 3 * 1024 * 1024
 READ_BYTES = 65_536
@@ -32,6 +34,7 @@ class Exchange(NamedTuple):
     address: tuple[str, int]
     server_name: str
     context: ssl.SSLContext | None
+    dial: Dialer
 
 
 class Received(NamedTuple):
@@ -112,7 +115,7 @@ def trusting(authority: bytes, is_insecure: bool = False, pair: tuple[str, str] 
 async def dialled(asked: Exchange) -> tuple[StreamReader, StreamWriter]:
     """A connection for a request. Raises one of FAILURES."""
     name = asked.server_name if asked.context is not None else None
-    return await open_connection(*asked.address, ssl=asked.context, server_hostname=name)
+    return await asked.dial(*asked.address, asked.context, name)
 
 
 async def opened(asked: Exchange) -> Incoming:

@@ -17,6 +17,7 @@ from kubesim.apiserver.outside import DEADLINE, Callables, Done, Question, Reply
 from kubesim.apiserver.server import ApiServer
 from kubesim.kernel.time import SECOND
 from kubesim.server.apiserver.outbound.connections import FAILURES, Exchange, Headers, exchange, go_words, trusting
+from kubesim.server.apiserver.outbound.dialer import Dialer
 
 ADDRESS = "kubesim.dev/address"
 HEADER_CHARACTERS = "!#$&'*+-.^_`|~"  # that a header's name may have beside letters and digits
@@ -36,6 +37,7 @@ class HttpHooks:
     def __init__(
         self, server: ApiServer, wake: Callable[[], object], pair: tuple[str, str] | None = None, pods: Callables | None = None
     ) -> None:
+        self.dialer = Dialer(server.peek_all, runs_kubelets=pods is not None)
         self._functions = Callables(server.kernel)
         self._server = server
         self._wake = wake
@@ -105,7 +107,7 @@ class HttpHooks:
         if question.user is not None:
             headers = [*headers, *identity_headers(question.user)]
         body = question.body if isinstance(question.body, bytes) else b"" if question.body is None else orjson.dumps(question.body)
-        return Exchange(question.method, question.url, headers, body, address, server_name(question), context)
+        return Exchange(question.method, question.url, headers, body, address, server_name(question), context, self.dialer)
 
 
 def server_name(question: Question) -> str:
@@ -134,7 +136,7 @@ def resolved(server: ApiServer, namespace: str, name: str, port: int, simulates_
     spec, given = service["spec"], (service["metadata"].get("annotations") or {}).get(ADDRESS, "")
     if given:
         host, _, number = given.rpartition(":")
-        return host or given, int(number) if host and number.isdecimal() else port
+        return host.strip("[]") or given, int(number) if host and number.isdecimal() else port
     if spec.get("type") == "ExternalName":
         return spec["externalName"], port
     wanted = next((each for each in spec.get("ports") or () if each["port"] == port), None)

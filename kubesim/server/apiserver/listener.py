@@ -1,0 +1,75 @@
+"""The HTTPS listener: uvicorn, configured for the apiserver."""
+
+import asyncio
+import contextlib
+import logging
+import signal
+import socket
+import ssl
+from typing import Any
+
+import uvicorn
+
+from kubesim.server.apiserver.app import App
+from kubesim.server.apiserver.protocol import Protocol, SocketProtocol
+
+BACKLOG = 2048
+KEEP_ALIVE_SECONDS = 180
+STOP_SECONDS_MAX = 2
+TICK_SECONDS = 0.1
+
+
+class Listener(uvicorn.Server):
+    """uvicorn's server; the first signal ends the streams, so that it can wait for the rest."""
+
+    def __init__(self, app: App, context: ssl.SSLContext, takes_signals: bool) -> None:
+        config = uvicorn.Config(
+            app, http=Protocol, ws=SocketProtocol, lifespan="off", log_level=logging.CRITICAL, access_log=False, server_header=False,
+            backlog=BACKLOG, timeout_keep_alive=KEEP_ALIVE_SECONDS, timeout_graceful_shutdown=STOP_SECONDS_MAX, interface="asgi3",
+            proxy_headers=False,
+        )  # fmt: skip
+        config.load()
+        config.ssl = context
+        super().__init__(config)
+        self._app = app
+        self._takes_signals = takes_signals
+        self._is_told = asyncio.Event()
+
+    def handle_exit(self, sig: int, frame: Any) -> None:
+        """Begin to stop."""
+        self._app.stop()
+        super().handle_exit(sig, frame)
+
+    def end(self) -> None:
+        """Stop at once, without waiting for clients; from the loop's own thread."""
+        self._app.stop()
+        self.should_exit = self.force_exit = True
+        self._is_told.set()
+
+    async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
+        """Close what is open: with time for clients to take their answers, or at once."""
+        if not self.force_exit:
+            await super().shutdown(sockets)
+            return
+        for server in self.servers:
+            server.close()
+        for connection in list(self.server_state.connections):
+            connection.transport.abort()
+        await asyncio.sleep(0)
+
+    async def main_loop(self) -> None:
+        """Tick as uvicorn does, and notice at once when it is told to end."""
+        counter = 0
+        while not await self.on_tick(counter):
+            counter = (counter + 1) % 864_000
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(TICK_SECONDS):
+                    await self._is_told.wait()
+
+    @contextlib.contextmanager
+    def capture_signals(self) -> Any:
+        """Take the two signals that end a process, and do not raise them again afterwards: the stop is complete by then."""
+        loop = asyncio.get_running_loop()
+        for number in (signal.SIGINT, signal.SIGTERM) if self._takes_signals else ():
+            loop.add_signal_handler(number, self.handle_exit, number, None)
+        yield

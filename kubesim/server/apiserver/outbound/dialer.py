@@ -1,0 +1,114 @@
+"""The one place where the apiserver opens a connection to a webhook or an aggregated API, and the addresses that it refuses.
+
+The addresses of simulated Pods, nodes and Services may belong to real machines on the user's network. A name is resolved once and the
+checked address is the one dialled, so DNS cannot lead around the check.
+"""
+
+import asyncio
+import socket
+import ssl
+from collections.abc import Callable, Iterator, Sequence
+from functools import lru_cache
+from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
+
+from kubesim.apiserver.standing import ANNOTATION as LAZY_RENEWAL
+from kubesim.controllers.service_load_balancer import POOL
+from kubesim.types import Object
+
+Address = IPv4Address | IPv6Address
+Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+CLUSTER_DOMAINS = (".svc", ".cluster.local")
+POD_RANGE = "10.244.0.0/16"
+SIMULATED = "this address is simulated and is never dialled; point a Service at a real server with the annotation kubesim.dev/address"
+NOT_LOOPBACK = "this is not a loopback address, and the server runs with --outbound-loopback-only"
+
+
+class Refused(ValueError):
+    """A connection that was not attempted."""
+
+
+def is_loopback(host: str) -> bool:
+    """Whether a host is known to be loopback without a DNS lookup."""
+    address = _address(host)
+    return address.is_loopback if address else host.lower().rstrip(".") == "localhost"
+
+
+class Dialer:
+    """Opens connections.
+
+    Args:
+        objects: Lists the stored objects of a resource.
+        runs_kubelets: Every node is simulated. Otherwise only those are whose Lease a simulated kubelet holds.
+        loopback_only: Refuse everything but loopback, DNS lookups included.
+        reserved: More simulated addresses or networks.
+    """
+
+    def __init__(
+        self, objects: Callable[[str], list[Object]], runs_kubelets: bool, loopback_only: bool = False, reserved: Sequence[str] = ()
+    ) -> None:
+        self._objects = objects
+        self._runs_kubelets = runs_kubelets
+        self._loopback_only = loopback_only
+        self._reserved = (POOL, *reserved, *([POD_RANGE] if runs_kubelets else []))
+
+    async def __call__(self, host: str, port: int, context: ssl.SSLContext | None, server_name: str | None) -> Connection:
+        """Connect to the first address of a host that accepts. Raises Refused, OSError."""
+        if not 0 < port <= 65535:
+            raise Refused(f"dial tcp: address {port}: invalid port")
+        self._check(host, port)
+        addresses = [host]
+        if _address(host) is None:
+            found = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
+            addresses = [str(each[4][0]) for each in found]
+            for address in addresses:
+                self._check(address, port)
+        errors = []
+        for address in addresses:
+            try:
+                return await asyncio.open_connection(address, port, ssl=context, server_hostname=server_name)
+            except ssl.SSLError:
+                raise
+            except OSError as error:
+                errors.append(error)
+        raise errors[-1]
+
+    def _check(self, host: str, port: int) -> None:
+        if not is_loopback(host) and (self._loopback_only or self._is_simulated(host)):
+            raise Refused(f"dial tcp {host}:{port}: {NOT_LOOPBACK if self._loopback_only else SIMULATED}")
+
+    def _is_simulated(self, host: str) -> bool:
+        address = _address(host)
+        if address is None:
+            return host.lower().rstrip(".").endswith(CLUSTER_DOMAINS)
+        return any(address in network for network in map(_network, self._simulated()) if network is not None)
+
+    def _simulated(self) -> Iterator[str]:
+        """Every simulated address and network. O(nodes + Pods)."""
+        yield from self._reserved
+        for each in self._objects("servicecidrs.networking.k8s.io"):
+            yield from each["spec"]["cidrs"]
+        leases = (lease["metadata"] for lease in self._objects("leases.coordination.k8s.io"))
+        names = {metadata["name"] for metadata in leases if LAZY_RENEWAL in (metadata.get("annotations") or ())}
+        for node in self._objects("nodes"):
+            if self._runs_kubelets or node["metadata"]["name"] in names:
+                yield from (node.get("spec") or {}).get("podCIDRs") or ()
+                yield from (each.get("address", "") for each in (node.get("status") or {}).get("addresses") or ())
+        for pod in self._objects("pods"):
+            if self._runs_kubelets or pod["spec"].get("nodeName") in names:
+                yield (pod.get("status") or {}).get("podIP", "")
+
+
+def _address(host: str) -> Address | None:
+    try:
+        address = ip_address(host)
+    except ValueError:
+        return None
+    return getattr(address, "ipv4_mapped", None) or address
+
+
+@lru_cache(1 << 16)
+def _network(text: str) -> IPv4Network | IPv6Network | None:
+    try:
+        return ip_network(text, strict=False)
+    except ValueError:
+        return None
