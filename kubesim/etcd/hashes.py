@@ -11,9 +11,10 @@ from collections.abc import Iterable
 from struct import Struct
 from typing import NamedTuple
 
+import google_crc32c
+
 from kubesim._core.store.records import KeyValue
 from kubesim._core.store.revision_store import Compacted, FutureRevision, RevisionStore
-from kubesim._core.support.crc32c import crc32c
 from kubesim.etcd.wire.codec import encode_key_value
 from kubesim.etcd.wire.varint import varint
 
@@ -44,7 +45,7 @@ def entry(record: KeyValue) -> bytes:
 
 def hash_records(records: Iterable[KeyValue], revision: int, compact_revision: int, kept: set[tuple[int, int]]) -> int:
     """Return the hash of ``records`` (in order); ``kept``: (revision, sub) of what a compaction at ``revision`` keeps."""
-    crc = crc32c(b"key")
+    crc = google_crc32c.value(b"key")
     for record in records:
         main = record.mod_revision
         if main > revision:
@@ -54,7 +55,7 @@ def hash_records(records: Iterable[KeyValue], revision: int, compact_revision: i
                 continue
             if main == compact_revision and record.is_delete:
                 continue
-        crc = crc32c(entry(record), crc)
+        crc = google_crc32c.extend(crc, entry(record))
     return crc
 
 

@@ -11,7 +11,8 @@ is what is wanted. Upstream: etcd ``etcdutl/snapshot/v3_snapshot.go``. Differs: 
 from hashlib import sha256
 from typing import NamedTuple
 
-from kubesim._core.support.crc32c import crc32c
+import google_crc32c
+
 from kubesim.etcd.member import SnapshotData
 from kubesim.etcd.state import StateDump
 
@@ -62,7 +63,7 @@ def read_file(file: bytes, checks_hash: bool = True) -> SnapshotData:
 def status_of_file(file: bytes, checks_hash: bool = True) -> SnapshotStatus:
     """Return what can be told of a snapshot's file. Raises BadSnapshot."""
     state: StateDump = read_file(file, checks_hash).state
-    return SnapshotStatus(crc32c(_value_of(file, checks_hash)), state.revision, len(state.records), len(file))
+    return SnapshotStatus(google_crc32c.value(_value_of(file, checks_hash)), state.revision, len(state.records), len(file))
 
 
 def _value_of(file: bytes, checks_hash: bool) -> bytes:

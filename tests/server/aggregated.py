@@ -3,12 +3,16 @@
 import json
 import ssl
 import threading
+from dataclasses import replace
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any, Self
 
+from wsproto import ConnectionType, events
+from wsproto.connection import Connection
+from wsproto.utilities import generate_accept_token
+
 from kubesim.server.apiserver.auth import certificates
-from kubesim.server.http.websocket import CLOSE, Decoder, accept_of, frame
 
 Object = dict[str, Any]
 VALUES = {"apples": 3, "pears": 4}
@@ -89,14 +93,16 @@ class Handler(BaseHTTPRequestHandler):
         self.send_response(101)
         self.send_header("Upgrade", "websocket")
         self.send_header("Connection", "Upgrade")
-        self.send_header("Sec-WebSocket-Accept", accept_of(self.headers["Sec-WebSocket-Key"]))
+        self.send_header("Sec-WebSocket-Accept", generate_accept_token(self.headers["Sec-WebSocket-Key"].encode()).decode())
         self.send_header("Sec-WebSocket-Protocol", self.headers["Sec-WebSocket-Protocol"].partition(",")[0])
         self.end_headers()
-        decoder = Decoder()
+        socket = Connection(ConnectionType.SERVER)
         while data := self.connection.recv(4096):
-            for kind, said in decoder.receive(data):
-                self.connection.sendall(frame(kind, said.upper() if kind < CLOSE else said))
-                self.close_connection = self.close_connection or kind == CLOSE
+            socket.receive_data(data)
+            for event in socket.events():
+                reply = replace(event, data=event.data.upper()) if isinstance(event, events.Message) else event.response()
+                self.connection.sendall(socket.send(reply))
+                self.close_connection = self.close_connection or isinstance(event, events.CloseConnection)
             if self.close_connection:
                 break
         self.server.has_ended.set()

@@ -6,16 +6,13 @@ from typing import Any
 
 from kubesim.etcd.api.context import Context
 from kubesim.etcd.api.exchange import LeaderMonitor
-from kubesim.etcd.api.server import BY_GATEWAY_PATH
-from kubesim.etcd.wire.schema import Method
-from kubesim.server.etcd import gateway, grpc, pages
+from kubesim.server.etcd import grpc
 from kubesim.server.etcd.clock import Clock
 from kubesim.server.etcd.errors import code_and_message
-from kubesim.server.http import http1, http2, websocket
+from kubesim.server.etcd.http1 import Http1
+from kubesim.server.http import http2
 
 WRITE_BYTES_HIGH = 1 << 20
-AHEAD_BYTES_MAX = 1 << 20
-HEAD_END = b"\r\n\r\n"
 
 
 class Front:
@@ -130,7 +127,7 @@ class ClientConnection(asyncio.Protocol):
             self._http2.begin()
             self._http2.receive(buffer[len(preface) :])
         else:
-            self._http1 = Http1(self)
+            self._http1 = Http1(self, self.front.context, self.front.monitor, self.front.loop.call_soon)
             self._http1.receive(buffer)
         self._buffer = b""
 
@@ -166,196 +163,3 @@ class ClientConnection(asyncio.Protocol):
             self._http2.go_away()
         self.flush()
         self._transport.close()
-
-
-class Http1:
-    """HTTP/1.1 on a connection: a request, its answer, then the next request."""
-
-    def __init__(self, connection: ClientConnection) -> None:
-        self._connection = connection
-        self._front = connection.front
-        self._buffer = b""
-        self._request: http1.Request | None = None
-        self._body = http1.Body(0)
-        self._collected: list[bytes] = []
-        self._plain: gateway.Plain | None = None
-        self._lines: gateway.Lines | None = None
-        self._is_busy = False  # an answer is under way
-        self._is_paused = False
-        self._has_body_ended = False
-        self._has_head = False  # the head of a streamed answer is sent
-        self._socket: websocket.Decoder | None = None
-
-    def receive(self, data: bytes) -> None:
-        """Take bytes."""
-        if self._socket is not None:
-            self._take_frames(data)
-            return
-        self._buffer += data
-        if self._is_busy and len(self._buffer) > AHEAD_BYTES_MAX and self._lines is None:
-            self._is_paused = True  # a client that sends on without waiting for its answers
-            self._connection.pause_reading(True)
-        try:
-            self._work()
-        except http1.HttpError as error:
-            body = b'{"code":3,"message":"%s","details":[]}' % str(error).encode()
-            self._connection.write(http1.answer(error.status, body, keeps_alive=False))
-            self._connection.close()
-
-    def lost(self) -> None:
-        """Drop the call under way."""
-        if self._plain is not None:
-            self._plain.close()
-        if self._lines is not None:
-            self._lines.close()
-
-    def writable(self) -> None:
-        """Go on sending."""
-        if self._lines is not None:
-            self._lines.resume()
-
-    def _work(self) -> None:
-        while not (self._is_busy and self._lines is None):
-            if self._request is None and not (self._buffer and self._begin()):
-                return
-            data, self._buffer = self._body.take(self._buffer)
-            if self._lines is not None:
-                if data:
-                    self._lines.take(data)
-                if self._body.is_over and not self._has_body_ended:
-                    self._end_body()
-                return
-            self._collected.append(data)
-            if not self._body.is_over:
-                return
-            self._end_body()
-            if self._socket is not None:
-                return
-
-    def _begin(self) -> bool:
-        """Read the head of the next request; False: it is not whole yet."""
-        head, end, rest = self._buffer.partition(HEAD_END)
-        if not end:
-            if len(head) > http1.HEAD_BYTES_MAX:
-                raise http1.HttpError(431, "the headers are too large")
-            return False
-        request = self._request = http1.parse_head(head.lstrip(b"\r\n"))
-        self._buffer = rest
-        self._body = http1.Body(request.length)
-        self._collected = []
-        self._has_body_ended = False
-        if request.headers.get("expect", "").lower() == "100-continue":
-            self._connection.write(b"HTTP/1.1 100 Continue\r\n\r\n")
-        method = BY_GATEWAY_PATH.get(request.path)
-        if method is not None and request.headers.get("upgrade", "").lower() == "websocket":
-            self._upgrade(method, request)
-            return True
-        if method is not None and request.method == "POST" and method.has_response_stream:
-            self._begin_stream(method, request)
-        return True
-
-    def _end_body(self) -> None:
-        """Answer: the request is whole."""
-        request = self._request
-        if request is None or self._socket is not None:
-            return
-        self._has_body_ended = True
-        if self._lines is not None:
-            self._lines.half_close()
-            return
-        self._is_busy = True
-        page = pages.PAGES.get(request.path)
-        method = BY_GATEWAY_PATH.get(request.path)
-        if page is not None and request.method in ("GET", "HEAD"):
-            page(self._front.context, request.query, self._answer)
-        elif method is None:
-            self._answer(404, gateway.NOT_FOUND if request.path.startswith("/v3/") else b"404 page not found\n", "application/json")
-        elif request.method != "POST":
-            self._answer(501, gateway.NOT_ALLOWED)
-        else:
-            self._plain = gateway.Plain(self._front.context, method, request, self._answer)
-            self._plain.start(b"".join(self._collected))
-
-    def _answer(self, status: int, body: bytes, content_type: str = "application/json") -> None:
-        request = self._request
-        assert request is not None
-        self._connection.write(http1.answer(status, body, content_type, request.keeps_alive))
-        self._next(request.keeps_alive)
-
-    def _next(self, keeps_alive: bool) -> None:
-        """Turn to the next request, or end the connection."""
-        self._request = self._plain = self._lines = None
-        self._is_busy = self._has_head = False
-        if not keeps_alive:
-            self._connection.close()
-            return
-        if self._is_paused:
-            self._is_paused = False
-            self._connection.pause_reading(False)
-        if self._buffer:
-            self._front.loop.call_soon(self.receive, b"")
-
-    # -- streams
-
-    def _begin_stream(self, method: Method, request: http1.Request) -> None:
-        def write(status: int, line: bytes) -> None:
-            if not self._has_head:
-                self._has_head = True
-                headers = [("Content-Type", "application/json"), ("Transfer-Encoding", "chunked")]
-                self._connection.write(http1.head_of(status, headers))
-            self._connection.write(http1.chunk(line + b"\n"))
-
-        def finish() -> None:
-            if not self._has_head:
-                self._has_head = True
-                self._connection.write(http1.head_of(200, [("Content-Type", "application/json"), ("Transfer-Encoding", "chunked")]))
-            self._connection.write(http1.LAST_CHUNK)
-            self._next(request.keeps_alive and self._body.is_over)
-
-        self._is_busy = True
-        lines = gateway.Lines(self._front.context, self._front.monitor, method, request.headers, write, finish, self._connection.is_full)
-        self._lines = lines
-        lines.start()
-
-    def _upgrade(self, method: Method, request: http1.Request) -> None:
-        accept = websocket.accept_of(request.headers.get("sec-websocket-key", ""))
-        headers = [("Upgrade", "websocket"), ("Connection", "Upgrade"), ("Sec-WebSocket-Accept", accept)]
-        if request.headers.get("sec-websocket-protocol", "").startswith("Bearer"):
-            headers.append(("Sec-WebSocket-Protocol", "Bearer"))
-        self._connection.write(http1.head_of(101, headers))
-        self._socket = websocket.Decoder()
-
-        def write(status: int, line: bytes) -> None:
-            self._connection.write(websocket.frame(websocket.TEXT, line))
-
-        self._lines = gateway.Lines(
-            self._front.context, self._front.monitor, method, request.headers, write, self._close_socket, self._connection.is_full
-        )
-        self._lines.start()
-        buffer, self._buffer = self._buffer, b""
-        if buffer:
-            self._take_frames(buffer)
-
-    def _take_frames(self, data: bytes) -> None:
-        assert self._socket is not None
-        try:
-            for kind, payload in self._socket.receive(data):
-                if kind == websocket.PING:
-                    self._connection.write(websocket.frame(websocket.PONG, payload))
-                elif kind == websocket.CLOSE:
-                    self._close_socket()
-                elif kind in (websocket.TEXT, websocket.BINARY) and self._lines is not None:
-                    self._lines.take(payload)
-        except websocket.WebSocketError as error:
-            self._connection.write(websocket.frame(websocket.CLOSE, error.code.to_bytes(2, "big")))
-            self._drop_socket()
-
-    def _close_socket(self) -> None:
-        self._connection.write(websocket.frame(websocket.CLOSE, (1000).to_bytes(2, "big")))
-        self._drop_socket()
-
-    def _drop_socket(self) -> None:
-        lines, self._lines = self._lines, None
-        if lines is not None:
-            lines.close()
-        self._connection.close()

@@ -13,7 +13,6 @@ from kubesim.etcd.wire.codec import Fields, encode
 from kubesim.etcd.wire.json_text import JsonError, concatenated, from_json, to_json
 from kubesim.etcd.wire.schema import Method
 from kubesim.server.etcd.errors import HTTP_STATUS, code_and_message, too_large
-from kubesim.server.http import http1
 
 NOT_FOUND = b'{"code":5,"message":"Not Found","details":[]}'
 NOT_ALLOWED = b'{"code":12,"message":"Method Not Allowed","details":[]}'
@@ -36,10 +35,10 @@ def call_of(headers: dict[str, str]) -> Call:
 class Plain:
     """A call with one answer."""
 
-    def __init__(self, context: Context, method: Method, request: http1.Request, answer: Callable[[int, bytes], object]) -> None:
+    def __init__(self, context: Context, method: Method, headers: dict[str, str], answer: Callable[[int, bytes], object]) -> None:
         self._context = context
         self._method = method
-        self._request = request
+        self._headers = headers
         self._answer = answer
         self._message: Fields = {}
         self._exchange: Exchange | None = None
@@ -52,7 +51,7 @@ class Plain:
             size, size_max = len(encode(self._method.request, message)), self._context.settings.message_bytes_max
             if size > size_max:
                 raise too_large(size, size_max)
-            self._exchange = open_exchange(self._context, call_of(self._request.headers), self._method, self)
+            self._exchange = open_exchange(self._context, call_of(self._headers), self._method, self)
             self._exchange.receive(message)
             self._exchange.half_close()
         except Exception as error:

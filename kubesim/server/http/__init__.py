@@ -1,1 +1,1 @@
-"""HTTP as bytes in and bytes out: no sockets here. ``hpack`` ``http2`` ``http1`` ``websocket``."""
+"""HTTP as bytes in and bytes out: no sockets here. ``hpack`` ``http2`` ``spdy``."""

@@ -203,28 +203,28 @@ def posted(path: str, body: bytes, extra: str = "") -> bytes:
 
 
 HTTP1: dict[str, tuple[bytes, int, str]] = {
-    "no request": (b"hello there\r\n\r\n", 400, "the request line is none"),
-    "no header": (b"GET / HTTP/1.1\r\nnonsense\r\n\r\n", 400, "a header line is none"),
-    "headers without an end": (b"GET / HTTP/1.1\r\n" + b"a: b\r\n" * 12_000, 431, "the headers are too large"),
-    "a length that is none": (b"POST /v3/kv/put HTTP/1.1\r\nContent-Length: -5\r\n\r\n", 400, "the content length is no number"),
-    "a body of a terabyte": (b"POST /v3/kv/put HTTP/1.1\r\nContent-Length: 1099511627776\r\n\r\n", 413, "the body is too large"),
+    "no request": (b"hello there\r\n\r\n", 400, "illegal request line"),
+    "no header": (b"GET / HTTP/1.1\r\nnonsense\r\n\r\n", 400, "illegal header line"),
+    "headers without an end": (b"GET / HTTP/1.1\r\n" + b"a: b\r\n" * 12_000, 431, "Receive buffer too long"),
+    "a length that is none": (b"POST /v3/kv/put HTTP/1.1\r\nHost: x\r\nContent-Length: -5\r\n\r\n", 400, "bad Content-Length"),
+    "a body of a terabyte": (b"POST /v3/kv/put HTTP/1.1\r\nHost: x\r\nContent-Length: 1099511627776\r\n\r\n", 413, "the body is too large"),
     "a chunk that is none": (
-        b"POST /v3/kv/put HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n",
+        b"POST /v3/kv/put HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\nzz\r\n",
         400,
-        "the size of a chunk is no number",
+        "illegal chunk header",
     ),
     "both lengths": (
-        b"POST /v3/kv/put HTTP/1.1\r\nTransfer-Encoding: chunked\r\nContent-Length: 1\r\n\r\n",
+        b"POST /v3/kv/put HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\nContent-Length: 1\r\n\r\n",
         400,
-        "the transfer encoding is not chunked",
+        "both Transfer-Encoding and Content-Length",
     ),
     "no JSON": (posted("/v3/kv/put", b"{nonsense"), 400, ""),
     "no base64": (posted("/v3/kv/put", b'{"key": "!!"}'), 400, ""),
     "a list": (posted("/v3/kv/put", b"[]"), 400, ""),
     "no text": (posted("/v3/kv/put", b"\xff\xfe"), 400, ""),
     "a path that is none": (posted("/v3/kv/steal", b"{}"), 404, "Not Found"),
-    "a page that is none": (b"GET /nothing HTTP/1.1\r\nConnection: close\r\n\r\n", 404, "404 page not found"),
-    "a get of a call": (b"GET /v3/kv/put HTTP/1.1\r\nConnection: close\r\n\r\n", 501, "Method Not Allowed"),
+    "a page that is none": (b"GET /nothing HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n", 404, "404 page not found"),
+    "a get of a call": (b"GET /v3/kv/put HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n", 501, "Method Not Allowed"),
 }
 
 
@@ -235,6 +235,14 @@ def test_an_http_request_that_cannot_be_is_refused(bad: str, member: Member) -> 
     assert found == status
     assert text in body.decode()
     works(member)
+
+
+def test_pipelined_requests_are_answered_in_order(member):
+    put = posted("/v3/kv/put", b'{"key": "cGlwZQ==", "value": "bGluZQ=="}').replace(b"Connection: close\r\n", b"")
+    head = b"HEAD /version HTTP/1.1\r\nHost: x\r\n\r\n"
+    answer = Connection(member).send(put + head + posted("/v3/kv/range", b'{"key": "cGlwZQ=="}')).rest()
+    _, first, second, third = answer.split(b"HTTP/1.1 200 OK")
+    assert b'"revision"' in first and second.endswith(b"\r\n\r\n") and b"bGluZQ==" in third
 
 
 def test_a_nest_of_transactions_is_refused(member: Member) -> None:
@@ -251,7 +259,7 @@ WEBSOCKET = "GET /v3/watch HTTP/1.1\r\nHost: x\r\nUpgrade: websocket\r\nConnecti
 
 
 def test_a_websocket_that_breaks_the_protocol_is_ended(member: Member) -> None:
-    for data in (b"\x81\x05hello", b"\xf1\x80\0\0\0\0", b"\x82\xff" + (1 << 40).to_bytes(8, "big") + bytes(4)):
+    for data in (b"\x81\x05hello", b"\xf1\x80\0\0\0\0", b"\x82\xff" + (1 << 40).to_bytes(8, "big") + bytes(4 + (64 << 20) + 1)):
         connection = Connection(member).send(WEBSOCKET.encode())
         answer = connection.send(data).rest()
         assert answer.startswith(b"HTTP/1.1 101 ")
@@ -265,7 +273,7 @@ def test_clients_that_hang_or_vanish_harm_nobody(member: Member) -> None:
         Connection(member).send(PREFACE[:9]),
         Connection(member).open().send(frame(HEADERS, 0, 1, b"")),
         Connection(member).open().call(KV_PUT, b"\0\0\0", flags=0),
-        Connection(member).send(b"POST /v3/kv/put HTTP/1.1\r\nContent-Length: 100\r\n\r\n{"),
+        Connection(member).send(b"POST /v3/kv/put HTTP/1.1\r\nHost: x\r\nContent-Length: 100\r\n\r\n{"),
         Connection(member).send(WEBSOCKET.encode()),
     ]
     works(member)
