@@ -10,6 +10,8 @@ import re
 from collections.abc import Callable, Iterator
 from typing import Any
 
+from kubesim.api.go_regexp import BadPattern, compile_pattern
+
 Filter = Callable[[Any], Iterator[Any]]
 _TOKEN = re.compile(
     r'\s*(?:(?P<string>"(?:[^"\\]|\\.)*")|(?P<number>\d+(?:\.\d+)?)|(?P<field>\.[A-Za-z_]\w*)|(?P<name>[A-Za-z_]\w*)'
@@ -335,6 +337,13 @@ def _of_texts(name: str, test: Callable[[str, str], bool]) -> Callable[[Filter],
     return with_parameter
 
 
+def _matches(text: str, pattern: str) -> bool:
+    try:
+        return compile_pattern(pattern).search(text) is not None
+    except BadPattern as error:
+        raise JqError(str(error)) from None
+
+
 def _has(parameter: Filter) -> Filter:
     def run(value: Any) -> Iterator[Any]:
         for key in parameter(value):
@@ -367,5 +376,5 @@ _WITH_FILTER: dict[str, Callable[[Filter], Filter]] = {
     "has": _has,
     "startswith": _of_texts("startswith", str.startswith),
     "endswith": _of_texts("endswith", str.endswith),
-    "test": _of_texts("test", lambda text, pattern: re.search(pattern, text) is not None),
+    "test": _of_texts("test", _matches),
 }

@@ -16,6 +16,7 @@ except ImportError:  # pragma: no cover
 
 VALUES = [
     ("1 + 2 * 3 == 7 && 'a' in ['a']", True),
+    ("'a12b'.findAll('[0-9]*')", ["", "12", ""]),
     ("-7 / 2", -3),
     ("-7 % 2", -1),
     ("7u / 2u", UInt(3)),

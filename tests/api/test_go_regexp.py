@@ -1,4 +1,4 @@
-"""Go's regular expressions as Python's."""
+"""Go's regular expressions by RE2."""
 
 import pytest
 
@@ -14,6 +14,9 @@ from kubesim.api.go_regexp import BadPattern, compile_pattern
         ("^a(?i)b|c$", "C", True),
         ("^(?P<x>a)(?<y>b)$", "ab", True),
         (r"^a\z", "a\n", False),
+        ("^[a-z]+$", "abc\n", False),
+        (r"^\p{L}+\Q.\E$", "äß.", True),
+        ("^([a-z0-9]+-?)+$", "a" * 80 + "_", False),
         ("^[[:alpha:]_]+$", "ab_", True),
         ("^[]a]$", "]", True),
         ("^[^]a]$", "]", False),
@@ -31,6 +34,7 @@ def test_patterns(pattern: str, text: str, matches: bool) -> None:
         ("(?=a)", "invalid or unsupported Perl syntax: `(?=`"),
         ("(?<!a)b", "invalid or unsupported Perl syntax: `(?<!`"),
         (r"(a)\1", r"invalid escape sequence: `\1`"),
+        ("a{1001}", "invalid repeat count: `{1001}`"),
         ("a(b", "missing closing ): `a(b`"),
         ("a)b", "unexpected ): `a)b`"),
         ("x[ab", "missing closing ]: `[ab`"),

@@ -34,7 +34,7 @@ def _contains(text: Any, part: Any) -> bool:
     return part in text
 
 
-def pattern(text: str) -> re.Pattern[str]:
+def pattern(text: str) -> Any:
     """A regular expression in RE2's syntax. Raises CelError."""
     try:
         return compile_pattern(text)
@@ -56,7 +56,11 @@ def _find(text: str, expression: str) -> str:
 
 @method("findAll")
 def _find_all(text: str, expression: str, limit: int = -1) -> list[str]:
-    found = [match[0] for match in pattern(expression).finditer(text)]
+    found, end = [], -1
+    for match in pattern(expression).finditer(text):
+        if match.end() > end:  # Go skips an empty match that directly follows a match
+            found.append(match[0])
+        end = match.end()
     return found if limit < 0 else found[:limit]
 
 

@@ -15,7 +15,7 @@ import orjson
 
 from kubesim.api import errors, field
 from kubesim.api.errors import FieldError
-from kubesim.api.go_regexp import compile_pattern
+from kubesim.api.go_regexp import BadPattern, compile_pattern
 from kubesim.kernel.time import parse_duration, parse_time
 from kubesim.types import Object
 
@@ -97,8 +97,11 @@ def _string_errors(value: str, given: Object, path: str) -> Iterator[FieldError]
         yield field.too_long(path, longest)
     if shortest is not None and len(value) < shortest:
         yield field.invalid(path, value, f"{path} in body should be at least {shortest} chars long")
-    if pattern and not compile_pattern(pattern).search(value):
-        yield field.invalid(path, value, f"{path} in body should match '{pattern}'")
+    try:
+        if pattern and not compile_pattern(pattern).search(value):
+            yield field.invalid(path, value, f"{path} in body should match '{pattern}'")
+    except BadPattern as error:  # a restored definition was not validated by this version
+        yield field.invalid(path, value, f"{path} in body should match '{pattern}, but pattern is invalid: {error}'")
     form = given.get("format", "")
     if form in FORMATS and not _has_form(value, form):
         yield field.invalid(path, value, f'{path} in body must be of type {form}: "{value}"')

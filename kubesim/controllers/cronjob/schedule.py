@@ -32,6 +32,8 @@ def next_time(schedule: Schedule, after: int, where: Zone) -> int | None:
     """The first time of a schedule after ``after``, None if there is none within five years. All in seconds."""
     if schedule.every_seconds:
         return after + schedule.every_seconds
+    if not (schedule.minutes and schedule.hours):  # the field is ","
+        return None
     time = after + 1
     year_max = local(time, where).year + YEARS_MAX
     added = False

@@ -4,6 +4,7 @@ A field is ``*``, numbers, ranges, steps and names in commas; ``@hourly`` and th
 """
 
 import re
+from contextlib import suppress
 from functools import lru_cache
 from typing import NamedTuple
 
@@ -34,7 +35,6 @@ _DESCRIPTORS = {
     "@midnight": "0 0 * * *",
     "@hourly": "0 * * * *",
 }
-_DURATION = re.compile(r"[+-]?(?:\d+\.?\d*(?:ns|us|µs|ms|s|m|h))+\Z")
 
 
 class Schedule(NamedTuple):
@@ -57,10 +57,7 @@ def parse(text: str) -> Schedule:
         ValueError: with upstream's message.
     """
     if text.startswith("@every "):
-        rest = text.removeprefix("@every ")
-        if not _DURATION.match(rest):
-            raise ValueError(f'failed to parse duration {text}: time: invalid duration "{rest}"')
-        every = max(1, parse_duration(rest) // 1_000_000_000)
+        every = max(1, _duration_ns(text.removeprefix("@every ")) // 1_000_000_000)
         empty: frozenset[int] = frozenset()
         return Schedule(empty, empty, empty, empty, empty, False, every)
     if text.startswith("@"):
@@ -71,21 +68,35 @@ def parse(text: str) -> Schedule:
     if len(parts) != 5:
         raise ValueError(f"expected exactly 5 fields, found {len(parts)}: [{' '.join(parts)}]")
     sets = [_field(part, *bounds) for part, bounds in zip(parts, _FIELDS)]
-    stars = [any(term.partition("/")[0] in ("*", "?") for term in part.split(",")) for part in parts]
+    stars = [any(map(_is_star, part.split(","))) for part in parts]
     return Schedule(sets[0], sets[1], sets[2], sets[3], sets[4], stars[2] or stars[4])
 
 
+def _duration_ns(text: str) -> int:
+    if "d" not in text:  # Go has no unit for days
+        with suppress(ValueError):
+            return parse_duration(text)
+    raise ValueError(f'failed to parse duration @every {text}: time: invalid duration "{text}"')
+
+
+def _is_star(term: str) -> bool:
+    """Whether a valid term leaves its field unrestricted: a star with a step above 1 does not."""
+    return term.startswith(("*", "?")) and int(term.partition("/")[2] or 1) == 1
+
+
 def _field(text: str, low: int, high: int, known: dict[str, int]) -> frozenset[int]:
-    return frozenset(number for term in text.split(",") for number in _term(term, low, high, known))
+    return frozenset(number for term in text.split(",") if term for number in _term(term, low, high, known))
 
 
 def _number(text: str, known: dict[str, int]) -> int:
     if text.lower() in known:
         return known[text.lower()]
-    if not text.isdecimal():
-        if re.fullmatch(r"-\d+", text):
-            raise ValueError(f"negative number ({text}) not allowed: {text}")
+    if not re.fullmatch(r"[+-]?[0-9]+", text):
         raise ValueError(f'failed to parse int from {text}: strconv.Atoi: parsing "{text}": invalid syntax')
+    if len(text.lstrip("+-0")) > 19 or int(text) >= 2**63:
+        raise ValueError(f'failed to parse int from {text}: strconv.Atoi: parsing "{text}": value out of range')
+    if int(text) < 0:
+        raise ValueError(f"negative number ({text}) not allowed: {text}")
     return int(text)
 
 
@@ -93,7 +104,7 @@ def _term(term: str, low: int, high: int, known: dict[str, int]) -> range:
     span, slash, step_text = term.partition("/")
     if "/" in step_text:
         raise ValueError(f"too many slashes: {term}")
-    if span in ("*", "?"):
+    if span.partition("-")[0] in ("*", "?"):
         start, end = low, high
     else:
         first, dash, last = span.partition("-")

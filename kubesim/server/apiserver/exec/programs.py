@@ -4,11 +4,11 @@
 
 import io
 import posixpath
-import re
 import tarfile
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
+from kubesim.api.go_regexp import BadPattern, compile_pattern
 from kubesim.server.apiserver.exec.container_files import Files
 
 FAILED, MISUSED, NOT_FOUND = 1, 2, 127
@@ -153,11 +153,11 @@ def _grep(session: Session, arguments: list[str], given: bytes) -> Outcome:
     if not rest:
         return failure("grep: no pattern", MISUSED)
     try:
-        pattern = re.compile(rest[0].encode(), re.IGNORECASE if "i" in options else 0)
-    except re.error as error:
+        pattern = compile_pattern((b"(?i)" if "i" in options else b"") + rest[0].encode())
+    except BadPattern as error:
         return failure(f"grep: bad regex '{rest[0]}': {error}", MISUSED)
     read = _cat(session, rest[1:], given)
-    lines = [line for line in read.stdout.splitlines(keepends=True) if bool(pattern.search(line)) != ("v" in options)]
+    lines = [line for line in read.stdout.splitlines(keepends=True) if bool(pattern.search(line.rstrip(b"\n"))) != ("v" in options)]
     return Outcome(b"".join(lines), read.stderr, read.code or int(not lines))
 
 
