@@ -5,7 +5,7 @@ copies to ``apply``. Nothing moves between calls: time passes in ``run_for``, ``
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from functools import cache, cached_property
+from functools import cache, cached_property, partial
 from itertools import chain
 from pathlib import Path
 from types import TracebackType
@@ -21,6 +21,9 @@ from kubesim.cluster.assemble import assemble
 from kubesim.cluster.conditions import holds, parse_condition
 from kubesim.cluster.config import ClusterConfig, Duration, Nodes, configure, duration_ns
 from kubesim.cluster.control_plane import ControlPlane
+from kubesim.cluster.custom.contract import HotLoop
+from kubesim.cluster.custom.hosting import Hosting
+from kubesim.cluster.custom.supervisor import Supervisor
 from kubesim.cluster.failing import Failing
 from kubesim.cluster.names import resource_of
 from kubesim.drive import virtual
@@ -56,7 +59,7 @@ class NotConverged(PicklableError, TimeoutError):
         self.waits = tuple(waiting)
 
 
-class Cluster(Failing):
+class Cluster(Hosting, Failing):
     """A control plane with nodes, up: the nodes are registered and ready, nothing else has happened.
 
     ``nodes`` is a number, ``{"count": 3, "template": Node}``, a list of these and of Node objects, or a file of them. ``seed`` decides
@@ -86,6 +89,7 @@ class Cluster(Failing):
         self.parts = assemble(self.config, audit) if parts is None else parts
         self.kernel = self.parts.kernel
         self.apiserver = self.parts.apiserver
+        self.supervisor = Supervisor(self.parts)
         if parts is not None:  # those of a cluster that runs already, behind a server: from now on it is looked at
             self.apiserver.audit.extend(audit)
         else:
@@ -96,8 +100,9 @@ class Cluster(Failing):
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
-        """Close: what is there can still be read, but time has ended. A cluster holds no files, threads or sockets."""
+        """Close: what is there can still be read, but time has ended. Added controllers and operators stop."""
         self._closed = True
+        self.supervisor.close()
 
     # -- objects --
 
@@ -229,7 +234,7 @@ class Cluster(Failing):
 
         With several masters also: etcd and both managers have their leaders, and nobody waits for an answer.
         """
-        return self.parts.is_settled
+        return self.parts.is_settled and self.supervisor.is_idle
 
     def _settle(self, until_ns: int, progress: Callable[[], object] | None) -> None:
         if self.parts.hosts is None:  # without a network the event queue alone decides, which is cheaper than a predicate
@@ -265,7 +270,8 @@ class Cluster(Failing):
 
     def run_until_converged(self, timeout: Duration = "1h", progress: Callable[[], object] | None = None) -> Self:
         """Run until nothing more happens by itself. Raises NotConverged when ``timeout`` of virtual time passes before."""
-        self._settle(self._after("timeout", timeout), progress)
+        until_ns = self._after("timeout", timeout)
+        self.supervisor.settle(until_ns, lambda time_ns: self._drive(time_ns, progress), lambda: self._settle(until_ns, progress))
         if not self.converged:
             raise self._not_reached("convergence", timeout)
         return self
@@ -276,11 +282,14 @@ class Cluster(Failing):
     def _drive(self, until_ns: int, progress: Callable[[], object] | None, **how: Any) -> str:
         if self._closed:
             raise RuntimeError("the cluster is closed; expected it to be run inside its with block")
-        return virtual.run(self.kernel, until_ns, progress=progress, **how)
+        try:
+            return self.supervisor.drive(partial(virtual.run, self.kernel, progress=progress), until_ns, **how)
+        except HotLoop as error:
+            raise NotConverged(f"{error}{self.supervisor.errors()}", ()) from None
 
     def _not_reached(self, what: str, timeout: Duration) -> NotConverged:
         span = format_duration(duration_ns("timeout", timeout))
-        return NotConverged(f"{what} was not reached within {span} of virtual time", self.waits())
+        return NotConverged(f"{what} was not reached within {span} of virtual time{self.supervisor.errors()}", self.waits())
 
     def _test(self, text: str) -> Predicate:
         kind, namespace, name, state = parse_condition(text)

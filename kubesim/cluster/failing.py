@@ -49,6 +49,6 @@ class Failing:
         """Kill kube-scheduler, kube-controller-manager, kube-apiserver, etcd (``host=``) or a kubelet (``node=``) until the fault ends."""
         return self._begin("crash", component=component, **where)
 
-    def slow_disk(self, node: str, factor: int = 10) -> int:
+    def slow_disk(self, node: str, factor: float = 10) -> int:
         """Everything that a node does on its disk takes so many times longer, until the fault ends."""
         return self._begin("slow-disk", node=node, factor=factor)

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from kubesim.apiserver.requests import Request
+from kubesim.cluster.hosts import Host
 from kubesim.faults.contract import CONTROL_PLANE, End
 
 if TYPE_CHECKING:
@@ -18,7 +19,9 @@ class ClusterTarget:
         self._parts = cluster.parts
         self.kernel = cluster.kernel
         self.kubelets = cluster.parts.kubelets
-        self.crash, self.pause, self.slow_disk = self._parts.crash, self._parts.pause, self._parts.slow_disk
+        self.slow_disk = self._parts.slow_disk
+        self._supervisor = cluster.supervisor
+        self.api = cluster.supervisor.faults
 
     def node_names(self) -> Sequence[str]:
         """The nodes that have a kubelet."""
@@ -30,7 +33,23 @@ class ClusterTarget:
 
     def components(self) -> Sequence[str]:
         """What can crash."""
-        return CONTROL_PLANE
+        return (*CONTROL_PLANE, *self.controllers())
+
+    def host(self, name: str) -> Host:
+        """One machine of the control plane."""
+        return self._cluster.hosts[name]
+
+    def controllers(self) -> Sequence[str]:
+        """The names of the user's own controllers."""
+        return list(self._supervisor.controllers)
+
+    def crash(self, component: str, host: str) -> End:
+        """Kill a component; the end starts it anew."""
+        return self._parts.crash(component, host) if component in CONTROL_PLANE else self._supervisor.crash(component)
+
+    def pause(self, component: str, host: str) -> End:
+        """Freeze a component; the end resumes it."""
+        return self._parts.pause(component, host) if component in CONTROL_PLANE else self._supervisor.controllers[component].pause()
 
     # -- the network --
 

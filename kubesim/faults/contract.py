@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple, Protocol, TypeVar
 
 from kubesim.api.selectors import Selector, parse
+from kubesim.faults.interceptor import Faults
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import parse_duration
@@ -25,12 +26,19 @@ class Target(Protocol):
 
     kernel: Kernel
     kubelets: Kubelets
+    api: Faults
 
     def node_names(self) -> Sequence[str]:
         """The names of the nodes that have a kubelet."""
 
     def hosts(self) -> Sequence[str]:
         """The machines of the control plane; none for one in this process."""
+
+    def host(self, name: str) -> Any:
+        """One of these machines, a ``kubesim.cluster.hosts.Host``."""
+
+    def controllers(self) -> Sequence[str]:
+        """The names of the user's own controllers."""
 
     def components(self) -> Sequence[str]:
         """What of the control plane can crash or be paused."""
@@ -140,6 +148,20 @@ def number(low: int, high: int) -> Callable[[Any, Target], int]:
         return value
 
     return read
+
+
+def factor(value: Any, target: Target) -> float:
+    """A multiplier, which may have a fraction."""
+    if isinstance(value, bool) or not isinstance(value, int | float) or not 1 <= value <= 10_000:
+        raise ValueError("expected a number from 1 to 10000")
+    return value
+
+
+def controller(value: Any, target: Target) -> str:
+    """The name of one of the user's own controllers."""
+    if value not in target.controllers():
+        raise ValueError(f"there is no such controller; expected {', '.join(target.controllers()) or 'one from add_controller'}")
+    return str(value)
 
 
 def percent(value: Any, target: Target) -> int:

@@ -5,9 +5,11 @@ future keep a cluster from being converged, their ends too.
 """
 
 from collections import Counter
-from typing import NamedTuple
+from collections.abc import Mapping
+from typing import Any, NamedTuple
 
 from kubesim.faults.contract import End, Fault, Target
+from kubesim.faults.scenario import from_value
 from kubesim.kernel.rng import Stream
 
 
@@ -35,6 +37,10 @@ class Injector:
         kernel = self._target.kernel
         kernel.at(kernel.now_ns + fault.at_ns, self._begin, fault, self._count)
         return self._count
+
+    def start(self, document: Mapping[str, Any]) -> list[int]:
+        """Inject a parsed FaultScenario, or one of its entries; a fault without ``at`` begins at once. Raises ScenarioError."""
+        return [self.schedule(fault) if fault.at_ns else self.begin(fault) for fault in from_value(document, self._target)]
 
     def begin(self, fault: Fault) -> int:
         """Begin at once, whatever the fault's time; returns its number for ``end``."""

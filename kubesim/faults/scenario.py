@@ -18,6 +18,8 @@ from pathlib import Path
 from typing import Any
 
 from kubesim.api.documents import Document, TextError, read_documents
+from kubesim.api.files import read_text
+from kubesim.faults import api
 from kubesim.faults.contract import Fault, Target, number, span, text
 from kubesim.faults.registry import all_kinds
 from kubesim.kernel.time import format_duration
@@ -60,10 +62,9 @@ def _shown(value: Any) -> str:
 def read_scenario(path: str | Path, target: Target) -> list[Fault]:
     """The faults of a file. Raises ScenarioError."""
     try:
-        content = Path(path).read_text(encoding="utf-8")
-    except (OSError, UnicodeDecodeError) as error:
-        reason = error.strerror if isinstance(error, OSError) else "it is not UTF-8"
-        raise ScenarioError(f"{path}: cannot be read: {reason}; expected a YAML or JSON file of faults") from None
+        content = read_text(path)
+    except ValueError as error:
+        raise ScenarioError(str(error)) from None
     return parse_scenario(content, target, str(path))
 
 
@@ -112,7 +113,7 @@ def _fault(entry: Any, target: Target, problems: _Problems, path: str, seed: int
     if not isinstance(entry, Mapping):
         problems.add(path, "expected a mapping with fault and at", entry)
         return None
-    kind = all_kinds().get(entry.get("fault", ""))
+    kind = all_kinds().get(str(entry.get("fault", "")))
     if kind is None:
         problems.add(f"{at}fault", f"there is no such fault; expected one of {', '.join(all_kinds())}", entry.get("fault", "missing"))
         return None
@@ -144,10 +145,31 @@ def _common(entry: Mapping[str, Any], field: str, read: Any, default: Any, targe
         return default
 
 
+def as_scenario(value: Any) -> Mapping[str, Any] | None:
+    """A document for ``from_value``, with ``kind`` as a synonym of ``fault``; None for API faults without a time."""
+    if not isinstance(value, Mapping):
+        return None
+    kind = str(value.get("kind"))
+    if kind == KIND or "fault" in value:
+        return value
+    if kind in all_kinds() and (kind not in api.KINDS or "at" in value or "duration" in value):
+        return {"fault" if key == "kind" else key: each for key, each in value.items()}
+    return None
+
+
+def from_value(value: Mapping[str, Any], target: Target) -> list[Fault]:
+    """The faults of a parsed FaultScenario, or of one entry of its ``faults``. Raises ScenarioError."""
+    problems = _Problems("", None)
+    found = _document(value, target, problems, 0) if value.get("kind") == KIND else [_fault(value, target, problems, "", 0)]
+    if problems.found:
+        raise ScenarioError("\n".join(problems.found))
+    return [fault for fault in found if fault is not None]
+
+
 def make_fault(target: Target, kind: str, *, seed: int = 0, **fields: Any) -> Fault:
     """A fault from Python, as ``make_fault(target, "fail-node", node="node-1", at="30s")``; numbers are ns. Raises ScenarioError."""
     problems = _Problems("", None)
-    times = {name: format_duration(fields[name]) for name in ("at", "duration") if isinstance(fields.get(name), int)}
+    times = {name: format_duration(fields[name]) for name in ("at", "duration", "delay") if isinstance(fields.get(name), int)}
     entry = {"fault": kind, **fields, **times}
     fault = _fault(entry, target, problems, "", seed)
     if fault is None:

@@ -24,7 +24,7 @@ from kubesim.server import kopf_operator
 from kubesim.server.apiserver.auth import kubeconfig
 from kubesim.server.apiserver.auth.certificates import make_client
 from kubesim.server.apiserver.control import condition
-from kubesim.server.apiserver.faults import Fault, read_faults
+from kubesim.server.apiserver.faults import Fault
 from kubesim.server.apiserver.flags import Flags
 from kubesim.server.apiserver.process import Process, loop_factory
 from kubesim.server.http_client import Client
@@ -178,12 +178,7 @@ class Embedded:
 
     @property
     def _cluster(self) -> Cluster:
-        if self._process.cluster_parts is None:
-            raise RuntimeError("--components leaves some out; expected all of them for a cluster at hand")
-        if not hasattr(self, "_whole"):
-            config, parts = self._process.cluster_parts
-            self._whole = self.call(Cluster, config=config, parts=parts)
-        return self._whole
+        return self.call(lambda: self._process.cluster)
 
     # -- the end
 
@@ -243,13 +238,13 @@ class FaultsInThread:
     def __init__(self, served: Embedded) -> None:
         self._served = served
 
-    def add(self, kind: str, **fields: Any) -> Fault:
-        """Add a fault and return it: its ``hits`` count. ``fields`` are those of ``server/apiserver/faults.py``. Raises ValueError."""
+    def add(self, kind: str, **fields: Any) -> Any:
+        """Add a fault of any kind. A plain API fault is returned with its ``hits``; any other gives its number. Raises ValueError."""
         return self.read({"kind": kind, **fields})[0]
 
     def read(self, document: Any) -> list[Fault]:
         """Add the faults of a document, such as a YAML file has. Raises ValueError."""
-        return self._served.call(self._faults.add, read_faults(document))
+        return self._served.call(self._control.add_faults, document)
 
     def random(self, rate: float = 0.1, **fields: Any) -> list[Fault]:
         """Add one fault of each kind (or of ``kinds``), each with this probability. Raises ValueError."""
@@ -257,12 +252,16 @@ class FaultsInThread:
 
     def clear(self) -> None:
         """Take all faults back."""
-        self._served.call(self._faults.remove)
+        self._served.call(self._control.clear_faults)
 
     @property
     def log(self) -> list[tuple[int, str, str, str, str, str]]:
         """What was hit: when, by what, verb, resource, namespace, name."""
         return self._served.call(list, self._faults.log)
+
+    @property
+    def _control(self) -> Any:
+        return self._served._process.app.control
 
     @property
     def _faults(self) -> Any:

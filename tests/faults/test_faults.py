@@ -53,7 +53,7 @@ def reasons(made: Cluster) -> set[str]:
 
 
 def test_every_kind_is_tested_here() -> None:
-    text = Path(__file__).read_text()
+    text = "".join(path.read_text() for path in Path(__file__).parent.glob("test_*.py"))
     assert [name for name in all_kinds() if f'"{name}"' not in text] == []
 
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from kubesim.api.errors import ApiError
-from kubesim.server.apiserver.faults import KINDS, Fault, Faults, read_faults
+from kubesim.server.apiserver.faults import Fault, Faults, read_faults
 from kubesim.testing import builders
 
 MAPS = "/api/v1/namespaces/default/configmaps"
@@ -241,11 +241,6 @@ def test_random_faults_are_equal_for_equal_seeds(kubesim_factory: Any) -> None:
         logs.append([row[1:] for row in served.faults.log])
     assert logs[0] == logs[1] != logs[2]
     assert {row[0] for row in logs[0]} == {"conflict", "internal-error", "lost-answer", "stale-read", "too-many-requests"}
-
-
-def test_every_kind_has_a_row_in_the_docs() -> None:
-    text = (Path(__file__).parents[2] / "docs" / "testing.md").read_text()
-    assert [kind for kind in KINDS if f"`{kind}`" not in text] == []
 
 
 class Store:

@@ -1,6 +1,6 @@
 """Faults of the control plane and of kubelets as processes."""
 
-from kubesim.faults.contract import End, Kind, Parameter, Parameters, Target, component, host, node, span
+from kubesim.faults.contract import End, Kind, Parameter, Parameters, Target, component, controller, host, node, number, span
 from kubesim.kernel.rng import Stream
 
 
@@ -22,6 +22,10 @@ def _pause(target: Target, parameters: Parameters, stream: Stream) -> End:
     return target.pause(parameters["component"], parameters["host"] or "")
 
 
+def _stale_restart(target: Target, parameters: Parameters, stream: Stream) -> None:
+    target.api.restart(parameters["component"], 0, parameters["lag"])
+
+
 def _the_node(parameters: Parameters) -> str:
     if parameters["node"] is None:
         raise ValueError("node: missing: expected the node whose kubelet is meant")
@@ -37,6 +41,12 @@ PLACE = (Parameter("component", component, required=True), Parameter("host", hos
 FAULTS = (
     Kind("crash", "a component dies and is started again at the end", _crash, PLACE),
     Kind("pause", "a component stops where it is and goes on at the end", _pause, PLACE),
+    Kind(
+        "stale-restart",
+        "the controller restarts and lists from an apiserver that lags",
+        _stale_restart,
+        (Parameter("component", controller, required=True), Parameter("lag", number(1, 2**62), required=True)),
+    ),
     Kind(
         "slow-etcd-disk",
         "the disk of an etcd member is slow",

@@ -1,6 +1,6 @@
 """Faults of nodes: power, connection, heartbeat, disk and memory."""
 
-from kubesim.faults.contract import End, Kind, Parameter, Parameters, Target, for_each, node, nodes, number, percent, span
+from kubesim.faults.contract import End, Kind, Parameter, Parameters, Target, factor, for_each, node, nodes, percent, span
 from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import SECOND
 from kubesim.kubelet.eviction.usage import DISK, MEMORY
@@ -111,7 +111,7 @@ FAULTS = (
     Kind("disk-pressure", "the disk of a node is filled", _disk_pressure, (NODE, FILL)),
     Kind("memory-pressure", "the memory of a node is taken", _memory_pressure, (NODE, FILL)),
     Kind(
-        "slow-disk", "everything that a node does on its disk takes longer", _slow_disk, (NODE, Parameter("factor", number(1, 10_000), 10))
+        "slow-disk", "everything that a node does on its disk takes longer", _slow_disk, (NODE, Parameter("factor", factor, 10))
     ),
     Kind(
         "slow-link",

@@ -74,7 +74,7 @@ class SimulatedImages:
             found = found._replace(error=error or found.error)
         start_ns = self._busy_until_ns if self._serialize and self._busy_until_ns > now_ns else now_ns
         ready_ns = self._ready_ns.get(image)
-        duration_ns = self._model.pull_ns(self._stream, found, ready_ns is not None) * self.slowness
+        duration_ns = round(self._model.pull_ns(self._stream, found, ready_ns is not None) * self.slowness)
         end_ns = start_ns + duration_ns
         if ready_ns is not None and ready_ns > end_ns:
             end_ns = ready_ns
@@ -155,7 +155,7 @@ class SimulatedRuntime:
 
     def run_pod_sandbox(self, uid: str, host_network: bool) -> SandboxOutcome:
         """Take the model's time; the network is asked first, an address is held until the sandbox is removed."""
-        duration_ns = self._model.sandbox_ns(self._stream) * self.slowness
+        duration_ns = round(self._model.sandbox_ns(self._stream) * self.slowness)
         if host_network:
             return self._host_ip, "", duration_ns
         ip, error = self._network.add(uid)
@@ -173,7 +173,7 @@ class SimulatedRuntime:
     def start_container(self, uid: str, pod: Object, container: ContainerFacts, attempt: int) -> StartOutcome:
         """Start it; in this runtime that always works."""
         behaviour = self.behaviours[uid].of(container.name) if uid in self.behaviours else PLAIN.default
-        duration_ns = self._model.start_ns(self._stream, behaviour, container) * self.slowness
+        duration_ns = round(self._model.start_ns(self._stream, behaviour, container) * self.slowness)
         identity = blake2b(f"{uid}/{container.name}/{attempt}".encode(), digest_size=32).hexdigest()
         return f"{RUNTIME_NAME}://{identity}", "", "", duration_ns
 

@@ -34,7 +34,7 @@ from kubesim.server.apiserver.encoding.representations import check_include
 from kubesim.server.apiserver.encoding.warning_headers import warning_headers
 from kubesim.server.apiserver.exec.containers import Containers
 from kubesim.server.apiserver.exec.streams import PROTOCOLS, SUBRESOURCES, Feed, Streams, no_forwarding
-from kubesim.server.apiserver.faults import Faults, too_old
+from kubesim.server.apiserver.faults import Faults, attempt_of, too_old
 from kubesim.server.apiserver.metrics import Requests, metrics_text, subject_of
 from kubesim.server.apiserver.operations import Operations
 from kubesim.server.apiserver.outbound.forwarding import forward, forward_socket
@@ -212,9 +212,7 @@ class App:
         """Answer a call on a server with faults: what hits it happens first. Raises ApiError."""
         assert self.faults is not None
         self.admit(call)
-        hit = self.faults.hit(call, call.user.name)
-        if hit is None:
-            return await self._handle(call)
+        hit = self.faults.hit(attempt_of(call))
         if hit.delay_ns:
             await self._pass(hit.delay_ns)
         if hit.breaks_before:
@@ -469,7 +467,7 @@ class App:
         if isinstance(view, Converted):
             stream.convert(view)
         if self.faults is not None:
-            stream.meet(self.faults.on_watch(call, call.user.name))
+            stream.meet(self.faults.on_watch(attempt_of(call)))
         return stream
 
     async def _stream(self, call: Call, stream: Stream, receive: Receive, send: Send) -> None:

@@ -4,7 +4,7 @@
 ``GET /kubesim/time``    ``{"now": ..., "time": "stepped"}``
 ``POST /kubesim/advance``  ``{"duration": "5m"}``, or with ``"until": "Deployment web available"`` at most that long
 ``GET /kubesim/faults``  the faults with what they have hit, and the log of hits
-``POST /kubesim/faults``   a fault, a list of them, or ``{"random": {"rate": 0.1}}``; ``faults.py`` has the fields
+``POST /kubesim/faults``   a fault, a list of them, or ``{"random": {"rate": 0.1}}``, or a FaultScenario
 ``DELETE /kubesim/faults``, ``/kubesim/faults/NUMBER``  take them back
 =======================  ====================================================================================================
 
@@ -12,6 +12,7 @@ Who may: whom RBAC lets use these paths, so the administrator. Requests to them 
 """
 
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any
 
 import orjson
@@ -23,6 +24,8 @@ from kubesim.cluster.config import duration_ns
 from kubesim.cluster.names import resource_of
 from kubesim.drive.guest import Guest
 from kubesim.drive.stepped import Stepped
+from kubesim.faults.injector import Injector
+from kubesim.faults.scenario import as_scenario
 from kubesim.kernel.time import DAY, format_micro_time
 from kubesim.server.apiserver.answers import Answer
 from kubesim.server.apiserver.call import Call
@@ -44,7 +47,9 @@ def condition(server: ApiServer, text: str) -> Callable[[], bool]:
 class Control:
     """Answers the paths below ``/kubesim/``."""
 
-    def __init__(self, server: ApiServer, driver: Driver, faults: Faults) -> None:
+    def __init__(self, server: ApiServer, driver: Driver, faults: Faults, injector: Callable[[], Injector]) -> None:
+        self._injector = injector
+        self._has_injected = False
         self._server = server
         self._driver = driver
         self._faults = faults
@@ -77,12 +82,30 @@ class Control:
         reached = await self._driver.advance(span_ns, until)
         return _answer({**self._time(), **({"reached": reached} if until is not None else {})})
 
+    def add_faults(self, document: Any) -> list[Any]:
+        """Add faults of any kind; return a ``Fault`` for each plain API fault and a number for each other. Raises ValueError."""
+        scenario = as_scenario(document)
+        with suppress(RuntimeError):  # without a whole cluster there are API faults only
+            injector = self._injector()
+            if scenario is not None:
+                self._has_injected = True
+                return injector.start(scenario)
+        return self._faults.add(read_faults(document))
+
+    def clear_faults(self) -> int:
+        """End all faults; return how many API faults there were."""
+        count = self._faults.remove()
+        if self._has_injected:
+            self._injector().end_all()
+        return count
+
     def _on_faults(self, call: Call, number: int) -> Answer:
         faults = self._faults
         if call.method == "POST":
-            return _answer({"faults": [fault.as_dict() for fault in faults.add(read_faults(_document(call)))]}, 201)
+            added = self.add_faults(_document(call))
+            return _answer({"faults": [{"number": each} if isinstance(each, int) else each.as_dict() for each in added]}, 201)
         if call.method == "DELETE":
-            removed = faults.remove(number)
+            removed = faults.remove(number) if number else self.clear_faults()
             if number and not removed:
                 raise ApiError(404, "NotFound", f"there is no fault {number}", {})
             return _answer({"removed": removed})

@@ -1,11 +1,12 @@
-"""A watch whose events can be dropped, held back, or answered by its end: what ``faults.py`` decides, done to a stream."""
+"""A watch whose events can be dropped, held back, or answered by its end: what the interceptor decides, done to a stream."""
 
 from collections.abc import Callable
 
 from kubesim.apiserver.requests import WatchEvent
 from kubesim.apiserver.watch_cache import Watch
+from kubesim.faults.api import COALESCE, CUT_WATCH, DELAY_EVENT, DROP_EVENT
+from kubesim.faults.interceptor import WatchFaults, too_old
 from kubesim.kernel.loop import Kernel
-from kubesim.server.apiserver.faults import CUT_WATCH, DELAY_EVENT, DROP_EVENT, WatchFaults, too_old
 
 
 class Cut(Exception):
@@ -35,13 +36,13 @@ class FaultyWatch:
         passed, events, self._held = self._held[:1], self._held + events, []  # the first was held back, and has had its fault
         for position in range(len(passed), len(events)):
             event = events[position]
-            fault = self._faults.on_event(event.obj["metadata"])
+            fault = self._faults(event.obj["metadata"])
             if fault is None:
                 passed.append(event)
-            elif fault.kind == DELAY_EVENT:
+            elif fault.kind in (DELAY_EVENT, COALESCE):
                 self.is_held = True
                 self._held = events[position:]
-                self._kernel.after(fault.delay_ns, self._release)
+                self._kernel.after(fault.delay_ns, self._release, fault.kind == COALESCE)
                 break
             elif fault.kind != DROP_EVENT:
                 self._end = Cut() if fault.kind == CUT_WATCH else too_old()
@@ -49,7 +50,8 @@ class FaultyWatch:
                 break
         return passed
 
-    def _release(self) -> None:
+    def _release(self, is_expired: bool) -> None:
+        self._end = too_old() if is_expired else None
         self.is_held = False
         self._on_ready()
 

@@ -11,7 +11,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from functools import partial
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Any
 
@@ -27,7 +27,9 @@ from kubesim.client.link import DirectLink
 from kubesim.cluster import apply as applying
 from kubesim.cluster import metrics_api
 from kubesim.cluster.assemble import LocalControlPlane, add_storage, link_of, start_controllers, start_kubelets, start_scheduler
+from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.config import SEED_MAX, ClusterConfig, configure
+from kubesim.cluster.custom.supervisor import Supervisor
 from kubesim.controllers.certificate_requests import give_authority
 from kubesim.drive import virtual
 from kubesim.drive.guest import Guest
@@ -107,6 +109,16 @@ class Process:
         """Where clients find the server."""
         host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(self.flags.bind_address, self.flags.bind_address)
         return f"https://{f'[{host}]' if ':' in host else host}:{self.socket.getsockname()[1]}"
+
+    @cached_property
+    def cluster(self) -> Cluster:
+        """The served cluster as a ``Cluster``. Raises RuntimeError if some of its components do not run here."""
+        if self.cluster_parts is None:
+            raise RuntimeError("--components leaves some out; expected all of them for a cluster at hand")
+        config, parts = self.cluster_parts
+        cluster = Cluster(config=config, parts=parts)
+        cluster.supervisor = Supervisor(parts, self.app.faults)
+        return cluster
 
     def listen(self) -> None:
         """Take the port, so that what is wrong with it is known before anything else. Raises CannotStart."""
@@ -247,7 +259,7 @@ class Process:
             self._closers.append(app.audit.close)
         faults = app.faults = Faults(kernel.rng, server.store, lambda: kernel.now_ns)
         faults.add(flags.faults())
-        app.control = Control(server, self.guest, faults)
+        app.control = Control(server, self.guest, faults, lambda: self.cluster.faults)
         self.guest.is_watched = lambda: bool(app.streams)
         app.operations.components = flags.chosen_components()
         app.channels = Streams(Containers(server, kubelets), self.guest.wake, lambda: app.is_stopping)

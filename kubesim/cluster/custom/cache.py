@@ -1,0 +1,65 @@
+"""The informer cache of a reconcile function, behind a watch that API faults can stall."""
+
+from collections import deque
+from collections.abc import Sequence
+
+from kubesim.apiserver.requests import WatchEvent
+from kubesim.client.informer import Informer
+from kubesim.faults.api import COALESCE, DELAY_EVENT, DROP_EVENT
+from kubesim.faults.interceptor import WatchFaults
+from kubesim.kernel.loop import Kernel
+from kubesim.kernel.time import MILLISECOND, SECOND
+from kubesim.types import Object
+
+RECONNECT_NS = SECOND  # a reflector's back-off after its watch has ended
+
+
+class Cache:
+    """Subscribes to one resource and feeds ``informer``. What is held back keeps its order."""
+
+    def __init__(self, kernel: Kernel, resource: str, faults: WatchFaults) -> None:
+        self.informer = Informer(None, resource)
+        self._kernel = kernel
+        self._faults = faults
+        self._backlog: deque[WatchEvent | tuple[Sequence[Object], int]] = deque()
+        self._timer: int | None = None
+
+    def on_list(self, items: Sequence[Object], revision: int) -> None:
+        """Receive the whole state."""
+        self._backlog.append((items, revision))
+        if self._timer is None:
+            self._release(0)
+
+    def on_events(self, events: Sequence[WatchEvent]) -> None:
+        """Receive changes."""
+        for event in events:
+            fault = self._faults(event.obj["metadata"]) if self._timer is None and event.type != "BOOKMARK" else None
+            if fault is not None:
+                if fault.kind == DROP_EVENT:
+                    continue
+                delay_ns = fault.delay_ns if fault.kind in (DELAY_EVENT, COALESCE) else RECONNECT_NS
+                self.hold(delay_ns, MILLISECOND if fault.kind == DELAY_EVENT else 0)
+            if self._timer is None:
+                self.informer.on_event(event)
+            else:
+                self._backlog.append(event)
+
+    def hold(self, delay_ns: int, pace_ns: int = 0) -> None:
+        """Deliver nothing for ``delay_ns``, then one event every ``pace_ns`` until the cache has caught up."""
+        self._timer = self._kernel.after(delay_ns, self._release, pace_ns)
+
+    def _release(self, pace_ns: int) -> None:
+        self._timer = None
+        while self._backlog and self._timer is None:
+            item = self._backlog.popleft()
+            if isinstance(item, tuple):
+                self.informer.on_list(*item)
+            else:
+                self.informer.on_event(item)
+            if pace_ns and self._backlog:
+                self.hold(pace_ns, pace_ns)
+
+    def close(self) -> None:
+        """Drop what is held back."""
+        if self._timer is not None:
+            self._kernel.cancel(self._timer)

@@ -1,0 +1,83 @@
+"""One life of a reconcile function's connection to the apiserver: its caches, and its requests with the faults that hit them."""
+
+from typing import Any
+
+from kubesim.api.errors import ApiError
+from kubesim.apiserver.requests import Request
+from kubesim.client.informer import Informer
+from kubesim.cluster.custom.cache import Cache
+from kubesim.cluster.custom.supervisor import Supervisor
+from kubesim.faults.interceptor import Attempt
+
+
+class Crashed(BaseException):
+    """Unwinds the reconcile of a controller that was killed. ``except Exception`` does not catch it."""
+
+
+class Connection:
+    """Synchronous requests and informers for one user, until ``close``."""
+
+    def __init__(self, supervisor: Supervisor, user: str, life: int) -> None:
+        self.plane = supervisor.plane
+        self.is_remote = self.plane.hosts is not None
+        self.is_closed = False
+        self.user = user
+        self._faults = supervisor.faults
+        self._link: Any = self.plane.link(f"{user}/{life}" if self.is_remote else user)
+        self._caches: dict[str, Cache] = {}
+
+    def informer(self, resource: str) -> Informer:
+        """The cache of a resource, which lists and watches from its first use on. Raises ApiError."""
+        if self.is_closed:
+            raise Crashed
+        if resource not in self._caches:
+            self._caches[resource] = self._subscribe(resource)
+        return self._caches[resource].informer
+
+    def _subscribe(self, resource: str) -> Cache:
+        cache = Cache(self.plane.kernel, resource, self._faults.on_watch(Attempt("watch", resource, "", "", self.user)))
+        listed = self.call(Request("list", resource), version="0")
+        cache.on_list(listed["items"], int(listed["metadata"]["resourceVersion"]))
+        if lag_ns := self._faults.lag_of(self.user)[1]:
+            cache.hold(lag_ns)
+        self._link.subscribe(resource, cache)
+        return cache
+
+    def call(self, request: Request, version: str = "") -> Any:
+        """Send a request and return the response. Raises ApiError, or Crashed if the controller is dead by then."""
+        if self.is_closed:
+            raise Crashed
+        request.user = self.user
+        attempt = Attempt(request.verb, request.resource, request.namespace, request.name, self.user, request.subresource, "", version)
+        hit = self._faults.hit(attempt)
+        if hit.read_at and request.verb == "list":
+            request.options = {"resourceVersion": str(hit.read_at), "resourceVersionMatch": "Exact"}
+        outcome = hit.error
+        if outcome is None and not hit.breaks_before:
+            if hit.delay_ns or self.is_closed:  # the request is still on its way when the client gives up or dies
+                self.plane.kernel.after(hit.delay_ns, self.plane.send, request)
+            else:
+                outcome = self._send(request)
+        if self.is_closed:
+            raise Crashed
+        if outcome is None or hit.breaks_after:
+            raise ApiError(504, "Timeout", "no response arrived; the request may or may not have been handled")
+        if isinstance(outcome, ApiError):
+            raise outcome
+        return outcome
+
+    def _send(self, request: Request) -> Any:
+        answers: list[Any] = []
+        if self.is_remote:
+            self._link.ask(request, answers.append)
+            self.plane.wait(lambda: bool(answers) or self.is_closed)
+        elif not self._link.is_halted:
+            self._link.send(request, answers.append)
+        return answers[0] if answers else None
+
+    def close(self) -> None:
+        """Send and receive nothing more."""
+        self.is_closed = True
+        (self._link.close if self.is_remote else self._link.cut)()
+        for cache in self._caches.values():
+            cache.close()

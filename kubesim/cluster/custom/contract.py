@@ -1,0 +1,54 @@
+"""What a cluster needs of a user's controller, be it a reconcile function, a kopf operator or a process."""
+
+from collections.abc import Callable
+
+from kubesim.kernel.time import MINUTE
+
+TIMER_NS_MAX = 10 * MINUTE  # convergence does not wait for a longer timer, such as an hourly resync
+
+
+class OperatorError(RuntimeError):
+    """An operator did not start, exited or hangs. The message ends with its output."""
+
+
+class HotLoop(RuntimeError):
+    """A controller keeps itself busy without end. ``Cluster`` reports it as ``NotConverged``."""
+
+
+class Controller:
+    """A running controller.
+
+    Attributes:
+        name: Its user name in the timeline, and what faults call it (``user=``, ``component=``).
+        last_error: The traceback of its last exception, or an operator's last error output.
+    """
+
+    is_deterministic = True
+    combinations = 100  # how many combinations of faults ``explore`` tries by default
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+        self.last_error = ""
+
+    def start(self) -> None:
+        """Start with empty memory."""
+        raise NotImplementedError
+
+    def kill(self) -> None:
+        """Stop at once, without clean-up; nothing happens if it is not running."""
+        raise NotImplementedError
+
+    def pause(self) -> Callable[[], object]:
+        """Freeze; return the function that resumes."""
+        raise ValueError(f"{self.name} cannot be paused; expected a crash, or delay-event for its watches")
+
+    def busy_until_ns(self) -> int:
+        """The time up to which its timers have to run before the cluster counts as converged."""
+        return 0
+
+    def linger(self) -> None:
+        """Give work that does not follow the cluster's clock more time to show."""
+
+    def close(self) -> None:
+        """Stop for good and release threads, sockets and files."""
+        self.kill()

@@ -1,0 +1,43 @@
+"""The methods of ``Cluster`` that add the user's own controllers."""
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any
+
+from kubesim.cluster.custom.contract import Controller
+from kubesim.cluster.custom.reconciler import Mapper, Reconciler
+from kubesim.cluster.custom.supervisor import Supervisor
+
+
+class Hosting:
+    """The part of ``Cluster`` that runs the user's controllers."""
+
+    supervisor: Supervisor
+
+    def add_controller(
+        self,
+        kind: str,
+        reconcile: Callable[..., Any],
+        owns: Sequence[str] = (),
+        *,
+        watches: Mapping[str, Mapper] | None = None,
+        name: str | None = None,
+    ) -> Controller:
+        """Call ``reconcile(client, namespace, name)`` whenever an object of ``kind`` changes, as controller-runtime does.
+
+        An exception requeues the object with back-off (5 ms, doubling up to 1000 s). A returned duration (``"30s"``, a timedelta,
+        or nanoseconds) requeues it after that time.
+
+        Args:
+            kind: The kind to reconcile. Its CRD must have been applied.
+            reconcile: A function, or a class with a ``reconcile`` or ``__call__`` method, which is instantiated anew after each crash.
+            owns: Kinds whose changes reconcile the owner named by their ownerReference with ``controller: true``.
+            watches: Further kinds, each with a function from ``(client, obj)`` to the ``(namespace, name)`` pairs to reconcile.
+            name: The name in the timeline and in faults; ``site-controller`` for the kind Site by default.
+
+        Raises:
+            ValueError: A kind is unknown, or the name is taken.
+            TypeError: ``reconcile`` does not take these three arguments.
+        """
+        controller = Reconciler(self.supervisor, name, kind, reconcile, owns, watches or {})
+        self.supervisor.add(controller)
+        return controller

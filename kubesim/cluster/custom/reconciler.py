@@ -1,0 +1,203 @@
+"""Run a reconcile function as controller-runtime does: watches fill a work queue, errors back off, results requeue."""
+
+import inspect
+import traceback
+from collections.abc import Callable, Mapping, Sequence
+from datetime import timedelta
+from functools import partial
+from typing import Any
+
+from kubesim.api import meta
+from kubesim.api.errors import ApiError
+from kubesim.api.plain import copy
+from kubesim.client.workqueue import WorkQueue
+from kubesim.cluster.config import duration_ns
+from kubesim.cluster.custom.client import Client
+from kubesim.cluster.custom.connection import Connection, Crashed
+from kubesim.cluster.custom.contract import TIMER_NS_MAX, Controller, HotLoop
+from kubesim.cluster.custom.supervisor import Supervisor
+from kubesim.cluster.names import resource_of
+from kubesim.kernel.loop import PRIORITY_LATE
+from kubesim.kernel.time import MILLISECOND, SECOND
+from kubesim.kernel.wake import Wakeup
+from kubesim.types import Object
+
+Mapper = Callable[[Client, Object], Sequence[tuple[str, str]]]
+HOT_GAP_NS = 50 * MILLISECOND
+HOT_RECONCILES = 5_000  # of one object in a row, each within HOT_GAP_NS of the last
+
+
+class Reconciler(Controller):
+    """A controller made of a reconcile function, or of a class whose instances are one."""
+
+    def __init__(
+        self, supervisor: Supervisor, name: str | None, kind: str, reconcile: Any, owns: Sequence[str], watches: Mapping[str, Mapper]
+    ) -> None:
+        resolve = partial(resource_of, supervisor.plane.apiserver)
+        self._resource = resolve(kind)
+        super().__init__(supervisor.free_name(name, f"{self._resource.kind.kind.lower()}-controller"))
+        self._handlers: list[tuple[str, Callable[[Object], object]]] = [
+            (self._resource.name, lambda obj: self._queue.add(meta.key_of(obj))),
+            *((resolve(each).name, self._enqueue_owner) for each in ([owns] if isinstance(owns, str) else owns)),
+            *((resolve(each).name, partial(self._map_later, mapper)) for each, mapper in watches.items()),
+        ]
+        self._supervisor = supervisor
+        self._kernel = supervisor.kernel
+        self._source = reconcile
+        self._wakeup = Wakeup(self._kernel, self._on_wakeup, 0, PRIORITY_LATE)  # after all deliveries of an instant
+        self._connection: Connection | None = None
+        self._timers: dict[str, tuple[int, int]] = {}  # key -> when it is requeued; the progress count at its last idle poll
+        self._life = self._pause_count = 0
+
+    def start(self) -> None:
+        self._reconcile = _function_of(self._source)
+        self._life += 1
+        self._connection = Connection(self._supervisor, self.name, self._life)
+        self._client = Client(self._connection)
+        self._queue: WorkQueue = WorkQueue(self._kernel, self._wakeup.set)
+        self._unwatched = list(self._handlers)
+        self._unmapped: list[tuple[Mapper, Object]] = []
+        self._streaks: dict[str, tuple[int, int]] = {}  # key -> the time of its last reconcile; how many came in a row
+        if self._connection.is_remote:
+            self._wakeup.set()
+        else:
+            self._prepare(self._connection)
+
+    def kill(self) -> None:
+        if self._connection is not None:
+            self._connection.close()
+            self._connection = None
+            self._queue.close()
+            self._timers.clear()
+
+    def pause(self) -> Callable[[], object]:
+        self._pause_count += 1
+        return self._resume
+
+    def _resume(self) -> None:
+        self._pause_count -= 1
+        self._wakeup.set()
+
+    def busy_until_ns(self) -> int:
+        count = self._supervisor.progress.count
+        return max((due_ns for due_ns, idle_count in self._timers.values() if idle_count != count), default=0)
+
+    def _enqueue_owner(self, obj: Object) -> None:
+        owner, kind = meta.controller_of(obj), self._resource.kind
+        if owner is not None and (owner["kind"], owner["apiVersion"].rpartition("/")[0]) == (kind.kind, kind.group):
+            self._queue.add(meta.key(meta.namespace_of(obj) if self._resource.namespaced else "", owner["name"]))
+
+    def _map_later(self, mapper: Mapper, obj: Object) -> None:
+        self._unmapped.append((mapper, obj))
+        self._wakeup.set()
+
+    def _on_wakeup(self) -> None:
+        if self._connection is not None and self._connection.is_remote:
+            self._supervisor.blocking.append(self._work)
+        else:
+            self._work()
+
+    def _prepare(self, connection: Connection) -> bool:
+        """Start the watches and map their events to keys; try again later if the apiserver is away."""
+        try:
+            while self._unwatched:
+                resource, handler = self._unwatched[0]
+                connection.informer(resource).add_handler(partial(_for_both, handler))
+                del self._unwatched[0]
+            while self._unmapped:
+                mapper, obj = self._unmapped[0]
+                for namespace, name in mapper(self._client, copy(obj)):
+                    self._queue.add(meta.key(namespace, name))
+                del self._unmapped[0]
+        except ApiError as error:
+            self.last_error = _traceback_of(error)
+            self._kernel.after(SECOND, self._wakeup.set)
+            return False
+        return True
+
+    def _work(self) -> None:
+        if self._connection is None or self._pause_count:
+            return
+        try:
+            if self._prepare(self._connection) and self._queue:
+                if self._supervisor.shuffles_work:
+                    self._queue.keys.rotate(self._kernel.rng(f"{self.name}/order").below(len(self._queue)))
+                self._process(self._connection, self._queue)
+        except Crashed:
+            pass
+
+    def _process(self, connection: Connection, queue: WorkQueue) -> None:
+        key, count = queue.get(), self._supervisor.progress.count
+        try:
+            result = self._reconcile(self._client, *meta.split_key(key))
+        except Exception as error:
+            self.last_error = _traceback_of(error)
+            result = True
+        finally:
+            queue.done(key)
+            if queue:
+                self._wakeup.set()
+        if not connection.is_closed:
+            self._requeue(key, result, count)
+            self._count_streak(key)
+
+    def _requeue(self, key: str, result: Any, count: int) -> None:
+        now_ns, timer = self._kernel.now_ns, self._timers.get(key)
+        has_fired = timer is not None and timer[0] <= now_ns
+        if has_fired:
+            del self._timers[key]
+        if result is True:
+            self._queue.set_after(key, None)  # a pending poll is a background timer, and would hide the retry from convergence
+            self._queue.add_rate_limited(key)
+            return
+        if self._queue.retries(key):
+            self._queue.set_after(key, None)
+            self._queue.forget(key)
+            self._timers.pop(key, None)
+        if delay_ns := _delay_ns(result):
+            self._queue.add_after(key, delay_ns, True)
+            if delay_ns <= TIMER_NS_MAX:
+                timer = (now_ns + delay_ns, count if has_fired else -1)
+                self._timers[key] = min(self._timers.get(key, timer), timer)
+
+    def _count_streak(self, key: str) -> None:
+        last_ns, count = self._streaks.pop(key, (0, 0))
+        count = count + 1 if self._kernel.now_ns - last_ns < HOT_GAP_NS else 1
+        if count >= HOT_RECONCILES:
+            raise HotLoop(f"hot loop: {self.name} reconciled {key} {count} times without a pause")
+        self._streaks[key] = self._kernel.now_ns, count
+
+
+def _for_both(handler: Callable[[Object], object], old: Object | None, new: Object | None) -> None:
+    for obj in (old, new):
+        if obj is not None:
+            handler(obj)
+
+
+def _function_of(source: Any) -> Callable[[Client, str, str], Any]:
+    instance = source() if isinstance(source, type) else source
+    function: Callable[..., Any] = getattr(instance, "reconcile", instance)
+    expected = "expected a function of (client, namespace, name), or a class with such a reconcile or __call__ method"
+    if inspect.iscoroutinefunction(function) or inspect.isgeneratorfunction(function):
+        raise TypeError(f"reconcile is async or a generator; {expected}")
+    try:
+        inspect.signature(function).bind(None, "", "")
+    except TypeError:
+        raise TypeError(f"reconcile is {source!r}; {expected}") from None
+    return function
+
+
+def _delay_ns(result: Any) -> int:
+    if not result or isinstance(result, dict):  # as from ``return client.update(obj)``
+        return 0
+    if isinstance(result, timedelta):
+        return max(round(result.total_seconds() * SECOND), 0)
+    if isinstance(result, int | float) and result < MILLISECOND:
+        raise ValueError(f'reconcile returned {result}, and numbers are nanoseconds; expected a duration such as "{result}s"')
+    return duration_ns("the result of reconcile", result)
+
+
+def _traceback_of(error: Exception) -> str:
+    """The traceback without kubesim's own frames."""
+    frames = [each for each in traceback.walk_tb(error.__traceback__) if not each[0].f_globals.get("__name__", "").startswith("kubesim.")]
+    return "".join([*traceback.StackSummary.extract(iter(frames)).format(), *traceback.format_exception_only(error)]).rstrip()
