@@ -47,7 +47,7 @@ MOVED = {
     "kubesim.server.apiserver.terminal": "kubesim.server.apiserver.exec.terminal",
     "kubesim.server.apiserver.tunnel": "kubesim.server.apiserver.outbound.tunnel",
     "kubesim.server.apiserver.users": "kubesim.server.apiserver.auth.users",
-    "kubesim.server.apiserver.views": "kubesim.server.apiserver.encoding.views",
+    "kubesim.server.apiserver.views": "kubesim.api.views",
     "kubesim.server.apiserver.warning_headers": "kubesim.server.apiserver.encoding.warning_headers",
     "kubesim.server.apiserver.yaml_text": "kubesim.server.apiserver.encoding.yaml_text",
 }

@@ -7,6 +7,8 @@ A condition's ``lastTransitionTime`` moves only when its status changes; reason 
 from collections.abc import Iterable, Sequence
 from typing import Any
 
+from kubesim.types import Object
+
 Condition = dict[str, Any]
 TRUE, FALSE, UNKNOWN = "True", "False", "Unknown"
 
@@ -58,3 +60,9 @@ def without_condition(conditions: Sequence[Condition] | None, type_: str) -> Seq
 def types_of(conditions: Iterable[Condition] | None) -> list[str]:
     """The types in their order."""
     return [condition["type"] for condition in conditions or ()]
+
+
+def is_down(node: Object) -> bool:
+    """Whether a Node has a Ready condition that is not True."""
+    conditions = (node.get("status") or {}).get("conditions") or ()
+    return any(each.get("type") == "Ready" and each.get("status") in ("False", "Unknown") for each in conditions)

@@ -82,6 +82,8 @@ def _skip_space(text: str, position: int) -> int:
 
 def tokens(path: str) -> list[str]:
     """Split a field path: ``a.b[0][x/y]`` is ``a``, ``b``, ``0``, ``x/y``."""
+    if "[" not in path:
+        return path.strip(".").split(".") if path else []
     return [bracketed or plain for bracketed, plain in _PATH_TOKEN.findall(path)]
 
 

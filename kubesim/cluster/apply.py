@@ -1,160 +1,166 @@
-"""Apply a manifest as kubectl does: validate all of it first, then create what is new and merge into what is there.
+"""Apply a manifest: check all of it with dry runs, then create or patch its objects in install order.
 
-All or nothing per manifest: every object is tried as a dry run before the first one is written. An update is a strategic merge
-patch with a null for everything that the last manifest had (the annotation ``last-applied-configuration``) and this one has not.
-
-Upstream: kubectl/pkg/cmd/apply (client-side apply), kubectl/pkg/validation.
+Upstream: kubectl/pkg/cmd/apply (client-side apply); the order follows helm and kustomize.
 """
 
-import json
-from collections.abc import Iterator
-from difflib import get_close_matches
+from collections.abc import Sequence
 from typing import Any
 
-from kubesim.api import schema
-from kubesim.api.documents import tokens
 from kubesim.api.errors import ApiError
-from kubesim.api.kinds.contract import Kind
-from kubesim.apiserver.registry import Resource
-from kubesim.apiserver.requests import Request, create, patch
+from kubesim.api.kinds.parts.judgement import create_errors
+from kubesim.api.problems import ManifestError, Problem
+from kubesim.apiserver.requests import Request
+from kubesim.cluster import applied_nodes
+from kubesim.cluster.decode import Decoded, Decoder, Key
 from kubesim.cluster.front_door import Door
-from kubesim.cluster.names import unknown_kind
-from kubesim.cluster.offered import serve_offered, wrong_values
-from kubesim.cluster.three_way import patch_of
+from kubesim.cluster.offered import DEFINITIONS, await_served, serve_offered
+from kubesim.cluster.three_way import LAST_APPLIED, LastApplied
+from kubesim.kubelet.kubelets import Kubelets
 from kubesim.types import Object
-from kubesim.workload.manifests import Item, Manifest, ManifestError, Problem, shown
+from kubesim.workload.manifests import PROBLEMS_MAX, Item, Manifest
 
-LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
+__all__ = ["LAST_APPLIED", "Applier", "apply"]
+
 USER = "kubectl"
-PROBLEMS_MAX = 50
-# What an object of the same manifest may need to exist before its own dry run can succeed.
-FOUNDATIONS = frozenset({
-    "CustomResourceDefinition",
-    "LimitRange",
-    "Namespace",
-    "PriorityClass",
-    "ResourceQuota",
-    "RuntimeClass",
-    "ServiceAccount",
-    "StorageClass",
-})  # fmt: skip
+# What admission reads when other objects are created.
+FOUNDATIONS = (
+    "namespaces", "priorityclasses.scheduling.k8s.io", "runtimeclasses.node.k8s.io", "storageclasses.storage.k8s.io",
+    "ingressclasses.networking.k8s.io", "serviceaccounts", "limitranges", "resourcequotas",
+)  # fmt: skip
+# These come first, and all other objects follow in the order of the manifest.
+INSTALL_ORDER = {resource: rank for rank, resource in enumerate((DEFINITIONS, *FOUNDATIONS, "nodes"))}
 
 
 def apply(apiserver: Door, manifest: Manifest) -> list[Object]:
-    """Apply all objects of ``manifest`` in its order; return them as stored.
-
-    Raises ManifestError with every problem, before anything is written.
-    """
-    serve_offered(apiserver, [item.object for item in manifest.items])
-    resources = _resources(apiserver, manifest)
-    problems: list[Problem] = []
-    founded = False
-    for item, resource in zip(manifest.items, resources):
-        problems.extend(_try(apiserver, item, resource, founded))
-        founded = founded or item.object["kind"] in FOUNDATIONS
-        if len(problems) >= PROBLEMS_MAX:
-            break
-    if problems:
-        raise ManifestError(problems)
-    return [_write(apiserver, item, resource) for item, resource in zip(manifest.items, resources)]
+    """Apply one manifest to an apiserver without kubelets; see ``Applier.apply``."""
+    return Applier(apiserver).apply(manifest, [])
 
 
-def _resources(apiserver: Door, manifest: Manifest) -> list[Resource]:
-    """The resource of each object; ManifestError for kinds that are not served and fields that they do not have."""
-    problems: list[Problem] = []
-    found: list[Resource] = []
-    for item in manifest.items:
-        resource = apiserver.registry.of(item.object)
-        if resource is None:
-            problems.append(unknown_kind(apiserver, item))
-            continue
-        found.append(resource)
-        wrong = list(_wrong_fields(item, resource.kind))
-        problems.extend(wrong or (item.problem(path, message) for path, message in wrong_values(resource.name, item.object)))
-    if problems:
-        raise ManifestError(problems[:PROBLEMS_MAX])
-    return found
+class Applier:
+    """Applies manifests to one cluster. New Nodes get a kubelet from ``kubelets``."""
+
+    def __init__(self, apiserver: Door, kubelets: Kubelets | None = None) -> None:
+        self._apiserver = apiserver
+        self._kubelets = kubelets
+        self._last_applied = LastApplied()
+
+    def apply(self, manifest: Manifest, warnings: list[Problem]) -> list[Object]:
+        """Apply a manifest, adding to ``warnings``; return its objects as stored (read-only), in its order.
+
+        Raises:
+            ManifestError: With every problem. Nothing is written, unless an object is refused only because of another one in the
+                same manifest, such as a LimitRange.
+        """
+        warnings += manifest.warnings
+        definitions, objects = self._decode(manifest.items, warnings)
+        kubelets = None if applied_nodes.stages_play_nodes(self._apiserver, objects) else self._kubelets
+        if kubelets is not None:
+            objects = [applied_nodes.completed(self._apiserver, each, warnings) if each.key[0] == "nodes" else each for each in objects]
+        requests = {each.position: self._request(each) for each in (*definitions, *objects)}
+        self._dry_run(objects, requests, warnings)
+        stored: dict[int, Object] = {}
+        written: dict[Key, Decoded] = {}
+        for each in _in_install_order([*definitions, *objects]):
+            if each.key[2] and each.key in written and written[each.key].object != each.object:
+                warnings.append(each.item.warning(f"also defined, differently, in {written[each.key].item.source}; the later one counts"))
+            written[each.key] = each
+            stored[each.position] = self._write(each, requests[each.position], kubelets)
+        return [stored[position] for position in sorted(stored)]
+
+    def _decode(self, items: Sequence[Item], warnings: list[Problem]) -> tuple[list[Decoded], list[Decoded]]:
+        """Return the CustomResourceDefinitions, checked, and the other objects, decoded with their help."""
+        serve_offered(self._apiserver, [item.object for item in items])
+        defining = {position for position, item in enumerate(items) if item.object["kind"] == "CustomResourceDefinition"}
+        definitions = Decoder(self._apiserver, items).decode(sorted(defining), warnings)
+        pending = self._dry_run(definitions, {each.position: self._request(each) for each in definitions}, warnings)
+        others = (position for position in range(len(items)) if position not in defining)
+        return definitions, Decoder(self._apiserver, items, pending).decode(others, warnings)
+
+    def _request(self, decoded: Decoded) -> Request:
+        live = self._apiserver.peek(*decoded.key) if decoded.key[2] else None
+        if live is None:
+            return Request("create", *decoded.key, self._last_applied.create_body(decoded.object), user=USER)
+        kind = decoded.version.stored
+        body = self._last_applied.patch_body(decoded.object, live, "" if kind.is_custom else kind.schema)
+        return Request("patch", *decoded.key, body, options={"patchType": "merge" if kind.is_custom else "strategic"}, user=USER)
+
+    def _dry_run(self, objects: Sequence[Decoded], requests: dict[int, Request], warnings: list[Problem]) -> list[Object]:
+        """Return the results of the dry runs that can be made before anything is written. Raises ManifestError."""
+        foundations = {each.key for each in objects if each.key[0] in FOUNDATIONS}
+        results: list[Object] = []
+        problems: list[Problem] = []
+        for each in objects:
+            request = requests[each.position]
+            try:
+                if each.version.is_pending:
+                    problems += _offline_problems(each) if request.verb == "create" else ()
+                else:
+                    results.append(self._send(each, request, {"dryRun": True}, warnings))
+            except ApiError as error:
+                may_pass_later = request.verb == "create" and _depends_on(error, each, foundations)
+                problems += _offline_problems(each) if may_pass_later else _problems(each.item, error)
+            if len(problems) >= PROBLEMS_MAX:
+                break
+        if problems:
+            raise ManifestError(problems)
+        return results
+
+    def _send(self, decoded: Decoded, request: Request, options: dict[str, Any], warnings: list[Problem]) -> Object:
+        texts: list[str] = []
+        options = {**request.options, **options, "warnings": texts}
+        result: Object = self._apiserver.call(Request(request.verb, *decoded.key, request.obj, options=options, user=USER))
+        warnings += map(decoded.item.warning, texts)
+        return result
+
+    def _write(self, decoded: Decoded, request: Request, kubelets: Kubelets | None) -> Object:
+        resource, _, name = decoded.key
+        live = self._apiserver.peek(*decoded.key) if name else None
+        if live is not None or request.verb == "patch":  # an earlier object of the manifest may have changed it
+            request = self._request(decoded)
+        served = self._apiserver.registry.by_name.get(name)
+        try:
+            stored: Object = self._apiserver.call(request)
+            if resource == DEFINITIONS and (live is None or live["spec"] != stored["spec"]):
+                await_served(self._apiserver, name, served)
+            elif resource == "nodes" and live is not None:
+                stored = applied_nodes.resize(self._apiserver, decoded.object, stored)
+            elif resource == "nodes" and kubelets is not None:
+                applied_nodes.start(kubelets, stored)
+        except ApiError as error:
+            raise ManifestError(_problems(decoded.item, error)) from error
+        self._last_applied.record(decoded.object, stored)
+        return stored
 
 
-def _wrong_fields(item: Item, kind: Kind) -> Iterator[Problem]:
-    for found in schema.check(item.object, kind.schema):
-        if found.kind == "unknown":
-            yield item.problem(found.path, f"unknown field, its value is {shown(found.value)}; {_neighbours(kind, found.path)}")
-        else:
-            yield item.problem(found.path, f"Invalid value: {shown(found.value)}: expected {found.expected}")
+def _in_install_order(objects: Sequence[Decoded]) -> list[Decoded]:
+    """Sort by ``INSTALL_ORDER``; the Services of webhooks come next, since calls to a webhook fail without its Service."""
+    hooks = (hook for each in objects if "webhookconfigurations." in each.key[0] for hook in each.object.get("webhooks") or ())
+    services = {("services", found["namespace"], found["name"]) for hook in hooks if (found := hook["clientConfig"].get("service"))}
+    return sorted(objects, key=lambda each: (INSTALL_ORDER.get(each.key[0], len(INSTALL_ORDER)), each.key not in services))
 
 
-def _neighbours(kind: Kind, path: str) -> str:
-    """What may stand where an unknown field stands."""
-    *parents, name = tokens(path)
-    parent = schema.field_at(kind.schema, tuple(part for part in parents if not part.isdigit())) if parents else None
-    definition = schema.definition(parent.ref or (parent.item.ref if parent.item else "") if parent else kind.schema)
-    known = list(definition.fields) if definition else []
-    close = get_close_matches(name, known, 1, 0.6)
-    return f'expected for example "{close[0]}"' if close else f"expected one of {', '.join(known)}"
+def _depends_on(error: ApiError, decoded: Decoded, foundations: set[Key]) -> bool:
+    """Whether a refusal may go away once the manifest's namespaces, classes and accounts exist."""
+    if error.code == 404:
+        return ("namespaces", "", decoded.key[1]) in foundations
+    return error.code == 403 and bool(foundations)
 
 
-def _try(apiserver: Door, item: Item, resource: Resource, founded: bool) -> Iterator[Problem]:
-    """What the apiserver has against an object."""
-    request = _request(apiserver, item, resource, dry_run=True)
-    try:
-        apiserver.call(request)
-    except ApiError as error:
-        if founded and error.code in (403, 404) and request.verb == "create":
-            # The namespace, priority class, ... may be an earlier object of this manifest: what is left to check is the object itself.
-            kind = resource.kind
-            for each in kind.validate(kind.prepare_create(kind.default(_complete(request.obj, request.namespace)))):
-                yield item.problem(each.field, each.message)
-            return
-        yield from _problems(item, error)
+def _offline_problems(decoded: Decoded) -> list[Problem]:
+    """Validate a new object by itself, where a dry run needs objects that do not exist yet."""
+    kind, (_, namespace, name) = decoded.version.stored, decoded.key
+    metadata = decoded.object["metadata"]
+    metadata = {**metadata, "namespace": namespace, "name": name or metadata["generateName"][:58] + "00000", "uid": "dry-run"}
+    errors = create_errors(kind, kind.prepare_create(kind.default({**decoded.object, "metadata": metadata})))
+    return [decoded.item.problem(error.field, error.message) for error in errors]
 
 
-def _complete(obj: Object, namespace: str) -> Object:
-    metadata = {**obj["metadata"]}
-    if namespace:
-        metadata["namespace"] = namespace
-    metadata.setdefault("name", metadata.get("generateName", "") + "00000")
-    return {**obj, "metadata": metadata}
-
-
-def _problems(item: Item, error: ApiError) -> Iterator[Problem]:
+def _problems(item: Item, error: ApiError) -> list[Problem]:
     causes = error.details.get("causes") or ()
     if error.reason == "Invalid" and causes:
-        for cause in causes:
-            yield item.problem(cause.get("field", ""), cause.get("message", error.message))
-    else:
-        yield item.problem("", error.message)
-
-
-def _write(apiserver: Door, item: Item, resource: Resource) -> Object:
-    try:
-        stored: Object = apiserver.call(_request(apiserver, item, resource, dry_run=False))
-    except ApiError as error:
-        raise ManifestError(list(_problems(item, error))) from error
-    return stored
-
-
-def _request(apiserver: Door, item: Item, resource: Resource, dry_run: bool) -> Request:
-    obj = schema.clean(item.object, resource.kind.schema)
-    metadata = obj["metadata"]
-    namespace = (metadata.get("namespace") or "default") if resource.namespaced else ""
-    options: dict[str, Any] = {"dryRun": True} if dry_run else {}
-    name = metadata.get("name")
-    old = apiserver.peek(resource.name, namespace, name) if name else None
-    if old is None:
-        request = create(resource.name, namespace, _remembering(obj, obj), **options)
-    else:
-        before = (old["metadata"].get("annotations") or {}).get(LAST_APPLIED)
-        body = _remembering(patch_of(json.loads(before) if before else {}, obj, resource.kind.schema), obj)
-        request = patch(resource.name, namespace, name, body, "strategic", **options)
-    request.user = USER
-    return request
-
-
-def _remembering(body: Object, applied: Object) -> Object:
-    """``body`` with the annotation that says what was applied."""
-    metadata = body["metadata"]
-    annotations = {key: value for key, value in (applied["metadata"].get("annotations") or {}).items() if key != LAST_APPLIED}
-    remembered = {**applied, "metadata": {**applied["metadata"], "annotations": annotations}}
-    text = json.dumps(remembered, separators=(",", ":"), sort_keys=True, ensure_ascii=False) + "\n"
-    return {**body, "metadata": {**metadata, "annotations": {**(metadata.get("annotations") or {}), LAST_APPLIED: text}}}
+        return [item.problem(cause.get("field", ""), cause.get("message", error.message)) for cause in causes]
+    if error.code == 404 and error.details.get("kind") == "namespaces":
+        return [item.problem("", f"{error.message}; add the Namespace to the input, or run with --create-namespaces")]
+    if error.reason == "Conflict":
+        return [item.problem("", f"{error.message}: get the object again, or remove metadata.resourceVersion")]
+    return [item.problem("", error.message)]

@@ -1,7 +1,7 @@
 """A Kubernetes cluster in one process and in virtual time: what a user does with it.
 
-Objects go in and come out as plain dicts. What ``get`` and ``list`` return is shared with the store: read it, and give changed
-copies to ``apply``. Nothing moves between calls: time passes in ``run_for``, ``run_until`` and ``run_until_converged`` only.
+Objects go in and come out as plain dicts. Arguments are copied and results belong to the caller; only ``objects`` shares
+the store's. Nothing moves between calls: time passes in ``run_for``, ``run_until`` and ``run_until_converged`` only.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -13,10 +13,11 @@ from typing import TYPE_CHECKING, Any, Self
 
 from kubesim._core.kernel.fingerprint import Fingerprint
 from kubesim.api.errors import ApiError
+from kubesim.api.plain import Interner, copy
 from kubesim.apiserver.outside import Callables
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.server import Audit
-from kubesim.cluster import apply as applying
+from kubesim.cluster.apply import Applier
 from kubesim.cluster.assemble import assemble
 from kubesim.cluster.conditions import holds, parse_condition
 from kubesim.cluster.config import ClusterConfig, Duration, Nodes, configure, duration_ns
@@ -26,7 +27,9 @@ from kubesim.cluster.custom.hosting import Hosting
 from kubesim.cluster.custom.supervisor import Supervisor
 from kubesim.cluster.failing import Failing
 from kubesim.cluster.names import resource_of
+from kubesim.cluster.workload_checks import size_errors
 from kubesim.drive import virtual
+from kubesim.drive.render import render
 from kubesim.errors import PicklableError
 from kubesim.kernel.time import MINUTE, SECOND, format_duration, format_time
 from kubesim.observe.flow import Flow
@@ -36,8 +39,9 @@ from kubesim.observe.timeline import Entry, Timeline
 from kubesim.observe.waits import Lister, Wait, waits
 from kubesim.scheduler.explanation import Explanation
 from kubesim.types import Object
-from kubesim.workload import manifests
 from kubesim.workload.manifests import Manifest, Problem
+from kubesim.workload.nodes import not_ready_warnings
+from kubesim.workload.sources import load
 
 if TYPE_CHECKING:
     from kubesim.cluster.hosts import Hosts
@@ -45,7 +49,7 @@ if TYPE_CHECKING:
 
 USER = "kubectl"
 BOOT_NS_MAX = MINUTE  # far more than the nodes need to register and lose their first taint
-Source = str | Path | Mapping[str, Any] | Sequence[Any]
+Source = str | Path | Mapping[str, Any] | Manifest | Iterable[Any]
 Predicate = Callable[["Cluster"], bool]
 Waits = list[Wait]
 Entries = list[Entry]
@@ -79,7 +83,7 @@ class Cluster(Hosting, Failing):
         self, nodes: Nodes = 10, seed: int = 0, *, config: ClusterConfig | None = None, parts: ControlPlane | None = None, **options: Any
     ) -> None:
         self.config = configure(nodes, seed, **options) if config is None else config
-        self.warnings: list[Problem] = []
+        self.warnings: list[Problem] = not_ready_warnings(self.config.nodes)
         self._closed = False
         self.metrics = Metrics()
         self._timeline = Timeline(self.config.timeline_entries_max)
@@ -89,6 +93,8 @@ class Cluster(Hosting, Failing):
         self.parts = assemble(self.config, audit) if parts is None else parts
         self.kernel = self.parts.kernel
         self.apiserver = self.parts.apiserver
+        self._intern = Interner()
+        self._applier = Applier(self.apiserver, self.parts.kubelets)
         self.supervisor = Supervisor(self.parts)
         if parts is not None:  # those of a cluster that runs already, behind a server: from now on it is looked at
             self.apiserver.audit.extend(audit)
@@ -106,26 +112,33 @@ class Cluster(Hosting, Failing):
 
     # -- objects --
 
-    def apply(self, *sources: Source) -> list[Object]:
-        """Create or update objects from files, directories, texts, dicts or lists of dicts; return them as stored.
+    def apply(self, *sources: Source, recursive: bool = False) -> list[Object]:
+        """Create or update objects as ``kubectl apply`` does, and return copies of them as stored.
 
-        A text without a line break is a path. All or nothing per file: everything in it is checked before anything is written.
-        Raises ManifestError with every problem found.
+        All sources are checked before anything is written. Definitions, namespaces, classes and policies are applied before the
+        objects that need them. A new Node gets a kubelet. Whatever is skipped or has no effect is added to ``warnings``.
+
+        Args:
+            sources: Files, folders, kustomizations, charts, YAML or JSON texts, dicts, client models, or iterables of these.
+            recursive: Also read the subfolders of a folder.
+
+        Raises:
+            ManifestError: With every problem found.
         """
-        return [obj for source in sources for manifest in _manifests(source) for obj in self.apply_manifest(manifest)]
+        manifest = load(*sources, render=render, recursive=recursive, intern=self._intern)
+        with virtual.session(self.kernel):  # on several hosts, requests take virtual time
+            return copy(self._applier.apply(manifest, self.warnings))
 
     def apply_manifest(self, manifest: Manifest) -> list[Object]:
-        """Apply a manifest that was parsed before; the same rules. Its reader's warnings are added to ``warnings``."""
-        self.warnings.extend(manifest.warnings)
-        with virtual.session(self.kernel):  # with several masters time passes, and all that has been applied is at work
-            return applying.apply(self.apiserver, manifest)
+        """Apply a manifest that was parsed before; see ``apply``."""
+        return self.apply(manifest)
 
     def get(self, kind: str, name: str, namespace: str = "default") -> Object:
-        """The object, shared with the store. Raises ApiError 404."""
+        """Return a copy of an object. Raises ApiError 404."""
         return self._call("get", kind, namespace, name)
 
     def list(self, kind: str, namespace: str = "", label_selector: str = "") -> list[Object]:
-        """The objects of a kind, in all namespaces when ``namespace`` is empty, in the order of their names."""
+        """Copies of the objects of a kind, in all namespaces when ``namespace`` is empty, in the order of their names."""
         options = {"labelSelector": label_selector} if label_selector else {}
         items: list[Object] = self._call("list", kind, namespace, options=options)["items"]
         return items
@@ -149,7 +162,10 @@ class Cluster(Hosting, Failing):
 
     def _call(self, verb: str, kind: str, namespace: str, name: str = "", **rest: Any) -> Any:
         resource = resource_of(self.apiserver, kind)
-        return self.apiserver.call(Request(verb, resource.name, namespace if resource.namespaced else "", name, user=USER, **rest))
+        namespace, name, rest = self._intern([namespace if resource.namespaced else "", name, rest])
+        for path, message in size_errors(resource.name, rest.get("obj")):
+            raise ValueError(f"{path}: {message}")
+        return copy(self.apiserver.call(Request(verb, resource.name, namespace, name, user=USER, **rest)))
 
     @property
     def webhooks(self) -> Callables:
@@ -190,7 +206,7 @@ class Cluster(Hosting, Failing):
     def add_static_pod(self, node: str, pod: Object) -> None:
         """Give a node a Pod to run by itself, as from a file; its mirror appears in the API. Raises ValueError."""
         self._known_node(node)
-        self.parts.kubelets.add_static_pod(node, pod)
+        self.parts.kubelets.add_static_pod(node, self._intern(pod))
 
     def _known_node(self, name: str) -> None:
         if self.apiserver.peek("nodes", "", name) is None:
@@ -326,8 +342,11 @@ class Cluster(Hosting, Failing):
         return state.hexdigest()
 
     def objects(self, resource: str) -> Iterable[Object]:
-        """All objects of a resource (``pods``, ``deployments.apps``), without copying; none for one that is not served."""
-        return self.apiserver.peek_all(resource)
+        """The stored objects of a kind (``Pod``, ``deployments.apps``) without copying: read them, never change them.
+
+        A resource with a group that is not served has none. Raises ValueError for any other unknown name.
+        """
+        return self.apiserver.peek_all(resource if "." in resource else resource_of(self.apiserver, resource).name)
 
     def waits(self) -> Waits:
         """What waits for what: Pods that are not running and why, claims, Services, workloads without a controller. O(objects)."""
@@ -355,20 +374,6 @@ class Cluster(Hosting, Failing):
             "events": self.kernel.dispatched_count,
             **summarize(objects, self.metrics, self._waits(objects)),
         }
-
-
-def _manifests(source: Any) -> list[Manifest]:
-    if isinstance(source, Mapping):
-        return [manifests.from_objects([dict(source)])]
-    if isinstance(source, str) and "\n" in source:
-        return [manifests.parse(source)]
-    if isinstance(source, str | Path):
-        return [manifests.read(path) for path in manifests.sources(source)]
-    if isinstance(source, Sequence) and all(isinstance(each, Mapping) for each in source):
-        return [manifests.from_objects([dict(each) for each in source])]
-    if isinstance(source, Sequence) and not isinstance(source, bytes):
-        return [manifest for each in source for manifest in _manifests(each)]
-    raise ValueError(f"a source is {source!r:.60}; expected a path, a text, an object or a list of objects")
 
 
 __all__ = ["ApiError", "Cluster", "NotConverged"]

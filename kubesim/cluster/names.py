@@ -25,6 +25,13 @@ def resource_of(apiserver: Door, word: str) -> Resource:
 def unknown_kind(apiserver: Door, item: Item) -> Problem:
     """The problem of an object whose kind is not served: a misspelt kind, or a kind in another apiVersion."""
     api_version, kind = item.object["apiVersion"], item.object["kind"]
+    group = api_version.rpartition("/")[0]
+    if group == "kustomize.config.k8s.io":
+        return item.problem("kind", "a kustomization must be rendered; pass its folder, or the output of `kubectl kustomize`")
+    if group == "kubescheduler.config.k8s.io":
+        return item.problem("kind", "a scheduler configuration is not an API object; pass it with --scheduler-config")
+    if "." in group and all(each.kind.group != group for each in apiserver.registry.by_name.values()):
+        return item.problem("kind", f'no kind "{kind}" in version "{api_version}"; add its CustomResourceDefinition to the input')
     served = [each.api_version for each in apiserver.registry.by_name.values() if each.kind.kind == kind]
     if served:
         expected = " or ".join(f'"{version}"' for version in served)

@@ -4,13 +4,16 @@ A cluster that does not use them has no CustomResourceDefinition of them. Other 
 ``kubesim definitions`` prints.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 
 from kubesim.api import storage_driver
+from kubesim.api.documents import value_at
+from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import create
 from kubesim.cluster.front_door import Door
 from kubesim.controllers.volume import snapshots
+from kubesim.kernel.time import MINUTE
 from kubesim.kubelet.models import behaviors
 from kubesim.kubelet.stages.definition import DEFINITION as STAGES
 from kubesim.kubelet.stages.functions import FUNCTIONS
@@ -43,18 +46,29 @@ def _version_of(definition: Object) -> str:
     return f"{spec['group']}/{spec['versions'][0]['name']}"
 
 
-def serve_offered(apiserver: Door, objects: Iterable[Object]) -> None:
-    """Have the kinds of these objects and of their groups served that are offered and not there yet.
-
-    No time passes in a control plane of one process.
-    """
+def serve_offered(apiserver: Door, objects: Sequence[Object]) -> None:
+    """Install the bundled definitions of these objects' API groups, unless the objects or the cluster have them."""
     wanted = {obj["apiVersion"] for obj in objects}
-    names = [name for name, offer in OFFERS.items() if _version_of(offer.definition) in wanted and name not in apiserver.registry.by_name]
-    for name in names:
-        if apiserver.peek(DEFINITIONS, "", name) is None:
-            apiserver.call(create(DEFINITIONS, "", OFFERS[name].definition))
-    while any(name not in apiserver.registry.by_name for name in names):
-        apiserver.kernel.run_due(apiserver.kernel.next_time())
+    given = {obj["metadata"].get("name") for obj in objects if obj["kind"] == "CustomResourceDefinition"}
+    for name, offer in OFFERS.items():
+        if _version_of(offer.definition) in wanted and name not in given and name not in apiserver.registry.by_name:
+            if apiserver.peek(DEFINITIONS, "", name) is None:
+                apiserver.call(create(DEFINITIONS, "", offer.definition))
+            await_served(apiserver, name, None)
+
+
+def await_served(apiserver: Door, name: str, before: Resource | None) -> None:
+    """Run until a definition that was just written has replaced the resource ``before``, or its names are refused.
+
+    No virtual time passes in a control plane of one process.
+    """
+    kernel = apiserver.kernel
+    deadline_ns = kernel.now_ns + MINUTE
+    while apiserver.registry.by_name.get(name) is before and 0 <= kernel.next_time() <= deadline_ns:
+        conditions = value_at(apiserver.peek(DEFINITIONS, "", name), "status.conditions") or ()
+        if any(each["type"] == "NamesAccepted" and each["status"] == "False" for each in conditions):
+            return
+        kernel.run_due(kernel.next_time())
 
 
 def wrong_values(resource: str, obj: Object) -> Iterable[tuple[str, str]]:

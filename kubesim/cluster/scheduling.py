@@ -4,7 +4,8 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
-from kubesim.api.documents import TextError, read_documents
+from kubesim.api.files import load_document
+from kubesim.api.problems import ManifestError
 from kubesim.scheduler.configuration import ConfigurationError, read_configuration
 from kubesim.scheduler.contract import Plugin
 from kubesim.scheduler.profile import SchedulerConfig
@@ -26,15 +27,10 @@ def scheduler_config(source: SchedulerSource | None, plugins: Iterable[type[Plug
         kind = type(source).__name__
         raise ConfigurationError(f"scheduler_config: expected a KubeSchedulerConfiguration or a file of one, got {kind}")
     try:
-        documents = [found for found in read_documents(Path(source).read_text(encoding="utf-8")) if found.value is not None]
-    except TextError as error:
-        raise ConfigurationError(f"{source}:{error.line}: {error}") from error
-    except (OSError, UnicodeDecodeError) as error:
-        reason = error.strerror if isinstance(error, OSError) else "it is not UTF-8"
-        raise ConfigurationError(f"{source}: cannot be read: {reason}; expected a KubeSchedulerConfiguration") from error
-    if len(documents) != 1:
-        raise ConfigurationError(f"{source}: has {len(documents)} documents; expected one KubeSchedulerConfiguration")
+        document = load_document(source)
+    except ManifestError as error:
+        raise ConfigurationError(str(error)) from error
     try:
-        return read_configuration(documents[0].value, plugins=own)
+        return read_configuration(document.value, plugins=own)
     except ConfigurationError as error:
-        raise error.at_lines(str(source), documents[0].line_of) from error
+        raise error.at_lines(str(source), document.line_of) from error

@@ -9,7 +9,7 @@ Upstream: pkg/kubelet (one process per node there).
 from collections.abc import Callable
 from typing import Any
 
-from kubesim.api.conditions import is_true
+from kubesim.api.conditions import is_down, is_true
 from kubesim.apiserver.requests import delete
 from kubesim.client.contract import Link
 from kubesim.client.informer import InformerFactory, only_for
@@ -58,13 +58,17 @@ class Kubelets(Shared):
     def add_node(self, node: Object) -> NodeAgent:
         """Register a node and run its kubelet. ``node`` needs a name; capacity, addresses and podCIDR have defaults.
 
+        A node given as not ready stays down until ``restore``.
         Raises ValueError for a name that is here already or a podCIDR that is none.
         """
         full = complete_node(node, self._node_count, self.config.node_capacity, self.config.version, self.kernel.now_ns)
         name = full["metadata"]["name"]
         if name in self.nodes:
             raise ValueError(f"node: metadata.name: {name!r}: this node is here already")
+        if is_down(node):
+            full["status"]["conditions"] = node["status"]["conditions"]
         agent = self.nodes[name] = NodeAgent(self, full)
+        agent.alive = not is_down(node)
         self._node_count += 1
         agent.register()
         for uid, pod in self._orphans.pop(name, {}).items():

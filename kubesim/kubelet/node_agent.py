@@ -347,6 +347,8 @@ class NodeAgent:
         self.link.send(Request("update", "nodes", "", self.name, body, "status", user=self.user), done)
 
     def _renew_lease(self) -> None:
+        if not self.alive:
+            return
         config = self.kubelets.config
         lease = lease_of(self.node, config.lease_duration_seconds, self.kernel.now_ns)
         request = Request("create", "leases.coordination.k8s.io", "kube-node-lease", self.name, lease)

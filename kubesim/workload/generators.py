@@ -11,6 +11,7 @@ from kubesim.api import quantity
 from kubesim.kernel.rng import Stream
 from kubesim.types import Object
 
+PODS_MAX = 1_000_000
 REPLICAS = 100  # Pods of one Deployment; the last one takes the rest
 FILL = 0.7
 CPU_MILLI = (5, 10, 20, 25, 50, 100, 200, 250, 500)
@@ -29,8 +30,8 @@ IMAGES = (
 
 def deployments(pod_count: int, nodes: Sequence[Object], stream: Stream, namespace: str = "default") -> list[Object]:
     """Deployments with ``pod_count`` replicas in all, ``REPLICAS`` each, for a cluster of ``nodes`` (Node objects)."""
-    if pod_count < 0:
-        raise ValueError(f"the number of Pods is {pod_count}; expected 0 or more")
+    if not 0 <= pod_count <= PODS_MAX:
+        raise ValueError(f"the number of Pods is {pod_count}; expected a number from 0 to {PODS_MAX}")
     cpus = _ladder(CPU_MILLI, _share(nodes, "cpu", pod_count) * 1000)
     memories = _ladder(MEMORY_MIB, _share(nodes, "memory", pod_count) / 2**20)
     count = -(-pod_count // REPLICAS)

@@ -8,11 +8,27 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from kubesim.api import quantity
-from kubesim.api.documents import TextError, read_documents
+from kubesim.api import files, schema
+from kubesim.api.conditions import is_down
+from kubesim.api.kinds import KINDS
+from kubesim.api.kinds.parts.judgement import create_errors
+from kubesim.api.plain import Interner
+from kubesim.api.problems import ManifestError, Problem, refusal
 from kubesim.types import Object
-from kubesim.workload.manifests import Item, ManifestError, Problem, shown, unroll
+from kubesim.workload.exported import SERVER_FIELDS, without
+from kubesim.workload.fields import field_problems
+from kubesim.workload.manifests import Item, shown, unrolled
 
+HOSTNAME, ZONE = "kubernetes.io/hostname", "topology.kubernetes.io/zone"
+ZONES_MAX = 1000
+GROUP_FIELDS = ("count", "template", "prefix")
+# What belongs to one machine, and is left out when a Node is the template of others.
+OWN_FIELDS = {
+    "metadata.labels": (HOSTNAME,),
+    "spec": ("podCIDR", "podCIDRs", "providerID"),
+    "status": ("addresses", "conditions", "volumesAttached", "volumesInUse"),
+    "status.nodeInfo": ("machineID", "systemUUID", "bootID"),
+}
 NODES_MAX = 200_000
 CAPACITY = {"cpu": "8", "ephemeral-storage": "100Gi", "memory": "32Gi", "pods": "110"}
 
@@ -25,7 +41,9 @@ def from_count(count: int, template: Mapping[str, Any] | None = None, prefix: st
     if isinstance(count, bool) or not isinstance(count, int) or not 0 <= count <= NODES_MAX:
         raise ValueError(f"the number of nodes is {count}; expected a number from 0 to {NODES_MAX}")
     width = len(str(count + first - 1))
-    like = template or {}
+    like = dict(template or {})
+    for path, keys in OWN_FIELDS.items():
+        like = without(like, path, keys)
     status = _status(like)
     return [_named(like, status, f"{prefix}{index:0{width}}") for index in range(first, first + count)]
 
@@ -47,14 +65,34 @@ def _named(template: Mapping[str, Any], status: Object, name: str) -> Object:
     metadata["name"] = name
     metadata["labels"] = {
         "kubernetes.io/arch": "amd64",
-        "kubernetes.io/hostname": name,
+        HOSTNAME: name,
         "kubernetes.io/os": "linux",
         **(metadata.get("labels") or {}),
     }
     node: Object = {"apiVersion": "v1", "kind": "Node", "metadata": metadata, "status": status}
     if template.get("spec"):
         node["spec"] = dict(template["spec"])
+        if ":" in node["spec"].get("podCIDR", ""):  # the simulated Pod network is IPv4
+            node = without(node, "spec", ("podCIDR", "podCIDRs"))
     return node
+
+
+def with_zones(nodes: Sequence[Object], zones: int) -> list[Object]:
+    """Put the nodes that have no zone into ``zone-1`` to ``zone-N`` in turn; 0 changes nothing."""
+    if type(zones) is not int or not 0 <= zones <= ZONES_MAX:
+        raise ValueError(f"the number of zones is {zones!r}; expected a number from 0 to {ZONES_MAX}")
+    result = list(nodes)
+    unzoned = [index for index, node in enumerate(nodes) if zones and ZONE not in node["metadata"]["labels"]]
+    for turn, index in enumerate(unzoned):
+        metadata = nodes[index]["metadata"]
+        result[index] = {**nodes[index], "metadata": {**metadata, "labels": {**metadata["labels"], ZONE: f"zone-{turn % zones + 1}"}}}
+    return result
+
+
+def not_ready_warnings(nodes: Iterable[Object]) -> list[Problem]:
+    """A warning for each node that stays down because it is given as not ready."""
+    text = "its Ready condition is not True, so it stays down and runs no Pods; remove status.conditions to start it"
+    return [Problem(f"Node {node['metadata'].get('name')}", text) for node in nodes if is_down(node)]
 
 
 def read_nodes(path: str | Path) -> list[Object]:
@@ -62,99 +100,86 @@ def read_nodes(path: str | Path) -> list[Object]:
 
     Raises ManifestError with file, document, line and what was expected.
     """
-    try:
-        text = Path(path).read_text(encoding="utf-8")
-    except (OSError, UnicodeDecodeError) as error:
-        reason = error.strerror if isinstance(error, OSError) else "it is not UTF-8"
-        raise ManifestError([Problem(str(path), f"cannot be read: {reason}; expected a YAML or JSON file of Nodes")]) from None
-    return parse_nodes(text, str(path))
+    text, source = files.read_text(path), files.source_name(path)
+    if not text.strip():  # what a failed `kubectl get nodes > file` leaves
+        raise refusal(source, "the file is empty; expected Node objects, or a count and a template")
+    return parse_nodes(text, source)
 
 
-def parse_nodes(text: str, source: str = "<text>") -> list[Object]:
+def parse_nodes(text: str, source: str = files.INLINE) -> list[Object]:
     """The same from a text."""
     items: list[Item] = []
-    try:
-        for document in read_documents(text):
-            if isinstance(document.value, list):
-                items.extend(Item(source, entry, document, f"[{index}].") for index, entry in enumerate(document.value))
-            elif document.value is not None:
-                items.append(Item(source, document.value, document))
-    except TextError as error:
-        raise ManifestError([Problem(source, str(error), error.document, "", error.line, error.column)]) from None
+    documents = [files.strict(document, source) for document in files.parse_documents(text, source)]
+    for document in documents:
+        if isinstance(document.value, list):
+            items.extend(Item(source, entry, document, f"[{index}].") for index, entry in enumerate(document.value))
+        else:
+            items.append(Item(source, document.value, document))
     return _nodes(items, source)
 
 
 def from_entries(entries: Iterable[Any], source: str = "<nodes>") -> list[Object]:
-    """The same from Node objects and groups that are in memory already."""
+    """The same from Node objects and groups in memory, which are copied."""
     return _nodes([Item(source, entry) for entry in entries], source)
 
 
 def _nodes(items: Sequence[Item], source: str) -> list[Object]:
     nodes: list[Object] = []
+    intern = Interner()
     for item in items:
-        nodes.extend(_entry(item, len(nodes)))
-    if len(nodes) > NODES_MAX:
-        raise ManifestError([Problem(source, f"describes {len(nodes)} nodes; expected at most {NODES_MAX}")])
+        nodes.extend(_entry(item.interned(intern), len(nodes)))
+        if len(nodes) > NODES_MAX:
+            raise refusal(source, f"describes too many nodes; expected at most {NODES_MAX}")
     _refuse_duplicates(nodes, source)
     return nodes
 
 
 def _entry(item: Item, before: int) -> list[Object]:
     value: Any = item.object
-    if isinstance(value, dict) and "count" in value:
+    if isinstance(value, dict) and "kind" not in value and not value.keys().isdisjoint(GROUP_FIELDS):
         return _group(item, before)
-    items: list[Item] = []
-    problems: list[Problem] = []
-    unroll(item, items, problems)
-    for each in items:
-        if each.object["kind"] != "Node":
-            problems.append(each.problem("kind", f'Invalid value: {shown(each.object["kind"])}: expected "Node"'))
-        elif not each.object["metadata"].get("name"):
-            problems.append(each.problem("metadata.name", "missing; expected the node's name"))
-        else:
-            problems.extend(_wrong_amounts(each, "", each.object))
-    if problems:
-        raise ManifestError(problems)
-    return [from_template(each.object, each.object["metadata"]["name"]) for each in items]
+    return [_valid(each, from_template(_decoded(each), each.object["metadata"].get("name", ""))) for each in unrolled([item])]
 
 
 def _group(item: Item, before: int) -> list[Object]:
     """``{count: 3, template: {metadata, spec, status}, prefix: "gpu-"}``."""
-    value: Any = item.object
-    known = ("count", "template", "prefix")
-    problems = [item.problem(key, "unknown field; expected count, template or prefix") for key in value if key not in known]
-    template, prefix = value.get("template") or {}, value.get("prefix")
-    if not isinstance(template, dict):
-        problems.append(item.problem("template", f"Invalid value: {shown(template)}: expected a Node without a name"))
-    else:
-        problems.extend(_wrong_amounts(item, "template.", template))
+    value = item.object
+    problems = [item.problem(key, "unknown field; expected count, template or prefix") for key in value if key not in GROUP_FIELDS]
+    template, prefix = Item(item.source, value.get("template") or {}, item.document, f"{item.prefix}template."), value.get("prefix")
+    if type(value.get("count")) is not int:
+        problems.append(item.problem("count", f"Invalid value: {shown(value.get('count'))}: expected the number of nodes"))
+    if not isinstance(template.object, dict):
+        problems.append(item.problem("template", f"Invalid value: {shown(template.object)}: expected a Node without a name"))
     if prefix is not None and not isinstance(prefix, str):
         problems.append(item.problem("prefix", f"Invalid value: {shown(prefix)}: expected a string"))
     if problems:
         raise ManifestError(problems)
+    like = _decoded(template)
     try:
-        return from_count(value["count"], template, **({"prefix": prefix} if prefix else {"first": before + 1}))
+        nodes = from_count(value["count"], like, prefix or "node-", 1 if prefix else before + 1)
     except ValueError as error:
         raise ManifestError([item.problem("count", str(error))]) from None
+    if nodes:
+        _valid(template, nodes[0])
+    return nodes
 
 
-def _wrong_amounts(item: Item, at: str, node: Object) -> list[Problem]:
-    """Capacities that are not quantities: they are needed before any apiserver runs."""
-    status: Any = node.get("status") or {}
-    problems = []
-    if not isinstance(status, dict) or not isinstance(node.get("metadata") or {}, dict):
-        return [item.problem(at.rstrip("."), "metadata or status is not a mapping; expected a Node")]
-    for field in ("capacity", "allocatable"):
-        amounts: Any = status.get(field) or {}
-        if not isinstance(amounts, dict):
-            problems.append(item.problem(f"{at}status.{field}", f"Invalid value: {shown(amounts)}: expected a mapping of quantities"))
-            continue
-        for name, amount in amounts.items():
-            try:
-                quantity.parse(str(amount))
-            except ValueError as error:
-                problems.append(item.problem(f"{at}status.{field}[{name}]", f"Invalid value: {shown(amount)}: {error}"))
-    return problems
+def _decoded(item: Item) -> Object:
+    """Return a Node or a template as an apiserver decodes it. Raises ManifestError for unknown and mistyped fields."""
+    if item.object.get("kind", "Node") != "Node":
+        raise ManifestError([item.problem("kind", f'Invalid value: {shown(item.object["kind"])}: expected "Node"')])
+    definition = KINDS.by_resource("nodes").schema
+    if problems := field_problems(item, definition):
+        raise ManifestError(problems)
+    return without(schema.clean(item.object, definition), "metadata", SERVER_FIELDS | {"namespace"})
+
+
+def _valid(item: Item, node: Object) -> Object:
+    """Return a Node that its kubelet can register. Raises ManifestError for any other."""
+    kind = KINDS.by_resource("nodes")
+    if errors := create_errors(kind, kind.default(node)):
+        raise ManifestError([item.problem(error.field, error.message) for error in errors])
+    return node
 
 
 def _refuse_duplicates(nodes: Sequence[Object], source: str) -> None:

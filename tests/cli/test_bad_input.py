@@ -133,7 +133,7 @@ OPTIONS = [
     (["run", "--pods", "1", "--nodes", "1000000"], "the number of nodes is 1000000; expected a number from 0 to 200000"),
     (
         ["run", "--pods", "1", "--nodes-file", "no.yaml"],
-        "no.yaml: cannot be read: No such file or directory; expected a YAML or JSON file of Nodes",
+        "no.yaml: cannot be read: No such file or directory",
     ),
     (["run", "--pods", "1", "--seed", "-1"], "seed is -1; expected a number from 0 to 18446744073709551615"),
     (["run", "--pods", "1", "--until", "soon"], '--until is "soon"; expected "converged" or a duration such as "90s" or "1h30m"'),
@@ -157,4 +157,4 @@ def test_a_bad_file_of_nodes(tmp_path: Path, capsys: pytest.CaptureFixture[str])
     path = tmp_path / "nodes.yaml"
     path.write_text("- count: 3\n  template:\n    status:\n      capacity:\n        cpu: 1x\n")
     assert main(["run", "--pods", "1", "--nodes-file", str(path)]) == 2
-    assert f'{path}: document 1, line 5: [0].template.status.capacity[cpu]: Invalid value: "1x": ' in capsys.readouterr().err
+    assert f'{path}: document 1, line 5: [0].template.status.capacity.cpu: Invalid value: "1x": ' in capsys.readouterr().err

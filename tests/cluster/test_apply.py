@@ -21,7 +21,7 @@ def cluster() -> Cluster:
 def test_apply_returns_what_is_stored_with_its_defaults(cluster: Cluster) -> None:
     (stored,) = cluster.apply(deployment("web", 3))
     assert stored["spec"]["strategy"]["type"] == "RollingUpdate"
-    assert stored is cluster.get("Deployment", "web") is cluster.get("deploy", "web")
+    assert stored == cluster.get("Deployment", "web") == cluster.get("deploy", "web")
     assert json.loads(stored["metadata"]["annotations"][LAST_APPLIED])["spec"]["replicas"] == 3
 
 

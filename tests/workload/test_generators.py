@@ -40,7 +40,7 @@ def test_another_seed_gives_another_workload() -> None:
 def test_no_nodes_no_limit() -> None:
     assert len(deployments(150, [], Kernel(0).rng("workload"))) == 2
     assert deployments(0, [], Kernel(0).rng("workload")) == []
-    with pytest.raises(ValueError, match="the number of Pods is -1; expected 0 or more"):
+    with pytest.raises(ValueError, match="the number of Pods is -1; expected a number from 0"):
         deployments(-1, [], Kernel(0).rng("workload"))
 
 
@@ -91,11 +91,11 @@ def test_a_file_may_mix_groups_and_nodes() -> None:
 BAD = [
     ("- 3", "[0]: the value is 3"),
     ("count: -1", "line 1: count: the number of nodes is -1; expected a number from 0 to"),
-    ("count: many", "count: the number of nodes is many"),
+    ("count: many", "expected the number of nodes"),
     ("count: 1\ntemplates: {}", "line 2: templates: unknown field; expected count, template or prefix"),
     ("count: 1\ntemplate: 3", "template: Invalid value: 3: expected a Node without a name"),
     ("count: 1\nprefix: 3", "prefix: Invalid value: 3: expected a string"),
-    ("count: 1\ntemplate:\n  status:\n    capacity:\n      cpu: 1x", 'line 5: template.status.capacity[cpu]: Invalid value: "1x": '),
+    ("count: 1\ntemplate:\n  status:\n    capacity:\n      cpu: 1x", 'line 5: template.status.capacity.cpu: Invalid value: "1x": '),
     ("apiVersion: v1\nkind: Pod\nmetadata: {name: a}", 'kind: Invalid value: "Pod": expected "Node"'),
     ("[{count: 1, prefix: a-}, {count: 1, prefix: a-}]", 'two nodes are called "a-1"; expected different names'),
     ("a: [", "not YAML"),

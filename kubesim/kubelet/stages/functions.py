@@ -51,4 +51,5 @@ FUNCTIONS: dict[str, Callable[..., Any]] = {
     "NodeConditions": lambda: NODE_CONDITIONS,
     "NodePort": lambda: NODE_PORT,
     **dict.fromkeys(("Now", "StartTime", "NodeName", "NodeIP", "NodeIPWith", "PodIP", "PodIPWith"), lambda *_: ""),
+    **dict.fromkeys(("NodeIPs", "NodeIPsWith", "PodIPs", "PodIPsWith"), lambda *_: []),
 }

@@ -59,6 +59,10 @@ class Stages:
             "NodeIPWith": self._node_ip,
             "PodIP": lambda: self._pod_ip(self._subject["spec"]["nodeName"], False, self._subject["metadata"]["uid"]),
             "PodIPWith": self._pod_ip,
+            "NodeIPsWith": lambda name: [self._node_ip(name)],
+            "PodIPsWith": lambda *arguments: [self._pod_ip(*arguments)],
+            "NodeIPs": lambda: [self._functions["NodeIP"]()],
+            "PodIPs": lambda: [self._functions["PodIP"]()],
         }
 
     def start(self) -> None:

@@ -11,6 +11,7 @@ from kubesim.api import field
 from kubesim.api.errors import ApiError, invalid, not_found
 from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.table import age_cell, name_cell
+from kubesim.api.views import View, view_of
 from kubesim.apiserver import options as reading
 from kubesim.apiserver.metadata import stamped
 from kubesim.apiserver.registry import Resource
@@ -26,7 +27,6 @@ from kubesim.server.apiserver.discovery.custom_routes import Converted
 from kubesim.server.apiserver.encoding import bodies, representations
 from kubesim.server.apiserver.encoding.encoder import Encoder
 from kubesim.server.apiserver.encoding.media import JSON, PARTIAL, TABLE, Form
-from kubesim.server.apiserver.encoding.views import View, view_of
 from kubesim.types import Object
 
 BINDINGS = "bindings"

@@ -13,11 +13,11 @@ from kubesim.api import schema
 from kubesim.api.crd.conversion import client_of
 from kubesim.api.crd.custom_kind import kind_of, schema_of, served_versions, storage_version, version_rank
 from kubesim.api.kinds.contract import Kind
+from kubesim.api.views import View
 from kubesim.apiserver.custom_resources import CustomResources
 from kubesim.apiserver.server import ApiServer
 from kubesim.server.apiserver.call import Call
 from kubesim.server.apiserver.discovery.routes import Routes, route_of
-from kubesim.server.apiserver.encoding.views import View
 from kubesim.types import Object
 
 VERBS = ["delete", "deletecollection", "get", "list", "patch", "create", "update", "watch"]

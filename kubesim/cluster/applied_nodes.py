@@ -1,0 +1,49 @@
+"""Give the Nodes of a manifest their kubelets."""
+
+from collections.abc import Sequence
+
+from kubesim.api.documents import value_at
+from kubesim.api.problems import Problem
+from kubesim.apiserver.requests import Request
+from kubesim.cluster.decode import Decoded
+from kubesim.cluster.front_door import Door
+from kubesim.kubelet.kubelets import Kubelets
+from kubesim.kubelet.stages.definition import RESOURCE as STAGES
+from kubesim.types import Object
+from kubesim.workload import nodes
+
+AMOUNTS = ("capacity", "allocatable")
+
+
+def stages_play_nodes(apiserver: Door, objects: Sequence[Decoded]) -> bool:
+    """Whether the cluster or the manifest has a kwok Stage for Nodes, which then takes the place of their kubelets."""
+    stages = [*apiserver.peek_all(STAGES), *(each.object for each in objects if each.key[0] == STAGES)]
+    return any(value_at(stage, "spec.resourceRef.kind") == "Node" for stage in stages)
+
+
+def completed(apiserver: Door, decoded: Decoded, warnings: list[Problem]) -> Decoded:
+    """Return a new Node with the default capacity that it would get in a nodes file."""
+    if apiserver.peek(*decoded.key) is not None:
+        return decoded
+    warnings += nodes.not_ready_warnings([decoded.object])
+    node = nodes.from_template(decoded.object, decoded.key[2])
+    return decoded._replace(object={**node, "metadata": decoded.object["metadata"]})
+
+
+def start(kubelets: Kubelets, node: Object) -> None:
+    """Start the kubelet of a Node that was just created."""
+    name = node["metadata"]["name"]
+    if name in kubelets.nodes:  # its Node was deleted
+        kubelets.remove(name, delete_object=False)
+    kubelets.add_node(node)
+
+
+def resize(apiserver: Door, wanted: Object, live: Object) -> Object:
+    """Write the capacity of an applied Node to its status, which a patch of the Node itself ignores; return the Node."""
+    given, status = wanted.get("status") or {}, live.get("status") or {}
+    changes = {key: {name: size for name, size in given.get(key, {}).items() if status.get(key, {}).get(name) != size} for key in AMOUNTS}
+    if not any(changes.values()):
+        return live
+    changes["allocatable"] = changes["capacity"] | changes["allocatable"]
+    body = {"status": changes}
+    return apiserver.call(Request("patch", "nodes", "", live["metadata"]["name"], body, "status", {"patchType": "merge"}, user="kubelet"))

@@ -1,0 +1,87 @@
+"""The first half of apply: check a manifest's objects strictly and bring them into the form that the apiserver stores."""
+
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+from kubesim.api import schema
+from kubesim.api.errors import ApiError
+from kubesim.api.problems import ManifestError, Problem
+from kubesim.cluster.front_door import Door
+from kubesim.cluster.names import unknown_kind
+from kubesim.cluster.offered import wrong_values
+from kubesim.cluster.versions import Version, Versions
+from kubesim.cluster.workload_checks import annotation_mistakes, size_errors
+from kubesim.types import Object
+from kubesim.workload.exported import Exports, without
+from kubesim.workload.fields import field_problems
+from kubesim.workload.manifests import PROBLEMS_MAX, Item
+
+Key = tuple[str, str, str]  # resource, namespace, name
+
+
+class Decoded(NamedTuple):
+    """An object that is ready to be sent. ``position`` is its place in the manifest."""
+
+    position: int
+    item: Item
+    version: Version
+    key: Key
+    object: Object
+
+
+class Decoder:
+    """Decodes objects of the manifest ``items`` for a cluster that will also have the definitions ``pending``."""
+
+    def __init__(self, apiserver: Door, items: Sequence[Item], pending: Iterable[Object] = ()) -> None:
+        self._apiserver = apiserver
+        self._items = items
+        self._versions = Versions(apiserver, pending)
+        self._exports = Exports(items, self._versions.find)
+
+    def decode(self, positions: Iterable[int], warnings: list[Problem]) -> list[Decoded]:
+        """Decode the items at some positions, adding to ``warnings``. Raises ManifestError with the problems of all."""
+        result: list[Decoded] = []
+        problems: list[Problem] = []
+        for position in positions:
+            try:
+                if decoded := self._decode(position, warnings):
+                    result.append(decoded)
+            except ManifestError as error:
+                problems += error.problems
+            except ApiError as error:
+                problems.append(self._items[position].problem("", error.message))
+            if len(problems) >= PROBLEMS_MAX:
+                break
+        if problems:
+            raise ManifestError(problems[:PROBLEMS_MAX])
+        warnings += [*self._versions.warnings, *self._exports.warnings()]
+        return result
+
+    def _decode(self, position: int, warnings: list[Problem]) -> Decoded | None:
+        item = self._items[position]
+        version = self._versions.of(item.object["apiVersion"], item.object["kind"])
+        if version is None:
+            raise ManifestError([unknown_kind(self._apiserver, item)])
+        resource = version.stored.resource
+        # The apiserver ignores a status here, so one that another Kubernetes version wrote must not fail the strict check.
+        has_status = "status" in item.object and "status" in version.given.subresources and resource != "nodes"
+        ignored = {"status": item.object["status"]} if has_status else {}
+        obj = _checked(item.with_object(without(item.object, "", ignored)), version)
+        adapted = self._exports.adapted(item.with_object(obj | ignored if ignored else obj))
+        if adapted is None:
+            return None
+        obj = without(adapted.object, "", ignored)
+        if version.convert is not None:
+            obj = version.convert(obj)
+        warnings += map(item.warning, annotation_mistakes(resource, obj))
+        namespace = (obj["metadata"].get("namespace") or "default") if version.stored.namespaced else ""
+        return Decoded(position, item, version, (resource, namespace, obj["metadata"].get("name", "")), obj)
+
+
+def _checked(item: Item, version: Version) -> Object:
+    """Return the object without nulls and with canonical quantities. Raises ManifestError."""
+    resource, obj = version.stored.resource, item.object
+    problems = field_problems(item, version.given.schema)
+    if problems := problems or [item.problem(*error) for error in (*wrong_values(resource, obj), *size_errors(resource, obj))]:
+        raise ManifestError(problems)
+    return schema.clean(obj, version.given.schema)

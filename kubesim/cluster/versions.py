@@ -1,0 +1,91 @@
+"""Resolve the apiVersion and kind of a manifest's objects, including kinds that the same manifest defines."""
+
+from collections.abc import Callable, Iterable
+from functools import partial
+from typing import NamedTuple
+
+from kubesim.api import schema
+from kubesim.api.crd import conversion
+from kubesim.api.crd.custom_kind import kind_of, served_versions
+from kubesim.api.errors import ApiError
+from kubesim.api.kinds.contract import Kind
+from kubesim.api.problems import Problem
+from kubesim.api.views import view_of
+from kubesim.apiserver.dynamic.webhooks import CallFailed, document_of, posted
+from kubesim.cluster.front_door import Door
+from kubesim.cluster.offered import DEFINITIONS
+from kubesim.types import Object
+
+
+class Version(NamedTuple):
+    """A kind as it is written (``given``) and stored. ``is_pending``: its definition has yet to be applied."""
+
+    given: Kind
+    stored: Kind
+    convert: Callable[[Object], Object] | None = None
+    is_pending: bool = False
+
+
+class Versions:
+    """The kinds of a cluster once the CustomResourceDefinitions ``pending`` are applied."""
+
+    def __init__(self, apiserver: Door, pending: Iterable[Object] = ()) -> None:
+        self._apiserver = apiserver
+        self._pending = _by_kind(pending)
+        self._known: dict[tuple[str, str], Version | None] = {}
+        self.warnings: list[Problem] = []
+
+    def of(self, api_version: str, kind: str) -> Version | None:
+        """Return a served version of a kind, or None."""
+        if (api_version, kind) not in self._known:
+            self._known[api_version, kind] = self._resolve(api_version, kind)
+        return self._known[api_version, kind]
+
+    def find(self, api_version: str, kind: str, namespace: str, name: str) -> Object | None:
+        """Return a live object, or None."""
+        version = self.of(api_version, kind)
+        if version is None or not name:
+            return None
+        return self._apiserver.peek(version.stored.resource, namespace if version.stored.namespaced else "", name)
+
+    def _resolve(self, api_version: str, kind: str) -> Version | None:
+        group, _, name = api_version.rpartition("/")
+        registry = self._apiserver.registry
+        if (group, kind) in self._pending:
+            return self._custom(self._pending[group, kind], name, is_pending=True)
+        if resource := registry.by_type.get((api_version, kind)):
+            return Version(resource.kind, resource.kind)
+        view = view_of(group, name, f"{kind.lower()}s")
+        if view is not None and view.kind.kind == kind:
+            return Version(view.kind, registry.resource(view.resource).kind, view.stored)
+        definition = _by_kind(self._apiserver.peek_all(DEFINITIONS)).get((group, kind))
+        return None if definition is None else self._custom(definition, name, is_pending=False)
+
+    def _custom(self, definition: Object, name: str, is_pending: bool) -> Version | None:
+        version = next((each for each in served_versions(definition) if each["name"] == name), None)
+        if version is None:
+            return None
+        stored = kind_of(definition)
+        if stored.version == name:
+            return Version(stored, stored, None, is_pending)
+        return Version(kind_of(definition, version), stored, partial(self._convert, definition, stored), is_pending)
+
+    def _convert(self, definition: Object, stored: Kind, obj: Object) -> Object:
+        """Convert a custom resource with the function registered for its webhook, or else by renaming its version."""
+        converted = {**obj, "apiVersion": stored.api_version}
+        if (client := conversion.client_of(definition)) is not None:
+            review = conversion.review_of(definition, [obj], stored.api_version, "apply")
+            question, functions = posted(client, review, conversion.TIMEOUT_SECONDS), self._apiserver.outside.functions
+            if functions.knows(question):
+                try:
+                    (converted,) = conversion.converted(review, document_of(question, functions.ask(question)))
+                except (conversion.ConversionFailed, CallFailed) as failure:
+                    raise ApiError(500, "", f"conversion webhook for {stored.kind} failed: {failure}") from None
+            else:
+                text = f"its conversion webhook is not called; objects keep only the fields that {stored.version} has too"
+                self.warnings.append(Problem(f"CustomResourceDefinition {stored.resource}", text))
+        return schema.clean(converted, stored.schema)
+
+
+def _by_kind(definitions: Iterable[Object]) -> dict[tuple[str, str], Object]:
+    return {(each["spec"]["group"], each["spec"]["names"]["kind"]): each for each in definitions}

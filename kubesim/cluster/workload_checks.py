@@ -1,0 +1,65 @@
+"""Checks of a workload that only a simulator needs: its size, and its ``kubesim.dev/`` annotations."""
+
+from collections.abc import Iterator
+from difflib import get_close_matches
+from typing import Any
+
+from kubesim.api.documents import value_at
+from kubesim.kubelet.models.annotations import PREFIX, behaviour_of
+from kubesim.kubelet.models.settings import SETTINGS
+from kubesim.types import Object
+from kubesim.workload.generators import PODS_MAX
+
+REPLICATED = ("deployments.apps", "replicasets.apps", "replicationcontrollers", "statefulsets.apps")
+POD_COUNTS = {
+    **dict.fromkeys(REPLICATED, "spec.replicas"),
+    "jobs.batch": "spec.parallelism",
+    "cronjobs.batch": "spec.jobTemplate.spec.parallelism",
+    "horizontalpodautoscalers.autoscaling": "spec.minReplicas",
+}
+TEMPLATES = {
+    **dict.fromkeys((*REPLICATED, "daemonsets.apps", "jobs.batch"), "spec.template"),
+    "cronjobs.batch": "spec.jobTemplate.spec.template",
+    "pods": "",
+}
+
+
+def size_errors(resource: str, obj: Any) -> list[tuple[str, str]]:
+    """Return (path, message) if an object or a merge patch asks for more than ``PODS_MAX`` Pods at a time."""
+    path = POD_COUNTS.get(resource)
+    if path is None:
+        return []
+    count = value_at(obj, path)
+    if not isinstance(count, int) or count <= PODS_MAX:
+        return []
+    completions = value_at(obj, path.replace("parallelism", "completions"))
+    if isinstance(completions, int) and completions <= PODS_MAX:
+        return []
+    return [(path, f"Invalid value: {count}: kubesim runs at most {PODS_MAX} Pods of one workload")]
+
+
+def annotation_mistakes(resource: str, obj: Object) -> Iterator[str]:
+    """Yield a message for each behaviour annotation of a valid workload that will have no effect."""
+    if resource not in TEMPLATES:
+        return
+    template = value_at(obj, TEMPLATES[resource]) or {}
+    annotations = _ours(template)
+    for key in _ours(obj):
+        if key not in annotations and key.removeprefix(PREFIX).partition(".")[0] in SETTINGS:
+            yield f"annotation {key} has no effect here; move it to {TEMPLATES[resource]}.metadata.annotations"
+    if not annotations:
+        return
+    spec = template.get("spec") or {}
+    containers = [each.get("name", "") for part in ("containers", "initContainers") for each in spec.get(part) or ()]
+    for key in annotations:
+        setting, _, container = key.removeprefix(PREFIX).partition(".")
+        if setting not in SETTINGS:
+            yield f"annotation {key}: unknown setting; expected {' or '.join(get_close_matches(setting, SETTINGS) or SETTINGS)}"
+        elif container and container not in containers:
+            yield f'annotation {key}: there is no container "{container}"; expected {" or ".join(containers)}'
+    yield from behaviour_of(annotations).problems
+
+
+def _ours(obj: Object) -> dict[str, str]:
+    annotations = (obj.get("metadata") or {}).get("annotations")
+    return {key: text for key, text in annotations.items() if key.startswith(PREFIX)} if annotations else {}

@@ -1,0 +1,150 @@
+"""Turn the output of ``kubectl get -o yaml`` into objects that another cluster can create.
+
+An exported object carries what its old cluster assigned: identity, status, addresses, a node, owners. Here it is reduced to what its
+author declared. Every change that could alter the result of a run is reported.
+"""
+
+from collections.abc import Callable, Collection, Sequence
+from functools import cached_property
+from typing import Any
+
+from kubesim.api.documents import value_at
+from kubesim.api.problems import Problem
+from kubesim.types import Object
+from kubesim.workload.manifests import Item
+
+Find = Callable[[str, str, str, str], Object | None]  # apiVersion, kind, namespace, name -> the live object
+SERVER_FIELDS = frozenset((
+    "uid", "resourceVersion", "creationTimestamp", "generation", "managedFields", "selfLink", "deletionTimestamp",
+    "deletionGracePeriodSeconds",
+))  # fmt: skip
+RECREATING = frozenset(("CronJob", "DaemonSet", "Deployment", "Job", "ReplicaSet", "ReplicationController", "Service", "StatefulSet"))
+JOB_LABELS = ("controller-uid", "batch.kubernetes.io/controller-uid", "job-name", "batch.kubernetes.io/job-name")
+BINDING_ANNOTATIONS = ("pv.kubernetes.io/bind-completed", "pv.kubernetes.io/bound-by-controller", "volume.kubernetes.io/selected-node")
+
+
+def without(obj: Any, path: str, keys: Collection[str]) -> Any:
+    """Return ``obj`` without some keys of the mapping at a dotted path; ``obj`` itself if it has none of them."""
+    if not isinstance(obj, dict):
+        return obj
+    if not path:
+        return obj if obj.keys().isdisjoint(keys) else {key: value for key, value in obj.items() if key not in keys}
+    step, _, rest = path.partition(".")
+    inner = without(obj.get(step), rest, keys)
+    return obj if inner is obj.get(step) else {**obj, step: inner}
+
+
+class Exports:
+    """Adapts the exported objects among ``items`` to the cluster that ``find`` reads."""
+
+    def __init__(self, items: Sequence[Item], find: Find) -> None:
+        self._items = items
+        self._find = find
+        self._notes: dict[str, list[Item]] = {}
+
+    def adapted(self, item: Item) -> Item | None:
+        """Return the item to apply, or None to skip it. The types of its fields, except the status, must be right."""
+        metadata = item.object["metadata"]
+        if not self._is_exported(item.object):
+            if "ownerReferences" in metadata and not self._live_owners(item):
+                self._note(item, "its owner does not exist, so the garbage collector may delete it")
+            return item
+        if reason := self._reason_to_skip(item):
+            self._note(item, f"skipped: {reason}")
+            return None
+        obj = without(self._unassigned(item), "metadata", SERVER_FIELDS | {"ownerReferences"})
+        owners = self._live_owners(item)
+        if len(owners) < len(metadata.get("ownerReferences") or ()):
+            self._note(item, "its owner is not in this cluster; applied without the owner reference, so nothing replaces it")
+        return item.with_object({**obj, "metadata": {**obj["metadata"], "ownerReferences": owners}} if owners else obj)
+
+    def warnings(self) -> list[Problem]:
+        """One warning for each kind of change."""
+        notes = self._notes.items()
+        return [first.warning(f"{text} (and {len(rest)} more like it)" if rest else text) for text, (first, *rest) in notes]
+
+    def _note(self, item: Item, text: str) -> None:
+        self._notes.setdefault(text, []).append(item)
+
+    @cached_property
+    def _given(self) -> set[tuple[str, str, str]]:
+        objects = (item.object for item in self._items)
+        return {(obj["kind"], _namespace(obj), obj["metadata"].get("name")) for obj in objects}
+
+    def _is_exported(self, obj: Object) -> bool:
+        metadata = obj["metadata"]
+        if SERVER_FIELDS.isdisjoint(metadata):
+            return False
+        live = self._find(obj["apiVersion"], obj["kind"], _namespace(obj), metadata.get("name", ""))
+        return live is None or metadata.get("uid") not in (None, live["metadata"]["uid"])
+
+    def _exists(self, kind: str, name: str) -> bool:
+        """Whether a cluster-scoped core object is in the input or in the cluster."""
+        return (kind, "default", name) in self._given or self._find("v1", kind, "", name) is not None
+
+    def _live_owners(self, item: Item) -> list[Object]:
+        def is_live(owner: Object) -> bool:
+            live = self._find(owner.get("apiVersion", ""), owner.get("kind", ""), _namespace(item.object), owner.get("name", ""))
+            return live is not None and live["metadata"]["uid"] == owner.get("uid")
+
+        return list(filter(is_live, item.object["metadata"].get("ownerReferences") or ()))
+
+    def _reason_to_skip(self, item: Item) -> str:
+        obj = item.object
+        if any(kind in RECREATING and (kind, _namespace(obj), name) in self._given for kind, name in _controllers(obj)):
+            return "its owner is in the input and creates it again"
+        if "deletionTimestamp" in obj["metadata"]:
+            return "it was being deleted"
+        if _has_finished(obj):
+            return "its status says that it has finished"
+        return "it describes the cluster that it was exported from" if _is_infrastructure(obj) else ""
+
+    def _unassigned(self, item: Item) -> Object:
+        """The object without what the old cluster's allocators, scheduler and controllers wrote into its spec."""
+        obj, spec = item.object, item.object.get("spec") or {}
+        match obj["apiVersion"], obj["kind"]:
+            case "v1", "Service":
+                return without(obj, "spec", ("clusterIPs",) if spec.get("clusterIP") == "None" else ("clusterIP", "clusterIPs"))
+            case "v1", "PersistentVolume":
+                return without(obj, "spec.claimRef", ("uid", "resourceVersion"))
+            case "v1", "PersistentVolumeClaim":
+                obj = without(obj, "metadata.annotations", BINDING_ANNOTATIONS)
+                return obj if self._exists("PersistentVolume", spec.get("volumeName", "")) else without(obj, "spec", ("volumeName",))
+            case "batch/v1", "Job" if not spec.get("manualSelector"):
+                obj = without(without(obj, "spec", ("selector",)), "metadata.labels", JOB_LABELS)
+                return without(obj, "spec.template.metadata.labels", JOB_LABELS)
+            case "v1", "Pod":
+                if spec.get("nodeName") and not self._exists("Node", spec["nodeName"]):
+                    self._note(item, "its node is not in this cluster, so it is scheduled again")
+                    obj = without(obj, "spec", ("nodeName",))
+                obj = without(obj, "metadata.annotations", ("kubernetes.io/config.mirror",))
+                return without(without(obj, "spec", ("ephemeralContainers", "priority")), "metadata", ("finalizers",))
+        return obj
+
+
+def _namespace(obj: Object) -> str:
+    return obj["metadata"].get("namespace") or "default"
+
+
+def _controllers(obj: Object) -> list[tuple[str, str]]:
+    """The kind and name of an object's controller and, for a Pod of a ReplicaSet, of the Deployment above it."""
+    owners = obj["metadata"].get("ownerReferences") or ()
+    found = [(each.get("kind", ""), each.get("name", "")) for each in owners if each.get("controller")]
+    suffix = f"-{value_at(obj, 'metadata.labels.pod-template-hash')}"
+    return found + [("Deployment", name.removesuffix(suffix)) for kind, name in found if kind == "ReplicaSet" and name.endswith(suffix)]
+
+
+def _has_finished(obj: Object) -> bool:
+    if obj["kind"] == "Pod":
+        return value_at(obj, "status.phase") in ("Succeeded", "Failed")
+    conditions = value_at(obj, "status.conditions")
+    if obj["kind"] != "Job" or not isinstance(conditions, list):
+        return False
+    return any(value_at(each, "type") in ("Complete", "Failed") and value_at(each, "status") == "True" for each in conditions)
+
+
+def _is_infrastructure(obj: Object) -> bool:
+    kind, place = obj["kind"], (_namespace(obj), obj["metadata"].get("name"))
+    if kind in ("Service", "Endpoints", "EndpointSlice"):
+        return place == ("default", "kubernetes")
+    return kind in ("Event", "ComponentStatus", "IPAddress", "VolumeAttachment") or (kind, place[0]) == ("Lease", "kube-node-lease")

@@ -1,0 +1,29 @@
+"""Strict field checks of manifests and nodes files, worded for the person who edits the file."""
+
+from difflib import get_close_matches
+
+from kubesim.api import schema
+from kubesim.api.documents import tokens
+from kubesim.api.problems import Problem
+from kubesim.workload.manifests import Item, shown
+
+
+def field_problems(item: Item, definition: str) -> list[Problem]:
+    """Return the unknown and mistyped fields of an object whose schema is ``definition``."""
+    return [item.problem(found.path, _message(found, definition)) for found in schema.check(item.object, definition)]
+
+
+def _message(found: schema.Problem, definition: str) -> str:
+    if found.kind == "unknown":
+        return f"unknown field, its value is {shown(found.value)}; {_suggestion(definition, found.path)}"
+    hint = "; put the value in quotes" if found.at.code == "s" and isinstance(found.value, int | float) else ""
+    return f"Invalid value: {shown(found.value)}: expected {found.expected}{hint}"
+
+
+def _suggestion(root: str, path: str) -> str:
+    *parents, name = tokens(path) or [""]
+    parent = schema.field_at(root, tuple(part for part in parents if not part.isdigit())) if parents else None
+    definition = schema.definition(parent.ref or (parent.item.ref if parent.item else "") if parent else root)
+    known = list(definition.fields) if definition else []
+    close = get_close_matches(name, known, 1, 0.6)
+    return f'expected for example "{close[0]}"' if close else f"expected one of {', '.join(known)}"
