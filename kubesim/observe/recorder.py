@@ -41,9 +41,13 @@ class NodeState(NamedTuple):
     ready: bool
 
 
-def is_removal(obj: Object, revision: int) -> bool:
-    """Whether an audited write removed the object from the store: then it keeps the version of the write before."""
-    return obj["metadata"]["resourceVersion"] != str(revision)
+def is_removal(request: Request, obj: Object, revision: int) -> bool:
+    """Whether an audited write removes the object from the store."""
+    metadata = obj["metadata"]
+    if "deletionTimestamp" not in metadata:
+        return request.verb in ("delete", "deletecollection")
+    is_held = metadata.get("finalizers") or metadata.get("deletionGracePeriodSeconds")
+    return not is_held or metadata["resourceVersion"] != str(revision)  # dropping the last finalizer is audited with the old object
 
 
 class Recorder(Follower):
@@ -74,8 +78,8 @@ class Recorder(Follower):
         """Record one write."""
         resource = request.resource
         if resource == "pods":
-            self._pod_written(time_ns, obj, is_removal(obj, revision), request.subresource == "resize")
-        elif resource == "nodes" and is_removal(obj, revision):
+            self._pod_written(time_ns, obj, is_removal(request, obj, revision), request.subresource == "resize")
+        elif resource == "nodes" and is_removal(request, obj, revision):
             self.nodes.get(obj["metadata"]["name"], []).append(NodeState(time_ns, None, False))
         elif resource == "nodes":
             self._node_written(time_ns, obj)

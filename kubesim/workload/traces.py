@@ -1,30 +1,31 @@
-"""Traces of real clusters: what came when and how long it stayed, as objects with times; and their replay on a cluster.
+"""Traces: Pods with arrival times and the nodes to run them on, read from CSV. docs/guides/replay.md has the format."""
 
-``read_openb`` reads the CSV files of alibaba/clusterdata's GPU trace of 2023 (``openb_node_list_*.csv``, ``openb_pod_list_*.csv``, also
-gzipped). Whole GPUs become the extended resource ``nvidia.com/gpu``; a share of one GPU becomes the label ``gpu-share/milli``, for a
-scheduler plugin that understands it (examples/gpu_share.py).
-"""
-
-import csv
-import gzip
 import heapq
-from collections.abc import Callable, Iterator, Mapping, Sequence
+import warnings
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from kubesim.api.gpus import GPU, MODEL_LABEL, SHARE_LABEL, WHOLE
 from kubesim.apiserver.requests import Request, create, delete
 from kubesim.kernel.loop import Kernel
-from kubesim.kernel.time import SECOND
+from kubesim.kernel.time import HOUR, SECOND, format_duration
 from kubesim.types import Object
+from kubesim.workload import trace_cells as cells
+from kubesim.workload import trace_rows
+from kubesim.workload.csv_rows import Row, Source, Warn, read_rows
+from kubesim.workload.nodes import NODES_MAX, from_count, from_template
 
-GPU, SHARE_LABEL, MODEL_LABEL = "nvidia.com/gpu", "gpu-share/milli", "gpu-share/model"
-WHOLE = 1000  # thousandths of a GPU
-NODE_COLUMNS = ("sn", "cpu_milli", "memory_mib", "gpu", "model")
-POD_COLUMNS = ("name", "cpu_milli", "memory_mib", "num_gpu", "gpu_milli", "gpu_spec", "creation_time", "deletion_time")
+__all__ = ["GPU", "MODEL_LABEL", "SHARE_LABEL", "WHOLE", "Stay", "Trace", "is_trace", "read_node_csv", "read_openb", "read_trace", "replay"]
+
+RUN_FOR = "kubesim.dev/run-for"
+SPAN_NS_MAX = 10 * 365 * 24 * HOUR  # of the arrivals, and of one Pod; a later first arrival is a date
+SUFFIXES = (".csv", ".tsv", ".csv.gz", ".tsv.gz")
+POD_FILES, NODE_FILES = ("pods", "openb_pod_list_default"), ("nodes", "openb_node_list_all_node")
 
 
 class Stay(NamedTuple):
-    """One Pod of a trace: when it comes and goes, in ns since the start (gone: None, it stays)."""
+    """One Pod of a trace: when it is created and deleted, in ns since the start. ``gone_ns`` is None for a Pod that is left to finish."""
 
     come_ns: int
     gone_ns: int | None
@@ -32,86 +33,118 @@ class Stay(NamedTuple):
 
 
 class Trace(NamedTuple):
-    """Nodes, and the stays of Pods by the time they come."""
+    """Nodes (perhaps none), and Pods in order of arrival."""
 
     nodes: list[Object]
     stays: list[Stay]
 
 
+def is_trace(source: object) -> bool:
+    """Whether ``source`` is the path of a CSV file, or of a folder with a trace."""
+    return isinstance(source, str | Path) and (str(source).lower().endswith(SUFFIXES) or _find(Path(source), POD_FILES) is not None)
+
+
+def _find(folder: Path, stems: Sequence[str]) -> Path | None:
+    try:
+        files = {path.name.lower(): path for path in folder.iterdir()}
+    except (OSError, ValueError):
+        return None
+    return next((files[stem + suffix] for stem in stems for suffix in SUFFIXES if stem + suffix in files), None)
+
+
+def read_trace(pods: Source, nodes: Source | None = None, warn: Warn = warnings.warn) -> Trace:
+    """Read a trace in which each Pod runs for its duration, however long it has to wait.
+
+    Args:
+        pods: A CSV file, a DataFrame, dicts by column name, or a folder with pods.csv and nodes.csv or with openb's files.
+        nodes: The nodes, in the same forms; by default those of the folder.
+        warn: Called with a sentence about ignored columns.
+
+    Raises:
+        ValueError: With the file, line, column and value.
+    """
+    if isinstance(pods, str | Path) and (folder := Path(pods).expanduser()).is_dir():
+        if (found := _find(folder, POD_FILES)) is None:
+            raise ValueError(f"{pods}: there is no {'.csv or '.join(POD_FILES)}.csv in this folder; expected one, or the path of a file")
+        pods, nodes = found, _find(folder, NODE_FILES) if nodes is None else nodes
+    rows = read_rows(pods, trace_rows.POD_COLUMNS, trace_rows.POD_REQUIRED, warn)
+    arrivals = _arrivals(rows)
+    objects = _pods(rows, list(map(_duration_ns, rows)), any(trace_rows.gpu_milli(row) % WHOLE for row in rows))
+    return _trace([] if nodes is None else read_node_csv(nodes, warn), (Stay(time, None, pod) for time, pod in zip(arrivals, objects)))
+
+
 def read_openb(nodes: str | Path, pods: str | Path, limit: int | None = None) -> Trace:
-    """Read the trace; ``limit`` takes the first Pods only. Raises ValueError that names file, line, column and value."""
-    specs: dict[tuple[str, ...], tuple[Object, Object]] = {}
-    stays = [_stay(row, f"{pods}:{number}", specs) for number, row in _rows(pods, POD_COLUMNS, limit)]
-    return Trace([_node(row, f"{nodes}:{number}") for number, row in _rows(nodes, NODE_COLUMNS)], sorted(stays, key=lambda s: s.come_ns))
+    """Read openb's files so that each Pod is deleted at its recorded time, even if it still waits. See also ``read_trace``."""
+    rows = read_rows(pods, trace_rows.POD_COLUMNS, (("arrival",), ("end",)), warnings.warn)[:limit]
+    timed = zip(rows, _pods(rows, [None] * len(rows), with_share_resource=False))
+    return _trace(read_node_csv(nodes), (Stay(_arrival_ns(row), cells.time_ns(row, "end"), pod) for row, pod in timed))
 
 
-def _rows(path: str | Path, columns: Sequence[str], limit: int | None = None) -> Iterator[tuple[int, Mapping[str, str]]]:
-    """(line number, row by column)."""
-    try:
-        raw = Path(path).read_bytes()
-        text = (gzip.decompress(raw) if raw[:2] == b"\x1f\x8b" else raw).decode("utf-8")
-    except (OSError, UnicodeDecodeError) as error:
-        reason = error.strerror or str(error) if isinstance(error, OSError) else "it is not UTF-8"
-        raise ValueError(f"{path}: cannot be read: {reason}; expected a CSV file") from error
-    reader = csv.DictReader(text.splitlines())
-    missing = [column for column in columns if column not in (reader.fieldnames or ())]
-    if missing:
-        raise ValueError(f"{path}:1: column {missing[0]!r} is missing; expected {', '.join(columns)}")
-    for count, row in enumerate(reader):
-        if limit is not None and count >= limit:
-            return
-        yield count + 2, row
+def _trace(nodes: list[Object], stays: Iterable[Stay]) -> Trace:
+    return Trace(nodes, sorted(stays, key=lambda stay: stay.come_ns))
 
 
-def _number(row: Mapping[str, str], column: str, place: str) -> int:
-    try:
-        value = int(float(row[column]))
-    except (TypeError, ValueError):
-        raise ValueError(f"{place}: {column}: {row[column]!r}; expected a number") from None
-    if value < 0:
-        raise ValueError(f"{place}: {column}: {value}; expected 0 or more")
-    return value
+def read_node_csv(source: Source, warn: Warn = warnings.warn) -> list[Object]:
+    """Return the Nodes of a CSV file. Raises ValueError with the file, line, column and value."""
+    nodes: list[Object] = []
+    places: dict[str, str] = {}
+    for number, row in enumerate(read_rows(source, trace_rows.NODE_COLUMNS, trace_rows.NODE_REQUIRED, warn), 1):
+        name, template = cells.name(row, "name", f"node-{number}"), trace_rows.node_template(row)
+        _claim_name(places, name, row)
+        count = cells.integer(row, "count", 0, NODES_MAX - len(nodes), default=1)
+        nodes += [from_template(template, name)] if count == 1 else from_count(count, template, f"{name}-")
+    return nodes
 
 
-def _node(row: Mapping[str, str], place: str) -> Object:
-    gpus = _number(row, "gpu", place)
-    amounts = {"cpu": f"{_number(row, 'cpu_milli', place)}m", "memory": f"{_number(row, 'memory_mib', place)}Mi", "pods": "110"}
-    labels = {}
-    if gpus:
-        amounts[GPU] = str(gpus)
-        labels[MODEL_LABEL] = row["model"]
-    return {"apiVersion": "v1", "kind": "Node", "metadata": {"name": row["sn"], "labels": labels}, "status": {"capacity": amounts}}
+def _claim_name(places: dict[str, str], name: str, row: Row) -> None:
+    if places.setdefault(name, row.place) != row.place:
+        raise row.error("name", f"a name that differs from the one at {places[name]}")
 
 
-def _stay(row: Mapping[str, str], place: str, specs: dict[tuple[str, ...], tuple[Object, Object]]) -> Stay:
-    """One row; Pods that ask for the same share one spec, as those of a template do: what is worked out of it is worked out once."""
-    key = tuple(row[column] for column in ("cpu_milli", "memory_mib", "num_gpu", "gpu_milli", "gpu_spec"))
-    if key not in specs:
-        specs[key] = _labels_and_spec(row, place)
-    labels, spec = specs[key]
-    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": row["name"], "namespace": "default", "labels": labels}, "spec": spec}
-    gone_ns = _number(row, "deletion_time", place) * SECOND if row["deletion_time"] else None
-    return Stay(_number(row, "creation_time", place) * SECOND, gone_ns, pod)
+def _arrival_ns(row: Row) -> int:
+    if (arrival_ns := cells.time_ns(row, "arrival")) is None:
+        raise row.error("arrival", "the time at which the Pod arrives (remove this row if it holds totals)")
+    return arrival_ns
 
 
-def _labels_and_spec(row: Mapping[str, str], place: str) -> tuple[Object, Object]:
-    requests = {"cpu": f"{_number(row, 'cpu_milli', place)}m", "memory": f"{_number(row, 'memory_mib', place)}Mi"}
-    gpus, milli = _number(row, "num_gpu", place), _number(row, "gpu_milli", place)
-    labels = {}
-    if gpus == 1 and 0 < milli < WHOLE:
-        labels[SHARE_LABEL] = str(milli)
-    elif gpus:
-        requests[GPU] = str(gpus)
-    limits = {GPU: requests[GPU]} if GPU in requests else {}
-    spec: Object = {
-        "containers": [{"name": "main", "image": "trace:1", "resources": {"requests": requests, "limits": limits}}],
-        "terminationGracePeriodSeconds": 0,
-    }
-    if row["gpu_spec"]:
-        expression = {"key": MODEL_LABEL, "operator": "In", "values": row["gpu_spec"].split("|")}
-        required = {"nodeSelectorTerms": [{"matchExpressions": [expression]}]}
-        spec["affinity"] = {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": required}}
-    return labels, spec
+def _arrivals(rows: Sequence[Row]) -> list[int]:
+    times = list(map(_arrival_ns, rows))
+    origin = 0 if 0 <= min(times) <= SPAN_NS_MAX else min(times)
+    if max(times) - origin > SPAN_NS_MAX:
+        raise rows[times.index(max(times))].error("arrival", "a time within 10 years of the start")
+    if origin > 100 * SPAN_NS_MAX:
+        raise rows[0].error("arrival", "seconds; for milliseconds, name the column arrival_ms")
+    return [time - origin for time in times]
+
+
+def _duration_ns(row: Row) -> int | None:
+    field = "duration" if "duration" in row.cells else "end"
+    duration_ns = cells.time_ns(row, field)
+    if duration_ns is not None and field == "end":
+        duration_ns -= cells.time_ns(row, "start") or _arrival_ns(row)
+    if duration_ns is not None and not 0 <= duration_ns <= SPAN_NS_MAX:
+        raise row.error(field, "a run time from 0 to 10 years")
+    return duration_ns
+
+
+def _pods(rows: Sequence[Row], durations_ns: Sequence[int | None], with_share_resource: bool) -> list[Object]:
+    """The Pod of each row. Equal rows share their labels and spec, as the Pods of one template do."""
+    templates: dict[Any, tuple[Object, Object]] = {}
+    places: dict[str, str] = {}
+    pods = []
+    for number, (row, duration_ns) in enumerate(zip(rows, durations_ns), 1):
+        policy = "Always" if duration_ns is None else "Never"
+        key = (policy, *(item for item in row.cells.items() if item[0] not in trace_rows.NOT_IN_TEMPLATE))
+        if key not in templates:
+            labels, spec = trace_rows.pod_template(row, with_share_resource)
+            templates[key] = labels, {**spec, "restartPolicy": policy}
+        namespace = cells.name(row, "namespace", "") if "namespace" in row.cells else "default"
+        metadata: Object = {"name": cells.name(row, "name", f"pod-{number}"), "namespace": namespace, "labels": templates[key][0]}
+        _claim_name(places, f"{namespace}/{metadata['name']}", row)
+        if duration_ns is not None:
+            metadata["annotations"] = {RUN_FOR: format_duration(duration_ns)}
+        pods.append({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": templates[key][1]})
+    return pods
 
 
 def replay(kernel: Kernel, send: Callable[[Request], Any], stays: Sequence[Stay]) -> None:
