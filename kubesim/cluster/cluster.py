@@ -34,6 +34,7 @@ from kubesim.errors import PicklableError
 from kubesim.kernel.time import MINUTE, SECOND, format_duration, format_time
 from kubesim.observe.flow import Flow
 from kubesim.observe.metrics import Metrics
+from kubesim.observe.recorder import Recorder
 from kubesim.observe.summary import summarize
 from kubesim.observe.timeline import Entry, Timeline
 from kubesim.observe.waits import Lister, Wait, waits
@@ -46,6 +47,7 @@ from kubesim.workload.sources import load
 if TYPE_CHECKING:
     from kubesim.cluster.hosts import Hosts
     from kubesim.cluster.networking import Connection, Networking
+    from kubesim.results import Results
 
 USER = "kubectl"
 BOOT_NS_MAX = MINUTE  # far more than the nodes need to register and lose their first taint
@@ -101,6 +103,9 @@ class Cluster(Hosting, Failing):
         else:
             self._settle(BOOT_NS_MAX + self.kernel.now_ns, None)
         self.start_ns = self.kernel.now_ns
+        self.recorder = Recorder(self.start_ns, self.apiserver.peek_all) if self.config.record else None
+        if self.recorder is not None:
+            self.apiserver.audit.append(self.recorder)
 
     def __enter__(self) -> Self:
         return self
@@ -360,6 +365,17 @@ class Cluster(Hosting, Failing):
         """The last writes (to the objects selected), oldest first: time, component, operation, revision."""
         resource = resource_of(self.apiserver, kind).name if kind else ""
         return self._timeline.entries(resource, namespace, name)
+
+    def results(self) -> "Results":
+        """Return the run so far as tables (Pods, nodes, series over time) and metrics. Deleted Pods are included.
+
+        Raises RuntimeError for a cluster created with ``record=False``.
+        """
+        from kubesim.results.tabulate import tabulate
+
+        if self.recorder is None:
+            raise RuntimeError("this cluster was created with record=False, so it has no results")
+        return tabulate(self.recorder, self.kernel.now_ns, self.faults.log if "faults" in vars(self) else (), self.warnings)
 
     def summary(self) -> Object:
         """The state in figures, JSON-shaped: nodes, Pods, placements, Deployments, Services, waits, writes, latencies. O(objects)."""

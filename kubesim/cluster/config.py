@@ -49,6 +49,7 @@ class ClusterConfig:
     scheduler: SchedulerConfig | None = None
     scheduler_plugins: tuple[type[Plugin], ...] = ()  # the user's own
     scheduler_door: Door = nobody  # to the scheduler's HTTP extenders (scheduler/extender.py)
+    record: bool = True  # keep what Cluster.results() needs
 
     def __post_init__(self) -> None:
         _number("seed", self.seed, 0, SEED_MAX)
@@ -58,7 +59,7 @@ class ClusterConfig:
         _number("etcd_members", self.etcd_members, 0, ETCD_MEMBERS_MAX)
         if self.balancing not in ALGORITHMS:
             raise ValueError(f"balancing is {self.balancing!r}; expected one of {', '.join(ALGORITHMS)}")
-        for field in ("shuffle_ties", "debug"):
+        for field in ("shuffle_ties", "debug", "record"):
             if not isinstance(getattr(self, field), bool):
                 raise ValueError(f"{field} is {getattr(self, field)!r}; expected True or False")
         if self.proxy_mode not in all_modes():
