@@ -3,7 +3,7 @@
 A request that certainly was not executed (nobody listened) is sent to the next endpoint, and a read always is; a write whose answer does
 not come is an error, because it may have happened. A watch goes on at the next endpoint after the last revision that it has.
 
-Why not grpcio: see ARCHITECTURE.md, "Why HTTP/2 of our own". Upstream: etcd ``client/v3``.
+Why not grpcio: see ARCHITECTURE.md, "Libraries". Upstream: etcd ``client/v3``.
 """
 
 import asyncio
@@ -83,7 +83,7 @@ class _Wire(asyncio.Protocol):
         """Take bytes."""
         self.has_heard = True
         self.http.receive(data)
-        if self.http.is_over:
+        if self.http.is_over or (self.http.is_spent and not self.http.streams):
             self.transport.close()
 
     def connection_lost(self, error: Exception | None) -> None:
@@ -123,7 +123,7 @@ class _Call:
 
     def reset(self) -> None:
         """The stream or the connection broke."""
-        self._over(ConnectionLost())
+        self._over(ConnectionRefused() if self.stream.was_refused else ConnectionLost())
 
     def writable(self) -> None:
         """Nothing waits."""
@@ -149,6 +149,7 @@ class RemoteEtcd:
         self._context = context
         self._turn = 0
         self._wire: _Wire | None = None
+        self._wires: set[_Wire] = set()  # with those that only finish their calls
         self._connecting: asyncio.Task[_Wire] | None = None
         self._blocks: dict[tuple[str, str], bytes] = {}
         self._pinging: asyncio.Task[None] | None = None
@@ -160,10 +161,15 @@ class RemoteEtcd:
         """The connection, opened where there is none. Raises ConnectionRefused when nobody listens at any endpoint."""
         if self._wire is not None and not self._wire.http.is_spent:
             return self._wire
+        if self._wire is not None:
+            self._leave(self._wire)
         if self._connecting is None:
             self._connecting = asyncio.get_running_loop().create_task(self._connect())
             self._connecting.add_done_callback(self._has_connected)
-        return await asyncio.shield(self._connecting)
+        wire = await asyncio.shield(self._connecting)
+        if wire.http.is_spent:
+            raise ConnectionRefused
+        return wire
 
     def _has_connected(self, task: "asyncio.Task[_Wire]") -> None:
         self._connecting = None
@@ -182,12 +188,14 @@ class RemoteEtcd:
                 self._turn += 1
                 continue
             self._wire = wire
+            self._wires.add(wire)
             if self._pinging is None:
                 self._pinging = loop.create_task(self._ping())
             return wire
         raise ConnectionRefused
 
     def _lost(self, wire: _Wire) -> None:
+        self._wires.discard(wire)
         if self._wire is wire:
             self._wire = None
             self._turn += 1
@@ -206,12 +214,11 @@ class RemoteEtcd:
     async def _ping(self) -> None:
         """Notice an endpoint that has gone without a word."""
         while not self._is_closed:
-            wire = self._wire
-            if wire is not None:
+            for wire in self._wires:
                 wire.has_heard = False
                 wire.http.ping()
             await asyncio.sleep(PING_SECONDS)
-            if wire is not None and wire is self._wire and not wire.has_heard:
+            for wire in [each for each in self._wires if not each.has_heard]:
                 wire.transport.abort()
 
     def _headers(self, method: Method, endpoint: str) -> bytes:
@@ -252,7 +259,8 @@ class RemoteEtcd:
             except EtcdError as error:
                 if isinstance(error, DeadlineExceeded) or error.code == UNAVAILABLE:
                     self._leave(wire)
-                if not is_repeatable or error.code != UNAVAILABLE or loop.time() + AGAIN_SECONDS >= deadline:
+                may_retry = isinstance(error, ConnectionRefused) or (is_repeatable and error.code == UNAVAILABLE)
+                if not may_retry or loop.time() + AGAIN_SECONDS >= deadline:
                     raise
             await asyncio.sleep(AGAIN_SECONDS)
 
@@ -333,5 +341,5 @@ class RemoteEtcd:
         self._is_closed = True
         if self._pinging is not None:
             self._pinging.cancel()
-        if self._wire is not None:
-            self._wire.transport.abort()
+        for wire in list(self._wires):
+            wire.transport.abort()

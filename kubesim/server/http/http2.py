@@ -247,6 +247,7 @@ class Connection:
         self.waiting: dict[Stream, None] = {}  # streams that wait for a window
         self.window = WINDOW_DEFAULT  # what may be sent on the connection
         self.is_over = False
+        self.peer_streams_max: int | None = None  # None until the peer's settings have come
         self._buffer = b""
         self._decoder = Decoder()
         self._stream_window = WINDOW_DEFAULT  # what may be sent on a new stream
@@ -409,8 +410,12 @@ class Connection:
             return
         if len(payload) % 6:
             raise ConnectionError_(FRAME_SIZE_ERROR, "settings of a bad size")
+        if self.peer_streams_max is None:
+            self.peer_streams_max = STREAMS_MAX
         for name, value in _SETTING.iter_unpack(payload):
-            if name == INITIAL_WINDOW_SIZE:
+            if name == MAX_CONCURRENT_STREAMS:
+                self.peer_streams_max = value
+            elif name == INITIAL_WINDOW_SIZE:
                 if value > WINDOW_MAX:
                     raise ConnectionError_(FLOW_CONTROL_ERROR, "a window that is too large")
                 difference = value - self._stream_window

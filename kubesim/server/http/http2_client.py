@@ -10,6 +10,10 @@ from kubesim.server.http.http2 import (
     HEADERS,
     PING,
     PREFACE,
+    REFUSED_STREAM,
+    RST_STREAM,
+    SETTINGS,
+    WINDOW_MAX,
     Connection,
     Stream,
     StreamHandler,
@@ -22,11 +26,47 @@ NUMBER_MAX = (1 << 31) - 3  # a connection has no more streams after it
 class ClientStream(Stream):
     """A stream that we have opened: ``headers`` are the answer's, with its trailers once these have come."""
 
-    __slots__ = ()
+    __slots__ = ("unsent_headers", "was_refused")
+    _connection: "ClientConnection"
+
+    def __init__(self, connection: "ClientConnection", number: int, block: bytes) -> None:
+        super().__init__(connection, number, {}, 0)  # without a window, data stays queued until the stream starts
+        self.unsent_headers: bytes | None = block
+        self.was_refused = False  # the server has not processed it, so any request may be sent again
+
+    def send(self, data: bytes) -> None:
+        """Send a part of the request's body."""
+        if data:
+            super().send(data)
+
+    def flush(self) -> None:
+        """Send what the windows allow, once the stream has started."""
+        if self.unsent_headers is None:
+            super().flush()
+
+    def reset(self, code: int) -> None:
+        """Cancel the request."""
+        if self.unsent_headers is None:
+            super().reset(code)
+        else:
+            self.close()
+
+    def close(self) -> None:
+        """Forget the stream, and give its slot to the next one."""
+        super().close()
+        self._connection.unstarted.pop(self.number, None)
+        self._connection.start_streams()
+
+    def refuse(self) -> None:
+        """End a stream that the server has not processed."""
+        self.was_refused = True
+        self.break_off()
 
     def finish(self) -> None:
         """Say that the request's body is whole."""
-        self.end(b"")
+        if not self.is_closed:
+            self._queue.append((b"", True))
+            self.flush()
 
     def _finish(self, block: bytes) -> None:
         self._connection.write(frame(DATA, END_STREAM, self.number, block))
@@ -38,6 +78,8 @@ class ClientConnection(Connection):
     def __init__(self, write: Callable[[bytes], object]) -> None:
         super().__init__(_refuse, write)
         self._next_number = 1
+        self._is_draining = False
+        self.unstarted: dict[int, ClientStream] = {}  # wait for a slot under the server's MAX_CONCURRENT_STREAMS
 
     def begin(self) -> None:
         """Send the preface and our settings."""
@@ -47,27 +89,57 @@ class ClientConnection(Connection):
     @property
     def is_spent(self) -> bool:
         """Whether no more streams can be opened."""
-        return self.is_over or self._next_number > NUMBER_MAX
+        return self.is_over or self._is_draining or self._next_number > NUMBER_MAX
 
     def open(self, block: bytes, handler: StreamHandler) -> ClientStream:
         """Open a stream with a block of request headers."""
-        stream = ClientStream(self, self._next_number, {}, self._stream_window)
-        self._last_number = self._next_number
+        stream = self.unstarted[self._next_number] = ClientStream(self, self._next_number, block)
         self._next_number += 2
         stream.handler = handler
-        self.streams[stream.number] = stream
-        self.write(frame(HEADERS, END_HEADERS, stream.number, block))
+        self.start_streams()
         return stream
+
+    def start_streams(self) -> None:
+        """Start the waiting streams that the server allows: one, until its settings have come."""
+        limit = 1 if self.peer_streams_max is None else self.peer_streams_max
+        while self.unstarted and len(self.streams) < limit and not (self.is_over or self._is_draining):
+            number = self._last_number = next(iter(self.unstarted))
+            stream = self.streams[number] = self.unstarted.pop(number)
+            self.write(frame(HEADERS, END_HEADERS, number, stream.unsent_headers or b""))
+            stream.unsent_headers, stream.window = None, self._stream_window
+            stream.flush()
+
+    def lost(self) -> None:
+        """End all streams."""
+        super().lost()
+        self._refuse_after(self._last_number)
+
+    def _refuse_after(self, number: int) -> None:
+        for stream in [*self.streams.values(), *self.unstarted.values()]:
+            if stream.number > number and isinstance(stream, ClientStream):
+                stream.refuse()
 
     def ping(self) -> None:
         """Ask whether the server lives; it answers with bytes of any kind."""
         self.write(frame(PING, 0, 0, bytes(8)))
 
     def _take(self, kind: int, flags: int, number: int, payload: bytes) -> None:
-        if kind == GOAWAY:  # the server ends; what is under way may have been done or not
-            self.lost()
-            return
-        super()._take(kind, flags, number, payload)
+        if kind == GOAWAY:  # streams up to the last ID go on; the server has not seen later ones (RFC 9113, 6.8)
+            self._is_draining = True
+            if len(payload) >= 8:
+                self._refuse_after(min(int.from_bytes(payload[:4]) & WINDOW_MAX, self._last_number))
+            if payload[4:8] != bytes(4):
+                self.lost()
+        elif (
+            kind == RST_STREAM
+            and int.from_bytes(payload) == REFUSED_STREAM
+            and isinstance(stream := self.streams.get(number), ClientStream)
+        ):
+            stream.refuse()
+        else:
+            super()._take(kind, flags, number, payload)
+            if kind == SETTINGS:
+                self.start_streams()
 
     def _end_headers(self) -> None:
         number, flags, headers = self._decoded()

@@ -5,7 +5,18 @@ from typing import Any
 import pytest
 
 from kubesim.server.http import hpack
-from kubesim.server.http.http2 import CANCEL, CONNECTION_WINDOW, PREFACE, WINDOW_DEFAULT, Connection
+from kubesim.server.http.http2 import (
+    CANCEL,
+    CONNECTION_WINDOW,
+    GOAWAY,
+    PREFACE,
+    REFUSED_STREAM,
+    RST_STREAM,
+    SETTINGS,
+    WINDOW_DEFAULT,
+    Connection,
+    frame,
+)
 from kubesim.server.http.http2_client import ClientConnection
 
 REQUEST = hpack.encode([(":method", "POST"), (":path", "/echo"), (":scheme", "http"), (":authority", "here")])
@@ -139,3 +150,39 @@ def test_a_ping_is_answered() -> None:
     pair.client.ping()
     pair.server.receive(b"".join(pair.to_server))
     assert pair.to_client
+
+
+def test_a_graceful_goaway_lets_accepted_streams_finish_and_refuses_later_ones():
+    pair = Pair()
+    pair.pump()
+    (accepted, first), (later, second) = pair.ask(b"one"), pair.ask(b"two")
+    pair.client.receive(frame(GOAWAY, 0, 0, (2**31 - 1).to_bytes(4) + bytes(4)))
+    assert pair.client.is_spent and first.told == second.told == []
+    pair.client.receive(frame(GOAWAY, 0, 0, accepted.number.to_bytes(4) + bytes(4)))
+    pair.pump()
+    assert (first.body, first.told, accepted.was_refused) == (b"one", ["end"], False)
+    assert (second.told, later.was_refused) == (["reset"], True)
+
+
+@pytest.mark.parametrize(("code", "was_refused"), [(REFUSED_STREAM, True), (CANCEL, False)])
+def test_only_a_refused_stream_is_safe_to_repeat(code, was_refused):
+    pair = Pair()
+    stream, asker = pair.ask(b"x")
+    pair.client.receive(frame(RST_STREAM, 0, stream.number, code.to_bytes(4)))
+    assert (asker.told, stream.was_refused) == (["reset"], was_refused)
+
+
+def test_streams_beyond_the_servers_limit_wait_for_a_slot():
+    pair = Pair()
+    pair.pump()
+    pair.client.receive(frame(SETTINGS, 0, 0, b"\0\3" + (2).to_bytes(4)))
+    streams, askers = zip(*[pair.ask(body) for body in (b"a", b"b", b"cancelled", b"", b"e", b"f")])
+    streams[2].reset(CANCEL)
+    for finished, started in ((None, 2), (0, 3), (1, 4)):
+        if finished is not None:
+            streams[finished].close()
+        pair.pump()
+        assert len(pair.handlers) == started
+    assert [handler.body for handler in pair.handlers] == [b"a", b"b", b"", b"e"]
+    pair.client.lost()
+    assert askers[5].told == ["reset"] and streams[5].was_refused and not streams[4].was_refused
