@@ -53,7 +53,7 @@ def hash_records(records: Iterable[KeyValue], revision: int, compact_revision: i
         if main <= compact_revision:
             if kept and (main, record.sub) not in kept:
                 continue
-            if main == compact_revision and record.is_delete:
+            if record.is_delete:  # the store keeps a compacted tombstone while its key has later records; etcd does not
                 continue
         crc = google_crc32c.extend(crc, entry(record))
     return crc

@@ -81,7 +81,7 @@ class Service:
         self.client_urls = client_urls
         self.leasing = Leasing(member)
         self._token = token
-        self._lease_ids = member.kernel.rng(f"etcd/{member.name}/lease")
+        self._last_lease_id = 0
         self._number = 0
         self._waiting: dict[tuple[int, int, int], tuple[Done, int]] = {}  # number -> who waits, and the handle of the timeout
         self._held: list[tuple[tuple[int, int, int], Any, int]] = []  # writes that wait for a leader
@@ -159,14 +159,17 @@ class Service:
             done(None, TooManyRequests())
         else:
             if request[0] == "grant":
-                lease_id = request[2] if len(request) > 2 and request[2] else self._free_lease_id()
+                lease_id = request[2] if len(request) > 2 and request[2] else self.free_lease_id()
                 request = ("grant", request[1], lease_id)
             number = self._await(done)
             self._propose(number, Proposal(number, request), size_bytes)
 
-    def _free_lease_id(self) -> int:
+    def free_lease_id(self) -> int:
+        """An unused lease ID. As in etcd they ascend: 2 bytes of the member's ID, 5 of the time in milliseconds, 1 of a counter."""
+        first = (self.member.node.raft.id & 0xFFFF) << 48 | (self.member.kernel.now_ns // 1_000_000 & 0xFF_FFFF_FFFF) << 8
         while True:
-            lease_id = self._lease_ids.u64() & LEASE_ID_MAX
+            self._last_lease_id = max(self._last_lease_id + 1, first)
+            lease_id = self._last_lease_id & LEASE_ID_MAX
             if lease_id and lease_id not in self.member.state.leases:
                 return lease_id
 

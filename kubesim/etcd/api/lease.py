@@ -5,7 +5,6 @@ from kubesim.etcd.api.kv import has_room, refuse_for_space
 from kubesim.etcd.auth import rules
 from kubesim.etcd.auth.errors import OldAuthRevision
 from kubesim.etcd.auth.store import READ, WRITE
-from kubesim.etcd.local import LEASE_ID_MAX
 from kubesim.etcd.wire.codec import Fields
 
 
@@ -15,15 +14,8 @@ async def grant(context: Context, call: Call, message: Fields) -> Fields:
         await refuse_for_space(context, call)
     context.require_user(call)
     if not message.get("ID"):
-        message = {**message, "ID": _free_number(context)}
+        message = {**message, "ID": context.service.free_lease_id()}
     return context.headed(await context.propose(call, "lease_grant", message))
-
-
-def _free_number(context: Context) -> int:
-    while True:
-        number = context.random.u64() & LEASE_ID_MAX
-        if number and number not in context.state.leases:
-            return number
 
 
 async def revoke(context: Context, call: Call, message: Fields) -> Fields:
