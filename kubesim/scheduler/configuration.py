@@ -5,14 +5,17 @@ Upstream: pkg/scheduler/apis/config/{v1/default_plugins.go,v1/defaults.go,valida
 
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from typing import Any
 
 from kubesim.api.kinds.parts.resource_validation import is_extended
 from kubesim.api.names import check_qualified_name
+from kubesim.api.plain import Interner, NotJson
 from kubesim.kernel.time import parse_duration
+from kubesim.scheduler.configuration_fields import CONFIGURATION, POINTS, argument_field_errors, field_errors
 from kubesim.scheduler.contract import Plugin
 from kubesim.scheduler.extender import TIMEOUT_NS, Extender
-from kubesim.scheduler.plugin_arguments import argument_errors, unknown_fields
+from kubesim.scheduler.plugin_arguments import argument_errors
 from kubesim.scheduler.plugins import registry
 from kubesim.scheduler.pod_facts import DEFAULT_SCHEDULER_NAME
 from kubesim.scheduler.profile import DEFAULT_PLUGINS, SEEDED, PluginConfig, Profile, SchedulerConfig
@@ -20,40 +23,8 @@ from kubesim.types import ReadOnlyObject
 
 API_VERSION, KIND = "kubescheduler.config.k8s.io/v1", "KubeSchedulerConfiguration"
 ALL = "*"
-POINTS = (
-    "preEnqueue",
-    "queueSort",
-    "preFilter",
-    "filter",
-    "postFilter",
-    "preScore",
-    "score",
-    "reserve",
-    "permit",
-    "preBind",
-    "bind",
-    "postBind",
-)
 WITHOUT_FILE = frozenset({"NodeDeclaredFeatures"})  # it concerns Pods that are resized in place only
 WEIGHT_MAX = 2**63 - 1
-TOP_FIELDS = frozenset(
-    (
-        "apiVersion",
-        "kind",
-        "parallelism",
-        "leaderElection",
-        "clientConnection",
-        "enableProfiling",
-        "enableContentionProfiling",
-        "percentageOfNodesToScore",
-        "podInitialBackoffSeconds",
-        "podMaxBackoffSeconds",
-        "profiles",
-        "extenders",
-        "delayCacheUntilActive",
-    )
-)
-PROFILE_FIELDS = frozenset(("schedulerName", "percentageOfNodesToScore", "plugins", "pluginConfig"))
 Known = Mapping[str, type[Plugin]]
 
 
@@ -80,6 +51,8 @@ def read_configuration(document: Any, tie_break: str = SEEDED, plugins: Mapping[
         ConfigurationError: with upstream's messages, where it has them.
     """
     known: Known = {**registry(), **(plugins or {}), **dict.fromkeys(WITHOUT_FILE, Plugin)}
+    with suppress(NotJson):  # the arguments of a custom plugin may be any Python objects
+        document = Interner()(document)
     errors = _errors(document, known)
     if errors:
         raise ConfigurationError("\n".join(errors))
@@ -170,7 +143,8 @@ def _errors(document: Any, known: Known) -> list[str]:
     if document.get("apiVersion", API_VERSION) != API_VERSION or document.get("kind", KIND) != KIND:
         kind, version = document.get("kind"), document.get("apiVersion")
         return [f'no kind "{kind}" is registered for version "{version}": expected {KIND} of {API_VERSION}']
-    errors = [f'strict decoding error: unknown field "{name}"' for name in document if name not in TOP_FIELDS]
+    if errors := list(field_errors(document, CONFIGURATION)):
+        return errors
     errors += _percentage_errors(document, "percentageOfNodesToScore")
     initial, longest = document.get("podInitialBackoffSeconds"), document.get("podMaxBackoffSeconds")
     if initial is not None and initial <= 0:
@@ -186,24 +160,6 @@ def _errors(document: Any, known: Known) -> list[str]:
             errors.append(f'profiles[{index}].schedulerName: Duplicate value: "{name}"')
         seen[name] = index
     return errors
-
-
-EXTENDER_FIELDS = frozenset(
-    (
-        "urlPrefix",
-        "filterVerb",
-        "prioritizeVerb",
-        "bindVerb",
-        "preemptVerb",
-        "weight",
-        "enableHTTPS",
-        "tlsConfig",
-        "httpTimeout",
-        "nodeCacheCapable",
-        "managedResources",
-        "ignorable",
-    )
-)
 
 
 def _extender(entry: ReadOnlyObject) -> Extender:
@@ -226,7 +182,6 @@ def _extender_errors(entries: Sequence[ReadOnlyObject]) -> list[str]:
     managed: set[str] = set()
     for index, entry in enumerate(entries):
         path = f"extenders[{index}]"
-        errors += [f'strict decoding error: unknown field "{path}.{name}"' for name in entry if name not in EXTENDER_FIELDS]
         if entry.get("prioritizeVerb") and (entry.get("weight") or 0) <= 0:
             errors.append(f"{path}.weight: Invalid value: {entry.get('weight') or 0}: must have a positive weight applied to it")
         for place, resource in enumerate(entry.get("managedResources") or ()):
@@ -272,13 +227,9 @@ def _percentage_errors(where: ReadOnlyObject, path: str) -> list[str]:
 
 
 def _profile_errors(profile: ReadOnlyObject, path: str, known: Known) -> list[str]:
-    errors = [f'strict decoding error: unknown field "{path}.{name}"' for name in profile if name not in PROFILE_FIELDS]
-    errors += _percentage_errors(profile, f"{path}.percentageOfNodesToScore")
+    errors = _percentage_errors(profile, f"{path}.percentageOfNodesToScore")
     for point, entries in (profile.get("plugins") or {}).items():
-        if point not in (*POINTS, "multiPoint"):
-            errors.append(f'strict decoding error: unknown field "{path}.plugins.{point}"')
-            continue
-        errors += _plugin_errors(entries, f"{path}.plugins.{point}", point, known)
+        errors += _plugin_errors(entries or {}, f"{path}.plugins.{point}", point, known)
     seen: set[str] = set()
     for index, entry in enumerate(profile.get("pluginConfig") or ()):
         name = entry.get("name") or ""
@@ -288,8 +239,7 @@ def _profile_errors(profile: ReadOnlyObject, path: str, known: Known) -> list[st
         where = f"{path}.pluginConfig[{index}].args"
         if name in known:
             arguments = entry.get("args") or {}
-            errors += [f'strict decoding error: unknown field "{where}.{field}"' for field in unknown_fields(name, arguments)]
-            errors += [f"{where}.{error}" for error in argument_errors(name, arguments)]
+            errors += argument_field_errors(name, arguments, where) or [f"{where}.{error}" for error in argument_errors(name, arguments)]
         else:
             errors.append(f'{where}: Invalid value: "{name}": plugin does not exist')
     return errors

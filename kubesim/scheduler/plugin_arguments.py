@@ -10,23 +10,7 @@ from kubesim.api.names import check_qualified_name
 from kubesim.types import ReadOnlyObject
 
 STRATEGIES = ("LeastAllocated", "MostAllocated", "RequestedToCapacityRatio")
-FIELDS: Mapping[str, tuple[str, ...]] = {
-    "DefaultPreemption": ("minCandidateNodesPercentage", "minCandidateNodesAbsolute"),
-    "DynamicResources": ("filterTimeout", "bindingTimeout"),
-    "InterPodAffinity": ("hardPodAffinityWeight", "ignorePreferredTermsOfExistingPods"),
-    "NodeAffinity": ("addedAffinity",),
-    "NodeResourcesBalancedAllocation": ("resources",),
-    "NodeResourcesFit": ("ignoredResources", "ignoredResourceGroups", "scoringStrategy"),
-    "PodTopologySpread": ("defaultConstraints", "defaultingType"),
-    "VolumeBinding": ("bindTimeoutSeconds", "shape"),
-}
 OPERATORS = ("In", "NotIn", "Exists", "DoesNotExist", "Gt", "Lt")
-
-
-def unknown_fields(plugin: str, arguments: ReadOnlyObject) -> list[str]:
-    """The arguments that a plugin does not have; none for a plugin that takes any."""
-    known = FIELDS.get(plugin)
-    return [] if known is None else [name for name in arguments if name not in (*known, "apiVersion", "kind")]
 
 
 def argument_errors(plugin: str, arguments: ReadOnlyObject) -> list[str]:

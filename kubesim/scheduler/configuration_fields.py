@@ -1,0 +1,86 @@
+"""The fields of a KubeSchedulerConfiguration and their types, checked as strictly as kube-scheduler decodes them.
+
+A shape is a type, a dict of field shapes, a list of one item shape, or the name of a definition in the API schema.
+"""
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from kubesim.api import field, schema
+
+POINTS = (
+    "preEnqueue", "queueSort", "preFilter", "filter", "postFilter", "preScore", "score", "reserve", "permit", "preBind", "bind", "postBind",
+)  # fmt: skip
+_TYPE = {"apiVersion": str, "kind": str}
+_WEIGHTED = [{"name": str, "weight": int}]
+_CURVE = [{"utilization": int, "score": int}]
+ARGUMENTS: dict[str, dict[str, Any]] = {
+    "DefaultPreemption": {"minCandidateNodesPercentage": int, "minCandidateNodesAbsolute": int},
+    "DynamicResources": {"filterTimeout": str, "bindingTimeout": str},
+    "InterPodAffinity": {"hardPodAffinityWeight": int, "ignorePreferredTermsOfExistingPods": bool},
+    "NodeAffinity": {"addedAffinity": "io.k8s.api.core.v1.NodeAffinity"},
+    "NodeResourcesBalancedAllocation": {"resources": _WEIGHTED},
+    "NodeResourcesFit": {
+        "ignoredResources": [str],
+        "ignoredResourceGroups": [str],
+        "scoringStrategy": {"type": str, "resources": _WEIGHTED, "requestedToCapacityRatio": {"shape": _CURVE}},
+    },
+    "PodTopologySpread": {"defaultConstraints": ["io.k8s.api.core.v1.TopologySpreadConstraint"], "defaultingType": str},
+    "VolumeBinding": {"bindTimeoutSeconds": int, "shape": _CURVE},
+}
+_PROFILE = {
+    "schedulerName": str,
+    "percentageOfNodesToScore": int,
+    "plugins": {point: {"enabled": _WEIGHTED, "disabled": _WEIGHTED} for point in (*POINTS, "multiPoint")},
+    "pluginConfig": [{"name": str, "args": Mapping}],
+}
+_EXTENDER = {
+    **dict.fromkeys(("urlPrefix", "filterVerb", "prioritizeVerb", "bindVerb", "preemptVerb", "httpTimeout"), str),
+    **dict.fromkeys(("enableHTTPS", "nodeCacheCapable", "ignorable"), bool),
+    "weight": int,
+    "tlsConfig": {"insecure": bool, **dict.fromkeys(("serverName", "certFile", "keyFile", "caFile", "certData", "keyData", "caData"), str)},
+    "managedResources": [{"name": str, "ignoredByScheduler": bool}],
+}
+CONFIGURATION = {
+    **_TYPE,
+    **dict.fromkeys(("parallelism", "percentageOfNodesToScore", "podInitialBackoffSeconds", "podMaxBackoffSeconds"), int),
+    **dict.fromkeys(("enableProfiling", "enableContentionProfiling", "delayCacheUntilActive"), bool),
+    "leaderElection": {
+        "leaderElect": bool,
+        **dict.fromkeys(("leaseDuration", "renewDeadline", "retryPeriod", "resourceLock", "resourceName", "resourceNamespace"), str),
+    },
+    "clientConnection": {"kubeconfig": str, "acceptContentTypes": str, "contentType": str, "qps": int | float, "burst": int},
+    "profiles": [_PROFILE],
+    "extenders": [_EXTENDER],
+}
+_EXPECTED = {str: "a string", int: "an integer", int | float: "a number", bool: "true or false", Mapping: "a mapping", list: "a list"}
+
+
+def argument_field_errors(plugin: str, arguments: Any, path: str) -> list[str]:
+    """Return the unknown and mistyped arguments of a built-in plugin; any other plugin takes any."""
+    return list(field_errors(arguments, _TYPE | ARGUMENTS[plugin], path)) if plugin in ARGUMENTS else []
+
+
+def field_errors(value: Any, shape: Any, path: str = "") -> Iterator[str]:
+    """Yield a message for each unknown or mistyped field of a value."""
+    wanted: Any = Mapping if isinstance(shape, dict | str) else list if isinstance(shape, list) else shape
+    if not isinstance(value, wanted) or isinstance(value, bool) != (wanted is bool):
+        yield f"{path}: Invalid value: {field.show(value)}: expected {_EXPECTED[wanted]}"
+    elif isinstance(shape, str):
+        yield from (_unknown(f"{path}.{each.path}") if each.kind == "unknown" else f"{path}.{each}" for each in schema.check(value, shape))
+    elif isinstance(shape, list):
+        for index, item in enumerate(value):
+            yield from field_errors(item, shape[0], f"{path}[{index}]")
+    elif isinstance(shape, dict):
+        if "name" in shape and value.get("name") is None:
+            yield f"{path}.name: Required value"
+        for name, item in value.items():
+            inner = f"{path}.{name}" if path else name
+            if name not in shape:
+                yield _unknown(inner)
+            elif item is not None:
+                yield from field_errors(item, shape[name], inner)
+
+
+def _unknown(path: str) -> str:
+    return f'strict decoding error: unknown field "{path}"'
