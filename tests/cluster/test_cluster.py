@@ -59,11 +59,11 @@ def test_convergence_waits_for_everything_that_could_change_an_object() -> None:
     assert cluster.virtual_seconds > 3600
 
 
-def test_objects_are_plain_and_shared() -> None:
+def test_objects_are_plain_dicts() -> None:
     cluster = Cluster(nodes=1)
     (stored,) = cluster.apply(pod("one", labels={"tier": "a"}))
     assert type(stored) is dict
-    assert cluster.get("Pod", "one") is stored
+    assert cluster.get("Pod", "one") == stored
     assert cluster.list("pods", label_selector="tier=a") == [stored]
     assert cluster.list("pods", "default", "tier=b") == []
     with pytest.raises(ApiError, match='pods "two" not found'):
@@ -74,7 +74,8 @@ def test_objects_are_plain_and_shared() -> None:
 
 def test_debug_catches_a_writer() -> None:
     cluster = Cluster(nodes=1, debug=True)
-    (stored,) = cluster.apply(pod("one"))
+    cluster.apply(pod("one"))
+    (stored,) = cluster.objects("Pod")
     with pytest.raises(TypeError):
         stored["spec"]["nodeName"] = "somewhere"
 

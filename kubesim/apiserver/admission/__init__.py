@@ -5,46 +5,56 @@ Upstream: apiserver/pkg/admission/chain.go and pkg/kubeapiserver/options/plugins
 
 import importlib
 import pkgutil
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 from kubesim.apiserver.admission.contract import Plugin
 
 SUPPORT = frozenset({"chain", "contract"})
-DEFAULT_PROFILE = (
-    "NamespaceLifecycle",
-    "ServiceAccount",
-    "TaintNodesByCondition",
-    "Priority",
-    "DefaultTolerationSeconds",
-    "StorageObjectInUseProtection",
-    "PersistentVolumeClaimResize",
-    "RuntimeClass",
-    "DefaultStorageClass",
-    "DefaultIngressClass",
-    "CertificateRequester",
-    "PodResizeValidator",
-)
-
-
-# What a server for real clients runs: upstream's default plugins, service account tokens included.
-SERVE_PROFILE = (
+ORDER = (
     "NamespaceLifecycle",
     "LimitRanger",
     "ServiceAccountRules",
     "ServiceAccount",
     "ServiceAccountToken",
+    "NodeRestriction",
     "TaintNodesByCondition",
+    "AlwaysPullImages",
     "PodSecurity",
+    "PodNodeSelector",
     "Priority",
     "DefaultTolerationSeconds",
+    "ExtendedResourceToleration",
     "StorageObjectInUseProtection",
     "PersistentVolumeClaimResize",
     "RuntimeClass",
     "DefaultStorageClass",
     "DefaultIngressClass",
+    "DenyServiceExternalIPs",
     "CertificateRequester",
     "PodResizeValidator",
 )
+OFF_BY_DEFAULT = ("AlwaysPullImages", "DenyServiceExternalIPs", "ExtendedResourceToleration", "NodeRestriction", "PodNodeSelector")
+# The parts of upstream's ServiceAccount plugin that only real clients need: waiting for the default account, and the token volume.
+FOR_CLIENTS = ("ServiceAccountRules", "ServiceAccountToken")
+SERVE_PROFILE = tuple(name for name in ORDER if name not in OFF_BY_DEFAULT)
+DEFAULT_PROFILE = tuple(name for name in SERVE_PROFILE if name not in FOR_CLIENTS)
+# Upstream's plugins that are implemented outside this folder; ``AdmissionChain.disabled`` switches them off.
+BUILT_IN = (
+    "CertificateApproval", "CertificateSigning", "MutatingAdmissionPolicy", "MutatingAdmissionWebhook", "ResourceQuota",
+    "ValidatingAdmissionPolicy", "ValidatingAdmissionWebhook",
+)  # fmt: skip
+IMPLIED = ("AlwaysAdmit", "NamespaceExists")  # they add nothing to the default plugins
+
+
+def serve_profile(enabled: Collection[str], disabled: Collection[str]) -> tuple[str, ...]:
+    """Return the plugins of a server with upstream's two flags. Raises ValueError for a plugin that cannot be enabled."""
+    for name in enabled:
+        if name in disabled:
+            raise ValueError(f"{name} is both enabled and disabled")
+        if name not in (*ORDER, *BUILT_IN, *IMPLIED):
+            raise ValueError(f"{name} is not implemented; the plugins that can be added are {', '.join(OFF_BY_DEFAULT)}")
+    off = {*disabled, *(FOR_CLIENTS if "ServiceAccount" in disabled else ())}
+    return tuple(name for name in ORDER if name not in off and (name in SERVE_PROFILE or name in enabled))
 
 
 def find_plugins() -> dict[str, Plugin]:

@@ -23,28 +23,39 @@ class AdmissionChain:
 
     def __init__(self, plugins: Sequence[Plugin], policy: Policy) -> None:
         self.plugins = tuple(plugins)
+        self.disabled: frozenset[str] = frozenset()  # of the plugins that are implemented elsewhere (``BUILT_IN``)
         self.policy_revision = 0
         self._policy = policy
-        self._chosen: dict[tuple[str, str], tuple[Runs, tuple[Plugin, ...]]] = {}
+        self._chosen: dict[tuple[str, str, tuple[str, ...]], tuple[Runs, tuple[Plugin, ...]]] = {}
         # By the place of a run of plugins, resource, namespace and part of the object: policy revision, the part, what the plugins made
         # of it, and whether nobody else is asked.
         self._templates: dict[tuple[int, str, str, int], tuple[int, Any, Any, bool]] = {}
-        self._of_namespace: set[tuple[int, str]] = set()  # runs that look at nothing but the namespace, by place and resource
+        self._idle: dict[str, tuple[int, tuple[str, ...]]] = {}  # by namespace, with the policy revision
+        # The resources of which a cacheable plugin reads more than the namespace; "" stands for all.
+        readers = (plugin for plugin in plugins if plugin.of_template and not plugin.of_namespace)
+        self._read = {resource for plugin in readers for resource in plugin.resources or ("",)}
 
-    def _choose(self, operation: str, resource: str) -> tuple[Runs, tuple[Plugin, ...]]:
-        """The plugins of an operation: the mutating ones in runs of those asked once per template and others, and the validating ones."""
-        key = (operation, resource)
+    def _idle_in(self, namespace: str) -> tuple[str, ...]:
+        """The plugins that have nothing to do in a namespace, and so do not keep its templates from being cached."""
+        entry = self._idle.get(namespace)
+        if entry is None or entry[0] != self.policy_revision:
+            names = tuple(each.name for each in self.plugins if each.applies is not None and not each.applies(self._policy, namespace))
+            make_room(self._idle, TEMPLATES_MAX)
+            entry = self._idle[namespace] = (self.policy_revision, names)
+        return entry[1]
+
+    def _choose(self, operation: str, resource: str, namespace: str | None) -> tuple[Runs, tuple[Plugin, ...]]:
+        """The plugins of an operation in a namespace (None: in any): runs of cacheable and other mutating ones, and validating ones."""
+        idle = () if namespace is None else self._idle_in(namespace)
+        key = (operation, resource, idle)
         chosen = self._chosen.get(key)
         if chosen is None:
             fit = [plugin for plugin in self.plugins if operation in plugin.operations and resource in (plugin.resources or (resource,))]
+            fit = [plugin for plugin in fit if plugin.name not in idle]
             mutating = [plugin for plugin in fit if plugin.mutate is not None]
             runs = groupby(mutating, lambda plugin: operation == CREATE and plugin.of_template)
             chosen = (tuple((once, tuple(plugins)) for once, plugins in runs), tuple(_validating(fit, operation, resource)))
             self._chosen[key] = chosen
-            if operation == CREATE:
-                self._of_namespace |= {
-                    (place, resource) for place, (_, plugins) in enumerate(chosen[0]) if all(plugin.of_namespace for plugin in plugins)
-                }
         return chosen
 
     def known(self, resource: str, namespace: str, obj: Object) -> Object | None:
@@ -52,19 +63,19 @@ class AdmissionChain:
 
         None: ask ``mutate`` and ``validate``. O(1).
         """
-        part = self._part(0, resource, obj)
+        part = self._part(resource, obj)
         entry = self._templates.get((0, resource, namespace, id(part)))
         if entry is None or entry[0] != self.policy_revision or not entry[3]:
             return None
         return _with_part(obj, part, entry[2])
 
-    def is_silent(self, operation: str, resource: str) -> bool:
+    def is_silent(self, operation: str, resource: str, namespace: str | None = None) -> bool:
         """Whether no plugin has anything to say about an operation on a resource."""
-        return self._choose(operation, resource) == ((), ())
+        return self._choose(operation, resource, namespace) == ((), ())
 
     def mutate(self, attributes: Attributes) -> Object:
         """The object after all mutating plugins; raises the ApiError of the first that refuses."""
-        for place, (once, plugins) in enumerate(self._choose(attributes.operation, attributes.resource.name)[0]):
+        for place, (once, plugins) in enumerate(self._choose(attributes.operation, attributes.resource.name, attributes.namespace)[0]):
             if once:
                 attributes.obj = self._with_template(plugins, attributes, place)
                 continue
@@ -76,7 +87,7 @@ class AdmissionChain:
 
     def validate(self, attributes: Attributes) -> None:
         """Ask all validating plugins; raises the ApiError of the first that refuses."""
-        for plugin in self._choose(attributes.operation, attributes.resource.name)[1]:
+        for plugin in self._choose(attributes.operation, attributes.resource.name, attributes.namespace)[1]:
             assert plugin.validate is not None
             plugin.validate(attributes, self._policy)
 
@@ -90,7 +101,7 @@ class AdmissionChain:
     def _with_template(self, plugins: tuple[Plugin, ...], attributes: Attributes, place: int) -> Object:
         obj: Object = attributes.obj
         name = attributes.resource.name
-        part = self._part(place, name, obj)
+        part = self._part(name, obj)
         key = (place, name, attributes.namespace, id(part))
         entry = self._templates.get(key)
         if entry is not None and entry[0] == self.policy_revision:
@@ -101,16 +112,16 @@ class AdmissionChain:
             assert plugin.mutate is not None
             attributes.obj = plugin.mutate(attributes, self._policy)
         admitted = None if part is None else attributes.obj["spec"]
-        runs, validating = self._choose(CREATE, name)
+        runs, validating = self._choose(CREATE, name, attributes.namespace)
         if key not in self._templates:
             make_room(self._templates, TEMPLATES_MAX)
         # An entry keeps the part alive, so that its id is not used again.
         self._templates[key] = (self.policy_revision, part, admitted, len(runs) == 1 and not validating)
         return _with_part(obj, part, admitted)
 
-    def _part(self, place: int, resource: str, obj: Object) -> Any:
+    def _part(self, resource: str, obj: Object) -> Any:
         """What plugins are asked about once: nothing of the object, or its spec, of a Pod without the fields of its own."""
-        if (place, resource) in self._of_namespace:
+        if resource not in self._read and "" not in self._read:
             return None
         return shared_part(obj["spec"]) if resource == "pods" else obj.get("spec")
 

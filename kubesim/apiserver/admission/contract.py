@@ -52,10 +52,6 @@ Mutate = Callable[[Attributes, Policy], Object]
 Validate = Callable[[Attributes, Policy], None]
 
 
-def _everywhere(attributes: Attributes) -> bool:
-    return True
-
-
 @dataclass(frozen=True, slots=True)
 class Plugin:
     """One admission plugin; ``resources`` is empty for all. ``operations`` is a subset of CREATE, UPDATE, DELETE."""
@@ -69,6 +65,8 @@ class Plugin:
     of_namespace: bool = False
     validates: tuple[tuple[str, str], ...] = ()  # (operation, resource) that ``validate`` looks at, when not all of the above
     subresources: tuple[str, ...] = ()  # whose changes ``validate`` looks at, too
+    # Whether the policy objects give it anything to do in a namespace ("" for cluster-scoped objects). None: always.
+    applies: Callable[[Policy, str], bool] | None = None
 
 
 def refuse(attributes: Attributes, why: str) -> ApiError:

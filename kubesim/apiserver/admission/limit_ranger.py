@@ -7,12 +7,14 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from kubesim.api import quantity
+from kubesim.api.memo import IdentityMemo
 from kubesim.api.resources import CPU, MEMORY, container_requests
 from kubesim.apiserver.admission.contract import CREATE, UPDATE, Attributes, Plugin, Policy, refuse
 from kubesim.types import Object
 
 ANNOTATION = "kubernetes.io/limit-ranger"
 CLAIMS, RESIZE = "persistentvolumeclaims", "resize"
+CACHED_MAX = 128
 Amounts = Mapping[str, str]
 
 
@@ -23,18 +25,28 @@ def _limits(attributes: Attributes, policy: Policy) -> Iterator[list[Object]]:
 
 def mutate(attributes: Attributes, policy: Policy) -> Object:
     """Add default requests and limits to the containers of a new Pod."""
-    obj: Object = attributes.obj
-    for limits in _limits(attributes, policy):
-        defaults = [limit for limit in limits if limit.get("type") == "Container"]
-        requests = {name: amount for limit in defaults for name, amount in (limit.get("defaultRequest") or {}).items()}
-        maxima = {name: amount for limit in defaults for name, amount in (limit.get("default") or {}).items()}
-        if requests or maxima:
-            obj = _with_defaults(obj, requests, maxima)
-    return obj
+    pod: Object = attributes.obj
+    for range_ in policy.peek_all("limitranges", attributes.namespace):
+        spec, note = _defaulter(range_)(pod["spec"])
+        if note:
+            annotations = {**(pod["metadata"].get("annotations") or {}), ANNOTATION: f"LimitRanger plugin set: {note}"}
+            pod = {**pod, "metadata": {**pod["metadata"], "annotations": annotations}, "spec": spec}
+    return pod
 
 
-def _with_defaults(pod: Object, requests: Amounts, limits: Amounts) -> Object:
-    spec, notes = dict(pod["spec"]), []
+def _make_defaulter(range_: Object) -> IdentityMemo[tuple[Object, str]]:
+    """The defaults of a LimitRange as a cached function, so that the Pods of a template go on sharing one spec."""
+    defaults = [limit for limit in range_["spec"].get("limits") or () if limit.get("type") == "Container"]
+    requests = {name: amount for limit in defaults for name, amount in (limit.get("defaultRequest") or {}).items()}
+    limits = {name: amount for limit in defaults for name, amount in (limit.get("default") or {}).items()}
+    return IdentityMemo(lambda spec: _with_defaults(spec, requests, limits), CACHED_MAX)
+
+
+_defaulter = IdentityMemo(_make_defaulter, CACHED_MAX)
+
+
+def _with_defaults(given: Object, requests: Amounts, limits: Amounts) -> tuple[Object, str]:
+    spec, notes = dict(given), []
     for field, label in (("containers", "container"), ("initContainers", "init container")):
         containers = []
         for container in spec.get(field) or ():
@@ -47,10 +59,7 @@ def _with_defaults(pod: Object, requests: Amounts, limits: Amounts) -> Object:
             containers.append({**container, "resources": resources})
         if containers:
             spec[field] = containers
-    if not notes:
-        return pod
-    annotations = {**(pod["metadata"].get("annotations") or {}), ANNOTATION: f"LimitRanger plugin set: {'; '.join(notes)}"}
-    return {**pod, "metadata": {**pod["metadata"], "annotations": annotations}, "spec": spec}
+    return spec, "; ".join(notes)
 
 
 def validate(attributes: Attributes, policy: Policy) -> None:
@@ -141,4 +150,8 @@ def _mutate_pods(attributes: Attributes, policy: Policy) -> Any:
     return mutate(attributes, policy) if attributes.resource.name == "pods" and attributes.operation == CREATE else attributes.obj
 
 
-PLUGIN = Plugin("LimitRanger", (CREATE, UPDATE), ("pods", CLAIMS), mutate=_mutate_pods, validate=validate, subresources=(RESIZE,))
+def _applies(policy: Policy, namespace: str) -> bool:
+    return any(policy.peek_all("limitranges", namespace))
+
+
+PLUGIN = Plugin("LimitRanger", (CREATE, UPDATE), ("pods", CLAIMS), _mutate_pods, validate, subresources=(RESIZE,), applies=_applies)

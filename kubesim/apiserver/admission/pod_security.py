@@ -97,4 +97,8 @@ def _warn_of_existing(attributes: Attributes, policy: Policy) -> None:
         request.warn(line)
 
 
-PLUGIN = Plugin("PodSecurity", (CREATE, UPDATE), ("namespaces", "pods", *TEMPLATES), validate=validate)
+def _applies(policy: Policy, name: str) -> bool:
+    return not name or any(level_of(policy.peek("namespaces", "", name), mode)[0] != PRIVILEGED for mode in ("enforce", "warn"))
+
+
+PLUGIN = Plugin("PodSecurity", (CREATE, UPDATE), ("namespaces", "pods", *TEMPLATES), validate=validate, applies=_applies)

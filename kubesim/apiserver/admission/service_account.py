@@ -1,12 +1,15 @@
 """ServiceAccount: a Pod runs as the namespace's ``default`` account unless it names another, which must exist.
 
 Upstream: plugin/pkg/admission/serviceaccount/admission.go. The ``default`` account itself is not required to exist, as there may be no
-controller that makes it, and no token volume is mounted (see the deviations in ARCHITECTURE.md).
+controller that makes it, and no token volume is mounted (see docs/reference/deviations.md).
 """
+
+from collections.abc import Iterator
 
 from kubesim.apiserver.admission.contract import CREATE, Attributes, Plugin, Policy, refuse
 from kubesim.types import Object
 
+ENFORCE = "kubernetes.io/enforce-mountable-secrets"
 DEFAULT_NAME = "default"
 
 
@@ -21,6 +24,9 @@ def mutate(attributes: Attributes, policy: Policy) -> Object:
     if account is None and name != DEFAULT_NAME:
         where = f"error looking up service account {attributes.namespace}/{name}"
         raise refuse(attributes, f'{where}: serviceaccount "{name}" not found')
+    if account is not None and (account["metadata"].get("annotations") or {}).get(ENFORCE) == "true":
+        for why in _not_allowed(spec, account):
+            raise refuse(attributes, why)
     changes: Object = {}
     if spec.get("serviceAccountName") != name:
         changes["serviceAccountName"] = name
@@ -29,6 +35,27 @@ def mutate(attributes: Attributes, policy: Policy) -> Object:
     if account is not None and account.get("imagePullSecrets") and not spec.get("imagePullSecrets"):
         changes["imagePullSecrets"] = account["imagePullSecrets"]
     return {**pod, "spec": {**spec, **changes}} if changes else pod
+
+
+def _not_allowed(spec: Object, account: Object) -> Iterator[str]:
+    secrets = {reference.get("name") for reference in account.get("secrets") or ()}
+    pulls = {reference.get("name") for reference in account.get("imagePullSecrets") or ()}
+    tail = f"is not allowed because service account {account['metadata']['name']} does not reference that"
+    for volume in spec.get("volumes") or ():
+        name = (volume.get("secret") or {}).get("secretName")
+        if name and name not in secrets:
+            yield f'volume with secret.secretName="{name}" {tail} secret'
+    for label, field in (("init container", "initContainers"), ("container", "containers")):
+        for container in spec.get(field) or ():
+            for variable in container.get("env") or ():
+                name = ((variable.get("valueFrom") or {}).get("secretKeyRef") or {}).get("name")
+                if name and name not in secrets:
+                    where = f"{label} {container['name']} with envVar {variable['name']} referencing"
+                    yield f'{where} secret.secretName="{name}" {tail} secret'
+    for index, reference in enumerate(spec.get("imagePullSecrets") or ()):
+        name = reference.get("name")
+        if name not in pulls:
+            yield f'imagePullSecrets[{index}].name="{name}" {tail} imagePullSecret'
 
 
 PLUGIN = Plugin("ServiceAccount", (CREATE,), ("pods",), mutate=mutate, of_template=True)

@@ -1,0 +1,26 @@
+"""PodNodeSelector: a namespace's annotation adds to the node selector of its Pods. Upstream: plugin/pkg/admission/podnodeselector."""
+
+from kubesim.api.documents import value_at
+from kubesim.apiserver.admission.contract import CREATE, Attributes, Plugin, Policy, refuse
+from kubesim.types import Object
+
+ANNOTATION = "scheduler.alpha.kubernetes.io/node-selector"
+
+
+def mutate(attributes: Attributes, policy: Policy) -> Object:
+    """Merge the two selectors, or refuse a Pod whose own contradicts its namespace's."""
+    pod: Object = attributes.obj
+    text = value_at(policy.peek("namespaces", "", attributes.namespace), f"metadata.annotations[{ANNOTATION}]")
+    if not text:
+        return pod
+    selector = dict(pod["spec"].get("nodeSelector") or {})
+    for term in text.split(","):
+        key, equals, value = map(str.strip, term.partition("="))
+        if not equals:
+            raise refuse(attributes, f"invalid selector: [{term}]")
+        if selector.setdefault(key, value) != value:
+            raise refuse(attributes, "pod node label selector conflicts with its namespace node label selector")
+    return {**pod, "spec": {**pod["spec"], "nodeSelector": selector}}
+
+
+PLUGIN = Plugin("PodNodeSelector", (CREATE,), ("pods",), mutate=mutate, of_template=True)

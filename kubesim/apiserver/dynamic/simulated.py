@@ -1,0 +1,49 @@
+"""Webhooks behind simulated Pods. Such a Pod runs no code and cannot answer, so its webhook is skipped with one warning."""
+
+from collections.abc import Callable, Iterator
+
+from kubesim.api.documents import value_at
+from kubesim.api.problems import Problem
+from kubesim.apiserver.admission.contract import Policy
+from kubesim.types import Object
+
+ADDRESS = "kubesim.dev/address"
+WORKLOADS = ("deployments.apps", "statefulsets.apps", "daemonsets.apps")
+WARNING = (
+    "its webhooks are skipped, because simulated Pods cannot answer; to have them called, use cluster.webhooks.register() or, "
+    f"with `kubesim serve`, annotate the Service with {ADDRESS}=HOST:PORT"
+)
+
+
+class SimulatedWebhooks:
+    """Decides which webhooks to skip. None is until a listener is added, which a cluster does if its Pods are simulated."""
+
+    def __init__(self) -> None:
+        self.listeners: list[Callable[[Problem], object]] = []
+        self._reported: set[tuple[str, str]] = set()
+
+    def skips(self, cluster: Policy, service: tuple[str, str, int] | None) -> bool:
+        """Whether only simulated Pods stand, or are about to stand, behind a Service (namespace, name, port)."""
+        if service is None or not self.listeners:
+            return False
+        namespace, name, _ = service
+        found = cluster.peek("services", namespace, name)
+        if found is None or ADDRESS in (found["metadata"].get("annotations") or ()) or found["spec"].get("type") == "ExternalName":
+            return False
+        selector = (found["spec"].get("selector") or {}).items()
+        if not selector or not any(selector <= labels.items() for labels in _pod_labels(cluster, namespace)):
+            return False
+        if (namespace, name) not in self._reported:
+            self._reported.add((namespace, name))
+            for listener in self.listeners:
+                listener(Problem(f"Service {namespace}/{name}", WARNING))
+        return True
+
+
+def _pod_labels(cluster: Policy, namespace: str) -> Iterator[Object]:
+    for resource in WORKLOADS:
+        for workload in cluster.peek_all(resource, namespace):
+            if workload["spec"].get("replicas", 1):
+                yield value_at(workload, "spec.template.metadata.labels") or {}
+    for pod in cluster.peek_all("pods", namespace):
+        yield pod["metadata"].get("labels") or {}
