@@ -1,4 +1,4 @@
-"""``kubesim bench scheduling``: workloads of the scheduler alone, each in a process of its own, as a table or as JSON."""
+"""``kubesim bench scheduling``: scheduler_perf workloads, each in a process of its own, as a table or as JSON."""
 
 import gc
 import json
@@ -6,6 +6,7 @@ import resource
 import subprocess
 import sys
 import time
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
 
@@ -14,7 +15,8 @@ import click
 from kubesim.cli.errors import BadInput
 
 BYTES_PER_UNIT = 1024  # of getrusage's ru_maxrss on Linux
-HEAD = ("workload", "nodes", "Pods", "Pods/s", "µs/Pod", "at least", "kube-scheduler", "times", "p50", "p99", "memory", "digest")
+SCALE_MAX = 1000
+HEAD = ("workload", "nodes", "Pods", "Pods/s", "µs/Pod", "with the API", "p50", "p99", "memory", "digest")
 Row = dict[str, Any]
 
 
@@ -31,82 +33,86 @@ def bench() -> None:
 @bench.command()
 @click.argument("workload", default="")
 @click.option("--file", "path", metavar="FILE", help="A workload file, in scheduler_perf's format.  [default: kubesim's own]")
+@click.option("--labels", default="", metavar="A,-B", help="Only workloads with label A and without label B.")
 @click.option("--scale", type=float, default=1.0, show_default=True, metavar="X", help="Multiply every count of nodes and Pods.")
 @click.option("--batch", type=int, default=256, show_default=True, metavar="N", help="Pods popped at a time; 1 decides one by one.")
 @click.option("--seed", type=int, default=0, show_default=True, metavar="S", help="Seed of the draws among equal nodes.")
 @click.option("--cpu", "is_cpu", is_flag=True, help="Measure the process's CPU time, not wall time: for a busy machine.")
 @click.option("--list", "only_list", is_flag=True, help="Print the names of the workloads.")
 @click.option("--json", "as_json", is_flag=True, help="Print the figures as JSON.")
-def scheduling(workload: str, path: str | None, scale: float, batch: int, seed: int, is_cpu: bool, only_list: bool, as_json: bool) -> None:
-    """Run workloads of the scheduler: Pods per second, latencies, memory, and a digest of the placements.
+def scheduling(workload: str, path: str | None, labels: str, only_list: bool, as_json: bool, **settings: Any) -> None:
+    """Run scheduler_perf workloads: Pods per second, latencies, memory, and a digest of the placements.
 
     WORKLOAD is the name of a test case ("TopologySpreading") or of one of its sizes ("SchedulingBasic/500Nodes"); without one, all that
-    are labelled "performance" run. A cycle is: pop, filter all nodes, score all feasible nodes, choose, assume. A Pod's latency is from
-    its pop to its decision; Pods of a batch that are alike are decided together, and each has the latency of all of them.
+    are labelled "performance" run. "Pods/s" and the latencies count scheduling cycles only: filter, score, choose. "with the API" is Pods
+    per second from create to bound, as scheduler_perf measures it. The exit status is 1 if Pods stay pending unexpectedly.
 
     \b
     Examples:
       kubesim bench scheduling
       kubesim bench scheduling SchedulingBasic --json
-      kubesim bench scheduling --file my-workload.yaml --batch 1
+      kubesim bench scheduling --file misc/performance-config.yaml --labels integration-test
     """
-    from kubesim.workload.manifests import ManifestError
     from kubesim.workload.scheduling.cases import find, read_cases, shipped
 
-    if not scale > 0:
-        raise BadInput(f"--scale is {scale}; expected a number above 0")
-    if batch < 1:
-        raise BadInput(f"--batch is {batch}; expected 1 or more")
+    if not 0 < settings["scale"] <= SCALE_MAX:
+        raise BadInput(f"--scale is {settings['scale']}; expected a number above 0, at most {SCALE_MAX}")
+    if settings["batch"] < 1:
+        raise BadInput(f"--batch is {settings['batch']}; expected 1 or more")
     try:
         cases = [case for each in ([Path(path)] if path is not None else shipped()) for case in read_cases(each)]
-    except ManifestError as error:
+    except ValueError as error:
         raise BadInput(str(error)) from error
     names = [f"{case.name}/{size.name}" for case in cases for size in case.workloads]
+    if not names or len(set(names)) < len(names):
+        raise BadInput(f"{path}: expected at least one workload, and a different name for each")
     if only_list:
-        click.echo("\n".join(names))
+        click.echo(json.dumps(names, indent=2) if as_json else "\n".join(names))
         return
-    chosen = list(find(cases, workload))
+    chosen = list(find(cases, workload, labels.replace(",", " ").split()))
     if not chosen:
-        known = ", ".join(names)
-        raise BadInput(f'there is no workload "{workload}"; expected one of {known}' if workload else "no workload is labelled performance")
-    if len(chosen) == 1:
-        rows = [_measure(*chosen[0], scale, batch, seed, is_cpu)]
-    else:
-        options = [
-            "--scale",
-            str(scale),
-            "--batch",
-            str(batch),
-            "--seed",
-            str(seed),
-            *(["--cpu"] if is_cpu else []),
-            *(["--file", path] if path is not None else []),
-        ]
-        rows = [_in_process(f"{case.name}/{size.name}", options) for case, size in chosen]
+        wanted = f'"{workload}"' + (f" with the labels {labels}" if labels else "")
+        raise BadInput(f"there is no workload {wanted}; expected one of {', '.join(names)}")
+    with click.progressbar(chosen, label="workloads", file=sys.stderr) if sys.stderr.isatty() else nullcontext(chosen) as each:
+        rows = [_measure(*pair, **settings) if len(chosen) == 1 else _in_process(*pair, path, **settings) for pair in each]
+    _report(rows, as_json)
+
+
+def _report(rows: list[Row], as_json: bool) -> None:
+    gates = sorted({gate for row in rows for gate in row["ignored_feature_gates"]})
+    if gates and not as_json:
+        click.echo(f"kubesim: warning: these feature gates keep their defaults: {', '.join(gates)}", err=True)
     click.echo(json.dumps(rows, indent=2) if as_json else _table(rows))
     wrong = [f"{row['workload']}: {problem}" for row in rows for problem in row["problems"]]
     if wrong:
         raise click.ClickException("\n".join(wrong))
 
 
-def _in_process(name: str, options: list[str]) -> Row:
+def _in_process(case: Any, size: Any, path: str | None, is_cpu: bool, **numbers: float) -> Row:
     """The figures of one workload from a fresh process, whose memory is its own."""
-    command = [sys.executable, "-m", "kubesim", "bench", "scheduling", name, "--json", *options]
-    done = subprocess.run(command, stdout=subprocess.PIPE, check=False)
+    name = f"{case.name}/{size.name}"
+    options = [f"--{option}={value}" for option, value in {**numbers, "file": path}.items() if value is not None] + ["--cpu"] * is_cpu
+    command = [sys.executable, "-m", "kubesim", "bench", "scheduling", "--json", *options, "--", name]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
     if not done.stdout:
-        raise click.ClickException(f"{name}: the process ended with status {done.returncode}")
+        click.echo(done.stderr or f"kubesim: {name}: the process ended with status {done.returncode}\n", err=True, nl=False)
+        raise click.exceptions.Exit(max(done.returncode, 1))
     row: Row = json.loads(done.stdout)[0]
     return row
 
 
 def _measure(case: Any, size: Any, scale: float, batch: int, seed: int, is_cpu: bool) -> Row:
     from kubesim.scheduler import SchedulerConfig
-    from kubesim.workload.scheduling import run
+    from kubesim.workload.scheduling.run import FEATURE_GATES, run
 
     gc.disable()  # a collection goes through every object of the cluster and finds nothing
     clock_ns = time.process_time_ns if is_cpu else time.perf_counter_ns
-    outcome = run(case, size, clock_ns, seed=seed, scale=scale, config=SchedulerConfig(batch_max=batch))
-    gc.enable()
+    try:
+        outcome = run(case, size, clock_ns, seed=seed, scale=scale, config=SchedulerConfig(batch_max=batch))
+    except ValueError as error:
+        raise BadInput(str(error)) from error
+    finally:
+        gc.enable()
     return {
         "workload": outcome.name,
         "nodes": outcome.node_count,
@@ -117,6 +123,7 @@ def _measure(case: Any, size: Any, scale: float, batch: int, seed: int, is_cpu: 
         "seconds": outcome.duration_ns / 1e9,
         "clock": "cpu" if is_cpu else "wall",
         "pods_per_second": outcome.pods_per_second,
+        "pods_per_second_with_api": outcome.pod_count / max(outcome.total_ns, 1) * 1e9,
         "microseconds_per_pod": outcome.duration_ns / max(outcome.pod_count, 1) / 1e3,
         "latency_microseconds": {name: latency_ns / 1e3 for name, latency_ns in outcome.percentiles().items()},
         "threshold": size.threshold,
@@ -125,12 +132,13 @@ def _measure(case: Any, size: Any, scale: float, batch: int, seed: int, is_cpu: 
         "digest": outcome.digest,
         "seed": seed,
         "scale": scale,
+        "ignored_feature_gates": [gate for gate in size.feature_gates if gate not in FEATURE_GATES],
         "problems": outcome.problems,
     }
 
 
 def _table(rows: list[Row]) -> str:
-    """A table in Markdown, which is also what README.md shows."""
+    """A table in Markdown."""
     lines = [HEAD, *(_cells(row) for row in rows)]
     widths = [max(len(line[column]) for line in lines) for column in range(len(HEAD))]
     texts = [f"| {' | '.join(map(_aligned, line, widths, range(len(HEAD))))} |" for line in lines]
@@ -138,7 +146,7 @@ def _table(rows: list[Row]) -> str:
     return "\n".join([texts[0], rule, *texts[1:]])
 
 
-LEFT = (0, 5, 6, 11)
+LEFT = (0, len(HEAD) - 1)
 
 
 def _aligned(cell: str, width: int, column: int) -> str:
@@ -146,19 +154,14 @@ def _aligned(cell: str, width: int, column: int) -> str:
 
 
 def _cells(row: Row) -> tuple[str, ...]:
-    rate, threshold, upstream, latency = row["pods_per_second"], row["threshold"], row["upstream"], row["latency_microseconds"]
-    floor = f"{threshold:,}{'' if rate >= threshold else ' (missed)'}" if threshold and row["scale"] == 1 else ""
-    real = f"{upstream['sampled']:,} sampled, {upstream['all']:,} all" if upstream else ""
-    times = f"{rate / upstream['all']:,.0f}" if upstream else ""
+    rate, latency = row["pods_per_second"], row["latency_microseconds"]
     return (
         row["workload"],
         f"{row['nodes']:,}",
         f"{row['pods']:,}",
         f"{rate:,.0f}",
         f"{row['microseconds_per_pod']:.1f}",
-        floor,
-        real,
-        times,
+        f"{row['pods_per_second_with_api']:,.0f}",
         _duration(latency.get("p50", 0)),
         _duration(latency.get("p99", 0)),
         f"{row['peak_memory_bytes'] / 1e6:,.0f} MB",

@@ -61,7 +61,7 @@ class ResourceClaimReservations(ControllerBase):
         users = status.get("reservedFor") or []
         kept = [each for each in users if not self._is_over(view, metadata["namespace"], each)]
         finalizers = metadata.get("finalizers") or []
-        if kept != users or (not kept and status.get("allocation")):
+        if kept != users or (not kept and status.get("allocation") and FINALIZER in finalizers):  # only the scheduler's allocations
             changed = {name: value for name, value in status.items() if name not in ("reservedFor", "allocation", "devices")}
             if kept:
                 changed = {**status, "reservedFor": kept}

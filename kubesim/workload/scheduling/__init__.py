@@ -1,4 +1,4 @@
-"""Workloads of the scheduler alone, modelled on scheduler_perf: files of test cases, and the run of one of them."""
+"""scheduler_perf workloads: read a file of test cases, and run one against an apiserver and a scheduler."""
 
 from kubesim.workload.scheduling.cases import Case, Workload, read_cases, shipped
 from kubesim.workload.scheduling.run import Outcome, run

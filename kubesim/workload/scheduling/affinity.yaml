@@ -11,8 +11,6 @@
   - name: 5000Nodes_10000Pods
     labels: [performance]
     params: {initNodes: 5000, initPods: 5000, measurePods: 10000}
-    threshold: 40000
-    upstream: {sampled: 816, all: 109}
 
 - name: SchedulingPodAffinity
   defaultPodTemplatePath: templates/pod-with-pod-affinity.yaml
@@ -27,8 +25,6 @@
   - name: 5000Nodes_5000Pods
     labels: [performance]
     params: {initNodes: 5000, initPods: 5000, measurePods: 5000}
-    threshold: 10000
-    upstream: {sampled: 164, all: 58}
 
 - name: SchedulingPodAntiAffinity
   defaultPodTemplatePath: templates/pod-with-pod-anti-affinity.yaml
@@ -41,8 +37,6 @@
   - name: 5000Nodes_2000Pods
     labels: [performance]
     params: {initNodes: 5000, initPods: 1000, measurePods: 2000}
-    threshold: 10000
-    upstream: {sampled: 327, all: 95}
 
 - name: SchedulingPreferredPodAffinity
   defaultPodTemplatePath: templates/pod-with-preferred-pod-affinity.yaml
@@ -55,5 +49,3 @@
   - name: 5000Nodes_5000Pods
     labels: [performance]
     params: {initNodes: 5000, initPods: 5000, measurePods: 5000}
-    threshold: 8000
-    upstream: {sampled: 178, all: 52}

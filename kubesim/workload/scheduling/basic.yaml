@@ -9,18 +9,12 @@
   - name: 500Nodes
     labels: [performance]
     params: {initNodes: 500, initPods: 500, measurePods: 10000}
-    threshold: 80000
-    upstream: {sampled: 2000, all: 1118}
   - name: 5000Nodes_10000Pods
     labels: [performance]
     params: {initNodes: 5000, initPods: 1000, measurePods: 10000}
-    threshold: 50000
-    upstream: {sampled: 962, all: 129}
   - name: 15000Nodes_10000Pods
     labels: [performance]
     params: {initNodes: 15000, initPods: 1000, measurePods: 10000}
-    threshold: 30000
-    upstream: {sampled: 642, all: 44}
   - name: 50000Nodes_10000Pods
     labels: [performance]
     params: {initNodes: 50000, initPods: 1000, measurePods: 10000}

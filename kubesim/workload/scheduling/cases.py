@@ -1,225 +1,171 @@
-"""Read workload files: a list of test cases, each with operations (``workloadTemplate``) and the sizes to run them at (``workloads``).
+"""Read a scheduler_perf file: test cases, each with operations (``workloadTemplate``) and the sizes to run them at (``workloads``)."""
 
-The format is scheduler_perf's (test/integration/scheduler_perf), where time and churn are counted in Pods. Beside upstream's
-``podTemplatePath`` and ``nodeTemplatePath`` a template may stand in the file itself (``podTemplate``, ``nodeTemplate``).
-"""
-
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from kubesim.api.documents import Document, TextError, read_documents
-from kubesim.api.kinds import KINDS
-from kubesim.api.schema import check
+from kubesim.api.documents import Document
+from kubesim.api.files import load_documents, read_text, strict
+from kubesim.api.problems import ManifestError
 from kubesim.types import Object
-from kubesim.workload.manifests import ManifestError, Problem, shown
+from kubesim.workload.scheduling.checker import Checker
+from kubesim.workload.scheduling.fields import CASE, DURATION, OPERATIONS, TEMPLATE_KINDS, WORKLOAD, Record
+from kubesim.workload.scheduling.object_template import ObjectTemplate
 
 SHIPPED = Path(__file__).parent
-SUFFIX = ".yaml"
-COUNT_MAX = 1_000_000
-
-# The fields of an operation: name -> type. A count is a number or the name of a parameter ("$initPods").
-STRATEGY = {"labelKey": str, "labelValues": list}
-OPERATIONS: Mapping[str, Mapping[str, Any]] = {
-    "createNodes": {"nodeTemplate": dict, "nodeTemplatePath": str, "labelNodePrepareStrategy": dict},
-    "createNamespaces": {"prefix": str, "labels": dict},
-    "createPods": {"podTemplate": dict, "podTemplatePath": str, "namespace": str, "collectMetrics": bool, "skipWaitToCompletion": bool},
-    "churn": {"mode": str, "number": int, "intervalPods": int, "templates": list},
-    "barrier": {},
-}
-WITH_COUNT = ("createNodes", "createNamespaces", "createPods")
-CASE_FIELDS = {"name": str, "defaultPodTemplate": dict, "defaultPodTemplatePath": str, "workloadTemplate": list, "workloads": list}
-WORKLOAD_FIELDS = {"name": str, "params": dict, "threshold": int, "upstream": dict, "expect": dict, "labels": list}
-CHURN_MODES = ("create", "recreate")
-POD, NODE = "pods", "nodes"
 
 
 @dataclass(frozen=True, slots=True)
 class Workload:
-    """One size of a case. ``expect``: how many measured Pods must be "scheduled" and "unschedulable", as parameter names or numbers."""
+    """One size of a case. Labels and feature gates include the case's.
+
+    Attributes:
+        threshold: as the file gives it; it belongs to another machine and is not enforced. The same holds for ``upstream``.
+        expect: how many measured Pods must be "scheduled" and "unschedulable"; by default all must be scheduled.
+    """
 
     name: str
-    params: Mapping[str, int]
-    threshold: int = 0  # Pods per second
-    upstream: Mapping[str, int] = field(default_factory=dict)  # kube-scheduler's Pods per second: "sampled", "all"
+    params: Mapping[str, Any]
+    threshold: Any = 0
+    upstream: Mapping[str, int] = field(default_factory=dict)
     expect: Mapping[str, int] = field(default_factory=dict)
     labels: tuple[str, ...] = ()
+    feature_gates: Mapping[str, bool] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
 class Case:
-    """A test case: its operations, templates resolved."""
+    """A test case. Each template field of an operation holds an ``ObjectTemplate``, under its name without "Path"."""
 
     name: str
     operations: tuple[Object, ...]
     workloads: tuple[Workload, ...]
+    scheduler_config_path: Path | None = None
 
 
 def shipped() -> list[Path]:
     """The workload files that come with kubesim, by name."""
-    return sorted(SHIPPED.glob(f"*{SUFFIX}"))
+    return sorted(SHIPPED.glob("*.yaml"))
 
 
 def read_cases(path: Path) -> list[Case]:
     """The cases of a file. Raises ManifestError with every problem: file, line, field, value, expectation."""
-    try:
-        documents = list(read_documents(path.read_text(encoding="utf-8")))
-    except TextError as error:
-        raise ManifestError([Problem(str(path), str(error), error.document, "", error.line, error.column)]) from None
-    except (OSError, UnicodeDecodeError) as error:
-        reason = error.strerror if isinstance(error, OSError) else "it is not UTF-8"
-        raise ManifestError([Problem(str(path), f"cannot be read: {reason}; expected a workload file")]) from None
-    cases: list[Case] = []
-    for document in documents:
-        cases += _Reader(path, document).cases()
-    return cases
+    return [case for document in load_documents(path) for case in _Reader(path, strict(document, str(path))).cases()]
 
 
-class _Reader:
-    """One document of a file, and the problems found in it."""
+def find(cases: list[Case], pattern: str, labels: Collection[str] = ()) -> Iterator[tuple[Case, Workload]]:
+    """The workloads named "Case" or "Case/Workload" that have all ``labels``; "-label" excludes one.
+
+    Without a name and labels: those labelled "performance", or all if none is.
+    """
+    pairs = [(case, workload) for case in cases for workload in case.workloads]
+    if not pattern and not labels and any("performance" in workload.labels for _, workload in pairs):
+        labels = ("performance",)
+    for case, workload in pairs:
+        has_labels = all((label.lstrip("+-") in workload.labels) != label.startswith("-") for label in labels)
+        if has_labels and pattern in ("", case.name, f"{case.name}/{workload.name}"):
+            yield case, workload
+
+
+def is_parameter(value: Any) -> bool:
+    """Whether a value of ``templateParams`` names a parameter of the workload."""
+    return isinstance(value, str) and value.startswith("$")
+
+
+class _Reader(Checker):
+    """One document of a file."""
 
     def __init__(self, path: Path, document: Document) -> None:
+        super().__init__(str(path), document)
         self._path = path
-        self._document = document
-        self._problems: list[Problem] = []
 
     def cases(self) -> list[Case]:
-        """Every case; raises ManifestError when anything is wrong."""
-        value = self._document.value
-        entries = value if isinstance(value, list) else []
-        if value is not None and not isinstance(value, list):
-            self._complain("", f"Invalid value: {shown(value)}: expected a list of test cases")
+        entries = self._document.value
+        if not isinstance(entries, list):
+            self.invalid("", entries, "a list of test cases")
+            entries = []
         found = [self._case(f"[{index}]", entry) for index, entry in enumerate(entries)]
-        if self._problems:
-            raise ManifestError(self._problems)
+        if self.problems:
+            raise ManifestError(list(dict.fromkeys(self.problems)))
         return [case for case in found if case is not None]
 
-    def _complain(self, at: str, message: str) -> None:
-        text = f"{at}: {message}" if at else message
-        self._problems.append(Problem(str(self._path), text, self._document.number, "", self._document.line_of(at)))
-
-    def _is_fine(self, at: str, value: Any, fields: Mapping[str, Any], required: tuple[str, ...]) -> bool:
-        """Whether a value is a mapping of these fields, each of its type."""
-        before = len(self._problems)
-        if not isinstance(value, dict):
-            self._complain(at, f"Invalid value: {shown(value)}: expected a mapping of {', '.join(fields)}")
-            return False
-        for name in required:
-            if name not in value:
-                self._complain(f"{at}.{name}", "missing")
-        for name, found in value.items():
-            kind = fields.get(name)
-            if kind is None:
-                self._complain(f"{at}.{name}", f"unknown field; expected one of {', '.join(fields)}")
-            elif not isinstance(found, kind) or (kind is int and isinstance(found, bool)):
-                self._complain(f"{at}.{name}", f"Invalid value: {shown(found)}: expected {NAMES_OF_TYPES[kind]}")
-        return len(self._problems) == before
-
-    def _case(self, at: str, entry: Any) -> Case | None:
-        if not self._is_fine(at, entry, CASE_FIELDS, ("name", "workloadTemplate", "workloads")):
+    def _case(self, at: str, value: Any) -> Case | None:
+        entry = self.record(at, value, CASE)
+        if entry is None:
             return None
-        default = self._template(at, entry, "defaultPodTemplate", POD)
-        workloads = [self._workload(f"{at}.workloads[{i}]", each) for i, each in enumerate(entry["workloads"])]
-        params = [workload.params for workload in workloads if workload is not None]
-        template = enumerate(entry["workloadTemplate"])
-        operations = [self._operation(f"{at}.workloadTemplate[{index}]", each, default, params) for index, each in template]
-        kept = tuple(workload for workload in workloads if workload is not None)
-        return Case(entry["name"], tuple(operation for operation in operations if operation is not None), kept)
+        default = self._template(at, entry, "defaultPodTemplate", "Pod")
+        places = [(f"{at}.workloads[{index}]", each) for index, each in enumerate(entry["workloads"])]
+        workloads = {place: _workload(found, entry) for place, each in places if (found := self.record(place, each, WORKLOAD))}
+        steps = enumerate(entry["workloadTemplate"])
+        operations = [self._operation(f"{at}.workloadTemplate[{index}]", each, default, workloads) for index, each in steps]
+        config = self._beside(entry["schedulerConfigPath"]) if entry.get("schedulerConfigPath") else None
+        return Case(entry["name"], tuple(filter(None, operations)), tuple(workloads.values()), config)
 
-    def _workload(self, at: str, entry: Any) -> Workload | None:
-        if not self._is_fine(at, entry, WORKLOAD_FIELDS, ("name", "params")):
-            return None
-        for name in ("params", "upstream", "expect"):
-            self._is_fine(f"{at}.{name}", entry.get(name, {}), dict.fromkeys(entry.get(name, {}), int), ())
-        for name, count in entry["params"].items():
-            if isinstance(count, int) and not 0 <= count <= COUNT_MAX:
-                self._complain(f"{at}.params.{name}", f"Invalid value: {count}: expected 0 to {COUNT_MAX}")
-        more = {name: entry[name] for name in ("threshold", "upstream", "expect") if name in entry}
-        return Workload(entry["name"], entry["params"], labels=tuple(entry.get("labels", ())), **more)
-
-    def _operation(self, at: str, entry: Any, default: Object | None, params: list[Mapping[str, int]]) -> Object | None:
-        code = entry.get("opcode") if isinstance(entry, dict) else None
+    def _operation(self, at: str, value: Any, default: ObjectTemplate | None, workloads: Mapping[str, Workload]) -> Object | None:
+        code = next((item for key, item in value.items() if key.lower() == "opcode"), None) if isinstance(value, dict) else None
         if not isinstance(code, str) or code not in OPERATIONS:
-            self._complain(f"{at}.opcode", f"Invalid value: {shown(code)}: expected one of {', '.join(OPERATIONS)}")
+            self.invalid(f"{at}.opcode", code, f"one of {', '.join(OPERATIONS)}")
             return None
-        fields = {"opcode": str, **OPERATIONS[code], **({"count": int, "countParam": str} if code in WITH_COUNT else {})}
-        required = ("mode", "templates") if code == "churn" else ()
-        if not self._is_fine(at, entry, fields, required):
+        fields, required = OPERATIONS[code]
+        scalars = {f"{name}Param": kind for name, kind in fields.items() if kind in (int, bool, DURATION)}
+        entry = self.record(at, value, Record({"opcode": str, **fields, **dict.fromkeys(scalars, str)}, required))
+        if entry is None:
             return None
-        found = dict(entry)
-        if code in WITH_COUNT:
-            self._check_count(at, entry, params)
+        used = [(name, entry[name], kind) for name, kind in scalars.items() if name in entry]
+        used += [(f"templateParams.{name}", item, object) for name, item in entry.get("templateParams", {}).items() if is_parameter(item)]
+        for name, parameter, kind in used:
+            self._check_parameter(f"{at}.{name}", parameter, kind, workloads)
+        self._read_templates(at, entry)
         if code == "createPods":
-            found["podTemplate"] = self._template(at, entry, "podTemplate", POD) or default
-            if found["podTemplate"] is None:
-                self._complain(f"{at}.podTemplate", "missing; expected a Pod here or as defaultPodTemplate of the case")
-        elif code == "createNodes":
-            found["nodeTemplate"] = self._template(at, entry, "nodeTemplate", NODE) or {}
-            strategy = entry.get("labelNodePrepareStrategy")
-            if strategy is not None:
-                self._is_fine(f"{at}.labelNodePrepareStrategy", strategy, STRATEGY, ("labelKey", "labelValues"))
-        elif code == "churn":
-            self._check_churn(at, entry)
-        return found
+            entry.setdefault("podTemplate", default)
+        elif code == "createPodSets":
+            inner = {**entry["createPodsOp"], "opcode": "createPods"}
+            entry["createPodsOp"] = self._operation(f"{at}.createPodsOp", inner, default, workloads)
+        return entry
 
-    def _check_count(self, at: str, entry: Object, params: list[Mapping[str, int]]) -> None:
-        if ("count" in entry) == ("countParam" in entry):
-            self._complain(at, "expected one of count and countParam")
-        name = entry.get("countParam", "$").removeprefix("$")
-        if name and not all(name in known for known in params):
-            self._complain(f"{at}.countParam", f"Invalid value: {shown(entry['countParam'])}: expected a parameter of every workload")
-
-    def _check_churn(self, at: str, entry: Object) -> None:
-        if entry["mode"] not in CHURN_MODES:
-            self._complain(f"{at}.mode", f"Invalid value: {shown(entry['mode'])}: expected one of {', '.join(CHURN_MODES)}")
-        for name in ("number", "intervalPods"):
-            if entry.get(name, 1) < 1:
-                self._complain(f"{at}.{name}", f"Invalid value: {entry[name]}: expected 1 or more")
-        for index, template in enumerate(entry["templates"]):
-            kind = template.get("kind") if isinstance(template, dict) else None
-            if kind not in ("Node", "Pod"):
-                self._complain(f"{at}.templates[{index}].kind", f"Invalid value: {shown(kind)}: expected Node or Pod")
+    def _check_parameter(self, at: str, parameter: str, kind: Any, workloads: Mapping[str, Workload]) -> None:
+        name = parameter.removeprefix("$")
+        for place, workload in workloads.items():
+            if name in workload.params:
+                self.value(f"{place}.params.{name}", workload.params[name], kind)
             else:
-                self._check_object(f"{at}.templates[{index}]", template, POD if kind == "Pod" else NODE)
+                self.invalid(at, parameter, f'a parameter of every workload; "{workload.name}" lacks it')
 
-    def _template(self, at: str, entry: Object, name: str, resource: str) -> Object | None:
-        """A template of the file itself, or of a file beside it; None when there is none or it is wrong."""
-        path = entry.get(f"{name}Path")
-        template = entry.get(name)
-        if path is not None:
-            at, name = f"{at}.{name}Path", ""
-            try:
-                documents = [d.value for d in read_documents((self._path.parent / path).read_text(encoding="utf-8"))]
-                template = documents[0] if documents else None
-            except (OSError, UnicodeDecodeError, TextError) as error:
-                reason = error.strerror if isinstance(error, OSError) else str(error)
-                self._complain(at, f"Invalid value: {shown(path)}: {reason}")
-                return None
-        elif template is None:
+    def _read_templates(self, at: str, entry: Object) -> None:
+        entry |= {name: found for name, kind in TEMPLATE_KINDS.items() if (found := self._template(at, entry, name, kind))}
+        if ("persistentVolumeTemplatePath" in entry) != ("persistentVolumeClaimTemplatePath" in entry):
+            self.complain(at, "expected both persistentVolumeTemplatePath and persistentVolumeClaimTemplatePath, or neither")
+        if entry["opcode"] == "churn":
+            given = [(f"{at}.{name}[{i}]", each) for name in ("templatePaths", "templates") for i, each in enumerate(entry.get(name, ()))]
+            entry["templates"] = [self._load(place, each, "") for place, each in given]
+            if not given:
+                self.complain(f"{at}.templatePaths", "missing")
+
+    def _template(self, at: str, entry: Object, name: str, kind: str) -> ObjectTemplate | None:
+        key = f"{name}Path" if f"{name}Path" in entry else name
+        return self._load(f"{at}.{key}", entry[key], kind) if key in entry else None
+
+    def _load(self, at: str, given: str | Object, kind: str) -> ObjectTemplate | None:
+        try:
+            if isinstance(given, str):
+                return ObjectTemplate(given, read_text(self._beside(given)), kind)
+            return ObjectTemplate("inline template", given, kind)
+        except ManifestError as error:
+            self.complain(at, str(error))
             return None
-        return self._check_object(f"{at}.{name}".rstrip("."), template, resource)
 
-    def _check_object(self, at: str, template: Any, resource: str) -> Object | None:
-        if not isinstance(template, dict):
-            self._complain(at, f"Invalid value: {shown(template)}: expected a mapping")
-            return None
-        kind = KINDS.get(resource)
-        assert kind is not None
-        problems = check(template, kind.schema)
-        for problem in problems:
-            self._complain(at, str(problem))
-        if resource == POD and not (template.get("spec") or {}).get("containers"):
-            self._complain(at, "spec.containers: missing; expected at least one container")
-        return template if not problems else None
+    def _beside(self, name: str) -> Path:
+        """Paths start at the file's folder; in upstream's older layout (config/performance-config.yaml), at the folder above."""
+        folder = self._path.parent
+        return next((path for path in (folder / name, folder / ".." / name) if path.is_file()), folder / name)
 
 
-NAMES_OF_TYPES = {str: "a text", int: "a whole number", bool: "true or false", list: "a list", dict: "a mapping"}
-
-
-def find(cases: list[Case], pattern: str) -> Iterator[tuple[Case, Workload]]:
-    """The workloads that a name means: "Case" (all of it), "Case/Workload", or "" for those labelled "performance"."""
-    for case in cases:
-        for workload in case.workloads:
-            if pattern in (case.name, f"{case.name}/{workload.name}") or (not pattern and "performance" in workload.labels):
-                yield case, workload
+def _workload(entry: Object, case: Object) -> Workload:
+    return Workload(
+        entry["name"],
+        entry.get("params", {}),
+        labels=(*case.get("labels", ()), *entry.get("labels", ())),
+        feature_gates=case.get("featureGates", {}) | entry.get("featureGates", {}),
+        **{name: entry[name] for name in ("threshold", "upstream", "expect") if name in entry},
+    )

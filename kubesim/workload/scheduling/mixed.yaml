@@ -16,5 +16,3 @@
   - name: 5000Nodes_5000Pods
     labels: [performance]
     params: {initNodes: 5000, initPods: 2000, measurePods: 5000}
-    threshold: 15000
-    upstream: {sampled: 440, all: 108}

@@ -8,5 +8,3 @@
   - name: 5000Nodes
     labels: [performance]
     params: {initNodes: 5000, initPods: 20000, measurePods: 5000}
-    threshold: 2000
-    upstream: {sampled: 86, all: 86}

@@ -1,284 +1,275 @@
-"""Run one workload against a scheduler of its own: engine and queue, no apiserver, no time but the clock that is handed in.
+"""Run the operations of one workload in virtual time.
 
-A cycle is: pop, filter all nodes, score all feasible ones, choose, assume. Pods are made and queued before their cycles begin, so that
-the time is that of the cycles. Preemption: the victims go at once, and the Pod is tried again at once on the node it was promised.
+Pods are created at 1,000 per virtual second, about the rate at which kube-scheduler places them. Churn intervals, deletion rates and
+steady-state durations therefore come to the same number of Pods on every machine.
+
+Upstream: test/integration/scheduler_perf/executor.go.
 """
 
-import hashlib
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
-from typing import Any
+from collections import Counter
+from collections.abc import Callable, Collection, Iterator
+from dataclasses import replace
+from functools import partial
 
-from kubesim.kernel.rng import Stream
-from kubesim.scheduler import Decision, SchedulerConfig, SchedulingEngine
-from kubesim.scheduler.pod_facts import PodInfo
-from kubesim.scheduler.queue import SchedulingQueue
-from kubesim.scheduler.queued_pod import QueuedPod
+from kubesim.api.conditions import get_condition
+from kubesim.api.errors import ApiError
+from kubesim.api.files import load_document
+from kubesim.api.problems import refusal
+from kubesim.api.selectors import from_labels
+from kubesim.kernel.time import MILLISECOND, SECOND, parse_duration
+from kubesim.scheduler import PluginConfig, SchedulerConfig
+from kubesim.scheduler.configuration import ConfigurationError, read_configuration
 from kubesim.types import Object
-from kubesim.workload.nodes import from_template
-from kubesim.workload.scheduling.cases import Case, Workload
+from kubesim.workload.scheduling import fixtures
+from kubesim.workload.scheduling.cases import Case, Workload, is_parameter
+from kubesim.workload.scheduling.fields import COUNT_MAX
+from kubesim.workload.scheduling.metrics import Collector, Outcome, Selects
+from kubesim.workload.scheduling.testbed import Testbed
 
-NODE_CAPACITY = {"cpu": "4", "memory": "32Gi", "pods": "110"}  # scheduler_perf's default node
-CHURN_INTERVAL_PODS = 100
-PERCENTS = (50, 90, 95, 99)
-CHURN_NAMESPACE = "churn"
-PREFIX = "scheduler-perf-"
+__all__ = ["FEATURE_GATES", "Outcome", "run"]
 
-
-@dataclass(slots=True)
-class Outcome:
-    """What a run did with its measured Pods. Times in ns."""
-
-    name: str
-    node_count: int
-    pod_count: int  # measured
-    scheduled_count: int
-    unschedulable_count: int
-    victim_count: int
-    duration_ns: int
-    latencies_ns: list[int]  # of each measured Pod: from its pop to its decision, with those decided in between
-    digest: str  # of every measured Pod's node
-    problems: list[str] = field(default_factory=list)  # where the work was not what the workload expects
-
-    @property
-    def pods_per_second(self) -> float:
-        """Measured Pods over the time of their cycles."""
-        return self.pod_count / max(self.duration_ns, 1) * 1e9
-
-    def percentiles(self) -> dict[str, int]:
-        """Latencies in ns: p50, p90, p95, p99, max. Nearest rank."""
-        ordered = sorted(self.latencies_ns)
-        if not ordered:
-            return {}
-        found = {f"p{percent}": ordered[(len(ordered) * percent + 99) // 100 - 1] for percent in PERCENTS}
-        return {**found, "max": ordered[-1]}
+POD_INTERVAL_NS, BURST_PODS = MILLISECOND, 250
+CHURN_INTERVAL_MILLISECONDS = 500
+GANGS = "GangScheduling"
+FEATURE_GATES = (GANGS, "GenericWorkload")  # the others keep the defaults of the modelled release
 
 
 def run(
     case: Case, workload: Workload, clock_ns: Callable[[], int], *, seed: int = 0, scale: float = 1.0, config: SchedulerConfig | None = None
 ) -> Outcome:
-    """Do the operations of a case. ``scale`` multiplies every count, at least 1 is left of each."""
-    return _Run(case, workload, clock_ns, seed, scale, config or SchedulerConfig()).run()
+    """Run a workload of a case.
+
+    Args:
+        case: its operations.
+        workload: their parameters.
+        clock_ns: the clock to measure with.
+        seed: of the draws among equal nodes.
+        scale: multiplies every count that a parameter gives, and every count of nodes and Pods; at least 1 is left of each.
+        config: of the scheduler. If the case names a configuration file, only ``batch_max`` and ``backlog`` are taken from here.
+
+    Raises:
+        ValueError: An operation was refused; the message names it.
+    """
+    testbed = Testbed(_configured(case, workload, config or SchedulerConfig()), seed)
+    return _Run(testbed, Outcome(f"{case.name}/{workload.name}"), workload, clock_ns, scale).run(case)
+
+
+def _configured(case: Case, workload: Workload, config: SchedulerConfig) -> SchedulerConfig:
+    if case.scheduler_config_path is not None:
+        document = load_document(case.scheduler_config_path)
+        try:
+            config = replace(read_configuration(document.value), batch_max=config.batch_max, backlog=config.backlog)
+        except ConfigurationError as error:
+            raise error.at_lines(str(case.scheduler_config_path), document.line_of) from None
+    if workload.feature_gates.get(GANGS) and not config.enables(GANGS):
+        config = replace(config, profiles=tuple(replace(each, plugins=(*each.plugins, PluginConfig(GANGS))) for each in config.profiles))
+    return config
 
 
 class _Run:
-    def __init__(
-        self, case: Case, workload: Workload, clock_ns: Callable[[], int], seed: int, scale: float, config: SchedulerConfig
-    ) -> None:
-        self._case, self._workload = case, workload
-        self._clock_ns = clock_ns
-        self._scale = scale
-        self._config = config
-        self.engine = SchedulingEngine(config, stream=Stream(seed, "bench"))
-        self.queue = SchedulingQueue(config, self._gate, {})
-        self._node_count = self._pod_number = 0
-        self._churns: list[_Churn] = []
-        self._decided: list[tuple[list[Decision], int]] = []
-        self._hash = hashlib.sha256()
-        self._is_measured = False
-        self.outcome = Outcome(f"{case.name}/{workload.name}", 0, 0, 0, 0, 0, 0, [], "")
-
-    def run(self) -> Outcome:
-        """Every operation in order."""
-        steps = {
+    def __init__(self, testbed: Testbed, outcome: Outcome, workload: Workload, clock_ns: Callable[[], int], scale: float) -> None:
+        self._testbed, self._outcome, self._workload, self._scale = testbed, outcome, workload, scale
+        self._collector = Collector(testbed, outcome, clock_ns)
+        self._index = 0  # of the current operation, with createPodSets unrolled
+        self._pods: set[str] = set()  # the uids of those that createPods made
+        self._names: Counter[tuple[str, str]] = Counter()  # how often each fixed name was used in a namespace
+        self._steps: dict[str, Callable[[Object], object]] = {
             "createNodes": self._create_nodes,
             "createNamespaces": self._create_namespaces,
             "createPods": self._create_pods,
-            "churn": lambda operation: self._churns.append(_Churn(self, operation)),
-            "barrier": lambda operation: self._drain(),
+            "deletePods": self._delete_pods,
+            "createAny": self._create_any,
+            "updateAny": self._update_any,
+            "createResourceClaims": self._create_any,
+            "createResourceDriver": partial(fixtures.create_resource_driver, testbed),
+            "allocResourceClaims": partial(fixtures.allocate_claims, testbed),
+            "waitForPodGroups": self._check_pod_groups,
+            "churn": self._start_churn,
+            "barrier": self._barrier,
+            "sleep": lambda operation: testbed.sleep(parse_duration(operation["duration"])),
+            "startCollectingMetrics": self._start_collecting,
+            "stopCollectingMetrics": lambda _: self._collector.stop(),
         }
-        for operation in self._case.operations:
-            steps[operation["opcode"]](operation)
-        outcome = self.outcome
-        outcome.node_count = self.engine.table.node_count
-        outcome.digest = self._hash.hexdigest()
+
+    def run(self, case: Case) -> Outcome:
+        for position, given in enumerate(case.operations):
+            try:
+                for operation in self._unrolled(given):
+                    self._steps[operation["opcode"]](operation)
+                    self._testbed.sleep()
+                    self._index += 1
+            except (ApiError, ValueError) as error:
+                raise refusal(self._outcome.name, f"workloadTemplate[{position}] ({given['opcode']}): {error}") from error
+        self._collector.finish()
         self._verify()
-        return outcome
+        return self._outcome
 
-    def _verify(self) -> None:
-        """The work must be what the workload expects, and no node may hold more than it has."""
-        outcome = self.outcome
-        expected = {"scheduled": outcome.pod_count, "unschedulable": 0}
-        if self._workload.expect:
-            expected = {"scheduled": 0, "unschedulable": 0}
-            expected |= {name: self._scaled(count) for name, count in self._workload.expect.items()}
-        for name, found in (("scheduled", outcome.scheduled_count), ("unschedulable", outcome.unschedulable_count)):
-            if found != expected[name]:
-                outcome.problems.append(f"{found} Pods {name}; expected {expected[name]}")
-        outcome.problems += [f"node {name} holds more than it has" for name in self.engine.overcommitted()]
-
-    def _gate(self, info: PodInfo) -> tuple[str, str] | None:
-        framework = self.engine.frameworks.get(info.facts.scheduler_name)
-        return framework.gate(info) if framework is not None else None
+    def _unrolled(self, given: Object) -> Iterator[Object]:
+        """The operation with the workload's parameters; of createPodSets, a createPods for each namespace."""
+        params = self._workload.params
+        found = given | {
+            name.removesuffix("Param"): params[item.removeprefix("$")] for name, item in given.items() if name.endswith("Param")
+        }
+        found["templateParams"] = {
+            key: params[item[1:]] if is_parameter(item) else item for key, item in given.get("templateParams", {}).items()
+        }
+        is_scaled = "countParam" in given or given["opcode"] in ("createNodes", "createPods")
+        found["count"] = (self._scaled(found["count"]) if is_scaled else found.get("count", 1)) * found.get("countMultiplier", 1)
+        if found["count"] > COUNT_MAX:
+            raise ValueError(f"the count is {found['count']}; expected at most {COUNT_MAX}")
+        if given["opcode"] != "createPodSets":
+            yield found
+            return
+        for index in range(found["count"]):
+            yield from self._unrolled(given["createPodsOp"] | {"namespace": f"{given['namespacePrefix']}-{index}"})
 
     def _scaled(self, count: int) -> int:
         return max(1, round(count * self._scale)) if count else 0
 
-    def _count(self, operation: Object) -> int:
-        name = operation.get("countParam")
-        return self._scaled(operation["count"] if name is None else self._workload.params[name.removeprefix("$")])
+    def _verify(self) -> None:
+        """The work must be what the workload expects, and no node may hold more than it has."""
+        outcome = self._outcome
+        expected = {name: self._scaled(count) for name, count in self._workload.expect.items()} or {"scheduled": outcome.pod_count}
+        for name, found in (("scheduled", outcome.scheduled_count), ("unschedulable", outcome.unschedulable_count)):
+            if found != expected.get(name, 0):
+                outcome.problems.append(f"{found} Pods {name}; expected {expected.get(name, 0)}")
+        outcome.problems += [f"node {name} holds more than it has" for name in self._testbed.scheduler.engine.overcommitted()]
 
-    # ---- operations ----------------------------------------------------------------------------------------------------------
+    # ---- objects ---------------------------------------------------------------------------------------------------------------
+
+    def _namespace(self, operation: Object) -> str:
+        return operation.get("namespace") or f"namespace-{self._index}"
+
+    def _named(self, obj: Object, namespace: str = "") -> Object:
+        """An object whose template has a fixed name keeps it the first time, and gets a number after that."""
+        name = obj["metadata"].get("name")
+        if name and (number := self._next(namespace, f"{obj['kind']}/{name}")):
+            obj = {**obj, "metadata": {**obj["metadata"], "name": f"{name}-{number}"}}
+        if obj["kind"] != "Node":
+            return obj
+        prefix = obj["metadata"].get("generateName") or "scheduler-perf-"
+        return fixtures.node_of(obj, obj["metadata"].get("name") or f"{prefix}{self._next('', prefix)}")
+
+    def _next(self, namespace: str, name: str) -> int:
+        self._names[namespace, name] += 1
+        return self._names[namespace, name] - 1
 
     def _create_nodes(self, operation: Object) -> None:
-        strategy = operation.get("labelNodePrepareStrategy")
-        for index in range(self._count(operation)):
-            labels = {strategy["labelKey"]: strategy["labelValues"][index % len(strategy["labelValues"])]} if strategy else {}
-            self.add_node(operation["nodeTemplate"], labels)
-
-    def add_node(self, template: Mapping[str, Any], labels: Mapping[str, str]) -> str:
-        """One more node; its name."""
-        metadata = template.get("metadata") or {}
-        status = template.get("status") or {"capacity": NODE_CAPACITY}
-        like = {**template, "metadata": {**metadata, "labels": {**(metadata.get("labels") or {}), **labels}}, "status": status}
-        name = f"{PREFIX}{self._node_count}"
-        self._node_count += 1
-        self.engine.add_node(from_template(like, name))
-        return name
+        template = operation.get("nodeTemplate", fixtures.DEFAULT_NODE)
+        for index, node in enumerate(template.objects(operation["count"], operation["templateParams"])):
+            fixtures.create_node(self._testbed, self._named(node), index, operation)
 
     def _create_namespaces(self, operation: Object) -> None:
-        for index in range(self._scaled(operation.get("count", 1)) if "countParam" not in operation else self._count(operation)):
-            metadata = {"name": f"{operation.get('prefix', 'namespace')}-{index}", "labels": operation.get("labels") or {}}
-            self.engine.set_object("namespaces", {"metadata": metadata})
+        for index, namespace in enumerate(operation.get("namespaceTemplate", fixtures.DEFAULT_NAMESPACE).objects(operation["count"])):
+            metadata = fixtures.labelled(namespace, operation.get("labels", {}))["metadata"]
+            self._testbed.add_namespace(metadata | {"name": f"{operation.get('prefix', 'namespace')}-{index}"})
+
+    def _create_any(self, operation: Object) -> None:
+        for obj in operation["template"].objects(operation["count"], operation["templateParams"]):
+            created = self._testbed.create(obj, operation.get("namespace", ""))
+            if obj["kind"] == "Pod":
+                self._collector.offer(created)
+
+    def _update_any(self, operation: Object) -> None:
+        namespace = operation.get("namespace", "")
+        for obj in operation["template"].objects(operation["count"], operation["templateParams"]):
+            self._testbed.sleep(_period_ns(operation.get("updatePerSecond")))
+            self._testbed.update(obj, namespace, "/".join(operation.get("subresources", ())))
+            if obj.get("status"):
+                self._testbed.update(obj, namespace, "status")
+
+    def _check_pod_groups(self, operation: Object) -> None:
+        found = len(self._testbed.list("podgroups.scheduling.k8s.io", operation["namespace"]))
+        if found < operation["count"]:
+            raise ValueError(f"namespace {operation['namespace']} has {found} PodGroups; expected {operation['count']}")
+
+    def _start_churn(self, operation: Object) -> None:
+        """At each tick, create one object of every template; ``recreate`` alternates ``number`` such ticks with as many that delete."""
+        testbed, namespace, recreates = self._testbed, self._namespace(operation), operation["mode"] == "recreate"
+        number = operation.get("number") or (1 if recreates else COUNT_MAX)
+        interval_ns = (operation.get("intervalMilliseconds") or operation.get("intervalPods") or CHURN_INTERVAL_MILLISECONDS) * MILLISECOND
+        sources = [template.objects(COUNT_MAX) for template in operation["templates"]]
+        alive: dict[int, list[Object]] = {}
+
+        def tick(count: int) -> None:
+            if count % number in alive:
+                for obj in alive.pop(count % number):
+                    testbed.delete(obj)
+            else:
+                alive[count % number] = [testbed.create(self._named(next(source), namespace), namespace) for source in sources]
+            if count + 1 < (COUNT_MAX if recreates else number):
+                testbed.kernel.after(interval_ns, tick, count + 1)
+
+        testbed.kernel.after(interval_ns, tick, 0)
+
+    # ---- Pods ------------------------------------------------------------------------------------------------------------------
 
     def _create_pods(self, operation: Object) -> None:
-        namespace = operation.get("namespace") or f"namespace-{self._case.operations.index(operation)}"
-        count = self._count(operation)
-        for _ in range(count):
-            self.add_pod(operation["podTemplate"], namespace)
-        if operation.get("skipWaitToCompletion"):
-            return
-        self._is_measured = bool(operation.get("collectMetrics"))
-        self._drain()
-        self._is_measured = False
-
-    def add_pod(self, template: Mapping[str, Any], namespace: str) -> PodInfo:
-        """One more Pod in the queue. All Pods of a template share its spec, as the Pods of a ReplicaSet do."""
-        name = f"pod-{self._pod_number}"
-        self._pod_number += 1
-        metadata = {**(template.get("metadata") or {}), "name": name, "namespace": namespace, "uid": f"uid-{name}"}
-        info = self.engine.memo.info({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": template["spec"]})
-        self.queue.add(info, 0)
-        return info
-
-    # ---- cycles --------------------------------------------------------------------------------------------------------------
-
-    def _drain(self) -> None:
-        """Try every Pod of the queue once; the time is that of the cycles."""
-        batch_max = self._config.batch_max
-        started_ns = self._clock_ns()
-        idle_ns = 0  # spent on churn, which is not a cycle's work
+        testbed, namespace = self._testbed, self._namespace(operation)
+        if operation.get("steadyState") and "duration" not in operation:
+            raise ValueError("steadyState needs a duration")
+        if operation.get("collectMetrics"):
+            self._collector.start(_selector([namespace], {}))
+        end_ns = testbed.kernel.now_ns + parse_duration(operation.get("duration", "0s"))
         while True:
-            popped_ns = self._clock_ns()
-            batch: list[QueuedPod] = []
-            while len(batch) < batch_max and (queued := self.queue.pop(0)) is not None:
-                batch.append(queued)
-            if not batch:
+            pods = {pod["metadata"]["uid"]: pod for pod in self._submit(operation, namespace)}
+            if operation.get("skipWaitToCompletion") or not self._await(pods) or not operation.get("steadyState"):
                 break
-            self._decide(batch, popped_ns)
-            before_ns = self._clock_ns()
-            for churn in self._churns if self._is_measured else ():
-                churn.follow(len(batch))
-            idle_ns += self._clock_ns() - before_ns
-        if self._is_measured:
-            self.outcome.duration_ns += self._clock_ns() - started_ns - idle_ns
-        self._record()
+            for pod in pods.values():
+                testbed.delete(pod)
+            if testbed.kernel.now_ns >= end_ns:
+                break
+        if operation.get("collectMetrics"):
+            self._collector.stop()
 
-    def _decide(self, batch: list[QueuedPod], popped_ns: int) -> None:
-        engine = self.engine
-        infos = [queued.info for queued in batch]
-        decided = 0
-        while decided < len(batch):
-            end = decided + len(engine.run_of(infos, decided))
-            while decided < end:
-                decisions = engine.decide_run(infos[decided:end])
-                if len(decisions) == 1:
-                    decisions = [self._taken(decisions[0])]
-                self._decided.append((decisions, self._clock_ns() - popped_ns))
-                for queued, decision in zip(batch[decided:], decisions):
-                    if decision.node_name:
-                        self.queue.done(queued.info.uid)
-                    else:
-                        self.queue.fail(queued, decision.unschedulable_plugins, 0)
-                decided += len(decisions)
+    def _submit(self, operation: Object, namespace: str) -> Iterator[Object]:
+        testbed, count = self._testbed, operation["count"]
+        for index, template in enumerate((operation["podTemplate"] or fixtures.DEFAULT_POD).objects(count, operation["templateParams"])):
+            pod = self._named(template, namespace)
+            if operation.get("signatureBatchSize"):
+                pod = fixtures.labelled(pod, {"signature": f"signature-label-{index // operation['signatureBatchSize']}"})
+            if "persistentVolumeTemplate" in operation:
+                pod = fixtures.with_volume(testbed, pod, namespace, self._next(namespace, "pvc-"), operation)
+            pod = testbed.create(pod, namespace)
+            self._pods.add(pod["metadata"]["uid"])
+            self._collector.offer(pod)
+            yield pod
+            if (index + 1) % BURST_PODS == 0 or index + 1 == count:
+                testbed.sleep((index % BURST_PODS + 1) * POD_INTERVAL_NS)
 
-    def _taken(self, decision: Decision) -> Decision:
-        """The decision, assumed; after a preemption that it brought about, the next one."""
-        engine, info, outcome = self.engine, decision.pod, decision.post_filter
-        if outcome is not None and outcome.preemption is not None:
-            self._preempt(info, outcome.preemption.chosen)
-            info.obj = {**info.obj, "status": {"nominatedNodeName": outcome.node_name}}
-            decision = engine.decide(info)
-            engine.nominator.remove(info.uid)
-        if decision.node_name and info.row < 0:
-            engine.cache.assume(info, decision.node_name)
-        return decision
+    def _await(self, uids: Collection[str]) -> bool:
+        """Wait until these Pods are scheduled; whether they are. If not, that is a problem unless the workload expects it."""
+        self._testbed.wait(lambda pod: pod["metadata"]["uid"] in uids)
+        left = [pod for uid, pod in self._testbed.pending.items() if uid in uids]
+        if left and not self._workload.expect:
+            why = (get_condition(left[0], "PodScheduled") or {}).get("message", "no scheduler tried them")
+            self._outcome.problems.append(f"operation {self._index}: {len(left)} Pods stay pending: {why}")
+        return not left
 
-    def _preempt(self, info: PodInfo, candidate: Any) -> None:
-        engine = self.engine
-        for other in engine.nominator.on(candidate.node_name):
-            if other.facts.priority < info.facts.priority:
-                engine.nominator.remove(other.uid)
-        engine.nominator.add(info, candidate.node_name)
-        for victim in candidate.victims:
-            engine.cache.remove(victim.uid)
-        if self._is_measured:
-            self.outcome.victim_count += len(candidate.victims)
-
-    def _record(self) -> None:
-        """Count what was decided since the last time, outside the time of the cycles."""
-        outcome = self.outcome
-        for found, latency_ns in self._decided if self._is_measured else ():
-            decisions = [decision for decision in found if decision.pod.namespace != CHURN_NAMESPACE]
-            for decision in decisions:
-                outcome.scheduled_count += bool(decision.node_name)
-                outcome.unschedulable_count += not decision.node_name
-                self._hash.update(f"{decision.pod.key} {decision.node_name}\n".encode())
-            outcome.pod_count += len(decisions)
-            outcome.latencies_ns += [latency_ns] * len(decisions)
-        self._decided = []
-
-
-class _Churn:
-    """Objects that come, and with ``recreate`` go again, while Pods are measured: one every ``intervalPods`` Pods."""
-
-    def __init__(self, owner: _Run, operation: Object) -> None:
-        self._owner = owner
-        self._templates = operation["templates"]
-        self._interval = operation.get("intervalPods", CHURN_INTERVAL_PODS)
-        self._recreates = operation["mode"] == "recreate"
-        self._number = operation.get("number", 1 if self._recreates else 0)  # alive at a time, or made in all; 0: any number
-        self._alive: list[Callable[[], None]] = []
-        self._made = self._pods = 0
-
-    def follow(self, pod_count: int) -> None:
-        """So many Pods more were tried."""
-        self._pods += pod_count
-        while self._pods >= self._interval:
-            self._pods -= self._interval
-            self._step()
-
-    def _step(self) -> None:
-        if self._recreates and len(self._alive) >= self._number:
-            self._alive.pop(0)()
-        elif not self._recreates and self._number and self._made >= self._number:
+    def _barrier(self, operation: Object) -> None:
+        if operation.get("stageRequirement") == "Attempted":  # an attempt takes no virtual time
             return
-        template = self._templates[self._made % len(self._templates)]
-        self._made += 1
-        owner = self._owner
-        if template["kind"] == "Node":
-            name = owner.add_node(template, {})
-            self._alive.append(lambda: owner.engine.remove_node(name))
-        else:
-            info = owner.engine.memo.info(_churned(template, self._made))
-            owner.queue.add(info, 0)
-            self._alive.append(lambda: self._remove(info))
+        selects = _selector(operation.get("namespaces", ()), operation)
+        self._await({uid for uid, pod in self._testbed.pending.items() if uid in self._pods and selects(pod)})
 
-    def _remove(self, info: PodInfo) -> None:
-        self._owner.queue.remove(info.uid)
-        self._owner.engine.cache.remove(info.uid)
+    def _delete_pods(self, operation: Object) -> None:
+        testbed, period_ns = self._testbed, _period_ns(operation.get("deletePodsPerSecond"))
+        pods = list(filter(_selector((), operation), testbed.list("pods", operation.get("namespace", ""))))
+        for number, pod in enumerate(pods, 1):
+            testbed.kernel.after(number * period_ns, testbed.delete, pod)
+        if not operation.get("skipWaitToCompletion"):
+            testbed.sleep(len(pods) * period_ns)
+
+    def _start_collecting(self, operation: Object) -> None:
+        self._collector.start(_selector(operation["namespaces"], operation))
+        for pod in self._testbed.pending.values():
+            self._collector.offer(pod)
 
 
-def _churned(template: Object, number: int) -> Object:
-    metadata = {**(template.get("metadata") or {}), "name": f"churn-{number}", "namespace": CHURN_NAMESPACE, "uid": f"churn-{number}"}
-    return {**template, "metadata": metadata}
+def _selector(namespaces: Collection[str], operation: Object) -> Selects:
+    matches = from_labels(operation.get("labelSelector", {})).matches
+    return lambda pod: (not namespaces or pod["metadata"]["namespace"] in namespaces) and matches(pod["metadata"].get("labels") or {})
+
+
+def _period_ns(per_second: int | None) -> int:
+    return SECOND // per_second if per_second else 0

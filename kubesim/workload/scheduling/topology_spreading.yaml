@@ -14,8 +14,6 @@
   - name: 5000Nodes_5000Pods
     labels: [performance]
     params: {initNodes: 5000, initPods: 5000, measurePods: 5000}
-    threshold: 15000
-    upstream: {sampled: 455, all: 103}
 
 - name: PreferredTopologySpreading
   defaultPodTemplatePath: templates/pod-default.yaml
@@ -32,5 +30,3 @@
   - name: 5000Nodes_5000Pods
     labels: [performance]
     params: {initNodes: 5000, initPods: 5000, measurePods: 5000}
-    threshold: 15000
-    upstream: {sampled: 524, all: 88}

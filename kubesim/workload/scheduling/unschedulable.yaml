@@ -8,5 +8,3 @@
     labels: [performance]
     params: {initNodes: 500, measurePods: 2000}
     expect: {unschedulable: 2000}
-    threshold: 40000
-    upstream: {sampled: 2218, all: 2160}

@@ -1,0 +1,134 @@
+"""What scheduler_perf runs on: an apiserver, the scheduler, the controllers that claims need, and no kubelets."""
+
+from collections.abc import Callable
+from typing import Any
+
+from kubesim.api.errors import ApiError
+from kubesim.api.kinds import KINDS
+from kubesim.api.kinds.contract import Kind
+from kubesim.api.kinds.registry import kinds_with
+from kubesim.apiserver.requests import Request, create, delete, list_, update
+from kubesim.apiserver.server import ApiServer
+from kubesim.client.informer import InformerFactory
+from kubesim.client.link import DirectLink
+from kubesim.controllers.garbage_collector import GarbageCollector
+from kubesim.controllers.persistentvolume_binder import PersistentVolumeBinder
+from kubesim.controllers.resource_claim import ResourceClaimController
+from kubesim.controllers.resource_claim_reservations import ResourceClaimReservations
+from kubesim.controllers.runner import ControllerManager
+from kubesim.etcd.local import LocalEtcd
+from kubesim.kernel.loop import Kernel
+from kubesim.kernel.time import MILLISECOND, MINUTE
+from kubesim.scheduler import Scheduler, SchedulerConfig
+from kubesim.types import Object
+
+# Upstream turns ServiceAccount, TaintNodesByCondition and Priority off. Of the others, these can change a placement.
+ADMISSION = ("NamespaceLifecycle", "LimitRanger", "DefaultStorageClass", "RuntimeClass")
+POLL_NS, TIMEOUT_NS = 5 * MILLISECOND, 10 * MINUTE
+
+
+class Testbed:
+    """The components, and a client whose refused requests raise ApiError.
+
+    Attributes:
+        pending: the Pods without a node that are not being deleted, by uid.
+        bound_to: the node of every Pod that was ever bound, by uid.
+        victim_count: Pods that were preempted.
+    """
+
+    __test__ = False  # for pytest
+
+    def __init__(self, config: SchedulerConfig, seed: int) -> None:
+        kernel = self.kernel = Kernel(seed=seed)
+        self._kinds = kinds_with(KINDS, "GenericWorkload")
+        server = ApiServer(kernel, LocalEtcd(kernel), kinds=self._kinds, profile=ADMISSION)
+        self._link = DirectLink(kernel, server, "scheduler-perf")
+        self.scheduler = Scheduler(kernel, DirectLink(kernel, server, "kube-scheduler"), config)
+        self.scheduler.start()
+        controllers = [GarbageCollector(), PersistentVolumeBinder(), ResourceClaimController(), ResourceClaimReservations()]
+        ControllerManager(kernel, DirectLink(kernel, server, "kube-controller-manager"), controllers).start()
+        self.pending: dict[str, Object] = {}
+        self.bound_to: dict[str, str] = {}
+        self.victim_count = 0
+        self._namespaces = {each["metadata"]["name"] for each in self.list("namespaces")}
+        informers = InformerFactory(self._link)
+        informers.informer("pods").add_handler(self._on_pod)
+        informers.start()
+
+    def _on_pod(self, old: Object | None, new: Object | None) -> None:
+        pod = new or old or {}
+        metadata, node_name = pod["metadata"], pod["spec"].get("nodeName")
+        if new is None or node_name or "deletionTimestamp" in metadata:
+            self.pending.pop(metadata["uid"], None)
+        else:
+            self.pending[metadata["uid"]] = new
+        if node_name:
+            self.bound_to[metadata["uid"]] = node_name
+        if new is None:
+            self.victim_count += any(each["type"] == "DisruptionTarget" for each in pod["status"].get("conditions", ()))
+        elif metadata.get("deletionGracePeriodSeconds"):
+            self.delete(new)  # in place of a kubelet
+
+    def call(self, request: Request) -> Any:
+        """Send a request and return its response."""
+        responses: list[Any] = []
+        self._link.send(request, responses.append)
+        if isinstance(responses[0], ApiError):
+            raise responses[0]
+        return responses[0]
+
+    def list(self, resource: str, namespace: str = "") -> Any:
+        """The stored objects of a resource."""
+        return self.call(list_(resource, namespace))["items"]
+
+    def create(self, obj: Object, namespace: str = "") -> Object:
+        """Create an object, and its namespace if that is new. An object without a name gets a generated one."""
+        kind = self._kind(obj)
+        metadata = self._placed(obj, namespace)
+        if not metadata.get("name"):
+            metadata.setdefault("generateName", f"{kind.kind.lower()}-")
+        if kind.namespaced:
+            self.add_namespace({"name": metadata["namespace"]})
+        created: Object = self.call(create(kind.resource, metadata.get("namespace", ""), {**obj, "metadata": metadata}))
+        if kind.kind == "Namespace":
+            self._namespaces.add(created["metadata"]["name"])
+        return created
+
+    def add_namespace(self, metadata: Object) -> None:
+        """Create a namespace unless it exists."""
+        if metadata["name"] not in self._namespaces:
+            self.create({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata})
+
+    def update(self, obj: Object, namespace: str = "", subresource: str = "") -> None:
+        """Replace an object or one of its subresources."""
+        if not obj["metadata"].get("name"):
+            raise ValueError("metadata.name: missing; expected the name of the object to update")
+        self.call(update(self._kind(obj).resource, {**obj, "metadata": self._placed(obj, namespace)}, subresource))
+
+    def delete(self, obj: Object) -> None:
+        """Delete a stored object without a grace period; it may be gone already."""
+        metadata = obj["metadata"]
+        self._link.send(delete(self._kind(obj).resource, metadata.get("namespace", ""), metadata["name"], gracePeriodSeconds=0))
+
+    def _kind(self, obj: Object) -> Kind:
+        kind = self._kinds.find_gvk(str(obj["apiVersion"]), str(obj["kind"]))
+        if kind is None:
+            raise ValueError(f'no matches for kind "{obj["kind"]}" in version "{obj["apiVersion"]}"')
+        return kind
+
+    def _placed(self, obj: Object, namespace: str) -> Object:
+        metadata = dict(obj["metadata"])
+        if self._kind(obj).namespaced:
+            metadata["namespace"] = namespace or metadata.get("namespace") or "default"
+        return metadata
+
+    def sleep(self, duration_ns: int = POLL_NS) -> None:
+        """Let virtual time pass; by default, enough for every component to see what was written."""
+        self.kernel.run_due(self.kernel.now_ns + duration_ns)
+
+    def wait(self, is_awaited: Callable[[Object], bool]) -> None:
+        """Run until no pending Pod is awaited, nothing more can happen, or upstream's timeout has passed."""
+        deadline_ns = self.kernel.now_ns + TIMEOUT_NS
+        self.sleep()
+        while any(map(is_awaited, self.pending.values())) and not self.kernel.quiet and self.kernel.now_ns < deadline_ns:
+            self.kernel.run_due(self.kernel.next_time() + POLL_NS)
