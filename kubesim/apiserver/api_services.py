@@ -12,23 +12,20 @@ Upstream: kube-aggregator/pkg/controllers/status/{local,remote}.
 from base64 import b64decode
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from kubesim.api import conditions
 from kubesim.api.crd.custom_kind import version_rank
 from kubesim.api.kinds.apiservice import LOCAL
 from kubesim.api.kinds.contract import Kind
 from kubesim.apiserver.api_service_checks import SERVICE_LABEL, failure, obstacle, resources_of, routed
-from kubesim.apiserver.follower import Follower
 from kubesim.apiserver.outside import Question, Reply
+from kubesim.apiserver.reflector import Loopback, Reflector
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
 from kubesim.kernel.loop import PRIORITY_STANDING
 from kubesim.kernel.time import MILLISECOND, SECOND
 from kubesim.types import Object
-
-if TYPE_CHECKING:
-    from kubesim.apiserver.server import ApiServer
 
 RESOURCE = "apiservices.apiregistration.k8s.io"
 OWN_GROUP = "apiregistration.k8s.io"
@@ -73,12 +70,12 @@ class Backend:
 class ApiServices:
     """The APIServices of one apiserver. ``backends`` are those that somebody else serves, by group and version."""
 
-    def __init__(self, server: "ApiServer") -> None:
+    def __init__(self, server: Loopback) -> None:
         self._server = server
         self._followers = (
-            Follower(server, RESOURCE, self._take, self._forget),
-            Follower(server, SERVICES, self._moved, self._moved),
-            Follower(server, SLICES, self._moved, self._moved),
+            Reflector(server, RESOURCE, self._take, self._forget),
+            Reflector(server, SERVICES, self._moved, self._moved),
+            Reflector(server, SLICES, self._moved, self._moved),
         )
         self.known: Mapping[str, Object] = self._followers[0].objects
         self.backends: dict[tuple[str, str], Backend] = {}
@@ -129,7 +126,7 @@ class ApiServices:
                         tuple(entry.get("shortNames", ())),
                     )  # fmt: skip
                     found[kind.resource] = Resource(kind, "")
-        self._server.registry.elsewhere = found
+        self._server.storage.registry.elsewhere = found
         for observer in self.observers:
             observer()
 
@@ -163,8 +160,8 @@ class ApiServices:
             backend.is_due = True
             return
         namespace, name, port = backend.place
-        service = self._server.peek(SERVICES, namespace, name)
-        found = obstacle(backend.place, service, self._server.peek_all(SLICES, namespace))
+        service = self._server.storage.peek(SERVICES, namespace, name)
+        found = obstacle(backend.place, service, self._server.storage.peek_all(SLICES, namespace))
         if found is not None:
             self._conclude(backend.service, {"type": "Available", "status": "False", "reason": found[0], "message": found[1]})
             return
@@ -207,7 +204,7 @@ class ApiServices:
         """Write the condition if it says something else than before. Who was faster (404, 409) is heard of by the watch."""
         status = service.get("status") or {}
         old = status.get("conditions") or []
-        found = conditions.set_condition(old, condition, self._server.now_text())
+        found = conditions.set_condition(old, condition, self._server.storage.now_text())
         if found is not old:
             wish = {**service, "status": {**status, "conditions": found}}
             request = Request("update", RESOURCE, "", service["metadata"]["name"], obj=wish, subresource="status", user=USER)

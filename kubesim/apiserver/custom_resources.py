@@ -9,7 +9,7 @@ pkg/apiserver/customresource_handler.go.
 
 from collections.abc import Callable, Generator, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from kubesim.api import conditions
 from kubesim.api.crd import conversion
@@ -17,13 +17,10 @@ from kubesim.api.crd.custom_kind import kind_of, served_versions
 from kubesim.api.crd.definitions import FINALIZER
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.dynamic.webhooks import CallFailed, document_of, posted
-from kubesim.apiserver.follower import Follower
+from kubesim.apiserver.reflector import Loopback, Reflector
 from kubesim.apiserver.requests import Request
 from kubesim.kernel.time import SECOND
 from kubesim.types import Object
-
-if TYPE_CHECKING:
-    from kubesim.apiserver.server import ApiServer
 
 RESOURCE = "customresourcedefinitions.apiextensions.k8s.io"
 USER = "system:apiserver"
@@ -35,10 +32,10 @@ _NAMES = (("plural", "Plural"), ("singular", "Singular"), ("shortNames", "ShortN
 class CustomResources:
     """The custom resources of one apiserver. ``served`` are the definitions whose kinds are served, by name."""
 
-    def __init__(self, server: "ApiServer") -> None:
+    def __init__(self, server: Loopback) -> None:
         self._server = server
-        self._uids = server.kernel.rng(f"{server.name}/conversion-review")
-        self._definitions = Follower(server, RESOURCE, self._take, self._forget)
+        self._uids = server.kernel.rng(f"{server.storage.name}/conversion-review")
+        self._definitions = Reflector(server, RESOURCE, self._take, self._forget)
         self.known = self._definitions.objects
         self.served: dict[str, Object] = {}
         self.observers: list[Callable[[], object]] = []
@@ -70,7 +67,7 @@ class CustomResources:
             kind = kind_of(definition)
             if "deletionTimestamp" in definition["metadata"]:
                 kind = replace(kind, refuses_create=TERMINATING_REFUSAL)
-            self._server.registry.define(kind)
+            self._server.storage.registry.define(kind)
             self.served[name] = definition
             self._tell()
         if FINALIZER in (definition["metadata"].get("finalizers") or ()) and "deletionTimestamp" in definition["metadata"]:
@@ -78,7 +75,7 @@ class CustomResources:
 
     def _forget(self, definition: Object) -> None:
         if self.served.pop(definition["metadata"]["name"], None) is not None:
-            self._server.registry.forget(_resource_of(definition))
+            self._server.storage.registry.forget(_resource_of(definition))
             self._tell()
         for other in list(self.known.values()):  # a name may be free now
             self._take(other)
@@ -110,7 +107,7 @@ class CustomResources:
 
     def _named(self, definition: Object) -> Object:
         """The status with the names that are accepted, and the two conditions that say so."""
-        status, now = definition.get("status") or {}, self._server.now_text()
+        status, now = definition.get("status") or {}, self._server.storage.now_text()
         wanted, accepted = definition["spec"]["names"], dict(status.get("acceptedNames") or {})
         problem: tuple[str, str] | None = None
         taken, kinds = self._taken(definition)
@@ -156,7 +153,7 @@ class CustomResources:
         """Delete the objects of a definition; when none is left, let the definition go."""
         server, resource = self._server, _resource_of(definition)
         status = definition.get("status") or {}
-        left = server.peek_all(resource) if definition["metadata"]["name"] in self.served else []
+        left = server.storage.peek_all(resource) if definition["metadata"]["name"] in self.served else []
         if left and resource not in self._emptying:
             if not self._emptying:
                 server.audit.append(self._on_write)  # only as long as there is something to wait for
@@ -176,7 +173,7 @@ class CustomResources:
 
     def _condition(self, definition: Object, status: Object, value: str, reason: str, message: str) -> None:
         condition = {"type": "Terminating", "status": value, "reason": reason, "message": message}
-        found = conditions.set_condition(status.get("conditions"), condition, self._server.now_text())
+        found = conditions.set_condition(status.get("conditions"), condition, self._server.storage.now_text())
         self._write(definition, {**definition, "status": {**status, "conditions": found}}, "status")
 
     def _write(self, old: Object, new: Object, subresource: str) -> None:

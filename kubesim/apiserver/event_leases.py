@@ -6,7 +6,7 @@ Upstream: storage/etcd3/lease_manager.go: a lease serves for 60 s or 1,000 objec
 from collections.abc import Generator
 from typing import Any
 
-from kubesim._core.support.forms import Lease
+from kubesim._core.support.events import SharedLease
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import SECOND
 
@@ -16,7 +16,7 @@ REUSE_OBJECTS_MAX = 1_000
 LONGER_SECONDS = min(60, EVENT_TTL_SECONDS // 20)
 
 
-class EventLeases(Lease):
+class EventLeases(SharedLease):
     """Gives out the lease that the next Event is written under: ``current()``, or a new one when that is 0."""
 
     __slots__ = ("_kernel", "_newest")

@@ -8,9 +8,9 @@ with ``then``.
 Upstream: apiserver/pkg/util/webhook (client.go, serviceresolver.go).
 """
 
-from collections.abc import Callable, Generator, Mapping
+from collections.abc import Callable, Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, Self
+from typing import Any, NamedTuple, Protocol, Self
 from urllib.parse import parse_qsl, unquote, urlsplit
 
 import orjson
@@ -19,9 +19,6 @@ from kubesim.api.errors import ApiError
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import SECOND
 from kubesim.types import Object
-
-if TYPE_CHECKING:
-    from kubesim.apiserver.server import ApiServer
 
 HANDLERS_MAX = 1024
 
@@ -105,27 +102,11 @@ def answer_later(outside: Outside, asked: Asked, done: Callable[[Any], object]) 
 
 
 class Suspended(Exception):
-    """A verb that waits for an answer from outside."""
+    """A request waits for a webhook or for etcd. ``then(done)`` continues it; ``done`` gets the response or the ApiError."""
 
-    def __init__(self, server: "ApiServer", verb: Generator[Any, Any, Any], asked: Asked) -> None:
-        super().__init__("the request waits for an answer from outside")
-        self._server = server
-        self._verb = verb
-        self._asked = asked
-
-    def then(self, done: Callable[[Any], object]) -> None:
-        """Wait for the answer and go on; ``done`` gets the object of the request, or its ApiError."""
-        answer_later(self._server.outside, self._asked, lambda reply: self._go_on(reply, done))
-
-    def _go_on(self, reply: Any, done: Callable[[Any], object]) -> None:
-        try:
-            outcome = self._server.go_on(self._verb, reply)
-        except Suspended as again:
-            again.then(done)
-            return
-        except ApiError as error:
-            outcome = error
-        done(outcome)
+    def __init__(self, then: Callable[[Callable[[Any], object]], None]) -> None:
+        super().__init__("the request waits for a webhook or for etcd")
+        self.then = then
 
 
 class Handler(NamedTuple):

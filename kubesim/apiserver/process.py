@@ -15,10 +15,10 @@ from typing import Any
 from kubesim._core.store.records import Change
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.bootstrap import bootstrap_requests
+from kubesim.apiserver.driver import Hops
 from kubesim.apiserver.replica import Replica
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.server import ApiServer
-from kubesim.apiserver.task import Hops, Task
 from kubesim.apiserver.watch_cache import Watch
 from kubesim.etcd.client import EtcdClient
 from kubesim.etcd.client import Watch as EtcdWatch
@@ -134,10 +134,9 @@ class ApiProcess:
             self._replica.fill(answer.kvs, answer.revision)
         # A restarted process draws other names and uids than the one before.
         server = self._make_server(self._replica, self.host if epoch == 0 else f"{self.host}#{epoch}")
-        server.submit = lambda request, done: self.enter(Task(self, server, request, done, ()).begin)  # type: ignore[method-assign]
+        server.quorum = self
         server.custom_resources.start()
         server.api_services.start()
-        server.has_quotas = bool(server.peek_all("resourcequotas"))
         self._feed = self.etcd.watch(*ALL, self._replica.store.revision + 1, self._follow(epoch), self._feed_ended(epoch))
         self._bootstrap(epoch, server, list(bootstrap_requests()))
 
@@ -159,7 +158,7 @@ class ApiProcess:
             else:
                 self._bootstrap(epoch, server, left[1:])
 
-        Task(self, server, left[0], done, ()).begin()
+        server.submit(left[0], done)
 
     def _follow(self, epoch: int) -> Callable[[Any, int], object]:
         def follow(changes: list[Change], revision: int) -> None:
@@ -222,7 +221,7 @@ class ApiProcess:
         if part[0] == "request":
             number = part[1]
             self.request_count += 1
-            Task(self, server, part[2], lambda outcome: self.answer(key, ("answer", number, outcome)), hops).begin()
+            server.submit(part[2], lambda outcome: self.answer(key, ("answer", number, outcome)), hops)
         elif part[0] == "watch":
             self._open_watch(key, *part[1:])
         else:
@@ -332,7 +331,7 @@ class ApiProcess:
             self._watch(key, number, resource, selection, revision)
 
         assert self.server is not None
-        Task(self, self.server, request, listed, ()).begin()
+        self.server.submit(request, listed)
 
     def _watch(self, key: Key, number: int, resource: str, selection: dict[str, str], revision: int) -> None:
         server = self.server

@@ -9,17 +9,15 @@ limitedResources; device classes.
 """
 
 from collections.abc import Generator, Iterable, Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from kubesim.api import quantity, resources
 from kubesim.api.errors import ApiError, forbidden
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
+from kubesim.apiserver.storage import Storage
 from kubesim.kernel.time import SECOND, parse_time
 from kubesim.types import Object
-
-if TYPE_CHECKING:
-    from kubesim.apiserver.server import ApiServer
 
 Usage = dict[str, str]  # name of a quota resource -> quantity
 RESOURCE = "resourcequotas"
@@ -154,14 +152,14 @@ def is_charged_update(resource: Resource, subresource: str, obj: Object, old: Ob
     return subresource == "resize" or (not subresource and deadlines[0] != deadlines[1])
 
 
-def charge(server: "ApiServer", resource: Resource, request: Request, obj: Object, old: Object | None = None) -> Generator[Any, Any, None]:
+def charge(storage: Storage, resource: Resource, request: Request, obj: Object, old: Object | None = None) -> Generator[Any, Any, None]:
     """Take what ``obj`` uses, beyond what ``old`` did, from the quotas of its namespace. Raises ApiError 403."""
-    quotas = server.registry.by_name[RESOURCE]
+    quotas = storage.registry.by_name[RESOURCE]
     for _ in range(CHARGE_TRIES_MAX):
         page = yield ("range", *quotas.range(request.namespace), 0, 0)
         charges = []
         for found in page.kvs:
-            used = _checked(resource, obj, old, found.value, server.kernel.now_ns)
+            used = _checked(resource, obj, old, found.value, storage.kernel.now_ns)
             if used is not None:
                 charges.append((found, used))
         if not charges or request.options.get("dryRun"):
@@ -169,12 +167,10 @@ def charge(server: "ApiServer", resource: Resource, request: Request, obj: Objec
         for found, used in charges:
             quota = found.value
             status = {**quota["status"], "used": {**(quota["status"].get("used") or {}), **used}}
-            fresh = server.sealed({**quota, "metadata": {**quota["metadata"], "resourceVersion": ""}, "status": status})
-            revision = yield ("put_if", found.key, fresh, found.mod_revision)
-            if not revision:
-                break
+            fresh = {**quota, "metadata": {**quota["metadata"], "resourceVersion": ""}, "status": status}
             write = Request("update", RESOURCE, request.namespace, quota["metadata"]["name"], fresh, "status", user="system:apiserver")
-            server.committed(write, quotas, found.key, fresh, revision)
+            if not (yield from storage.put(write, quotas, found.key, fresh, found.mod_revision)):
+                break
         else:
             return
     raise ApiError(409, "Conflict", f"the quotas of namespace {request.namespace} keep changing")

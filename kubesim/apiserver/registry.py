@@ -7,7 +7,7 @@ the default of its garbage collection and to the shape of its delete answer (pkg
 from collections.abc import Iterable
 from typing import Any
 
-from kubesim._core.support.requests import Shelf
+from kubesim._core.support.requests import StorageDescriptor
 from kubesim.api.errors import ApiError
 from kubesim.api.kinds.contract import Kind
 from kubesim.types import Object
@@ -53,9 +53,6 @@ POLICY = frozenset({  # what admission reads: a change of one of these makes rem
     "storageclasses.storage.k8s.io",
 })  # fmt: skip
 EVENTS = "events"  # the digest of a run has them whole, see ``Cluster.digest``
-MORE_AT_REPORTS = frozenset({  # a report of a status does more than to write it
-    "certificatesigningrequests.certificates.k8s.io", "persistentvolumes", "services",
-})  # fmt: skip
 CONFIGURED = frozenset(  # what configures admission beyond the built-in plugins
     f"{name}.admissionregistration.k8s.io"
     for name in (
@@ -65,7 +62,7 @@ CONFIGURED = frozenset(  # what configures admission beyond the built-in plugins
 )  # fmt: skip
 
 
-class Resource(Shelf):
+class Resource(StorageDescriptor):
     """One served resource. ``name`` is ``plural`` or ``plural.group``; ``prefix`` is where its objects are in etcd."""
 
     __slots__ = ("api_version", "kind", "list_kind", "returns_deleted")
@@ -73,8 +70,7 @@ class Resource(Shelf):
     def __init__(self, kind: Kind, prefix: str) -> None:
         name = kind.resource
         is_policy = name in POLICY or name in CONFIGURED or name == "resourcequotas"
-        judge = None if name in MORE_AT_REPORTS else kind.validate_status
-        super().__init__(name, prefix, kind.namespaced, is_policy, name == EVENTS, kind.prepare_status, judge)
+        super().__init__(name, prefix, kind.namespaced, is_policy, name == EVENTS)
         self.kind = kind
         self.api_version = kind.api_version
         self.list_kind = f"{kind.kind}List"

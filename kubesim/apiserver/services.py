@@ -5,16 +5,14 @@ after a failed one (give it back) and after a delete. IPv4 single-stack only, as
 """
 
 from collections.abc import Generator
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from kubesim._core.kernel.random import Stream
 from kubesim.api import field
 from kubesim.api.errors import FieldError, invalid
 from kubesim.apiserver.allocators import SERVICE_CIDR, AddressAllocator, PortAllocator, Taken
+from kubesim.apiserver.storage import Storage
 from kubesim.types import Object
-
-if TYPE_CHECKING:
-    from kubesim.apiserver.server import ApiServer
 
 HEADLESS = "None"
 WITH_NODE_PORTS = ("NodePort", "LoadBalancer")
@@ -27,17 +25,17 @@ class ServiceExtension:
         self._addresses = AddressAllocator(stream, cidr)
         self._ports = PortAllocator(stream)
 
-    def before_create(self, server: "ApiServer", service: Object, dry_run: bool) -> Generator[Any, Any, Object]:
+    def before_create(self, storage: Storage, service: Object, dry_run: bool) -> Generator[Any, Any, Object]:
         """The Service with its address and node ports. Raises ApiError 422 when they cannot be had."""
-        return (yield from self._allocate(server, service, None, dry_run))
+        return (yield from self._allocate(storage, service, None, dry_run))
 
     def prepare_update(self, service: Object, old: Object) -> Object:
         """The changed Service with the address and ports that the client left out but the old one has (patchAllocatedValues); pure."""
         return keep_allocated(without_stale_fields(service, old), old)
 
-    def before_update(self, server: "ApiServer", service: Object, old: Object, dry_run: bool) -> Generator[Any, Any, Object]:
+    def before_update(self, storage: Storage, service: Object, old: Object, dry_run: bool) -> Generator[Any, Any, Object]:
         """The changed Service with what it already had and what it newly needs."""
-        return (yield from self._allocate(server, service, old, dry_run))
+        return (yield from self._allocate(storage, service, old, dry_run))
 
     def after_update(self, service: Object, old: Object) -> Generator[Any, Any, None]:
         """Give back what the old state held and the new one does not."""
@@ -59,11 +57,11 @@ class ServiceExtension:
         ports = _held_ports_of(kept) if kept else []
         yield from self._ports.release(port for port in _held_ports_of(held) if port not in ports)
 
-    def _allocate(self, server: "ApiServer", service: Object, old: Object | None, dry_run: bool) -> Generator[Any, Any, Object]:
+    def _allocate(self, storage: Storage, service: Object, old: Object | None, dry_run: bool) -> Generator[Any, Any, Object]:
         spec = service["spec"]
         if spec.get("type") == "ExternalName":
             return service
-        spec = yield from self._with_address(server, service, {**spec}, old, dry_run)
+        spec = yield from self._with_address(storage, service, {**spec}, old, dry_run)
         complete = {**service, "spec": spec}
         try:
             if spec.get("type") in WITH_NODE_PORTS and not (
@@ -87,24 +85,24 @@ class ServiceExtension:
                 yield from self._addresses.release(address)
 
     def _with_address(
-        self, server: "ApiServer", service: Object, spec: Object, old: Object | None, dry_run: bool
+        self, storage: Storage, service: Object, spec: Object, old: Object | None, dry_run: bool
     ) -> Generator[Any, Any, Object]:
         _set_families(service, spec)
         wanted = spec.get("clusterIP") or (spec.get("clusterIPs") or [""])[0]
         held = _addresses_of(old) if old else ()
         if wanted != HEADLESS and wanted not in held:
             try:
-                wanted = yield from self._take(server, service, wanted, dry_run)
+                wanted = yield from self._take(storage, service, wanted, dry_run)
             except Taken as reason:
                 why = f"failed to allocate IP {wanted}: {reason}" if wanted else f"failed to allocate a serviceIP: {reason}"
                 raise _refused(service, [field.invalid("spec.clusterIPs", [wanted] if wanted else [], why)]) from None
         spec["clusterIP"], spec["clusterIPs"] = wanted, [wanted]
         return spec
 
-    def _take(self, server: "ApiServer", service: Object, wanted: str, dry_run: bool) -> Generator[Any, Any, str]:
+    def _take(self, storage: Storage, service: Object, wanted: str, dry_run: bool) -> Generator[Any, Any, str]:
         address = wanted or (yield from self._addresses.draw())
         if not dry_run:
-            yield from self._addresses.take(address, _address_object(server, service, address))
+            yield from self._addresses.take(address, _address_object(storage, service, address))
         return address
 
     def _with_node_ports(self, service: Object, old: Object | None, dry_run: bool) -> Generator[Any, Any, list[Object]]:
@@ -224,16 +222,16 @@ def _refused(service: Object, errors: list[FieldError]) -> Exception:
     return invalid("Service", service["metadata"]["name"], errors)
 
 
-def _address_object(server: "ApiServer", service: Object, address: str) -> Object:
+def _address_object(storage: Storage, service: Object, address: str) -> Object:
     metadata = service["metadata"]
     return {
         "kind": "IPAddress",
         "apiVersion": "networking.k8s.io/v1",
         "metadata": {
             "name": address,
-            "uid": server.uid_stream.uuid(),
+            "uid": storage.uid_stream.uuid(),
             "resourceVersion": "",
-            "creationTimestamp": server.now_text(),
+            "creationTimestamp": storage.now_text(),
             "labels": {"ipaddress.kubernetes.io/ip-family": "IPv4", "ipaddress.kubernetes.io/managed-by": "ipallocator.k8s.io"},
         },
         "spec": {"parentRef": {"resource": "services", "namespace": metadata["namespace"], "name": metadata["name"]}},

@@ -5,16 +5,16 @@ since. Who reads it through the apiserver sees the renewal that was due last, as
 """
 
 from collections.abc import Generator
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+from kubesim.apiserver.metadata import stamped
 from kubesim.apiserver.registry import Resource
-from kubesim.apiserver.requests import Request
+from kubesim.apiserver.requests import update
+from kubesim.apiserver.storage import Storage
 from kubesim.kernel.time import format_micro_time, parse_duration, parse_time
 from kubesim.types import Object
 
-if TYPE_CHECKING:
-    from kubesim.apiserver.server import ApiServer
-
+STANDING = ("leases.coordination.k8s.io",)  # the resources whose reads may write
 ANNOTATION = "kubesim.dev/standing-renewal"
 
 
@@ -32,37 +32,12 @@ def renewed(lease: Object, now_ns: int) -> Object:
     return {**lease, "metadata": metadata, "spec": {**lease["spec"], "renewTime": format_micro_time(due_ns)}}
 
 
-class StandingLeases:
-    """Brings leases up to date when somebody reads them."""
-
-    def brought_up_to_date(
-        self, server: "ApiServer", resource: Resource, request: Request, found: Any
-    ) -> Generator[Any, Any, Object]:
-        """The lease as it stands now, written if a renewal was due."""
-        old: Object = found.value
-        lease = renewed(old, server.kernel.now_ns)
-        if lease is old:
-            return old
-        lease = server.sealed(lease)
-        revision = yield ("put_if", found.key, lease, found.mod_revision, found.lease)
-        if not revision:
-            return old  # somebody else has just written it
-        metadata = lease["metadata"]
-        renewal = Request("update", resource.name, metadata["namespace"], metadata["name"], lease, user=_holder(lease))
-        server.committed(renewal, resource, found.key, lease, revision)
-        return lease
-
-    def bring_all_up_to_date(self, server: "ApiServer", resource: Resource, request: Request) -> Generator[Any, Any, None]:
-        """Do so for every lease that a list will show."""
-        page = yield ("range", *resource.range(request.namespace), 0, 0)
-        for found in page.kvs:
-            if renewed(found.value, server.kernel.now_ns) is not found.value:
-                yield from self.brought_up_to_date(server, resource, request, found)
-
-
-def _holder(lease: Object) -> str:
-    holder: str = lease["spec"].get("holderIdentity") or ""
-    return holder
-
-
-STANDING = {"leases.coordination.k8s.io": StandingLeases()}
+def renew(storage: Storage, resource: Resource, found: Any) -> Generator[Any, Any, Object]:
+    """Return the Lease of an etcd record, after writing the renewal that is due, if any."""
+    old = stamped(found)
+    lease = renewed(old, storage.kernel.now_ns)
+    if lease is old:
+        return old
+    request = update(resource.name, lease)
+    request.user = lease["spec"].get("holderIdentity") or ""
+    return (yield from storage.put(request, resource, found.key, lease, found.mod_revision, found.lease)) or old

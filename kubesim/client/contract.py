@@ -7,7 +7,7 @@ watch events after a fixed latency; links over the simulated network delay, lose
 from collections.abc import Callable, Sequence
 from typing import Any, Protocol
 
-from kubesim._core.support.forms import Desk
+from kubesim._core.support.events import EventSink
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import Request, WatchEvent
 from kubesim.types import Object
@@ -39,8 +39,8 @@ class Link(Protocol):
     user: str
 
     @property
-    def forms(self) -> Desk | None:
-        """Where Events can be filed without a request for each; None: they have to be sent."""
+    def event_sink(self) -> EventSink | None:
+        """Where recorders put new Events; with None they send create requests."""
 
     @property
     def now_ns(self) -> int:

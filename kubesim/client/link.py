@@ -9,9 +9,9 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Protocol
 
+from kubesim._core.support.events import EventSink
 from kubesim._core.support.requests import RequestSender
 from kubesim.api.errors import ApiError
-from kubesim.apiserver.event_forms import EventForms
 from kubesim.apiserver.outside import Suspended
 from kubesim.apiserver.requests import Request, WatchEvent, get, update
 from kubesim.client.contract import Done, Subscriber
@@ -41,7 +41,7 @@ class Sender(Protocol):
 class Server(Protocol):
     """What the direct link needs of an apiserver (``apiserver.ApiServer``)."""
 
-    event_forms: EventForms | None
+    event_sink: EventSink | None
 
     def call(self, request: Request) -> Object:
         """Answer a request in place. Raises ApiError."""
@@ -59,7 +59,7 @@ def _forgotten(outcome: Any) -> None:
 class DirectLink(RequestSender):
     """A component's way to an apiserver of the same process; ``user`` is its name in audit and trace.
 
-    ``forms`` is the short way for Events (``apiserver/event_forms.py``); None where there is none, and while nothing passes.
+    ``event_sink`` is the server's, and None while the link is paused or cut.
     """
 
     def __init__(self, kernel: Kernel, apiserver: Server, user: str, watch_latency_ns: int = MILLISECOND) -> None:
@@ -70,7 +70,7 @@ class DirectLink(RequestSender):
         self.watch_latency_ns = watch_latency_ns
         self._apiserver = apiserver
         self.is_cut = False
-        self.forms = self._forms = apiserver.event_forms
+        self.event_sink = apiserver.event_sink
         self._held: list[Callable[[], None]] = []  # what happened during a pause, in order
 
     @property
@@ -94,19 +94,19 @@ class DirectLink(RequestSender):
     def cut(self) -> None:
         """The component is dead: it hears nothing any more, and what it sends goes nowhere."""
         self.is_cut = self.is_halted = True
-        self.forms = None
+        self.event_sink = None
         self._held.clear()
 
     def pause(self) -> None:
         """Nothing passes until ``resume``: requests and events wait."""
         self.is_halted = True
-        self.forms = None
+        self.event_sink = None
 
     def resume(self) -> None:
         """Let everything that waited pass, in order."""
         if not self.is_cut:
             self.is_halted = False
-            self.forms = self._forms
+            self.event_sink = self._apiserver.event_sink
             held, self._held = self._held, []
             for function in held:
                 function()

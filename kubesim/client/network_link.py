@@ -18,9 +18,9 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from kubesim._core.support.forms import Outbox
+from kubesim._core.support.events import BatchingSink
 from kubesim.api.errors import ApiError
-from kubesim.apiserver.event_forms import EVENTS
+from kubesim.apiserver.registry import EVENTS
 from kubesim.apiserver.requests import Request, WatchEvent
 from kubesim.client.contract import Subscriber
 from kubesim.client.link import StandingLease
@@ -98,7 +98,7 @@ class NetworkLink:
         self._subscriptions: dict[int, _Subscription] = {}
         self._parts: list[tuple[Any, ...]] = []
         self._flush = Wakeup(kernel, self._send_parts)
-        self.forms = Outbox(EVENTS, kernel, self._file)
+        self.event_sink = BatchingSink(kernel, self._send_events)
         self._failure_count = 0  # connections in a row that brought nothing
         self._reopening = 0  # the handle of the next attempt
         self._heard_ns = self._pinged_ns = 0
@@ -143,9 +143,9 @@ class NetworkLink:
         self._say(("request", self._number, call.request))
         return self._number
 
-    def _file(self) -> None:
-        """Send the Events that are filed from now on, up to the next message, as one request."""
-        self._call(_Call(Request("file", EVENTS, obj=self.forms.sheets), None, False))
+    def _send_events(self) -> None:
+        """Send the Events that are recorded from now on, up to the next message, as one request."""
+        self._call(_Call(Request("createbatch", EVENTS, obj=self.event_sink.batch), None, False))
 
     def subscribe(
         self, resource: str, subscriber: Subscriber, *, namespace: str = "", label_selector: str = "", field_selector: str = ""
@@ -219,7 +219,7 @@ class NetworkLink:
                 call.connection = self._connection
             parts.append(part)
         self._parts = []
-        self.forms.close()
+        self.event_sink.close()
         self._network.send(self.host, self._resolve(), ("c", self._connection, (kind, parts)))
         self._watch_connection()
 

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-from kubesim._core.support.tally import Follower
+from kubesim._core.support.tally import WriteObserver
 from kubesim.apiserver.requests import Request
 from kubesim.observe.pod_outcome import FINISHED, PodOutcome, outcome_of
 from kubesim.observe.summary import condition_is_true
@@ -50,7 +50,7 @@ def is_removal(request: Request, obj: Object, revision: int) -> bool:
     return not is_held or metadata["resourceVersion"] != str(revision)  # dropping the last finalizer is audited with the old object
 
 
-class Recorder(Follower):
+class Recorder(WriteObserver):
     """An audit function that keeps a record per Pod (by uid, in order of creation) and the states of each node (by name)."""
 
     def __init__(self, start_ns: int, objects: Callable[[str], Iterable[Object]]) -> None:
@@ -84,7 +84,7 @@ class Recorder(Follower):
         elif resource == "nodes":
             self._node_written(time_ns, obj)
 
-    def filed(self, time_ns: int, what: Any, sheet: Any, revision: int) -> None:
+    def event_created(self, time_ns: int, what: Any, event: Any, revision: int) -> None:
         """Ignore Events."""
 
     def _pod_written(self, time_ns: int, pod: Object, removed: bool = False, resized: bool = False) -> None:

@@ -3,8 +3,8 @@
 from collections import deque
 from typing import Any, NamedTuple
 
-from kubesim._core.support.forms import Filled
-from kubesim._core.support.tally import Follower, What
+from kubesim._core.support.events import LazyEvent
+from kubesim._core.support.tally import What, WriteObserver
 from kubesim.apiserver.requests import Request
 from kubesim.kernel.time import format_micro_time
 from kubesim.types import Object
@@ -33,7 +33,7 @@ class Entry(NamedTuple):
         return f"{self.time} {self.component or 'unknown'}: {self.operation} {place} (resourceVersion {self.revision})"
 
 
-class Timeline(Follower):
+class Timeline(WriteObserver):
     """The last ``entries_max`` writes; an audit function itself. Recording is O(1), selecting O(entries)."""
 
     def __init__(self, entries_max: int = ENTRIES_MAX) -> None:
@@ -44,10 +44,10 @@ class Timeline(Follower):
         name = request.name or obj["metadata"].get("name", "")
         self._rows.append((time_ns, revision, request.user, request.verb, request.subresource, request.resource, request.namespace, name))
 
-    def filed(self, time_ns: int, what: What, sheet: Filled, revision: int) -> None:
+    def event_created(self, time_ns: int, what: What, event: LazyEvent, revision: int) -> None:
         """Remember one write of which nobody has made the object."""
         user, verb, resource, subresource = what
-        self._rows.append((time_ns, revision, user, verb, subresource, resource, sheet.form.namespace, sheet.name))
+        self._rows.append((time_ns, revision, user, verb, subresource, resource, event.template.namespace, event.name))
 
     def entries(self, resource: str = "", namespace: str = "", name: str = "") -> list[Entry]:
         """The writes to the objects selected, oldest first; an empty argument selects all."""

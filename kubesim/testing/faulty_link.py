@@ -7,7 +7,7 @@ order.
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from kubesim._core.support.forms import Desk
+from kubesim._core.support.events import EventSink
 from kubesim.api.errors import ApiError, conflict
 from kubesim.apiserver.requests import Request, WatchEvent
 from kubesim.client.contract import Done, Link, Standing, Subscriber
@@ -61,7 +61,7 @@ class _Relay:
 class FaultyLink:
     """A link whose faults are attributes: ``held`` and ``repeated`` resources, ``old_lists``, and ``intercept`` for requests."""
 
-    forms: Desk | None = None  # Events are sent like everything else
+    event_sink: EventSink | None = None  # Events are sent like everything else
 
     def __init__(self, inner: Link) -> None:
         self.inner = inner

@@ -1,12 +1,11 @@
 """What tells the new parts of an object from those it had."""
 
 import re
-from typing import Any
 
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from kubesim._core.support.revised import others, reported
+from kubesim._core.support.revised import others
 from kubesim._core.support.texts import is_plain_ipv4
 from kubesim.apiserver.frozen import FrozenDict, FrozenList
 
@@ -32,21 +31,3 @@ def test_one_plain_address_is_not_among_the_others() -> None:
     wrong = ([{"ip": "10.0.0.300"}], [{"ip": None}], [{}], ["10.0.0.1"], [], "10.0.0.1", plain * 2)
     assert others({"a": plain, "b": frozen}, {"b": plain}, ("a", "b")) == []
     assert [each for each in wrong if not others({"a": each}, {}, ("a",))] == []
-
-
-def test_a_report_changes_the_status_of_the_stored_object_and_nothing_else() -> None:
-    old = {"kind": "K", "metadata": {"name": "a", "resourceVersion": "5"}, "spec": {}, "status": {"n": 1}}
-
-    def report(given: Any, wrong: Any = (), **stored: Any) -> Any:
-        return reported({**old, **stored}, given, lambda new, old: {**old, "status": new["status"]}, lambda new, old: wrong)
-
-    assert report({**old, "status": {"n": 2}}) == {**old, "metadata": {"name": "a", "resourceVersion": ""}, "status": {"n": 2}}
-    assert old["metadata"] == {"name": "a", "resourceVersion": "5"}
-    assert report({**old, "status": {"n": 1}}) is None
-    assert report({**old, "status": {"n": 2}}, wrong=["no"]) is None
-    assert report({**old, "status": {"n": 2}, "spec": {"b": 1}}) is None
-    assert report({**old, "status": {"n": 2}, "more": 1}) is None
-    assert report({"status": {"n": 2}, "metadata": old["metadata"], "kind": "K"}) is None
-    assert report([]) is None
-    for metadata in ({"resourceVersion": ""}, {"resourceVersion": "5", "managedFields": []}):
-        assert report({**old, "metadata": metadata, "status": {}}, metadata=metadata) is None

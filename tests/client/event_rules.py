@@ -1,10 +1,10 @@
-"""How ``_core/notes.pyx`` judges what is said again and again, in plain words."""
+"""The reference implementation of the Event correlator."""
 
-from kubesim._core.support.notes import COMBINED, KNOWN_MAX
-from kubesim.client.events import EventRecorder
+from kubesim._core.support.correlator import COMBINED
 from kubesim.kernel.time import SECOND, format_time
 from kubesim.types import Object
 
+KNOWN_MAX = 4096
 SIMILAR_MAX = 10
 SIMILAR_INTERVAL_NS = 600 * SECOND
 SPAM_BURST = 25
@@ -42,11 +42,11 @@ class Limits:
         return is_many, is_spam
 
 
-class Twin(EventRecorder):
+class Reference:
     """A recorder that asks the limits about every event."""
 
-    limits: dict[str, Limits]
-    equal: dict[str, dict[Key, tuple[int, str, str]]]
+    def __init__(self, link):
+        self.link, self.limits, self.equal, self.sent = link, {}, {}, []
 
     def event(self, thing: Object, type_: str, reason: str, message: str, field_path: str = "") -> None:
         metadata, now_ns = thing["metadata"], self.link.now_ns
@@ -58,9 +58,9 @@ class Twin(EventRecorder):
         equal = self.equal.setdefault(about, {})
         count, first, name = equal.get(key) or (0, "", "")
         if not count:
-            first, name = format_time(now_ns), self.name(metadata["name"], now_ns)
+            first, name = format_time(now_ns), f"name-{len(self.sent)}-{now_ns}"
             if len(equal) >= KNOWN_MAX:
                 equal.clear()
         equal[key] = (count + 1, first, name)
         if not is_spam:
-            self.record(thing, type_, reason, message, field_path, name, first, count + 1)
+            self.sent.append((name, message, count + 1, format_time(now_ns)))

@@ -7,13 +7,13 @@ import pytest
 
 from kubesim._core.kernel.fingerprint import fnv32a
 from kubesim._core.kernel.random import Stream
-from kubesim._core.support.notes import COMBINED
+from kubesim._core.support.correlator import COMBINED
 from kubesim.api.errors import ApiError, not_found
 from kubesim.apiserver.requests import Request
 from kubesim.client.events import EventRecorder, SeriesRecorder
 from kubesim.kernel import EPOCH_NS, MINUTE, SECOND
 from kubesim.types import Object
-from tests.client.event_rules import Twin
+from tests.client.event_rules import Reference
 
 POD = {"kind": "Pod", "apiVersion": "v1", "metadata": {"name": "web-1", "namespace": "shop", "uid": "u1", "resourceVersion": "7"}}
 NODE = {"kind": "Node", "apiVersion": "v1", "metadata": {"name": "n1", "uid": "u2"}}
@@ -21,8 +21,6 @@ NODE = {"kind": "Node", "apiVersion": "v1", "metadata": {"name": "n1", "uid": "u
 
 class Wire:
     """The door of a component: notes every request and answers as told."""
-
-    forms = None
 
     def __init__(self) -> None:
         self.user = "test"
@@ -141,22 +139,21 @@ def test_an_expired_event_is_created_again_with_its_count() -> None:
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_the_rules_let_through_what_their_twin_lets_through(seed: int) -> None:
-    ways: list[list[Any]] = []
-    for make in (EventRecorder, Twin):
-        wire, stream = Wire(), Stream(seed, "said")
-        recorder = make(wire, "kubelet", "n1")
-        if isinstance(recorder, Twin):
-            recorder.limits, recorder.equal = {}, {}
-        for _ in range(600):
-            about = {**POD, "metadata": {**POD["metadata"], "uid": f"u{stream.below(3)}"}} if stream.below(4) else NODE
-            path = "spec.containers{app}" if stream.below(2) else ""
-            recorder.event(about, "Normal", stream.choice(["Pulled", "Created"]), f"image {stream.below(17)}", path)
-            wire.now_ns += SECOND if stream.below(30) else 11 * MINUTE
-        ways.append([(request.verb, request.namespace, request.name, request.user, list(request.obj.items())) for request in wire.sent])
-    assert ways[0] == ways[1]
-    assert {verb for verb, *_ in ways[0]} == {"create", "patch"}
-    assert len(ways[0]) < 600
+def test_the_correlator_sends_what_its_reference_sends(seed: int) -> None:
+    wire, stream = Wire(), Stream(seed, "said")
+    recorder, reference = EventRecorder(wire, "kubelet", "n1"), Reference(wire)
+    for _ in range(600):
+        about = {**POD, "metadata": {**POD["metadata"], "uid": f"u{stream.below(3)}"}} if stream.below(4) else NODE
+        path = "spec.containers{app}" if stream.below(2) else ""
+        event = (about, "Normal", stream.choice(["Pulled", "Created"]), f"image {stream.below(17)}", path)
+        recorder.event(*event)
+        reference.event(*event)
+        wire.now_ns += SECOND if stream.below(30) else 11 * MINUTE
+    names = {each.name: expected[0] for each, expected in zip(wire.sent, reference.sent, strict=True)}
+    assert len(set(names.values())) == len(names)
+    assert [(names[each.name], each.obj["message"], each.obj["count"], each.obj["lastTimestamp"]) for each in wire.sent] == reference.sent
+    assert {(each.verb, each.obj["count"] > 1) for each in wire.sent} == {("create", False), ("patch", True)}
+    assert len(wire.sent) < 600
 
 
 def test_an_event_is_patched_once_at_a_time() -> None:
@@ -225,4 +222,5 @@ def test_a_series_event_has_the_new_shape_and_repeats_are_one_series() -> None:
 @pytest.mark.parametrize(("component", "host"), [("kubelet", "node-0001"), ("cloud-controller-manager", ""), ("é", "")])
 def test_two_recorders_never_give_one_name_in_the_same_instant(component: str, host: str) -> None:
     recorder = EventRecorder(Wire(), component, host)
-    assert recorder.name("web-1", EPOCH_NS) == f"web-1.{EPOCH_NS + fnv32a(f'{component}/{host}'.encode()) % 997:x}"
+    recorder.event(POD, "Normal", "Started", "Container started")
+    assert recorder.link.sent[0].name == f"web-1.{EPOCH_NS + fnv32a(f'{component}/{host}'.encode()) % 997:x}"

@@ -295,7 +295,7 @@ def test_hosts_that_do_not_exist(cluster: Cluster) -> None:
         cluster.hosts["master-1"].cut("master-9")
     with pytest.raises(ValueError, match="process is 'nginx'; expected one of etcd, kube-apiserver"):
         cluster.hosts["master-1"].kill("nginx")
-    with pytest.raises(RuntimeError, match="expected Cluster\\(control_planes=3\\)"):
+    with pytest.raises(RuntimeError, match="create one with Cluster\\(control_planes=3\\)"):
         Cluster(nodes=1).hosts  # noqa: B018
 
 

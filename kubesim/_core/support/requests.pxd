@@ -10,13 +10,11 @@ cdef class RequestSender:
     cdef public bint is_halted
 
 
-cdef class Shelf:
+cdef class StorageDescriptor:
     cdef readonly str name
     cdef readonly str prefix        # of the keys
     cdef readonly bint namespaced
     cdef readonly bint is_policy
     cdef readonly bint is_traced
-    cdef readonly object prepare    # (given, old) -> the object after a report of its status
-    cdef readonly object judge      # (obj, old) -> what is wrong with that; None: reports are not that plain
 
     cpdef bytes key(self, namespace, name)

@@ -35,7 +35,7 @@ class RequestSender:
     def halted(self, request: Request, done: Callable[[Any], Any] | None) -> None: ...
     def unanswered(self, error: Exception, done: Callable[[Any], Any] | None) -> None: ...
 
-class Shelf:
+class StorageDescriptor:
     def __init__(
         self,
         name: str,
@@ -43,8 +43,6 @@ class Shelf:
         namespaced: bool,
         is_policy: bool,
         is_traced: bool,
-        prepare: Callable[[Any, Any], Any] | None = None,
-        judge: Callable[[Any, Any], Any] | None = None,
     ) -> None: ...
     @property
     def name(self) -> str: ...

@@ -1,4 +1,4 @@
-"""Requests as records, and the shelves that they are about: made, read and passed on for everything that happens in a simulation."""
+"""Requests as records, and the storage descriptors of their resources: made, read and passed on for everything that happens in a simulation."""
 
 NO_OPTIONS = {}
 
@@ -66,20 +66,15 @@ cdef class RequestSender:
         raise NotImplementedError
 
 
-cdef class Shelf:
-    """Where a store has the objects of one resource. ``is_policy``: what others may do depends on them. ``is_traced``: the trace has them whole.
+cdef class StorageDescriptor:
+    """Where the objects of one resource are stored. ``is_policy``: admission depends on them. ``is_traced``: the trace hashes them whole."""
 
-    ``prepare`` and ``judge`` are for ``reported`` (``revised.pyx``); None: more belongs to a report of a status of these.
-    """
-
-    def __init__(self, str name not None, str prefix not None, bint namespaced, bint is_policy, bint is_traced, prepare=None, judge=None):
+    def __init__(self, str name not None, str prefix not None, bint namespaced, bint is_policy, bint is_traced):
         self.name = name
         self.prefix = prefix
         self.namespaced = namespaced
         self.is_policy = is_policy
         self.is_traced = is_traced
-        self.prepare = prepare
-        self.judge = judge
 
     cpdef bytes key(self, namespace, name):
         """The key of an object."""

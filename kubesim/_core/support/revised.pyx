@@ -1,8 +1,7 @@
 """The next state of a stored object, where only a part of it is new: what is the very same object as before is not looked at again."""
 
-from cpython.dict cimport PyDict_Copy, PyDict_GetItemWithError, PyDict_Next, PyDict_SetItem, PyDict_Size
+from cpython.dict cimport PyDict_Copy, PyDict_SetItem
 from cpython.list cimport PyList_GET_SIZE
-from cpython.ref cimport PyObject
 
 from kubesim._core.support.mappings cimport value_in
 from kubesim._core.support.texts cimport is_plain_ipv4
@@ -29,32 +28,4 @@ def keep_all_but_status(new not None, old not None):
         PyDict_SetItem(obj, "status", new["status"])
     elif "status" in obj:
         del obj["status"]
-    return obj
-
-
-cpdef object reported(object old, object given, object prepare, object judge):
-    """What to store after a report of somebody who has the stored object and changed nothing but its status; None: it is not that.
-
-    ``prepare(given, old)`` makes an object of its own, which differs from the old one in the status only; ``judge(obj, old)`` says what
-    is wrong with it.
-    """
-    cdef PyObject* key
-    cdef PyObject* value
-    cdef Py_ssize_t position = 0, same = 0
-    cdef object metadata = old["metadata"], obj
-    if not isinstance(given, dict) or not metadata["resourceVersion"] or "managedFields" in metadata:
-        return None
-    while PyDict_Next(given, &position, &key, &value):
-        if <object> key != "status":
-            if PyDict_GetItemWithError(old, <object> key) is not value:
-                return None
-            same += 1
-    if same < PyDict_Size(old) - ("status" in old):
-        return None
-    obj = prepare(given, old)
-    if judge(obj, old) or value_in(obj, "status") == value_in(old, "status"):
-        return None
-    metadata = PyDict_Copy(metadata)
-    PyDict_SetItem(metadata, "resourceVersion", "")
-    PyDict_SetItem(obj, "metadata", metadata)
     return obj

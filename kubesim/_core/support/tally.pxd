@@ -4,16 +4,16 @@ from libc.stdint cimport int64_t
 from kubesim._core.support.requests cimport Request
 
 
-cdef class Follower:
+cdef class WriteObserver:
     cpdef object wrote(self, int64_t time_ns, Request request, object obj, int64_t revision)
-    cpdef object filed(self, int64_t time_ns, tuple what, object sheet, int64_t revision)
+    cpdef object event_created(self, int64_t time_ns, tuple what, object event, int64_t revision)
 
 
 cdef class Count:
     cdef int64_t number
 
 
-cdef class Tally(Follower):
+cdef class Tally(WriteObserver):
     cdef dict table                 # what -> its Count
     cdef readonly int64_t write_count
     cdef readonly str resource

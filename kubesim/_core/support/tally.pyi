@@ -3,17 +3,17 @@
 from collections.abc import Mapping
 from typing import Any
 
-from kubesim._core.support.forms import Filled
+from kubesim._core.support.events import LazyEvent
 from kubesim._core.support.requests import Request
 
 What = tuple[str, str, str, str]
 
-class Follower:
+class WriteObserver:
     def __call__(self, time_ns: int, request: Request, obj: dict[str, Any], revision: int) -> None: ...
     def wrote(self, time_ns: int, request: Request, obj: dict[str, Any], revision: int) -> None: ...
-    def filed(self, time_ns: int, what: What, sheet: Filled, revision: int) -> None: ...
+    def event_created(self, time_ns: int, what: What, event: LazyEvent, revision: int) -> None: ...
 
-class Tally(Follower):
+class Tally(WriteObserver):
     def __init__(self, resource: str, stops: Mapping[str, str]) -> None: ...
     @property
     def counts(self) -> dict[What, int]: ...

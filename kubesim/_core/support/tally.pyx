@@ -10,8 +10,8 @@ from kubesim._core.support.mappings cimport value_in
 What = tuple  # (user, verb, resource, subresource)
 
 
-cdef class Follower:
-    """An audit function that can do without the object of a new Event: then ``filed`` is called, and nobody has to make it."""
+cdef class WriteObserver:
+    """An audit function that can do without the object of a new Event: then ``event_created`` is called, and nobody has to make it."""
 
     def __call__(self, int64_t time_ns, Request request not None, obj, int64_t revision):
         self.wrote(time_ns, request, obj, revision)
@@ -20,8 +20,8 @@ cdef class Follower:
         """Hear of a write, and see the object."""
         raise NotImplementedError
 
-    cpdef object filed(self, int64_t time_ns, tuple what, object sheet, int64_t revision):
-        """Hear that an object was created, by whom and of which kind; ``sheet`` (``forms.Filled``) knows its name."""
+    cpdef object event_created(self, int64_t time_ns, tuple what, object event, int64_t revision):
+        """Hear that an object was created, by whom and of which kind; ``event`` (``events.LazyEvent``) knows its name."""
         raise NotImplementedError
 
 
@@ -31,7 +31,7 @@ cdef class Count:
     """How often: a number that is raised in its place, so that one look into the table is enough."""
 
 
-cdef class Tally(Follower):
+cdef class Tally(WriteObserver):
     """Counts writes in ``counts``, by (user, verb, resource, subresource), and times the objects of ``resource``.
 
     ``stops`` are the subresources whose writes end a time. With a phase, only the first one does that reports it, and the object is timed
@@ -58,7 +58,7 @@ cdef class Tally(Follower):
         if request.resource == self.resource:
             self.time(time_ns, request, obj)
 
-    cpdef object filed(self, int64_t time_ns, tuple what, object sheet, int64_t revision):
+    cpdef object event_created(self, int64_t time_ns, tuple what, object event, int64_t revision):
         self.add(what)
 
     cdef int add(self, tuple what) except -1:

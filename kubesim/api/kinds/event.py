@@ -1,11 +1,9 @@
 """Event of the core group. Upstream: pkg/registry/core/event/strategy.go, ValidateEventCreate."""
 
-import re
 from collections.abc import Sequence
 from functools import lru_cache
 from typing import Any
 
-from kubesim._core.support.texts import is_label
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
@@ -29,6 +27,7 @@ _DEFAULTS: Object = {
 _ALWAYS = frozenset(_DEFAULTS)
 _NOBODY: Object = {}
 WORD_SIZE_MAX, MESSAGE_SIZE_MAX = 128, 1024
+_SIZE_LIMITS = {"reportingInstance": WORD_SIZE_MAX, "action": WORD_SIZE_MAX, "reason": WORD_SIZE_MAX, "message": MESSAGE_SIZE_MAX}
 
 
 def _default(event: Object) -> Object:
@@ -42,22 +41,9 @@ def _default(event: Object) -> Object:
 _namespace_check = lru_cache(1024)(names.check_dns_subdomain)
 
 
-_plain_name = re.compile(r"[a-z0-9](?:[-a-z0-9]{0,61}[a-z0-9])?\.[a-z0-9]{1,24}\Z").match
-
-
-def is_plain(event: Object, namespace: str) -> bool:
-    """Whether an Event, as it was sent, is one that ``default`` leaves as it is and ``validate`` finds nothing wrong with: all fields
-    written out, and of metadata nothing but a name of the usual form, in the namespace of the object that it is about.
-
-    Not every other one is wrong.
-    """
-    metadata, involved = event.get("metadata"), event.get("involvedObject")
-    return (
-        event.keys() >= _ALWAYS and metadata is not None and len(metadata) == 2 and involved is not None and bool(namespace)
-        and metadata.get("namespace") == namespace == involved.get("namespace") and _plain_name(metadata.get("name", "")) is not None
-        and event.get("kind") == "Event" and event.get("apiVersion") == "v1" and is_label(namespace)
-        and not (event["eventTime"] and _reporter_errors(event))
-    )  # fmt: skip
+def size_limits(event: Object) -> dict[str, int]:
+    """The largest size in bytes of each free-text field; only Events with an ``eventTime`` have limits."""
+    return _SIZE_LIMITS if event.get("eventTime") else {}
 
 
 def _validate(event: Object) -> Sequence[FieldError]:
@@ -79,15 +65,13 @@ def _reporter_errors(event: Object) -> list[FieldError]:
     wrong = text_errors(event.get("reportingComponent") or "", "reportingComponent", names.check_qualified_name)
     if not event.get("reportingComponent"):
         wrong.insert(0, field.required("reportingComponent"))
-    for name in ("reportingInstance", "action", "reason"):
-        wrong += [] if event.get(name) else [field.required(name)]
-        wrong += _size_errors(event, name, WORD_SIZE_MAX)
-    return wrong + _size_errors(event, "message", MESSAGE_SIZE_MAX)
-
-
-def _size_errors(event: Object, name: str, size_max: int) -> list[FieldError]:
-    is_long = len((event.get(name) or "").encode()) > size_max
-    return [field.invalid(name, "", f"can have at most {size_max} characters")] if is_long else []
+    for name, size_max in _SIZE_LIMITS.items():
+        text = event.get(name) or ""
+        if not text and name != "message":
+            wrong.append(field.required(name))
+        if len(text.encode()) > size_max:
+            wrong.append(field.invalid(name, "", f"can have at most {size_max} characters"))
+    return wrong
 
 
 def _since(time: str | None, now_ns: int) -> str:

@@ -7,7 +7,7 @@ Upstream: pkg/kubeapiserver/options/plugins.go (the order), apiserver/pkg/admiss
 """
 
 from collections.abc import Callable, Generator, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from kubesim.api import schema
 from kubesim.api.cel.authorizer import Authorizer, Decision
@@ -16,10 +16,8 @@ from kubesim.apiserver.dynamic.expressions import bindings_of
 from kubesim.apiserver.dynamic.invocations import Invocation, Policy, compiled, invocations
 from kubesim.apiserver.dynamic.operation import DELETE, Operation, user_of
 from kubesim.apiserver.registry import CONFIGURED
+from kubesim.apiserver.storage import Storage
 from kubesim.types import Object
-
-if TYPE_CHECKING:
-    from kubesim.apiserver.server import ApiServer
 
 GROUP = "admissionregistration.k8s.io"
 VALIDATING_POLICIES, VALIDATING_BINDINGS = f"validatingadmissionpolicies.{GROUP}", f"validatingadmissionpolicybindings.{GROUP}"
@@ -32,10 +30,10 @@ Versions = Callable[[str], Sequence[str]]
 class Dynamic:
     """The configured admission of one server. ``versions_of`` tells the versions in which a custom resource is served."""
 
-    def __init__(self, server: "ApiServer", versions_of: Versions) -> None:
-        self._server = server
+    def __init__(self, storage: Storage, versions_of: Versions) -> None:
+        self._storage = storage
         self._versions_of = versions_of
-        self._uids = server.kernel.rng(f"{server.name}/admission-review")
+        self._uids = storage.kernel.rng(f"{storage.name}/admission-review")
         self.is_on = False
         self.decide: Callable[..., Decision] = lambda user, facts: Decision(True)  # the door's authorizer, where there is one
         self._is_stale = True
@@ -47,18 +45,17 @@ class Dynamic:
     def changed(self) -> None:
         """Something that configures admission was written, or may have been."""
         self._is_stale = True
-        self.is_on = self._server.has_others = True
+        self.is_on = True
 
     def _refresh(self) -> None:
         """Compile what is configured. O(configuration)."""
         self._is_stale = False
-        every = self._server.peek_all
+        every = self._storage.peek_all
         self._validating = compiled(every(VALIDATING_POLICIES), every(VALIDATING_BINDINGS), validating.validations_of)
         self._mutating = compiled(every(MUTATING_POLICIES), every(MUTATING_BINDINGS), mutating.mutations_of)
         self._validating_hooks = webhooks.hooks_of(every(VALIDATING_HOOKS), False)
         self._mutating_hooks = webhooks.hooks_of(every(MUTATING_HOOKS), True)
         self.is_on = bool(self._validating or self._mutating or self._validating_hooks or self._mutating_hooks)
-        self._server.has_others = self.is_on or self._server.fields.is_on
 
     # -- the two questions --
 
@@ -91,7 +88,7 @@ class Dynamic:
             return
         versions = self._versions(operation)
         if self._validating:
-            found = invocations(self._server, self._validating, operation, versions)
+            found = invocations(self._storage, self._validating, operation, versions)
             validating.validate(operation, found, lambda invocation: self._bind(operation, invocation))
         concerned = [(hook, version) for hook in self._validating_hooks if (version := self._concerned(hook, operation, versions))]
         if concerned:
@@ -117,7 +114,7 @@ class Dynamic:
             return kind.default(schema.clean(obj, kind.schema))
 
         if self._mutating:
-            found = invocations(self._server, self._mutating, operation, versions)
+            found = invocations(self._storage, self._mutating, operation, versions)
             is_changed = mutating.mutate(operation, found, lambda each: self._bind(operation, each), complete, rounds, is_again)
             if is_changed:
                 hook_rounds.changed()
@@ -157,7 +154,7 @@ class Dynamic:
         return webhooks.concerned(hook, operation, versions, self._namespace, bind)
 
     def _namespace(self, name: str) -> Object | None:
-        return self._server.peek("namespaces", "", name)
+        return self._storage.peek("namespaces", "", name)
 
     def _bind(self, operation: Operation, invocation: Invocation) -> Object:
         version = invocation.version

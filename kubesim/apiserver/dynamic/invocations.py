@@ -4,7 +4,7 @@ Upstream: apiserver/pkg/admission/plugin/policy/generic (policy_source.go, polic
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from kubesim.api import selectors
 from kubesim.api.errors import ApiError
@@ -12,10 +12,8 @@ from kubesim.apiserver.dynamic.expressions import Expression, expression
 from kubesim.apiserver.dynamic.matching import matched_version
 from kubesim.apiserver.dynamic.operation import Operation
 from kubesim.apiserver.registry import Resource
+from kubesim.apiserver.storage import Storage
 from kubesim.types import Object
-
-if TYPE_CHECKING:
-    from kubesim.apiserver.server import ApiServer
 
 FAIL, IGNORE = "Fail", "Ignore"
 
@@ -72,12 +70,12 @@ def compiled(policies: Iterable[Object], bindings: Iterable[Object], parts: Call
     return tuple(found)
 
 
-def invocations(server: "ApiServer", policies: Sequence[Policy], operation: Operation, versions: Sequence[str]) -> list[Invocation]:
+def invocations(storage: Storage, policies: Sequence[Policy], operation: Operation, versions: Sequence[str]) -> list[Invocation]:
     """What is to be evaluated for an operation."""
     found: list[Invocation] = []
 
     def namespaces(name: str) -> Object | None:
-        return server.peek("namespaces", "", name)
+        return storage.peek("namespaces", "", name)
 
     for policy in policies:
         spec = policy.obj["spec"]
@@ -88,7 +86,7 @@ def invocations(server: "ApiServer", policies: Sequence[Policy], operation: Oper
             continue
         if not version:
             continue
-        kind, problem = _param_resource(server, spec.get("paramKind"))
+        kind, problem = _param_resource(storage, spec.get("paramKind"))
         if problem:
             found.append(Invocation(policy, None, version, None, f"failed to configure policy: {problem}"))
             continue
@@ -97,7 +95,7 @@ def invocations(server: "ApiServer", policies: Sequence[Policy], operation: Oper
                 match = binding["spec"].get("matchResources")
                 if match and not matched_version(match, operation, versions, namespaces):
                     continue
-                params = _params(server, kind, binding["spec"].get("paramRef"), operation.namespace)
+                params = _params(storage, kind, binding["spec"].get("paramRef"), operation.namespace)
             except (ApiError, _BadParams) as error:
                 found.append(Invocation(policy, binding, version, None, f"failed to configure binding: {error}"))
                 continue
@@ -109,10 +107,10 @@ class _BadParams(Exception):
     """Why a binding's parameters cannot be had."""
 
 
-def _param_resource(server: "ApiServer", kind: Mapping[str, str] | None) -> tuple[Resource | None, str]:
+def _param_resource(storage: Storage, kind: Mapping[str, str] | None) -> tuple[Resource | None, str]:
     if kind is None:
         return None, ""
-    found = server.registry.by_type.get((kind.get("apiVersion", ""), kind.get("kind", "")))
+    found = storage.registry.by_type.get((kind.get("apiVersion", ""), kind.get("kind", "")))
     if found is not None:
         return found, ""
     group, _, version = kind.get("apiVersion", "").rpartition("/")
@@ -120,7 +118,7 @@ def _param_resource(server: "ApiServer", kind: Mapping[str, str] | None) -> tupl
     return None, f"failed to find resource referenced by paramKind: '{shown}'"
 
 
-def _params(server: "ApiServer", kind: Resource | None, reference: Mapping[str, Any] | None, namespace: str) -> list[Object | None]:
+def _params(storage: Storage, kind: Resource | None, reference: Mapping[str, Any] | None, namespace: str) -> list[Object | None]:
     """The parameters of a binding; one None when there are none to be had. Raises _BadParams."""
     if kind is None or reference is None:
         return [None]
@@ -132,11 +130,11 @@ def _params(server: "ApiServer", kind: Resource | None, reference: Mapping[str, 
         raise _BadParams("paramRef.namespace must not be provided for a cluster-scoped `paramKind`")
     found: list[Object | None] = []
     if reference.get("name"):
-        param = server.peek(kind.name, namespace if kind.namespaced else "", reference["name"])
+        param = storage.peek(kind.name, namespace if kind.namespaced else "", reference["name"])
         found = [] if param is None else [param]
     else:
         matches = selectors.from_object(reference.get("selector") or {}).matches
-        listed = server.peek_all(kind.name, namespace if kind.namespaced else "")
+        listed = storage.peek_all(kind.name, namespace if kind.namespaced else "")
         found = [each for each in listed if matches(each["metadata"].get("labels") or {})]
     if not found and reference.get("parameterNotFoundAction") == "Deny":
         raise _BadParams("no params found for policy binding with `Deny` parameterNotFoundAction")

@@ -6,7 +6,7 @@ condition PodScheduled=True, the annotations and labels of the Binding, and the 
 """
 
 from collections.abc import Generator
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from kubesim.api.conditions import set_condition
 from kubesim.api.errors import ApiError, bad_request, conflict, not_found
@@ -14,14 +14,13 @@ from kubesim.api.memo import make_room
 from kubesim.apiserver.admission.contract import CREATE
 from kubesim.apiserver.dynamic.operation import Operation
 from kubesim.apiserver.metadata import check_namespace, stamped
+from kubesim.apiserver.pipeline import Pipeline
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
+from kubesim.apiserver.storage import Storage
 from kubesim.apiserver.verbs.update import MODIFIED, TRIES_MAX, other_uid
 from kubesim.kernel.time import format_time
 from kubesim.types import Object
-
-if TYPE_CHECKING:
-    from kubesim.apiserver.server import ApiServer
 
 ZONE, REGION = "topology.kubernetes.io/zone", "topology.kubernetes.io/region"
 NO_LABELS: Object = {}
@@ -29,26 +28,22 @@ LABELS_MAX = 4096  # label sets with a topology that are remembered
 SUCCESS = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201}
 
 
-def bind(server: "ApiServer", resource: Resource, request: Request) -> Generator[Any, Any, Object]:
+def bind(binder: "Binder", api: Pipeline, resource: Resource, request: Request) -> Generator[Any, Any, Object]:
     """Bind the Pod to the target of the Binding; the answer is a Status. Raises ApiError 400, 404, 409 or 500."""
     binding, operation = request.obj, None
-    if server.dynamic.is_on:
+    if api.dynamic.is_on:
         operation = Operation(CREATE, resource, request, binding, None)
-        binding = yield from server.dynamic.mutate(operation)
+        binding = yield from api.dynamic.mutate(operation)
     check_binding(request, binding)
     if operation is not None:
-        yield from server.dynamic.validate(operation)
+        yield from api.dynamic.validate(operation)
     key = resource.key(request.namespace, request.name)
     for _ in range(TRIES_MAX):
         found = yield ("get", key)
         if found is None:
             raise not_found(resource.name, request.name)
-        pod = server.sealed(server.binder.bound(stamped(found), binding, key))
-        if request.options.get("dryRun"):
-            return SUCCESS
-        revision = yield ("put_if", key, pod, found.mod_revision)
-        if revision:
-            server.committed(request, resource, key, pod, revision)
+        pod = binder.bound(stamped(found), binding, key)
+        if request.options.get("dryRun") or (yield from api.storage.put(request, resource, key, pod, found.mod_revision)):
             return SUCCESS
     raise conflict(resource.name, request.name, MODIFIED)
 
@@ -68,8 +63,8 @@ def check_binding(request: Request, binding: Object) -> None:
 class Binder:
     """Makes bound Pods. Those that shared their labels share them again at one place, those of equal status share it in one second."""
 
-    def __init__(self, server: "ApiServer") -> None:
-        self._kernel, self._store, self._nodes = server.kernel, server.store, server.registry.resource("nodes")
+    def __init__(self, storage: Storage) -> None:
+        self._kernel, self._store, self._nodes = storage.kernel, storage.store, storage.registry.resource("nodes")
         # By the id of a Pod's labels and the topology of its node; the labels are kept, so that their id is not used again.
         self._labels: dict[tuple[int, str | None, str | None], tuple[Object, Object]] = {}
         self._last: tuple[Object, str, Object] = ({}, "", {})  # a status, when a Pod with it was bound, and what became of it

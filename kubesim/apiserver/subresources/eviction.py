@@ -5,7 +5,7 @@ deleted, so two evictions cannot spend the same one. A Pod that spends none beca
 """
 
 from collections.abc import Generator
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from kubesim.api import selectors
 from kubesim.api.conditions import is_true, set_condition
@@ -15,6 +15,7 @@ from kubesim.apiserver.admission.contract import CREATE
 from kubesim.apiserver.deletion import check_preconditions
 from kubesim.apiserver.dynamic.operation import Operation
 from kubesim.apiserver.metadata import check_namespace, stamped
+from kubesim.apiserver.pipeline import Pipeline
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.subresources.binding import SUCCESS
@@ -22,22 +23,19 @@ from kubesim.apiserver.verbs.delete import Written, delete
 from kubesim.apiserver.verbs.update import MODIFIED, TRIES_MAX
 from kubesim.types import Object
 
-if TYPE_CHECKING:
-    from kubesim.apiserver.server import ApiServer
-
 BUDGETS = "poddisruptionbudgets.policy"
 DISRUPTED_PODS_MAX = 2_000
 BEING_PROCESSED = "The disruption budget {} is still being processed by the server."
 REFUSED = "Cannot evict pod as it would violate the pod's disruption budget."
 
 
-def evict(server: "ApiServer", resource: Resource, request: Request) -> Generator[Any, Any, Object]:
+def evict(api: Pipeline, resource: Resource, request: Request) -> Generator[Any, Any, Object]:
     """Evict a Pod; the answer is a Status. Raises ApiError 400, 404, 409, 429 or 500."""
     eviction, operation = request.obj, None
     check_namespace(request.namespace, (eviction.get("metadata") or {}).get("namespace"))
-    if server.dynamic.is_on:
+    if api.dynamic.is_on:
         operation = Operation(CREATE, resource, request, eviction, None)
-        eviction = yield from server.dynamic.mutate(operation)
+        eviction = yield from api.dynamic.mutate(operation)
     if (eviction.get("metadata") or {}).get("name") not in ("", None, request.name):
         raise bad_request("name in URL does not match name in Eviction object")
     options = {**(eviction.get("deleteOptions") or {}), **request.options}
@@ -46,20 +44,20 @@ def evict(server: "ApiServer", resource: Resource, request: Request) -> Generato
         if found is None:
             raise not_found(resource.name, request.name)
         if operation is not None:
-            yield from server.dynamic.validate(operation)
+            yield from api.dynamic.validate(operation)
             operation = None
         pod = stamped(found)
         if _is_over(pod):
-            return (yield from _remove(server, resource, request, options))
+            return (yield from _remove(api, resource, request, options))
         is_pending = (pod.get("status") or {}).get("phase") == "Pending"
-        budget = "" if is_pending else (yield from _spend(server, pod, request, bool(options.get("dryRun"))))
+        budget = "" if is_pending else (yield from _spend(api, pod, request, bool(options.get("dryRun"))))
         preconditions = options.get("preconditions") or {}
         if preconditions.get("resourceVersion") or not (is_pending or budget):
-            return (yield from _remove(server, resource, request, options))
+            return (yield from _remove(api, resource, request, options))
         # It goes for nothing because it is not ready: it must not have become so in between.
         unchanged = {**options, "preconditions": {**preconditions, "resourceVersion": pod["metadata"]["resourceVersion"]}}
         try:
-            return (yield from _remove(server, resource, request, unchanged))
+            return (yield from _remove(api, resource, request, unchanged))
         except ApiError as error:
             if error.code != 409:
                 raise
@@ -68,17 +66,17 @@ def evict(server: "ApiServer", resource: Resource, request: Request) -> Generato
     raise conflict(resource.name, request.name, MODIFIED)
 
 
-def _remove(server: "ApiServer", resource: Resource, request: Request, options: Object) -> Generator[Any, Any, Object]:
+def _remove(api: Pipeline, resource: Resource, request: Request, options: Object) -> Generator[Any, Any, Object]:
     """Say in the Pod's conditions that it is disrupted, and delete it (addConditionAndDeletePod). Raises ApiError 404 or 409."""
     deletion = Request("delete", resource.name, request.namespace, request.name, options=options, user=request.user)
-    marked = None if options.get("dryRun") else (yield from _mark(server, resource, request, options))
+    marked = None if options.get("dryRun") else (yield from _mark(api, resource, request, options))
     if marked is not None and (options.get("preconditions") or {}).get("resourceVersion"):
         deletion.options = {**options, "preconditions": {**options["preconditions"], "resourceVersion": str(marked.mod_revision)}}
-    yield from delete(server, resource, deletion, marked)
+    yield from delete(api, resource, deletion, marked)
     return SUCCESS
 
 
-def _mark(server: "ApiServer", resource: Resource, request: Request, options: Object) -> Generator[Any, Any, Written | None]:
+def _mark(api: Pipeline, resource: Resource, request: Request, options: Object) -> Generator[Any, Any, Written | None]:
     """Write the condition if the Pod is as the options want it; None when it is there already. Raises ApiError 404 or 409."""
     key = resource.key(request.namespace, request.name)
     for _ in range(TRIES_MAX):
@@ -89,16 +87,13 @@ def _mark(server: "ApiServer", resource: Resource, request: Request, options: Ob
         check_preconditions(resource, pod, options)
         status = pod.get("status") or {}
         condition = {"type": "DisruptionTarget", "status": "True", "reason": "EvictionByEvictionAPI", "message": "Eviction API: evicting"}
-        conditions = set_condition(status.get("conditions"), condition, server.now_text())
+        conditions = set_condition(status.get("conditions"), condition, api.storage.now_text())
         if conditions is status.get("conditions"):
             return None
         fresh = {**pod, "metadata": {**pod["metadata"], "resourceVersion": ""}, "status": {**status, "conditions": conditions}}
-        fresh = server.sealed(fresh)
-        revision = yield ("put_if", key, fresh, found.mod_revision)
-        if revision:
-            write = Request("update", resource.name, request.namespace, request.name, fresh, "status", user=request.user)
-            server.committed(write, resource, key, fresh, revision)
-            return Written(fresh, revision)
+        write = Request("update", resource.name, request.namespace, request.name, fresh, "status", user=request.user)
+        if stored := (yield from api.storage.put(write, resource, key, fresh, found.mod_revision)):
+            return Written(stored, int(stored["metadata"]["resourceVersion"]))
     raise conflict(resource.name, request.name, MODIFIED)
 
 
@@ -107,12 +102,12 @@ def _is_over(pod: Object) -> bool:
     return (pod.get("status") or {}).get("phase") in ("Succeeded", "Failed") or "deletionTimestamp" in pod["metadata"]
 
 
-def _spend(server: "ApiServer", pod: Object, request: Request, dry_run: bool) -> Generator[Any, Any, str]:
+def _spend(api: Pipeline, pod: Object, request: Request, dry_run: bool) -> Generator[Any, Any, str]:
     """Take one disruption from the Pod's budget, if it has one. Raises 429 when there is none left.
 
     Returns the name of a budget that lets the Pod go for nothing as long as it is not ready, else "".
     """
-    budgets = server.registry.by_name.get(BUDGETS)
+    budgets = api.storage.registry.by_name.get(BUDGETS)
     if budgets is None:
         return ""
     for _ in range(TRIES_MAX):
@@ -127,13 +122,9 @@ def _spend(server: "ApiServer", pod: Object, request: Request, dry_run: bool) ->
         name: str = budget["metadata"]["name"]
         if _may_go_unready(budget, pod):
             return name
-        spent = _spent(budget, pod, server.now_text())
-        if dry_run:
-            return ""
-        revision = yield ("put_if", matching[0].key, spent, matching[0].mod_revision)
-        if revision:
-            write = Request("update", BUDGETS, request.namespace, name, spent, "status", user=request.user)
-            server.committed(write, budgets, matching[0].key, spent, revision)
+        spent = _spent(budget, pod, api.storage.now_text())
+        write = Request("update", BUDGETS, request.namespace, name, spent, "status", user=request.user)
+        if dry_run or (yield from api.storage.put(write, budgets, matching[0].key, spent, matching[0].mod_revision)):
             return ""
     raise _too_many("the disruption budget keeps changing")
 

@@ -4,50 +4,24 @@ Upstream: pkg/registry/core/pod/strategy.go (podEphemeralContainersStrategy, pod
 ValidatePodResize.
 """
 
-from collections.abc import Generator
-from typing import TYPE_CHECKING, Any
 
 from kubesim.api import field
 from kubesim.api.errors import FieldError
 from kubesim.api.go_dump import EPHEMERAL_CONTAINER, diff
 from kubesim.api.resources import qos_class
 from kubesim.apiserver.admission.contract import UPDATE, Attributes
+from kubesim.apiserver.pipeline import Pipeline
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
-from kubesim.apiserver.verbs.patch import wish_of
-from kubesim.apiserver.verbs.update import Prepare, check_request, refuse, transform, typed, with_next_generation
+from kubesim.apiserver.verbs.update import refuse, with_next_generation
 from kubesim.types import Object
-
-if TYPE_CHECKING:
-    from kubesim.apiserver.server import ApiServer
 
 _RESIZABLE = ("cpu", "memory")
 _MIRROR = "kubernetes.io/config.mirror"
 
 
-def _updated(prepare: Prepare) -> Any:
-    def update(server: "ApiServer", resource: Resource, request: Request) -> Generator[Any, Any, Object]:
-        given = typed(resource, request.obj)
-        check_request(resource, request, given)
-        return (yield from transform(server, resource, request, lambda _: given, prepare))
-
-    return update
-
-
-def _patched(prepare: Prepare) -> Any:
-    def patch(server: "ApiServer", resource: Resource, request: Request) -> Generator[Any, Any, Object]:
-        return (yield from transform(server, resource, request, wish_of(server, resource, request), prepare, is_patch=True))
-
-    return patch
-
-
-def _tracked(server: "ApiServer", resource: Resource, request: Request, new: Object, old: Object) -> Object:
-    return server.fields.changed(resource, request, new, old) if "managedFields" in old["metadata"] else new
-
-
-def with_ephemeral_containers(server: "ApiServer", resource: Resource, request: Request, new: Object, old: Object) -> Object:
+def with_ephemeral_containers(api: Pipeline, resource: Resource, request: Request, new: Object, old: Object) -> Object:
     """The Pod as it was, with the ephemeral containers of ``new``: those that are there stay as they are."""
-    new = _tracked(server, resource, request, resource.kind.default(new), old)
     containers, before = new["spec"].get("ephemeralContainers") or [], old["spec"].get("ephemeralContainers") or []
     spec = {key: value for key, value in old["spec"].items() if key != "ephemeralContainers"}
     pod = {**old, "metadata": new["metadata"], "spec": {**spec, "ephemeralContainers": containers} if containers else spec}
@@ -69,9 +43,8 @@ def with_ephemeral_containers(server: "ApiServer", resource: Resource, request: 
     return pod
 
 
-def resized(server: "ApiServer", resource: Resource, request: Request, new: Object, old: Object) -> Object:
+def resized(api: Pipeline, resource: Resource, request: Request, new: Object, old: Object) -> Object:
     """The Pod as it was, with the resources of its containers as ``new`` has them."""
-    new = _tracked(server, resource, request, resource.kind.default(new), old)
     spec = dict(old["spec"])
     wrong: list[FieldError] = []
     for part in ("containers", "initContainers"):
@@ -94,7 +67,7 @@ def resized(server: "ApiServer", resource: Resource, request: Request, new: Obje
         wrong += [error for container, before in pairs for error in _other_errors(container, before, part == "initContainers")]
     wrong += [error for error in resource.kind.validate(pod) if ".resources" in error.field]
     refuse(resource, pod, wrong)
-    server.admission.validate_part(Attributes(UPDATE, resource, request, request.name, pod, old))
+    api.admission.validate_part(Attributes(UPDATE, resource, request, request.name, pod, old))
     return pod
 
 
@@ -133,7 +106,3 @@ def _removal_errors(container: Object, before: Object, path: str) -> list[FieldE
         if any(name not in has for name in had):
             wrong.append(field.forbidden(f"{path}.{part}", f"resource {part} cannot be removed"))
     return wrong
-
-
-update_ephemeral_containers, patch_ephemeral_containers = _updated(with_ephemeral_containers), _patched(with_ephemeral_containers)
-update_resize, patch_resize = _updated(resized), _patched(resized)

@@ -4,31 +4,29 @@ Upstream: pkg/registry/apps/*/storage and pkg/registry/core/replicationcontrolle
 """
 
 from collections.abc import Callable, Generator, Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from kubesim.api import field, selectors
 from kubesim.api.crd import paths
 from kubesim.api.errors import ApiError, bad_request, conflict, invalid
 from kubesim.apiserver.managed_fields import SCALE
+from kubesim.apiserver.pipeline import Pipeline, Strategy, View
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.verbs.patch import patched
 from kubesim.apiserver.verbs.read import get
-from kubesim.apiserver.verbs.update import MODIFIED, Part, check_request, other_uid, transform, whole_update
+from kubesim.apiserver.verbs.update import MODIFIED, check_request, other_uid, transform, whole_update
 from kubesim.types import Object
-
-if TYPE_CHECKING:
-    from kubesim.apiserver.server import ApiServer
 
 API_VERSION = "autoscaling/v1"
 
 
-def get_scale(server: "ApiServer", resource: Resource, request: Request) -> Generator[Any, Any, Object]:
+def get_scale(api: Pipeline, resource: Resource, request: Request) -> Generator[Any, Any, Object]:
     """Read the Scale of an object. Raises ApiError 404."""
-    return scale_of((yield from get(server, resource, request)), resource.kind.scale)
+    return scale_of((yield from get(api, resource, request)), resource.kind.scale)
 
 
-def update_scale(server: "ApiServer", resource: Resource, request: Request) -> Generator[Any, Any, Object]:
+def update_scale(api: Pipeline, resource: Resource, request: Request) -> Generator[Any, Any, Object]:
     """Set the replicas to those of the Scale sent. Raises ApiError 400, 404, 409 or 422."""
     given = request.obj
     type_ = (given.get("apiVersion") or API_VERSION, given.get("kind") or "Scale")
@@ -37,26 +35,26 @@ def update_scale(server: "ApiServer", resource: Resource, request: Request) -> G
         head = f'{type_[1]} in version "{version}" cannot be handled as a Scale: '
         raise bad_request(f"{head}converting ({version}.{type_[1]}) to (autoscaling.Scale): unknown conversion")
     check_request(resource, request, given)
-    return (yield from _scale(server, resource, request, lambda _: request.obj))
+    return (yield from _scale(api, resource, request, lambda _: request.obj))
 
 
-def patch_scale(server: "ApiServer", resource: Resource, request: Request) -> Generator[Any, Any, Object]:
+def patch_scale(api: Pipeline, resource: Resource, request: Request) -> Generator[Any, Any, Object]:
     """Patch the Scale. Raises ApiError 400, 404, 409 or 422."""
-    return (yield from _scale(server, resource, request, patch_of(server, resource, request)))
+    return (yield from _scale(api, resource, request, patch_of(api, resource, request)))
 
 
-def patch_of(server: "ApiServer", resource: Resource, request: Request) -> Callable[[Object], Object]:
+def patch_of(api: Pipeline, resource: Resource, request: Request) -> Callable[[Object], Object]:
     """What the patch of a request makes of a Scale."""
     if request.options.get("patchType") == "apply":
-        return lambda scale: server.fields.apply(SCALE, request, scale)
+        return lambda scale: api.fields.apply(SCALE, request, scale)
     return lambda scale: patched(SCALE, request, scale)
 
 
 def _scale(
-    server: "ApiServer", resource: Resource, request: Request, change: Callable[[Object], Object]
+    api: Pipeline, resource: Resource, request: Request, change: Callable[[Object], Object]
 ) -> Generator[Any, Any, Object]:
     def changed(old: Object) -> Object:
-        scale, managers = server.fields.scaled(request, old, _scale_to_change(old, resource.kind.scale), change)
+        scale, managers = api.fields.scaled(request, old, _scale_to_change(old, resource.kind.scale), change)
         _check(resource, request, scale, old)
         metadata = {**old["metadata"], "resourceVersion": scale["metadata"].get("resourceVersion", "")}
         if managers:
@@ -72,7 +70,8 @@ def _scale(
     def shown(obj: Object) -> Object:
         return scale_of(obj, resource.kind.scale)
 
-    return shown((yield from transform(server, resource, request, changed, whole_update, is_patch=True, part=Part(shown, scaled))))
+    strategy = Strategy(whole_update, is_whole=True, view=View(shown, scaled))
+    return shown((yield from transform(api, resource, request, changed, strategy, is_patch=True)))
 
 
 def _check(resource: Resource, request: Request, scale: Object, old: Object) -> None:

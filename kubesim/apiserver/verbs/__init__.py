@@ -1,1 +1,1 @@
-"""The verbs, one file per idea. Each is a generator of etcd requests: ``answer = yield request``; see ``kubesim.apiserver.server``."""
+"""Request handlers. Each is a generator of etcd requests (``response = yield request``), run by ``apiserver/driver.py``."""

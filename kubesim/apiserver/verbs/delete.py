@@ -5,13 +5,14 @@ pkg/registry/core/namespace/storage. The rules are ``kubesim.apiserver.deletion`
 """
 
 from collections.abc import Generator, Mapping
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from kubesim.api.errors import ApiError, conflict, not_found
 from kubesim.apiserver import deletion
 from kubesim.apiserver.admission.contract import DELETE, Attributes
 from kubesim.apiserver.dynamic.operation import Operation
 from kubesim.apiserver.metadata import stamped
+from kubesim.apiserver.pipeline import Pipeline, with_version_of
 from kubesim.apiserver.registry import NO_COLLECTION, Resource, no_such_method
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.verbs.read import list_
@@ -19,9 +20,6 @@ from kubesim.apiserver.verbs.update import MODIFIED, TRIES_MAX
 from kubesim.apiserver.warnings import warn_of_delete
 from kubesim.apiserver.watch_cache import at_revision
 from kubesim.types import Object
-
-if TYPE_CHECKING:
-    from kubesim.apiserver.server import ApiServer
 
 LISTING = ("labelSelector", "fieldSelector", "limit", "continue", "resourceVersion", "resourceVersionMatch")
 
@@ -34,7 +32,7 @@ class Written(NamedTuple):
     lease: int = 0
 
 
-def delete(server: "ApiServer", resource: Resource, request: Request, known: Written | None = None) -> Generator[Any, Any, Object]:
+def delete(api: Pipeline, resource: Resource, request: Request, known: Written | None = None) -> Generator[Any, Any, Object]:
     """Delete an object; the answer is the object, or a Status for kinds that upstream answers so. Raises 403, 404 or 409.
 
     ``known`` is its state when the caller has just written it: a copy of etcd may not have that yet.
@@ -44,44 +42,42 @@ def delete(server: "ApiServer", resource: Resource, request: Request, known: Wri
     options = deletion.parse_grace(request.options)
     deletion.check_options(options)
     key = resource.key(request.namespace, request.name)
-    server.admission.validate(Attributes(DELETE, resource, request, request.name, None, None))
+    api.admission.validate(Attributes(DELETE, resource, request, request.name, None, None))
     for _ in range(TRIES_MAX):
         found = known or (yield ("get", key))
         known = None
         if found is None:
             raise not_found(resource.name, request.name)
         deletion.check_preconditions(resource, stamped(found), options)
-        if server.dynamic.is_on:
-            yield from server.dynamic.admit(Operation(DELETE, resource, request, None, stamped(found)))
-        answer = yield from _delete_found(server, resource, request, options, key, found)
+        if api.dynamic.is_on:
+            yield from api.dynamic.admit(Operation(DELETE, resource, request, None, stamped(found)))
+        answer = yield from _delete_found(api, resource, request, options, key, found)
         if answer is not None:
             return answer
     raise conflict(resource.name, request.name, MODIFIED)
 
 
 def _delete_found(
-    server: "ApiServer", resource: Resource, request: Request, options: Mapping[str, Any], key: bytes, found: Any
+    api: Pipeline, resource: Resource, request: Request, options: Mapping[str, Any], key: bytes, found: Any
 ) -> Generator[Any, Any, Object | None]:
     """One try; None when somebody else wrote in between."""
     old = found.value
     if resource.name == "namespaces" and _namespace_waits(old):
-        obj, vanishes = _terminating(server, old), False
+        obj, vanishes = _terminating(api, old), False
     elif resource.kind.prepare_delete is not None and "deletionTimestamp" not in old["metadata"]:
-        obj, vanishes = resource.kind.prepare_delete(old, server.now_text()), False
+        obj, vanishes = resource.kind.prepare_delete(old, api.storage.now_text()), False
     else:
-        grace = deletion.begin(resource, old, options, server.kernel.now_ns)
+        grace = deletion.begin(resource, old, options, api.storage.kernel.now_ns)
         if grace.pending:
             return old
-        obj, vanishes = _finalized(server, resource, options, grace)
+        obj, vanishes = _finalized(api, resource, options, grace)
     if obj is not old and not _only_reread(obj, old):
         if options.get("dryRun"):
-            return {**obj, "metadata": {**obj["metadata"], "resourceVersion": old["metadata"]["resourceVersion"]}}
-        obj = server.sealed(obj)
-        revision = yield ("put_if", key, obj, found.mod_revision, found.lease)
-        if not revision:
+            return with_version_of(obj, old)
+        stored = yield from api.storage.put(request, resource, key, obj, found.mod_revision, found.lease)
+        if stored is None:
             return None
-        server.committed(request, resource, key, obj, revision)
-        found_revision = revision
+        obj, found_revision = stored, int(stored["metadata"]["resourceVersion"])
     else:
         found_revision = found.mod_revision
     if not vanishes:
@@ -92,17 +88,17 @@ def _delete_found(
     if not revision:
         return None
     obj = at_revision(obj, revision)
-    yield from server.deleted(request, resource, key, obj, revision)
+    yield from api.deleted(request, resource, key, obj, revision)
     return _answer(resource, obj)
 
 
-def _finalized(server: "ApiServer", resource: Resource, options: Mapping[str, Any], grace: deletion.Grace) -> tuple[Object, bool]:
+def _finalized(api: Pipeline, resource: Resource, options: Mapping[str, Any], grace: deletion.Grace) -> tuple[Object, bool]:
     """The object with the finalizers of its propagation policy, and whether nothing holds it."""
     obj = grace.obj
     wanted = deletion.finalizers_for(resource, obj, options)
     pending = bool(obj["metadata"].get("finalizers") if wanted is None else wanted)
     if pending and "deletionTimestamp" not in obj["metadata"]:
-        obj = deletion.marked(obj, server.kernel.now_ns, 0)
+        obj = deletion.marked(obj, api.storage.kernel.now_ns, 0)
     if wanted is not None:
         obj = _with_finalizers(obj, wanted)
     held = pending or (grace.graceful and bool(obj["metadata"]["deletionGracePeriodSeconds"]))
@@ -131,13 +127,13 @@ def _namespace_waits(namespace: Object) -> bool:
     return "deletionTimestamp" not in namespace["metadata"] or bool((namespace.get("spec") or {}).get("finalizers"))
 
 
-def _terminating(server: "ApiServer", namespace: Object) -> Object:
+def _terminating(api: Pipeline, namespace: Object) -> Object:
     """A namespace in phase Terminating; the namespace controller empties and finalizes it."""
     metadata = namespace["metadata"]
     status = namespace.get("status") or {}
     if "deletionTimestamp" in metadata and status.get("phase") == "Terminating":
         return namespace
-    fresh = {**metadata, "resourceVersion": "", "deletionTimestamp": metadata.get("deletionTimestamp") or server.now_text()}
+    fresh = {**metadata, "resourceVersion": "", "deletionTimestamp": metadata.get("deletionTimestamp") or api.storage.now_text()}
     return {**namespace, "metadata": fresh, "status": {**status, "phase": "Terminating"}}
 
 
@@ -151,19 +147,19 @@ def _answer(resource: Resource, obj: Object) -> Object:
     return {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "details": details}
 
 
-def delete_collection(server: "ApiServer", resource: Resource, request: Request) -> Generator[Any, Any, Object]:
+def delete_collection(api: Pipeline, resource: Resource, request: Request) -> Generator[Any, Any, Object]:
     """Delete what a list with the same selectors shows; the answer is that list."""
     if resource.name in NO_COLLECTION:
         raise no_such_method()
     deletion.check_options(request.options)
     chosen = {name: request.options[name] for name in LISTING if request.options.get(name)}
-    found = yield from list_(server, resource, Request("list", request.resource, request.namespace, options=chosen, user=request.user))
+    found = yield from list_(api, resource, Request("list", request.resource, request.namespace, options=chosen, user=request.user))
     for item in found["items"]:
         metadata = item["metadata"]
         namespace, name = metadata.get("namespace", ""), metadata["name"]
         single = Request("delete", resource.name, namespace, name, options=request.options, user=request.user)
         try:
-            yield from delete(server, resource, single)
+            yield from delete(api, resource, single)
         except ApiError as error:
             if error.code != 404:  # somebody else was faster
                 raise

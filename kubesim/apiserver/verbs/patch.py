@@ -6,7 +6,8 @@ fields and nulls go. Server-side apply is ``kubesim.apiserver.managed_fields``; 
 """
 
 from collections.abc import Generator, Sequence
-from typing import TYPE_CHECKING, Any
+from functools import partial
+from typing import Any
 
 import orjson
 
@@ -23,35 +24,28 @@ from kubesim.api.schema import Field
 from kubesim.api.verbatim import packed
 from kubesim.apiserver import metadata as meta
 from kubesim.apiserver.decoding import IGNORE, STRICT, WARN, strict_sentence
+from kubesim.apiserver.pipeline import Pipeline, Strategy
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.verbs.create import create
-from kubesim.apiserver.verbs.update import Change, check_request, transform, whole_update
+from kubesim.apiserver.verbs.update import check_request, transform
 from kubesim.types import Object
 
-if TYPE_CHECKING:
-    from kubesim.apiserver.server import ApiServer
 
-
-def patch(server: "ApiServer", resource: Resource, request: Request) -> Generator[Any, Any, Object]:
+def patch(strategy: Strategy, api: Pipeline, resource: Resource, request: Request) -> Generator[Any, Any, Object]:
     """Patch an object; return it as stored. Raises ApiError 400, 404, 409, 415, 422 or 500."""
-    if request.options.get("patchType") == "apply" and (yield ("get", resource.key(request.namespace, request.name))) is None:
-        made = applied(server, resource, request, None)
+    is_apply = request.options.get("patchType") == "apply"
+    if is_apply and strategy.is_whole and (yield ("get", resource.key(request.namespace, request.name))) is None:
+        made = applied(api, resource, request, None)
         create_request = Request("create", request.resource, request.namespace, request.name, made, "", request.options, request.user)
-        return (yield from create(server, resource, create_request))
-    return (yield from transform(server, resource, request, wish_of(server, resource, request), whole_update, is_patch=True))
+        return (yield from create(api, resource, create_request))
+    change = partial(applied, api, resource, request) if is_apply else partial(patched, resource, request)
+    return (yield from transform(api, resource, request, change, strategy, is_patch=True))
 
 
-def wish_of(server: "ApiServer", resource: Resource, request: Request) -> Change:
-    """What the patch of a request makes of an object."""
-    if request.options.get("patchType") == "apply":
-        return lambda old: applied(server, resource, request, old)
-    return lambda old: patched(resource, request, old)
-
-
-def applied(server: "ApiServer", resource: Resource, request: Request, old: Object | None) -> Object:
+def applied(api: Pipeline, resource: Resource, request: Request, old: Object | None) -> Object:
     """The object that a server-side apply makes of ``old``, its managers included; None: of nothing."""
-    new = server.fields.apply(resource, request, old)
+    new = api.fields.apply(resource, request, old)
     if request.options.get("duplicates"):
         _report_lines(request, request.options["duplicates"])
     check_request(resource, request, new)

@@ -8,7 +8,7 @@ rest as it is now.
 import base64
 from collections.abc import Generator, Mapping
 from string import ascii_letters, digits
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import orjson
 
@@ -16,13 +16,12 @@ from kubesim.api import field
 from kubesim.api.errors import ApiError, FieldError, bad_request, gone, invalid, not_found
 from kubesim.api.json_text import loads
 from kubesim.apiserver.metadata import stamped
+from kubesim.apiserver.pipeline import Pipeline
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.selection import compile_selection
+from kubesim.apiserver.standing import STANDING, renew
 from kubesim.types import Object
-
-if TYPE_CHECKING:
-    from kubesim.apiserver.server import ApiServer
 
 TOKEN_VERSION = "meta.k8s.io/v1"
 _BASE64 = frozenset(ascii_letters + digits + "-_")
@@ -36,34 +35,34 @@ TOKEN_TOO_OLD = (
 UINT64_MAX = 2**64 - 1
 
 
-def get(server: "ApiServer", resource: Resource, request: Request) -> Generator[Any, Any, Object]:
+def get(api: Pipeline, resource: Resource, request: Request) -> Generator[Any, Any, Object]:
     """Read one object. Raises 404, or 504 for a version that does not exist yet."""
     version = _parse_version(request.options.get("resourceVersion"), "")
-    if version > server.store.revision:
-        raise too_large(version, server.store.revision)
+    if version > api.storage.store.revision:
+        raise too_large(version, api.storage.store.revision)
     found = yield ("get", resource.key(request.namespace, request.name))
     if found is None:
         raise not_found(resource.name, request.name)
-    standing = server.standing.get(resource.name)
-    if standing is not None:
-        return (yield from standing.brought_up_to_date(server, resource, request, found))
+    if resource.name in STANDING:
+        return (yield from renew(api.storage, resource, found))
     return stamped(found)
 
 
-def list_(server: "ApiServer", resource: Resource, request: Request) -> Generator[Any, Any, Object]:
+def list_(api: Pipeline, resource: Resource, request: Request) -> Generator[Any, Any, Object]:
     """List objects in key order. Raises 400 for a bad selector or token, 410 when the version asked for is compacted."""
     options = request.options
     matches = compile_selection(resource, request.namespace, options.get("labelSelector", ""), options.get("fieldSelector", ""))
-    revision, after = _position(resource, request, server.store.revision)
+    revision, after = _position(resource, request, api.storage.store.revision)
     start, end = resource.range(request.namespace)
     # "Any version will do" is answered from upstream's watch cache, which does not page.
     limit = 0 if options.get("resourceVersion") == "0" else max(0, int(options.get("limit") or 0))
-    if not revision:
-        yield from _bring_up_to_date(server, resource, request)
+    if not revision and resource.name in STANDING:
+        for found in (yield ("range", start, end, 0, 0)).kvs:
+            yield from renew(api.storage, resource, found)
     items: list[Object] = []
     cursor = start + after.encode() if after else start
     while True:
-        page = yield from _page(server, request, cursor, end, revision, limit - len(items) if limit else 0)
+        page = yield from _page(api, request, cursor, end, revision, limit - len(items) if limit else 0)
         revision = revision or page.revision
         items += [obj for obj in map(stamped, page.kvs) if matches is None or matches(obj)]
         if not page.more or (limit and len(items) >= limit):
@@ -77,18 +76,12 @@ def list_(server: "ApiServer", resource: Resource, request: Request) -> Generato
     return {"kind": resource.list_kind, "apiVersion": resource.api_version, "metadata": metadata, "items": items}
 
 
-def _bring_up_to_date(server: "ApiServer", resource: Resource, request: Request) -> Generator[Any, Any, None]:
-    standing = server.standing.get(resource.name)
-    if standing is not None:
-        yield from standing.bring_all_up_to_date(server, resource, request)
-
-
-def _page(server: "ApiServer", request: Request, start: bytes, end: bytes, revision: int, limit: int) -> Generator[Any, Any, Any]:
-    if revision and revision < server.store.compact_revision:
+def _page(api: Pipeline, request: Request, start: bytes, end: bytes, revision: int, limit: int) -> Generator[Any, Any, Any]:
+    if revision and revision < api.storage.store.compact_revision:
         if not request.options.get("continue"):
             raise gone(LIST_TOO_OLD)
         error = gone(TOKEN_TOO_OLD)
-        rest = start[len(_root(server, request)) :].decode()
+        rest = start[len(_root(api, request)) :].decode()
         error.details = {}
         error.continue_token = encode_token(-1, rest)  # type: ignore[attr-defined]
         raise error
@@ -96,8 +89,8 @@ def _page(server: "ApiServer", request: Request, start: bytes, end: bytes, revis
     return page
 
 
-def _root(server: "ApiServer", request: Request) -> bytes:
-    return server.registry.resource(request.resource).range(request.namespace)[0]
+def _root(api: Pipeline, request: Request) -> bytes:
+    return api.storage.registry.resource(request.resource).range(request.namespace)[0]
 
 
 def _position(resource: Resource, request: Request, head: int) -> tuple[int, str]:
@@ -186,4 +179,3 @@ def _from_base64(token: str) -> bytes:
 
 def _bad_token(why: str) -> ApiError:
     return bad_request(f"invalid continue token: continue key is not valid: {why}")
-

@@ -204,7 +204,6 @@ class Process:
         stored = server.peek("servicecidrs.networking.k8s.io", "", "kubernetes")
         if stored is not None and flags.service_cluster_ip_range not in (ranges := stored["spec"]["cidrs"]):
             _warn([f"--service-cluster-ip-range is {flags.service_cluster_ip_range}, but existing Services are from {ranges[0]}"])
-        server.has_quotas = bool(server.peek_all("resourcequotas"))
         IdentityLease(server, HOST if remote is None else f"{HOST}-{self.socket.getsockname()[1]}", USER).renew()
         keep_service(server, flags.service_cluster_ip_range, flags.advertise_address, flags.advertise_port)
         return server

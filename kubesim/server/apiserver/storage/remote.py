@@ -1,7 +1,7 @@
 """``--etcd-servers``: an apiserver whose store is an etcd elsewhere, which it may share with other apiservers.
 
 The server has a copy of etcd (``apiserver/replica.py``) that is filled once and follows a watch; a verb's reads are answered by it, its
-writes are compare-and-put transactions at the quorum (``apiserver/task.py``). A read of a client waits until the copy has what is
+writes are compare-and-put transactions at the quorum (``apiserver/driver.py``). A read of a client waits until the copy has what is
 acknowledged by now; those that come while one asks etcd share the next question. Objects are JSON under upstream's keys, their versions
 are etcd's revisions, and each start takes a revision of its own, from which its uids are drawn: no two servers give out the same.
 
@@ -17,13 +17,13 @@ import orjson
 
 from kubesim._core.store.records import KeyValue, record_of
 from kubesim.api.errors import ApiError
+from kubesim.apiserver.driver import Hops
 from kubesim.apiserver.outside import Suspended
 from kubesim.apiserver.replica import Replica
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.selection import compile_selection
 from kubesim.apiserver.server import ApiServer
 from kubesim.apiserver.standing import STANDING
-from kubesim.apiserver.task import Hops, Task
 from kubesim.apiserver.watch_cache import OnReady, Watch
 from kubesim.etcd.errors import OUT_OF_RANGE, EtcdError
 from kubesim.kernel.loop import Kernel
@@ -180,10 +180,8 @@ class Remote:
     # -- what a task needs
 
     def enter(self, function: Callable[..., object], *arguments: Any) -> None:
-        """Do something that comes from elsewhere."""
-        self.wake()
+        """Run a callback: this process is never paused."""
         function(*arguments)
-        self.wake()
 
     def told(self, hops: Hops) -> None:
         """Nobody asks which way a request came."""
@@ -193,11 +191,12 @@ class Remote:
 
         async def execute() -> None:
             try:
-                answer = await self._execute(request)
+                answer, failure = await self._execute(request), None
             except EtcdError as error:
-                done(None, error)
-                return
-            done(answer, None)
+                answer, failure = None, error
+            self.wake()
+            done(answer, failure)
+            self.wake()
 
         self._keep(asyncio.get_running_loop().create_task(execute()))
 
@@ -243,52 +242,20 @@ class Remote:
         self.client.close()
 
 
-class Waiting(Suspended):
-    """A verb that waits for etcd."""
-
-    def __init__(self) -> None:
-        Exception.__init__(self, "the request waits for etcd")
-        self.outcomes: list[Any] = []
-        self._done: Callable[[Any], object] | None = None
-
-    def settle(self, outcome: Any) -> None:
-        """The verb is done."""
-        if self._done is not None:
-            self._done(outcome)
-        else:
-            self.outcomes.append(outcome)
-
-    def then(self, done: Callable[[Any], object]) -> None:
-        """Wait for the end of the verb; ``done`` gets the object of the request, or its ApiError."""
-        if self.outcomes:
-            done(self.outcomes[0])
-        else:
-            self._done = done
-
-
 class RemoteServer(ApiServer):
     """An apiserver over a ``Remote``."""
 
     def __init__(self, kernel: Kernel, remote: Remote, **options: Any) -> None:
         self.remote = remote
         super().__init__(kernel, remote.replica, name=f"kube-apiserver-{remote.identity}", bootstrap=False, **options)
+        self.quorum = remote
         remote.on_followed = self.followed
 
     def call(self, request: Request) -> Any:
         """Answer a read from the copy; a write waits for etcd. Raises ApiError, Suspended."""
         if request.verb in ("get", "list") and request.resource not in STANDING:
             return super().call(request)
-        waiting = Waiting()
-        Task(self.remote, self, request, waiting.settle, ()).begin()
-        if not waiting.outcomes:
-            raise waiting
-        if isinstance(waiting.outcomes[0], ApiError):
-            raise waiting.outcomes[0]
-        return waiting.outcomes[0]
-
-    def submit(self, request: Request, done: Callable[[Any], object]) -> None:
-        """Execute a request; ``done`` gets the object or the ApiError, now or later."""
-        Task(self.remote, self, request, done, ()).begin()
+        raise Suspended(partial(self.submit, request))
 
     async def settled(self, request: Request) -> Any:
         """Execute a request and wait for its end, again as long as etcd cannot tell. Returns the object or the ApiError."""

@@ -1,4 +1,4 @@
-"""The ledger against its plain twin: the same requests leave the same trace, the same objects and the same audit."""
+"""The compiled commit log against its reference: the same requests leave the same trace, the same objects and the same audit."""
 
 from typing import Any
 
@@ -10,13 +10,32 @@ from kubesim.etcd.local import LocalEtcd
 from kubesim.kernel.loop import Kernel
 from kubesim.observe.timeline import Timeline
 from tests.apiserver.builders import namespace, pod
-from tests.apiserver.ledger_twin import Twin
 
 
-def told(debug: bool, is_twin: bool) -> list[Any]:
+class Reference:
+    def __init__(self, server):
+        self.server = server
+
+    def committed(self, request, resource, key, obj, revision, is_gone):
+        server, kernel = self.server, self.server.kernel
+        if not is_gone:
+            dict.__setitem__(obj["metadata"], "resourceVersion", str(revision))
+        kernel.trace.record(kernel.now_ns, request.user, request.verb, resource.name, key.decode(), revision)
+        if resource.name == "events" and not is_gone:
+            kernel.trace.add(obj)
+        if resource.is_policy:
+            server.pipeline.policy_changed(resource, revision)
+        server.compactor.written()
+        for hook in server.audit:
+            hook(kernel.now_ns, request, obj, revision)
+
+
+def told(debug: bool, is_reference: bool) -> list[Any]:
     """Everything that can be seen of a few writes of each kind."""
     kernel = Kernel(seed=5)
-    server = (Twin if is_twin else ApiServer)(kernel, LocalEtcd(kernel), debug=debug)
+    server = ApiServer(kernel, LocalEtcd(kernel), debug=debug)
+    if is_reference:
+        server.storage.log = Reference(server)
     seen: list[Any] = []
     timeline = Timeline()
     server.audit += [timeline, lambda now_ns, request, obj, revision: seen.append((now_ns, repr(request), obj, revision))]
@@ -34,22 +53,5 @@ def told(debug: bool, is_twin: bool) -> list[Any]:
 
 
 @pytest.mark.parametrize("debug", [False, True])
-def test_the_ledger_enters_what_its_twin_enters(debug: bool) -> None:
+def test_commits_are_recorded_as_by_the_reference(debug: bool) -> None:
     assert told(debug, False) == told(debug, True)
-
-
-def test_a_plain_read_asks_no_verb() -> None:
-    class Silent(ApiServer):
-        def by_verb(self, request: Request) -> Any:
-            return "asked"
-
-    kernel = Kernel(seed=5)
-    etcd = LocalEtcd(kernel)
-    lease = create("leases.coordination.k8s.io", "default", {"metadata": {"name": "l"}, "spec": {"holderIdentity": "h"}})
-    made = [ApiServer(kernel, etcd).call(request) for request in (create("pods", "default", pod()), lease)]
-    name = made[0]["metadata"]["name"]
-    server = Silent(kernel, etcd, bootstrap=False)
-    assert server.get("pods", "default", name) is made[0]
-    assert server.get("pods", "default", "another") == "asked"
-    assert server.get("leases.coordination.k8s.io", "default", "l") == "asked"  # one that stands is renewed by its reader
-    assert server.call(Request("get", "pods", "default", name, options={"resourceVersion": "1"})) == "asked"

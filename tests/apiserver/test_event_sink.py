@@ -1,19 +1,17 @@
-"""Events that are filed, or made at once, are those that the verbs would have made, to the byte."""
+"""The Event sink stores what create requests would store, to the byte."""
 
 from collections.abc import Sequence
 from typing import Any
-from unittest.mock import patch
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from kubesim._core.store.revision_store import RevisionStore
-from kubesim._core.support.forms import Outbox
-from kubesim.apiserver.event_forms import EVENTS
+from kubesim._core.support.events import BatchingSink
+from kubesim.apiserver.registry import EVENTS
 from kubesim.apiserver.requests import Request, create, delete
 from kubesim.apiserver.server import ApiServer
-from kubesim.apiserver.verbs.at_once import AT_ONCE
 from kubesim.client.events import EventRecorder, SeriesRecorder
 from kubesim.client.link import DirectLink
 from kubesim.etcd.local import LocalEtcd
@@ -46,7 +44,7 @@ class Post(DirectLink):
 
     def __init__(self, kernel: Kernel, server: ApiServer, user: str) -> None:
         super().__init__(kernel, server, user)
-        self.outbox = self.forms = Outbox(EVENTS, kernel, lambda: None)  # type: ignore[assignment]
+        self.outbox = self.event_sink = BatchingSink(kernel, lambda: None)  # type: ignore[assignment]
 
     def send(self, request: Request, done: Any = None) -> None:
         """Send a request after what was filed before it."""
@@ -55,10 +53,10 @@ class Post(DirectLink):
 
     def post(self) -> None:
         """Send the Events that were filed."""
-        sheets = self.outbox.sheets
-        if sheets:
+        batch = self.outbox.batch
+        if batch:
             self.outbox.close()
-            super().send(Request("file", EVENTS, obj=sheets))
+            super().send(Request("createbatch", EVENTS, obj=batch))
 
 
 def history(is_filed: bool, sayings: Sequence[Saying], is_posted: bool = False, **options: Any) -> tuple[Any, ...]:
@@ -71,7 +69,7 @@ def history(is_filed: bool, sayings: Sequence[Saying], is_posted: bool = False, 
     server.audit.append(timeline)
     link = (Post if is_posted else DirectLink)(kernel, server, "kubelet")
     if not is_filed:
-        link.forms = None
+        link.event_sink = None
     recorders = [EventRecorder(link, "kubelet", "node-1"), EventRecorder(link, "replicaset-controller", user="somebody")]
     series = [SeriesRecorder(link, "default-scheduler"), SeriesRecorder(link, "another", "instance")]
     for by, thing, reason, message, extra, wait in sayings:
@@ -88,12 +86,6 @@ def history(is_filed: bool, sayings: Sequence[Saying], is_posted: bool = False, 
     return stored, kernel.trace.digest(), audited, timeline.entries()
 
 
-def verbs_history(sayings: Sequence[Saying], **options: Any) -> tuple[Any, ...]:
-    """The same when every request goes to its verb."""
-    with patch.dict(AT_ONCE, clear=True):
-        return history(False, sayings, **options)
-
-
 def orders(pairs: list[Any]) -> list[list[str]]:
     """The fields of every object in their order: the digest of a run depends on it."""
     return [list(value) for _, value, _ in pairs if isinstance(value, dict)]
@@ -101,17 +93,17 @@ def orders(pairs: list[Any]) -> list[list[str]]:
 
 @pytest.mark.parametrize("options", [{}, {"debug": True}, {"track_fields": True}], ids=["plain", "debug", "fields"])
 def test_filed_and_sent_events_are_equal(options: dict[str, Any]) -> None:
-    filed, sent, asked = history(True, MUCH, **options), history(False, MUCH, **options), verbs_history(MUCH, **options)
-    assert filed == sent == asked == history(True, MUCH, is_posted=True, **options)
-    assert orders(filed[0]) == orders(sent[0]) == orders(asked[0])
+    filed, sent = history(True, MUCH, **options), history(False, MUCH, **options)
+    assert filed == sent == history(True, MUCH, is_posted=True, **options)
+    assert orders(filed[0]) == orders(sent[0])
     assert sum(b"/events/" in key for key, _, _ in filed[0]) > 40
 
 
 @given(SAYINGS)
 def test_whatever_is_said_is_filed_as_it_would_be_sent(sayings: Sequence[Saying]) -> None:
-    filed, sent, asked = history(True, sayings), history(False, sayings), verbs_history(sayings)
-    assert filed == sent == asked == history(True, sayings, is_posted=True)
-    assert orders(filed[0]) == orders(sent[0]) == orders(asked[0])
+    filed, sent = history(True, sayings), history(False, sayings)
+    assert filed == sent == history(True, sayings, is_posted=True)
+    assert orders(filed[0]) == orders(sent[0])
 
 
 def test_nothing_is_filed_while_nothing_passes() -> None:
@@ -187,7 +179,7 @@ def test_watches_see_filed_events_as_those_that_were_sent(selector: str) -> None
         server = ApiServer(kernel, LocalEtcd(kernel))
         link = DirectLink(kernel, server, "kubelet")
         if not is_filed:
-            link.forms = None
+            link.event_sink = None
         recorder = EventRecorder(link, "kubelet")
         start = server.store.revision
         for uid, reason in (("1", "First"), ("2", "First"), ("3", "Second")):
@@ -218,3 +210,22 @@ def test_a_filed_event_wakes_the_watch_cache_only_if_somebody_watches_events() -
         if uid == "2":
             server.watch("events", on_ready=lambda: None)
     assert woken == [True, False, True]  # the first one makes the lease for all
+
+
+@pytest.mark.parametrize("link_type", [DirectLink, Post])
+@pytest.mark.parametrize(
+    ("component", "reason", "message", "is_valid"),
+    [("c", "R", "x" * 1024, True), ("c", "R", "", True), ("c", "R", "x" * 2000, False), ("c", "R", "é" * 513, False),
+     ("c", "", "m", False), ("c", "R" * 129, "m", False), ("not a name", "R", "m", False)],
+    ids=range(7),
+)  # fmt: skip
+def test_the_sink_refuses_what_validation_refuses(link_type, component, reason, message, is_valid):
+    kernel = Kernel()
+    server = ApiServer(kernel, LocalEtcd(kernel))
+    link = link_type(kernel, server, "scheduler")
+    EventRecorder(link, "kubelet").event(POD, "Normal", "First", "grants the lease")
+    recorder = SeriesRecorder(link, component)
+    recorder.event(POD, "Normal", "Second", "fills the cache", "Binding")
+    recorder.event(POD, "Warning", reason, message, "Binding")
+    link.send(Request("list", "pods"))
+    assert any(event["type"] == "Warning" for event in server.peek_all("events")) == is_valid

@@ -1,24 +1,41 @@
 """Objects as the apiserver itself follows them: listed, watched, and listed again when the watch breaks."""
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from typing import Any, Protocol
 
+from kubesim._core.support.delivery import key_of
 from kubesim.api.errors import ApiError
+from kubesim.apiserver.outside import Outside
+from kubesim.apiserver.requests import Request
+from kubesim.apiserver.storage import Storage
+from kubesim.apiserver.watch_cache import OnReady, Watch
+from kubesim.kernel.loop import Kernel
 from kubesim.types import Object
 
-if TYPE_CHECKING:
-    from kubesim.apiserver.server import ApiServer
-    from kubesim.apiserver.watch_cache import Watch
+
+class Loopback(Protocol):
+    """The apiserver as its own controllers (custom resources, aggregation) see it."""
+
+    kernel: Kernel
+    storage: Storage
+    outside: Outside
+    audit: list[Any]
+
+    def submit(self, request: Request, done: Callable[[Any], object]) -> None:
+        """Execute a request; ``done`` gets the response or the ApiError."""
+
+    def watch_list(self, resource: str, *, on_ready: OnReady) -> tuple[list[Object], int, Watch]:
+        """List a resource, and watch from that revision."""
 
 
-class Follower:
+class Reflector:
     """The objects of a resource by ``namespace/name`` (or ``name``), kept up to date from ``start`` on.
 
     ``taken(obj)`` and ``gone(obj)`` are called after ``objects`` has changed.
     """
 
     def __init__(
-        self, server: "ApiServer", resource: str, taken: Callable[[Object], object], gone: Callable[[Object], object]
+        self, server: Loopback, resource: str, taken: Callable[[Object], object], gone: Callable[[Object], object]
     ) -> None:
         self.objects: dict[str, Object] = {}
         self._server = server
@@ -29,7 +46,7 @@ class Follower:
 
     def start(self) -> None:
         """Take in what is there and watch for more; nothing to do for a server without the kind."""
-        if self._resource in self._server.registry.by_name:
+        if self._resource in self._server.storage.registry.by_name:
             self._list()
 
     def _list(self) -> None:
@@ -62,10 +79,3 @@ class Follower:
     def _forget(self, obj: Object) -> None:
         if self.objects.pop(key_of(obj), None) is not None:
             self._gone(obj)
-
-
-def key_of(obj: Object) -> str:
-    """``namespace/name``, or ``name`` for what is in no namespace."""
-    metadata = obj["metadata"]
-    namespace = metadata.get("namespace")
-    return f"{namespace}/{metadata['name']}" if namespace else str(metadata["name"])

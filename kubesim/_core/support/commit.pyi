@@ -1,0 +1,13 @@
+"""See commit.pyx."""
+
+from collections.abc import Callable
+from typing import Any
+
+from kubesim._core.kernel.agenda import Agenda
+from kubesim._core.kernel.trace import Trace
+from kubesim._core.support.requests import Request, StorageDescriptor
+from kubesim.types import Object
+
+class CommitLog:
+    def __init__(self, clock: Agenda, trace: Trace, compactor: Any, on_policy: Callable[[Any, int], object], audit: list[Any]) -> None: ...
+    def committed(self, request: Request, resource: StorageDescriptor, key: bytes, obj: Object, revision: int, is_gone: bool) -> None: ...

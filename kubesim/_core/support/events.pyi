@@ -1,0 +1,40 @@
+"""See events.pyx."""
+
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from kubesim._core.kernel.agenda import Agenda
+from kubesim._core.kernel.random import Stream
+from kubesim._core.store.revision_store import RevisionStore
+from kubesim._core.support.commit import CommitLog
+from kubesim._core.support.requests import Request
+from kubesim.types import Object
+
+class EventTemplate:
+    namespace: str
+
+class LazyEvent:
+    template: EventTemplate
+    name: str
+    def request(self) -> Request: ...
+
+class SharedLease:
+    def __init__(self, clock: Agenda) -> None: ...
+    def current(self) -> int: ...
+    def serve(self, number: int, times: int, until_ns: int) -> None: ...
+
+class EventSink: ...
+
+class BatchingSink(EventSink):
+    batch: list[LazyEvent]
+    def __init__(self, clock: Agenda, on_first: Callable[[], object]) -> None: ...
+    def close(self) -> None: ...
+
+class ServerSink(EventSink):
+    def __init__(
+        self, prefix: str, log: CommitLog, store: RevisionStore, uids: Stream, lease: SharedLease, leases: Any,
+        admit: Callable[[Object], Mapping[str, int] | None],
+    ) -> None: ...
+    def invalidate(self) -> None: ...
+    def writes(self, events: list[LazyEvent]) -> list[tuple[bytes, LazyEvent, int, int]]: ...
+    def committed(self, event: LazyEvent, revision: int) -> None: ...

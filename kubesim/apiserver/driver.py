@@ -1,0 +1,149 @@
+"""The driver of request handlers, for a local etcd and for a quorum.
+
+A handler is a generator that yields etcd requests and webhook calls. A local etcd answers all of them synchronously. With a quorum,
+the server's replica answers reads, and the handler is suspended for everything else.
+"""
+
+from collections.abc import Callable, Generator
+from functools import partial
+from typing import Any, Protocol
+
+from kubesim.api.errors import ApiError
+from kubesim.apiserver.outside import Outside, Suspended, answer, answer_later
+from kubesim.apiserver.requests import Request
+from kubesim.etcd.errors import EtcdError
+from kubesim.etcd.requests import READS
+
+Handler = Generator[Any, Any, Any]
+Done = Callable[[Any], object]  # gets the response or the ApiError
+Hops = tuple[str, ...]
+
+
+class Quorum(Protocol):
+    """A server process's connection to a remote etcd."""
+
+    epoch: int  # increases when the process restarts, which abandons the requests in flight
+
+    def submit(self, request: tuple[Any, ...], done: Callable[[Any, Exception | None], object]) -> None:
+        """Send an etcd request, and call ``done(response, error)`` once."""
+
+    def when_fresh(self, function: Callable[[Exception | None], object]) -> None:
+        """Call ``function(error)`` once the replica has every write acknowledged so far."""
+
+    def enter(self, function: Callable[..., object], *arguments: Any) -> None:
+        """Run a callback as soon as the process is not paused."""
+
+    def told(self, hops: Hops) -> None:
+        """Note the network path of the request that runs next."""
+
+
+class Driver:
+    """Runs handlers against ``etcd``, which is a replica when ``quorum`` is set. ``outside`` calls webhooks."""
+
+    def __init__(self, etcd: Any, outside: Outside) -> None:
+        self.etcd = etcd
+        self.store = etcd.store
+        self.outside = outside
+        self.quorum: Quorum | None = None
+
+    def handle(self, request: Request) -> Handler:
+        """Return the handler of a request."""
+        raise NotImplementedError
+
+    def call(self, request: Request) -> Any:
+        """Execute a request and return the response. Raises ApiError, or Suspended when the response takes time."""
+        return self.go_on(self.handle(request), None)
+
+    def submit(self, request: Request, done: Done, hops: Hops = ()) -> None:
+        """Execute a request with linearizable reads; ``done`` is called now or later."""
+        task = Task(self, done, request, hops)
+        task.enter(task.begin)
+
+    def go_on(self, handler: Handler, reply: Any, task: "Task | None" = None) -> Any:
+        """Resume a handler with ``reply`` (None starts it) and return its result. Raises as ``call``."""
+        is_local = self.quorum is None
+        try:
+            while True:
+                asked = handler.send(reply)
+                operation = asked[0]
+                if operation == "get":
+                    reply = self.store.get(asked[1])
+                elif operation == "put_if" and is_local:
+                    reply = self.etcd.put_if(*asked[1:])
+                elif operation != "ask" and (is_local or operation in READS):
+                    reply = self.etcd.execute(asked)
+                elif not is_local or (reply := answer(self.outside, asked[1])) is None:
+                    raise Suspended(partial(self._wait, handler, asked, task))
+        except StopIteration as stop:
+            return stop.value
+
+    def _wait(self, handler: Handler, asked: tuple[Any, ...], task: "Task | None", done: Done) -> None:
+        (task or Task(self, done)).wait(handler, asked)
+
+
+class Task:
+    """An asynchronous request.
+
+    On a quorum, a read waits for the replica to catch up. A write starts at once; if it is refused before it has written anything, it
+    runs once more on a replica that has caught up. Lag therefore costs time but never gives a wrong response.
+    """
+
+    __slots__ = ("done", "driver", "epoch", "hops", "may_retry", "quorum", "request")
+
+    def __init__(self, driver: Driver, done: Done, request: Any = None, hops: Hops = ()) -> None:
+        self.driver = driver
+        self.done = done
+        self.request = request
+        self.hops = hops
+        self.quorum: Any = driver.quorum
+        self.epoch = 0 if self.quorum is None else self.quorum.epoch
+        self.may_retry = self.quorum is not None and request is not None
+
+    def enter(self, function: Callable[..., object], *arguments: Any) -> None:
+        """Run a step when the server process can, unless it has restarted."""
+        if self.quorum is None:
+            function(*arguments)
+        elif self.epoch == self.quorum.epoch:
+            self.quorum.enter(function, *arguments)
+
+    def begin(self) -> None:
+        """Start the request."""
+        if self.may_retry and self.request.verb in ("get", "list"):
+            self._start_when_fresh()
+        else:
+            self._start(None)
+
+    def wait(self, handler: Handler, asked: tuple[Any, ...]) -> None:
+        """Send what a handler has yielded, and resume it with the response."""
+        if asked[0] == "ask":
+            answer_later(self.driver.outside, asked[1], partial(self.enter, self._resume, handler))
+        else:
+            self.quorum.submit(asked, partial(self.enter, self._written, handler))
+
+    def _start_when_fresh(self) -> None:
+        self.may_retry = False
+        self.quorum.when_fresh(self._start)
+
+    def _start(self, error: Exception | None) -> None:
+        self._resume(self.driver.handle(self.request), None, error)
+
+    def _written(self, handler: Handler, reply: Any, error: Exception | None) -> None:
+        self.may_retry &= not reply
+        self._resume(handler, reply, error)
+
+    def _resume(self, handler: Handler, reply: Any, error: Exception | None = None) -> None:
+        if self.quorum is not None and self.epoch != self.quorum.epoch:
+            return
+        if self.hops:
+            self.quorum.told(self.hops)
+        try:
+            outcome = error or self.driver.go_on(handler, reply, self)
+        except Suspended as pause:
+            pause.then(self.done)
+            return
+        except (ApiError, EtcdError) as failure:
+            outcome = failure.with_traceback(None)  # the traceback would form a reference cycle
+        if isinstance(outcome, ApiError) and self.may_retry:
+            self._start_when_fresh()
+        else:
+            self.done(ApiError(504, "Timeout", str(outcome)) if isinstance(outcome, EtcdError) else outcome)

@@ -1,0 +1,203 @@
+"""The write pipeline of every create, update and patch: prepare, admit, validate, commit.
+
+Each stage has its own cache: defaults and validation by the identity of a spec (``api/kinds``), admission per template
+(``admission/chain.py``). Upstream: endpoints/handlers, registry/rest and registry/generic/registry/store.go.
+"""
+
+from collections.abc import Callable, Generator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Any, NamedTuple
+
+from kubesim.api.errors import ApiError, already_exists
+from kubesim.api.kinds.event import size_limits
+from kubesim.apiserver.admission.chain import AdmissionChain
+from kubesim.apiserver.admission.contract import CREATE, UPDATE, Attributes, Plugin
+from kubesim.apiserver.deletion import may_vanish
+from kubesim.apiserver.dynamic.dispatcher import Dynamic, Versions
+from kubesim.apiserver.dynamic.operation import Operation
+from kubesim.apiserver.event_leases import EventLeases
+from kubesim.apiserver.managed_fields import FieldTracker
+from kubesim.apiserver.metadata import same_but_version
+from kubesim.apiserver.quota import RESOURCE as QUOTAS
+from kubesim.apiserver.quota import charge, is_charged_update
+from kubesim.apiserver.registry import CONFIGURED, EVENTS, Resource
+from kubesim.apiserver.requests import Request
+from kubesim.apiserver.services import ServiceExtension
+from kubesim.apiserver.storage import Storage
+from kubesim.apiserver.warnings import warn
+from kubesim.types import Object
+
+GENERATED_NAME_TRIES_MAX = 8
+FILLED_WHEN_READ = ("persistentvolumeclaims",)  # first stored with an empty status, whose phase upstream defaults on every read
+
+
+class View(NamedTuple):
+    """How webhooks see an object through a subresource such as Scale, and how their change is merged back."""
+
+    shown: Callable[[Object], Object]
+    replaced: Callable[[Object, Object], Object]
+
+
+WHOLE = View(lambda obj: obj, lambda obj, changed: changed)
+
+
+@dataclass(frozen=True, slots=True)
+class Strategy:
+    """What differs between kinds of writes.
+
+    ``complete(api, resource, request, new, old)`` is upstream's BeforeCreate or BeforeUpdate: it returns the object to store or raises 422.
+    Built-in admission plugins and warnings apply when ``is_whole``, that is, not to subresources such as status.
+    """
+
+    complete: Callable[["Pipeline", Resource, Request, Object, Any], Object]
+    is_whole: bool = False
+    view: View = WHOLE
+
+
+class Pipeline:
+    """The stages of a write. This is all that request handlers see of the server."""
+
+    def __init__(self, storage: Storage, plugins: Sequence[Plugin], versions_of: Versions, service_cidr: str, track_fields: bool) -> None:
+        kernel = storage.kernel
+        self.storage = storage
+        self.fields = FieldTracker(storage.now_text, track_fields)
+        self.admission = AdmissionChain(plugins, storage)
+        self.dynamic = Dynamic(storage, versions_of)
+        self.extensions = {"services": ServiceExtension(kernel.rng(f"{storage.name}/service"), service_cidr)}
+        self.name_stream = kernel.rng(f"{storage.name}/generated-name")
+        self.event_leases = EventLeases(kernel)
+        self._has_quotas = bool(storage.peek_all(QUOTAS))
+
+    def write(
+        self, resource: Resource, request: Request, strategy: Strategy, obj: Object, found: Any = None
+    ) -> Generator[Any, Any, Object | None]:
+        """Create ``obj``, or put it in place of the etcd record ``found``. Return it as stored, or None if ``found`` is stale."""
+        old = None if found is None else found.value
+        obj = self._prepare(resource, request, obj, old)
+        name = request.name if old else obj["metadata"].get("name") or obj["metadata"].get("generateName") or ""
+        write = Attributes(UPDATE if old else CREATE, resource, request, name, obj, old)
+        admitted, review = self.admission.mutate(write) if strategy.is_whole else obj, None
+        if self.dynamic.is_on:
+            admitted, review = yield from self._admit_dynamic(write, strategy)
+        for _ in range(1 if old or admitted["metadata"].get("name") else GENERATED_NAME_TRIES_MAX):
+            self._validate(write, strategy, admitted)
+            if review is not None:
+                review.obj, review.name = strategy.view.shown(write.obj), write.name
+                yield from self.dynamic.validate(review)
+            if self._has_quotas and _is_charged(write):
+                yield from charge(self.storage, resource, request, write.obj, old)
+            stored = yield from (self._replace(write, found) if old else self._insert(write))
+            if stored is not None or old:
+                return stored
+        raise _name_taken(write, (yield ("get", resource.key(write.namespace, write.name))))
+
+    def _prepare(self, resource: Resource, request: Request, obj: Object, old: Object | None) -> Object:
+        """Set defaults and managed fields."""
+        # A status update that shares the stored spec is the stored, already defaulted object with a new status.
+        if old is None or request.subresource != "status" or request.verb == "patch" or obj.get("spec") is not old.get("spec"):
+            obj = resource.kind.default(obj)
+        is_tracked = "managedFields" in obj["metadata"]
+        if old is None:
+            return self.fields.created(resource, request, obj) if is_tracked or self.fields.is_on else obj
+        return self.fields.changed(resource, request, obj, old) if is_tracked or "managedFields" in old["metadata"] else obj
+
+    def _admit_dynamic(self, write: Attributes, strategy: Strategy) -> Generator[Any, Any, tuple[Object, Operation]]:
+        """Run mutating policies and webhooks. Return the object, and the review that the validating ones continue."""
+        obj, view, metadata = write.obj, strategy.view, write.obj["metadata"]
+        if write.resource.namespaced and not metadata.get("namespace"):
+            obj = {**obj, "metadata": {**metadata, "namespace": write.namespace}}
+        old = write.old and view.shown(write.old)
+        review = Operation(write.operation, write.resource, write.request, view.shown(obj), old, metadata.get("name") or "")
+        reinvoke = partial(self._reinvoke, write) if strategy.is_whole and view is WHOLE else None
+        return view.replaced(obj, (yield from self.dynamic.mutate(review, reinvoke))), review
+
+    def _reinvoke(self, write: Attributes, obj: Object) -> Object:
+        write.obj = obj
+        return self.admission.mutate(write)
+
+    def _validate(self, write: Attributes, strategy: Strategy, admitted: Object) -> None:
+        """Complete and validate the object, and leave it in ``write``."""
+        obj = write.obj = strategy.complete(self, write.resource, write.request, admitted, write.old)
+        write.name = obj["metadata"]["name"]
+        if strategy.is_whole:
+            if "warnings" in write.request.options:
+                warn(write.resource, write.request, obj, write.old)
+            self.admission.validate(write)
+        if write.old and "managedFields" in obj["metadata"]:
+            write.obj = self.fields.settled(obj, write.old)
+
+    def _insert(self, write: Attributes) -> Generator[Any, Any, Object | None]:
+        """Commit a new object; None if its name is taken."""
+        resource, obj, is_dry = write.resource, write.obj, bool(write.request.options.get("dryRun"))
+        key, extension = resource.key(write.namespace, write.name), self.extensions.get(resource.name)
+        if extension is not None:
+            obj = yield from extension.before_create(self.storage, obj, is_dry)
+        if is_dry:
+            del obj["metadata"]["resourceVersion"]
+            return obj if (yield ("get", key)) is None else None
+        lease = 0 if resource.name != EVENTS else self.event_leases.current() or (yield from self.event_leases.grant())
+        stored = yield from self.storage.put(write.request, resource, key, obj, 0, lease)
+        if stored is None and extension is not None:
+            yield from extension.failed(obj, None)
+        return stored
+
+    def _replace(self, write: Attributes, found: Any) -> Generator[Any, Any, Object | None]:
+        """Commit an update, or remove an object that loses its last finalizer; None if ``found`` is stale."""
+        resource, obj, old = write.resource, write.obj, write.old
+        if same_but_version(obj, old) and not (found.version == 1 and resource.name in FILLED_WHEN_READ):
+            return old
+        if write.request.options.get("dryRun"):
+            return with_version_of(obj, old)
+        if "deletionTimestamp" in obj["metadata"] and may_vanish(obj) and not may_vanish(old):
+            revision = yield ("delete_if", found.key, found.mod_revision)
+            if revision:
+                yield from self.deleted(write.request, resource, found.key, old, revision)
+            return with_version_of(obj, old) if revision else None
+        extension = self.extensions.get(resource.name)
+        if extension is not None:
+            obj = yield from extension.before_update(self.storage, obj, old, False)
+        stored = yield from self.storage.put(write.request, resource, found.key, obj, found.mod_revision, found.lease)
+        if extension is not None:
+            yield from (extension.failed(obj, old) if stored is None else extension.after_update(stored, old))
+        return stored
+
+    def deleted(self, request: Request, resource: Resource, key: bytes, obj: Object, revision: int) -> Generator[Any, Any, None]:
+        """Record a removal that etcd has accepted, and release what the object had allocated."""
+        self.storage.log.committed(request, resource, key, obj, revision, True)
+        if resource.name in self.extensions:
+            yield from self.extensions[resource.name].after_delete(obj)
+
+    def policy_changed(self, resource: Resource, revision: int) -> None:
+        """Invalidate what was cached about admission."""
+        if resource.name == QUOTAS:
+            self._has_quotas = True
+        elif resource.name in CONFIGURED:
+            self.dynamic.changed()
+        else:
+            self.admission.policy_revision = max(self.admission.policy_revision, revision)
+
+    def admit_events_like(self, event: Object) -> Mapping[str, int] | None:
+        """For the Event sink: the size limits within which ``write`` stores Events of this template unchanged, or None if it may not."""
+        if self.fields.is_on or self.dynamic.is_on or self.storage.debug:
+            return None
+        is_admitted = self.admission.known(EVENTS, event["metadata"]["namespace"], event) is event
+        return size_limits(event) if is_admitted and not self.storage.registry.resource(EVENTS).kind.validate(event) else None
+
+
+def with_version_of(obj: Object, old: Object) -> Object:
+    """The response for a state that was not stored."""
+    return {**obj, "metadata": {**obj["metadata"], "resourceVersion": old["metadata"]["resourceVersion"]}}
+
+
+def _is_charged(write: Attributes) -> bool:
+    if write.old is None:
+        return write.resource.namespaced and write.resource.name != EVENTS
+    return is_charged_update(write.resource, write.request.subresource, write.obj, write.old)
+
+
+def _name_taken(write: Attributes, found: Any) -> ApiError:
+    error = already_exists(write.resource.name, write.name)
+    if found is not None and "deletionTimestamp" in found.value["metadata"]:
+        return ApiError(error.code, error.reason, f"object is being deleted: {error.message}", error.details)
+    return error

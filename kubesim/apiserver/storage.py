@@ -1,0 +1,60 @@
+"""An apiserver's access to etcd: cached reads, and the one compare-and-put through which API objects are written.
+
+Upstream: apiserver/pkg/storage.
+"""
+
+from collections.abc import Generator
+from typing import Any
+
+from kubesim._core.store.revision_store import RevisionStore
+from kubesim._core.support.commit import CommitLog
+from kubesim.apiserver.frozen import freeze
+from kubesim.apiserver.metadata import all_stamped, stamped
+from kubesim.apiserver.registry import Registry, Resource
+from kubesim.apiserver.requests import Request
+from kubesim.kernel.loop import Kernel
+from kubesim.kernel.time import format_time
+from kubesim.types import Object
+
+
+class Storage:
+    """The storage of the server ``name``. ``store`` is etcd's own or a replica of it; ``debug`` freezes what is stored."""
+
+    def __init__(self, kernel: Kernel, name: str, registry: Registry, store: RevisionStore, log: CommitLog, debug: bool) -> None:
+        self.kernel = kernel
+        self.name = name
+        self.registry = registry
+        self.store = store
+        self.log = log
+        self.debug = debug
+        self.uid_stream = kernel.rng(f"{name}/uid")
+
+    def now_text(self) -> str:
+        """The present time as a ``metav1.Time``."""
+        return format_time(self.kernel.now_ns)
+
+    def peek(self, resource: str, namespace: str, name: str) -> Object | None:
+        """An object as this server's store has it, or None."""
+        found = self.registry.by_name.get(resource)
+        record = None if found is None else self.store.get(found.key(namespace, name))
+        return None if record is None else stamped(record)
+
+    def peek_all(self, resource: str, namespace: str = "") -> list[Object]:
+        """All objects of a resource as this server's store has them, in key order."""
+        found = self.registry.by_name.get(resource)
+        return [] if found is None else all_stamped(self.store.range(*found.range(namespace)).kvs)
+
+    def put(
+        self, request: Request, resource: Resource, key: bytes, obj: Object, mod_revision: int, lease: int = 0
+    ) -> Generator[Any, Any, Object | None]:
+        """Store ``obj`` if ``key`` is still at ``mod_revision`` (0: absent); return it as stored, or None.
+
+        ``obj["metadata"]`` must be a fresh dict, because the new resourceVersion is written into it.
+        """
+        if self.debug:
+            obj = freeze(obj)
+        revision = yield ("put_if", key, obj, mod_revision, lease)
+        if not revision:
+            return None
+        self.log.committed(request, resource, key, obj, revision, False)
+        return obj
