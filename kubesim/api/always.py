@@ -8,6 +8,7 @@ written) and from ``BY_VALUE``, facts of the Go types (k8s.io/api/*/types.go) th
 from functools import cache
 from typing import Any, NamedTuple
 
+from kubesim.api.pointers import omitted_zeros, text_pointers, written_pointers
 from kubesim.api.schema import Field, definition
 from kubesim.types import Object
 
@@ -45,6 +46,7 @@ BY_VALUE: dict[str, tuple[str, ...]] = {
     "apps.v1.ReplicaSetCondition": ("lastTransitionTime",),
     "apps.v1.ReplicaSetSpec": ("template",),
     "apps.v1.StatefulSetCondition": ("lastTransitionTime",),
+    "apps.v1.StatefulSetOrdinals": ("start",),
     "apps.v1.StatefulSetSpec": ("serviceName", "updateStrategy"),
     "apps.v1.StatefulSetStatus": ("availableReplicas",),
     "authentication.v1.SelfSubjectReview": ("status",),
@@ -56,15 +58,19 @@ BY_VALUE: dict[str, tuple[str, ...]] = {
     "autoscaling.v2.HorizontalPodAutoscalerStatus": ("currentMetrics",),
     "batch.v1.JobCondition": ("lastProbeTime", "lastTransitionTime"),
     "certificates.v1.CertificateSigningRequestCondition": ("lastTransitionTime", "lastUpdateTime"),
+    "core.v1.AzureFilePersistentVolumeSource": ("secretNamespace",),
     "core.v1.Container": ("resources",),
+    "core.v1.ContainerImage": ("names",),
     "core.v1.ContainerStateRunning": ("startedAt",),
     "core.v1.ContainerStateTerminated": ("finishedAt", "startedAt"),
     "core.v1.ContainerStatus": ("lastState", "state"),
     "core.v1.EphemeralContainer": ("resources",),
     "core.v1.Event": ("eventTime", "firstTimestamp", "lastTimestamp", "reportingComponent", "reportingInstance", "source"),
+    "core.v1.EventSeries": ("lastObservedTime",),
     "core.v1.NamespaceCondition": ("lastTransitionTime",),
     "core.v1.NodeCondition": ("lastHeartbeatTime", "lastTransitionTime"),
     "core.v1.NodeDaemonEndpoints": ("kubeletEndpoint",),
+    "core.v1.NodeRuntimeHandler": ("name",),
     "core.v1.NodeStatus": ("daemonEndpoints", "nodeInfo"),
     "core.v1.PersistentVolumeClaimCondition": ("lastProbeTime", "lastTransitionTime"),
     "core.v1.PersistentVolumeClaimSpec": ("resources",),
@@ -78,19 +84,24 @@ BY_VALUE: dict[str, tuple[str, ...]] = {
     "core.v1.TypedLocalObjectReference": ("apiGroup",),
     "core.v1.TypedObjectReference": ("apiGroup",),
     "discovery.v1.Endpoint": ("conditions",),
-    "discovery.v1.EndpointSlice": ("ports",),
+    "discovery.v1.EndpointSlice": ("endpoints", "ports"),
     "events.v1.Event": ("deprecatedFirstTimestamp", "deprecatedLastTimestamp", "deprecatedSource", "regarding"),
     "flowcontrol.v1.FlowSchemaCondition": ("lastTransitionTime",),
     "flowcontrol.v1.LimitedPriorityLevelConfiguration": ("limitResponse",),
     "flowcontrol.v1.PriorityLevelConfigurationCondition": ("lastTransitionTime",),
+    "flowcontrol.v1.ResourcePolicyRule": ("namespaces",),
     "networking.v1.IngressServiceBackend": ("port",),
     "networking.v1.IngressStatus": ("loadBalancer",),
     "networking.v1.NetworkPolicySpec": ("podSelector",),
-    "policy.v1.PodDisruptionBudgetStatus": (),
+    "policy.v1.PodDisruptionBudgetStatus": ("currentHealthy", "desiredHealthy", "disruptionsAllowed", "expectedPods"),
     "rbac.v1.ClusterRole": ("rules",),
     "rbac.v1.Role": ("rules",),
+    "resource.v1.AllocatedDeviceStatus": ("conditions",),
     "resource.v1.AllocationResult": ("devices",),
+    "resource.v1.CapacityRequestPolicy": ("default",),
+    "resource.v1.DeviceClaim": ("requests",),
     "resource.v1.ResourceClaimSpec": ("devices",),
+    "scheduling.v1.PriorityClass": ("value",),
     "storage.v1.CSINodeDriver": ("topologyKeys",),
     "storage.v1.VolumeError": ("time",),
     "pkg.apis.apiextensions.v1.CustomResourceDefinition": ("status",),
@@ -132,6 +143,19 @@ def by_value(name: str) -> frozenset[str]:
     return frozenset(fields)
 
 
+@cache
+def is_pointer(name: str, field: str) -> bool:
+    """Whether a field of a definition is a pointer in Go, so that its zero value differs from its absence."""
+    known = definition(name)
+    if known is None or field not in known.fields or known.fields[field].code in "amy":
+        return False
+    if known.fields[field].code == "s":
+        return field in text_pointers(name)
+    if field in known.required or field in by_value(name):
+        return field in written_pointers(name)
+    return field not in omitted_zeros(name)
+
+
 def _inner(at: Field) -> tuple[str, str]:
     """Where the definition is that a field holds: in it, in its items or in its values."""
     if at.code == "@":
@@ -155,7 +179,7 @@ def _needs_work(name: str, above: frozenset[str]) -> bool:
 def plan(name: str) -> tuple[Step, ...]:
     """The steps of a definition, none when nothing is to do."""
     known = definition(name)
-    if known is None:
+    if known is None or known.is_custom:  # a custom resource has no Go type
         return ()
     steps = []
     wanted = set(known.required) | by_value(name)
@@ -165,18 +189,12 @@ def plan(name: str) -> tuple[Step, ...]:
             code = ""
         has_zero = field_name in wanted
         if has_zero or code:
-            steps.append(Step(field_name, has_zero, _zero(at) if has_zero else None, code, ref))
+            zero = _zero(at) if has_zero and field_name not in written_pointers(name) else None
+            steps.append(Step(field_name, has_zero, zero, code, ref))
     return tuple(steps)
 
 
-_POINTERS = (  # of required fields of a struct: null when not there
-    "io.k8s.apimachinery.pkg.apis.meta.v1.LabelSelector", "io.k8s.api.authentication.v1.BoundObjectReference",
-)  # fmt: skip
-
-
 def _zero(at: Field) -> Any:
-    if at.ref in _POINTERS:
-        return None
     if at.code != "@":
         return _ZEROS.get(at.code)
     known = definition(at.ref)

@@ -12,10 +12,8 @@ from typing import Any
 
 import orjson
 
-from kubesim.api.always import by_value
+from kubesim.api.always import by_value, is_pointer
 from kubesim.api.go_order import order_of
-from kubesim.api.pointers import text_pointers
-from kubesim.api.protobuf import NO_POINTERS, POINTERS
 from kubesim.api.schema import Field, definition
 from kubesim.types import Object
 
@@ -67,7 +65,7 @@ def tree(value: Any, at: Field) -> Any:
         inner = known.fields[name]
         item = value.get(name)
         if at.ref == POD_SPEC and name == "securityContext":
-            host = {go_name(each): value.get(each, None if each in POINTERS else False) for each in _HOST}
+            host = {go_name(each): value.get(each, None if is_pointer(POD_SPEC, each) else False) for each in _HOST}
             found[go_name(name)] = None if item is None else host | tree(item, inner)
         elif item is None:
             found[go_name(name)] = _zero(at.ref, name, inner)
@@ -79,12 +77,7 @@ def tree(value: Any, at: Field) -> Any:
 def _zero(owner: str, name: str, at: Field) -> Any:
     if at.code == "@":
         return tree({}, at) if name in by_value(owner) else None
-    return None if _is_pointer(owner, name) else _SCALARS.get(at.code)
-
-
-def _is_pointer(owner: str, name: str) -> bool:
-    full = f"{owner.rpartition('.')[2]}.{name}"
-    return name in text_pointers(owner) or ((name in POINTERS or full in POINTERS) and full not in NO_POINTERS)
+    return None if is_pointer(owner, name) else _SCALARS.get(at.code)
 
 
 def as_struct(value: Any, schema: str) -> Any:

@@ -13,8 +13,8 @@ import orjson
 
 from kubesim.api.field import quote
 
-DEPTH_MAX = 10_000
-WHOLE_DIGITS_MAX = 300  # of a number that is kept as it is
+DEPTH_MAX = 400  # of a text that orjson refuses: the fallback parser recurses
+WHOLE_DIGITS_MAX = 20
 _HALF = re.compile("[\ud800-\udfff]")
 _SPACE = re.compile(r"[ \t\r\n]*")
 _NUMBER = re.compile(r"-?(?:0|[1-9][0-9]*)(?:\.[0-9]+)?(?:[eE][-+]?[0-9]+)?")
@@ -46,7 +46,8 @@ def loads(raw: bytes) -> Any:
 
 
 def _whole(digits: str) -> int | float:
-    return int(digits) if len(digits) <= WHOLE_DIGITS_MAX else _float(digits)
+    """An integer; beyond 64 bits it is a float, as in Go."""
+    return int(digits) if len(digits) <= WHOLE_DIGITS_MAX and -(2**63) <= int(digits) < 2**63 else _float(digits)
 
 
 def _float(digits: str) -> float:

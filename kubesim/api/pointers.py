@@ -1,7 +1,7 @@
-"""Texts that are pointers in Go, so that an empty one is a value of its own; elsewhere "" is as if the field were not there.
+"""Which fields are pointers in Go, so that their zero is a value; in any other field a zero is the same as no field.
 
-Facts of the Go types (k8s.io/api/*/types.go) that no schema tells, by ``group.version.Type``. Numbers and booleans that are pointers
-stand in ``protobuf.POINTERS``.
+Facts of the Go types (k8s.io/api/*/types.go) that no schema has, by ``group.version.Type``. Each table lists the exceptions to a rule:
+strings and always-written fields are not pointers, and other fields are.
 """
 
 from functools import cache
@@ -80,6 +80,8 @@ TEXT_POINTERS: dict[str, tuple[str, ...]] = {
     "networking.v1.IngressSpec": ("ingressClassName",),
     "networking.v1.NetworkPolicyPort": ("protocol",),
     "policy.v1.PodDisruptionBudgetSpec": ("unhealthyPodEvictionPolicy",),
+    "resource.v1.AllocatedDeviceStatus": ("shareID",),
+    "resource.v1.DeviceRequestAllocationResult": ("shareID",),
     "resource.v1.Device": ("nodeName",),
     "resource.v1.DeviceAttribute": ("string", "version"),
     "resource.v1.DeviceClassSpec": ("extendedResourceName",),
@@ -90,12 +92,114 @@ TEXT_POINTERS: dict[str, tuple[str, ...]] = {
     "storage.v1.StorageClass": ("reclaimPolicy", "volumeBindingMode"),
     "storage.v1.VolumeAttachmentSource": ("persistentVolumeName",),
 }
+# Numbers and booleans with ``omitempty`` that are not pointers.
+OMITTED_ZEROS: dict[str, tuple[str, ...]] = {
+    "admissionregistration.v1.ValidatingAdmissionPolicyStatus": ("observedGeneration",),
+    "apiextensions.v1.CustomResourceColumnDefinition": ("priority",),
+    "apiextensions.v1.CustomResourceDefinitionCondition": ("observedGeneration",),
+    "apiextensions.v1.CustomResourceDefinitionSpec": ("preserveUnknownFields",),
+    "apiextensions.v1.CustomResourceDefinitionStatus": ("observedGeneration",),
+    "apiextensions.v1.CustomResourceDefinitionVersion": ("deprecated",),
+    "apiextensions.v1.JSONSchemaProps": (
+        "exclusiveMaximum", "exclusiveMinimum", "nullable", "uniqueItems", "x-kubernetes-embedded-resource", "x-kubernetes-int-or-string",
+    ),
+    "apiregistration.v1.APIServiceSpec": ("insecureSkipTLSVerify",),
+    "apps.v1.DaemonSetSpec": ("minReadySeconds",),
+    "apps.v1.DaemonSetStatus": ("numberAvailable", "numberUnavailable", "observedGeneration", "updatedNumberScheduled"),
+    "apps.v1.DeploymentSpec": ("minReadySeconds", "paused"),
+    "apps.v1.DeploymentStatus": (
+        "availableReplicas", "observedGeneration", "readyReplicas", "replicas", "unavailableReplicas", "updatedReplicas",
+    ),
+    "apps.v1.ReplicaSetSpec": ("minReadySeconds",),
+    "apps.v1.ReplicaSetStatus": ("availableReplicas", "fullyLabeledReplicas", "observedGeneration", "readyReplicas"),
+    "apps.v1.StatefulSetSpec": ("minReadySeconds",),
+    "apps.v1.StatefulSetStatus": ("currentReplicas", "observedGeneration", "readyReplicas", "updatedReplicas"),
+    "authentication.v1.TokenReviewStatus": ("authenticated",),
+    "authorization.v1.SubjectAccessReviewStatus": ("denied",),
+    "autoscaling.v1.ScaleSpec": ("replicas",),
+    "autoscaling.v2.HorizontalPodAutoscalerStatus": ("currentReplicas",),
+    "batch.v1.JobStatus": ("active", "failed", "succeeded"),
+    "core.v1.AWSElasticBlockStoreVolumeSource": ("partition", "readOnly"),
+    "core.v1.AzureFilePersistentVolumeSource": ("readOnly",),
+    "core.v1.AzureFileVolumeSource": ("readOnly",),
+    "core.v1.CSIPersistentVolumeSource": ("readOnly",),
+    "core.v1.CephFSPersistentVolumeSource": ("readOnly",),
+    "core.v1.CephFSVolumeSource": ("readOnly",),
+    "core.v1.CinderPersistentVolumeSource": ("readOnly",),
+    "core.v1.CinderVolumeSource": ("readOnly",),
+    "core.v1.Container": ("stdin", "stdinOnce", "tty"),
+    "core.v1.ContainerImage": ("sizeBytes",),
+    "core.v1.ContainerPort": ("hostPort",),
+    "core.v1.ContainerStateTerminated": ("signal",),
+    "core.v1.EphemeralContainer": ("stdin", "stdinOnce", "tty"),
+    "core.v1.Event": ("count",),
+    "core.v1.EventSeries": ("count",),
+    "core.v1.FCVolumeSource": ("readOnly",),
+    "core.v1.FlexPersistentVolumeSource": ("readOnly",),
+    "core.v1.FlexVolumeSource": ("readOnly",),
+    "core.v1.GCEPersistentDiskVolumeSource": ("partition", "readOnly"),
+    "core.v1.GlusterfsPersistentVolumeSource": ("readOnly",),
+    "core.v1.GlusterfsVolumeSource": ("readOnly",),
+    "core.v1.ISCSIPersistentVolumeSource": ("chapAuthDiscovery", "chapAuthSession", "readOnly"),
+    "core.v1.ISCSIVolumeSource": ("chapAuthDiscovery", "chapAuthSession", "readOnly"),
+    "core.v1.NFSVolumeSource": ("readOnly",),
+    "core.v1.NodeSpec": ("unschedulable",),
+    "core.v1.PersistentVolumeClaimVolumeSource": ("readOnly",),
+    "core.v1.PodCondition": ("observedGeneration",),
+    "core.v1.PodSpec": ("hostIPC", "hostNetwork", "hostPID"),
+    "core.v1.PodStatus": ("observedGeneration",),
+    "core.v1.PortworxVolumeSource": ("readOnly",),
+    "core.v1.Probe": ("failureThreshold", "initialDelaySeconds", "periodSeconds", "successThreshold", "timeoutSeconds"),
+    "core.v1.QuobyteVolumeSource": ("readOnly",),
+    "core.v1.RBDPersistentVolumeSource": ("readOnly",),
+    "core.v1.RBDVolumeSource": ("readOnly",),
+    "core.v1.ReplicationControllerSpec": ("minReadySeconds",),
+    "core.v1.ReplicationControllerStatus": ("availableReplicas", "fullyLabeledReplicas", "observedGeneration", "readyReplicas"),
+    "core.v1.ScaleIOPersistentVolumeSource": ("readOnly", "sslEnabled"),
+    "core.v1.ScaleIOVolumeSource": ("readOnly", "sslEnabled"),
+    "core.v1.ServicePort": ("nodePort",),
+    "core.v1.ServiceSpec": ("healthCheckNodePort", "publishNotReadyAddresses"),
+    "core.v1.StorageOSPersistentVolumeSource": ("readOnly",),
+    "core.v1.StorageOSVolumeSource": ("readOnly",),
+    "core.v1.VolumeMount": ("readOnly",),
+    "core.v1.VolumeMountStatus": ("readOnly",),
+    "events.v1.Event": ("deprecatedCount",),
+    "flowcontrol.v1.ResourcePolicyRule": ("clusterScope",),
+    "meta.v1.Condition": ("observedGeneration",),
+    "meta.v1.ObjectMeta": ("generation",),
+    "meta.v1.Status": ("code",),
+    "meta.v1.StatusDetails": ("retryAfterSeconds",),
+    "networking.v1.ServiceBackendPort": ("number",),
+    "policy.v1.PodDisruptionBudgetStatus": ("observedGeneration",),
+    "resource.v1.DeviceSubRequest": ("count",),
+    "resource.v1.ExactDeviceRequest": ("count",),
+    "scheduling.v1.PriorityClass": ("globalDefault",),
+}  # fmt: skip
+# Pointers without ``omitempty``, other than strings: written as null when they are not set.
+WRITTEN_POINTERS: dict[str, tuple[str, ...]] = {
+    **{f"apps.v1.{kind}Spec": ("selector",) for kind in ("DaemonSet", "Deployment", "ReplicaSet", "StatefulSet")},
+    "authentication.v1.TokenRequestSpec": ("boundObjectRef", "expirationSeconds"),
+    "core.v1.ScaleIOPersistentVolumeSource": ("secretRef",),
+    "core.v1.ScaleIOVolumeSource": ("secretRef",),
+    "resource.v1.CapacityRequestPolicy": ("default",),
+}
 
 
 @cache
+def _short(definition: str) -> str:
+    return next((definition.removeprefix(prefix) for prefix in _PREFIXES if definition.startswith(prefix)), "")
+
+
 def text_pointers(definition: str) -> tuple[str, ...]:
-    """The names of the texts of a definition ("io.k8s.api.core.v1.PodSpec") that are pointers."""
-    for prefix in _PREFIXES:
-        if definition.startswith(prefix):
-            return TEXT_POINTERS.get(definition.removeprefix(prefix), ())
-    return ()
+    """The strings of a definition ("io.k8s.api.core.v1.PodSpec") that are pointers."""
+    return TEXT_POINTERS.get(_short(definition), ())
+
+
+def omitted_zeros(definition: str) -> tuple[str, ...]:
+    """The numbers and booleans of a definition that are left out when they are 0 or false."""
+    return OMITTED_ZEROS.get(_short(definition), ())
+
+
+def written_pointers(definition: str) -> tuple[str, ...]:
+    """Those of a definition's always-written fields that are null when not set."""
+    return (*WRITTEN_POINTERS.get(_short(definition), ()), *text_pointers(definition))

@@ -2,8 +2,9 @@
 
 A message becomes a dict of the fields that are set. Where the JSON of a type is another thing than its message (times, quantities,
 int-or-string, embedded objects, lists in a message of their own, structs that JSON writes inline) the codec converts. Go writes every
-scalar that is no pointer, zero or not, so a zero on the wire means nothing, except where the Go field is a pointer: these are
-``POINTERS``.  Upstream: apimachinery/pkg/runtime/serializer/protobuf, the generated.proto files and the Marshal methods of the types with
+scalar that is no pointer, zero or not, so a zero on the wire means nothing, except where the Go field is a pointer (``pointers.py``).
+
+Upstream: apimachinery/pkg/runtime/serializer/protobuf, the generated.proto files and the Marshal methods of the types with
 a form of their own.
 """
 
@@ -17,13 +18,15 @@ from typing import Any
 import orjson
 
 from kubesim._core.support.protobuf import DecodeError, Layout
+from kubesim.api.always import is_pointer
+from kubesim.api.json_text import JsonError, loads
+from kubesim.api.pointers import omitted_zeros
 from kubesim.api.schema import definition
-from kubesim.kernel.time import SECOND, format_micro_time, format_time, parse_time
+from kubesim.kernel.time import SECOND, SECOND_MAX, SECOND_MIN, format_micro_time, format_time, parse_time
 from kubesim.types import Object
 
 DATA = "protobuf-v1.36.json.gz"
 META = "k8s.io.apimachinery.pkg.apis.meta.v1."
-SECONDS_MAX = 9_000_000_000  # within the range of nanoseconds in 64 bits
 _SPELLINGS = {
     "Webhooks": "webhooks", "Expression": "expression", "Name": "name", "uID": "uid", "aPIGroup": "apiGroup", "schema": "$schema",
     "ref": "$ref",
@@ -32,25 +35,6 @@ _SPELLINGS = {
     "xKubernetesListMapKeys": "x-kubernetes-list-map-keys", "xKubernetesListType": "x-kubernetes-list-type",
     "xKubernetesMapType": "x-kubernetes-map-type", "xKubernetesValidations": "x-kubernetes-validations",
 }  # fmt: skip
-# Scalars that are pointers in Go, so that a zero is a value: by name, and by "Message.name" where a name is used both ways.
-POINTERS = frozenset((
-    "activeDeadlineSeconds", "allocateLoadBalancerNodePorts", "allowPrivilegeEscalation", "allowVolumeExpansion", "allowWatchBookmarks",
-    "appProtocol", "attachRequired", "automountServiceAccountToken", "averageUtilization", "backoffLimit", "backoffLimitPerIndex",
-    "blockOwnerDeletion", "completions", "controller", "defaultMode", "deletionGracePeriodSeconds", "enableServiceLinks",
-    "expirationSeconds", "failedJobsHistoryLimit", "fsGroup", "gracePeriodSeconds", "hostUsers", "immutable", "leaseDurationSeconds",
-    "leaseTransitions", "lendablePercent", "manualSelector", "maxFailedIndexes", "minReplicas", "mode", "nominalConcurrencyShares",
-    "optional", "orphanDependents", "parallelism", "partition", "podInfoOnMount", "priority", "privileged", "progressDeadlineSeconds",
-    "readOnlyRootFilesystem", "remainingItemCount", "requiresRepublish", "revisionHistoryLimit", "runAsGroup", "runAsNonRoot",
-    "runAsUser", "seLinuxMount", "sendInitialEvents", "serving", "setHostnameAsFQDN", "shareProcessNamespace", "stabilizationWindowSeconds",
-    "startingDeadlineSeconds", "storageCapacity", "storageClassName", "successfulJobsHistoryLimit", "suspend",
-    "targetCPUUtilizationPercentage", "terminationGracePeriodSeconds", "tolerationSeconds", "ttlSecondsAfterFinished",
-    "ContainerStatus.started", "DeploymentSpec.replicas", "DeploymentStatus.terminatingReplicas", "EndpointConditions.ready",
-    "EndpointConditions.terminating", "EndpointPort.name", "EndpointPort.port", "JobStatus.ready", "JobStatus.terminating",
-    "ReplicaSetSpec.replicas", "ReplicaSetStatus.terminatingReplicas", "ReplicationControllerSpec.replicas", "StatefulSetSpec.replicas",
-    "PersistentVolumeClaimSpec.volumeAttributesClassName", "FCVolumeSource.lun", "Webhook.timeoutSeconds", "ClientIPConfig.timeoutSeconds",
-    "maximum", "minimum", "multipleOf", "maxItems", "minItems", "maxLength", "minLength", "maxProperties", "minProperties",
-))  # fmt: skip
-NO_POINTERS = frozenset(("PriorityClass.globalDefault", "PersistentVolumeSpec.storageClassName"))
 
 BadProtobuf = DecodeError
 Conversion = tuple[Callable[[Any], Any] | None, Callable[[Any], Any] | None]  # JSON value to wire value, and back
@@ -67,7 +51,7 @@ def _time_to_wire(text: str) -> Object:
 
 def _time_from_wire(time: Object, render: Callable[[int], str]) -> str | None:
     seconds = time.get("seconds", 0)
-    if abs(seconds) > SECONDS_MAX:
+    if not SECOND_MIN <= seconds + time.get("nanos", 0) // SECOND <= SECOND_MAX:
         raise BadProtobuf(f"a time is {seconds} seconds after 1970")
     return render(seconds * SECOND + time.get("nanos", 0)) if time else None
 
@@ -75,8 +59,8 @@ def _time_from_wire(time: Object, render: Callable[[int], str]) -> str | None:
 def _embedded_json(field: str) -> Conversion:
     def from_wire(value: Object) -> Any:
         try:
-            return orjson.loads(value.get(field) or b"null")
-        except orjson.JSONDecodeError as error:
+            return loads(value.get(field) or b"null")
+        except JsonError as error:
             raise BadProtobuf(str(error)) from None
 
     return lambda value: {field: orjson.dumps(value)}, from_wire
@@ -177,7 +161,7 @@ def _build(owner: str, built: dict[str, Layout]) -> Layout:
     if owner in built:
         return built[owner]
     layout = built[owner] = Layout(is_proto2=True)
-    short = "Webhook" if owner.endswith("Webhook") else owner.rpartition(".")[2]
+    short = owner.rpartition(".")[2]
     for number, declared, type_, label in sorted(_table()[owner]):
         name, is_inline = _json_name(owner, declared, type_)
         if short in _LITERAL:
@@ -185,10 +169,17 @@ def _build(owner: str, built: dict[str, Layout]) -> Layout:
         elif label == "map":
             options = _map_options(type_[4:-1].partition(",")[2], built)
         else:
-            is_pointer = (name in POINTERS or f"{short}.{name}" in POINTERS) and f"{short}.{name}" not in NO_POINTERS
-            options = _type_options(type_, built) | {"keeps_zero": is_pointer, "is_inline": is_inline and label == "optional"}
+            keeps_zero = _keeps_zero(schema_name(owner), name, type_)
+            options = _type_options(type_, built) | {"keeps_zero": keeps_zero, "is_inline": is_inline and label == "optional"}
         layout.add(name, number, is_repeated=label == "repeated", **options)
     return layout
+
+
+def _keeps_zero(owner: str, name: str, type_: str) -> bool:
+    """Whether a zero on the wire becomes a field: a pointer's does, and a number or boolean that JSON always has."""
+    if type_ in ("int32", "int64", "bool", "double"):
+        return name not in omitted_zeros(owner)
+    return is_pointer(owner, name)
 
 
 def _type_options(type_: str, built: dict[str, Layout]) -> dict[str, Any]:

@@ -27,8 +27,8 @@ import orjson
 
 from kubesim.api import field, quantity
 from kubesim.api.errors import ApiError, bad_request
-from kubesim.api.pointers import text_pointers
-from kubesim.kernel.time import parse_time
+from kubesim.api.pointers import omitted_zeros, text_pointers
+from kubesim.kernel.time import SECOND, SECOND_MAX, SECOND_MIN, format_micro_time, format_time, parse_time
 from kubesim.types import Object
 
 DATA = "schema-v1.36.json.gz"
@@ -68,6 +68,7 @@ class Field(NamedTuple):
     patch_strategies: tuple[str, ...] = ()  # of "merge", "replace", "retainKeys"
     merge_key: str = ""
     is_custom: bool = False  # of a custom resource: a wrong type is no problem of decoding
+    key_defaults: tuple[tuple[str, Any], ...] = ()  # of the ``list_keys`` of a custom resource
 
 
 class Definition(NamedTuple):
@@ -241,6 +242,15 @@ def _mistyped(value: Any, at: Field, place: _Place) -> Problem:
     return Problem(place.path, "type", value, _EXPECTED[at.code], message, at)
 
 
+def canonical_time(text: str, code: str) -> str | None:
+    """A time as upstream stores it: in UTC, in seconds ("t") or microseconds ("u"). Go's zero time is None. Raises ValueError."""
+    time_ns = parse_time(text)
+    if not SECOND_MIN <= time_ns // SECOND <= SECOND_MAX:
+        raise ValueError(f"time {text!r} is outside the years 0001 to 9999")
+    canonical = format_time(time_ns) if code == "t" else format_micro_time(time_ns)
+    return None if time_ns // SECOND == SECOND_MIN else text if canonical == text else canonical
+
+
 def _scalar_message(value: Any, code: str) -> str:
     """Why a string is not a quantity, a time or base64; empty when it is, or when another rule decides."""
     if code == "q":
@@ -250,7 +260,7 @@ def _scalar_message(value: Any, code: str) -> str:
             return str(error)
     elif code in "tu" and isinstance(value, str):
         try:
-            parse_time(value)
+            canonical_time(value, code)
         except ValueError:
             layout = "2006-01-02T15:04:05Z07:00" if code == "t" else "2006-01-02T15:04:05.000000Z07:00"
             return f'parsing time "{value}" as "{layout}": cannot parse "{value}" as "2006"'
@@ -285,7 +295,7 @@ def _fits(value: Any, code: str) -> bool:
     if code == "n":
         return isinstance(value, (int, float)) and not isinstance(value, bool)
     if code == "x":
-        return isinstance(value, str) or (isinstance(value, int) and not isinstance(value, bool))
+        return isinstance(value, str) or _fits(value, "i")
     return code != "o" or isinstance(value, dict)
 
 
@@ -368,7 +378,7 @@ def decode_error(kind: str, version: str, problems: list[Problem]) -> ApiError |
 
 
 def clean(obj: Object, name: str) -> Object:
-    """What is left of a manifest once a server has decoded it: no unknown fields, nulls or empty lists, canonical quantities.
+    """What is left of a manifest once a server has decoded it: no unknown fields, nulls or empty lists, canonical quantities and times.
 
     The object itself when there is nothing to change; its types must be right (see ``check``).
     """
@@ -377,15 +387,19 @@ def clean(obj: Object, name: str) -> Object:
 
 
 def _is_nothing(value: Any, at: Field, name: str, owner: Definition) -> bool:
-    """Whether a field says nothing once Go has decoded and stored it: null, an empty list, map or text (pointers aside)."""
+    """Whether a field says nothing once Go has decoded and stored it: null, or a zero that is left out."""
     if value is None:
         return True
+    if at.code in "ilb":
+        return name in omitted_zeros(owner.name)
     if value == "" and at.code in "sy":
         return name not in owner.required and name not in text_pointers(owner.name)
     return at.code in "am" and not value and isinstance(value, (list, dict)) and name != "managedFields"  # [] asks to forget them
 
 
 def _clean(value: Any, at: Field) -> Any:
+    if at.code in "tu":
+        return canonical_time(value, at.code)
     if at.code == "q":
         text = quantity.as_text(value)
         canonical = quantity.canonical(text)

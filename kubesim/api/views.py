@@ -47,7 +47,7 @@ class View:
     @property
     def options(self) -> Object:
         """What the verbs want to know of a write in this version."""
-        return {"apiVersion": self.kind.api_version} if self.is_renamed else {}
+        return {"apiVersion": self.kind.api_version} if self.is_renamed or not self.kind.is_custom else {}
 
     def takes(self, patch_type: str) -> bool:
         """Whether a patch of the shown object, with the stored one's apiVersion, is one of the stored object as well."""

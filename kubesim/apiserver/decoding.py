@@ -15,6 +15,7 @@ from kubesim.api.errors import ApiError, bad_request
 from kubesim.api.json_text import JsonError, Pairs, loads, pairs
 from kubesim.api.kinds import KINDS
 from kubesim.api.kinds.contract import Kind
+from kubesim.api.limits import TOO_DEEP, is_too_deep
 from kubesim.api.patch.go_text import json_kind
 from kubesim.api.schema import Field, definition
 from kubesim.api.verbatim import remembered
@@ -62,11 +63,18 @@ class Body:
 def read(raw: bytes, media: str) -> Body:
     """Read the text of a body. Raises JsonError or TextError (its ``go_message`` is upstream's)."""
     if media == JSON:
-        return Body(loads(raw), raw, ())
+        return Body(_loads(raw), raw, ())
     document = next(iter(read_documents(raw.decode("utf-8", "replace"))), None)
     if document is None:
         return Body(None, b"", ())
     return Body(document.value, b"", [f'line {line}: key "{key}" already set in map' for line, key in document.duplicates])
+
+
+def _loads(raw: bytes) -> Any:
+    value = loads(raw)
+    if is_too_deep(value):
+        raise JsonError(TOO_DEEP)
+    return value
 
 
 def decode_object(
@@ -256,7 +264,7 @@ def decode_patch(raw: bytes, patch_type: str) -> Body:
             raise bad_request(f"error decoding YAML: error unmarshaling JSON: while decoding JSON: {what}")
         return body
     try:
-        value = loads(raw)
+        value = _loads(raw)
     except JsonError as error:
         raise bad_request(str(error) if patch_type == "strategic" else f"error decoding patch: {error}") from None
     return Body(value, raw, tuple(_duplicates(pairs(raw), "")))

@@ -13,6 +13,7 @@ import orjson
 
 from kubesim.api import schema
 from kubesim.api.always import complete
+from kubesim.api.equality import unchanged_from
 from kubesim.api.errors import ApiError, bad_request
 from kubesim.api.fields import entries, typed
 from kubesim.api.fields.entries import APPLY, UPDATE, Managed
@@ -48,7 +49,7 @@ STATUS_LEAVES: Mapping[str, tuple[Path, ...]] = {  # what a status write does no
         (
             "flowschemas.flowcontrol.apiserver.k8s.io", "prioritylevelconfigurations.flowcontrol.apiserver.k8s.io",
             "resourceclaims.resource.k8s.io", "validatingadmissionpolicies.admissionregistration.k8s.io",
-            "volumeattachments.storage.k8s.io",
+            "servicecidrs.networking.k8s.io", "volumeattachments.storage.k8s.io",
         ),
         (("f:metadata",),),
     ),
@@ -173,7 +174,7 @@ class FieldTracker:
         if fields is None:
             try:
                 managed = self._updated(resource, request, obj, None, Managed({}, {}))
-            except (ApiError, typed.Invalid):
+            except (ApiError, ValueError):
                 return None
             if len(managed.claims) != 1:
                 return None
@@ -260,7 +261,7 @@ class FieldTracker:
         if new is None:
             return _with(live, managed)
         check_types(resource, config)
-        result = _with(schema.clean(new, resource.kind.schema), managed)
+        result = _with(unchanged_from(schema.clean(new, resource.kind.schema), live, resource.kind.schema), managed)
         result.setdefault("metadata", {})
         return _with_last_applied(result, config) if name == KUBECTL else result
 

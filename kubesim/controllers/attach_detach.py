@@ -156,6 +156,8 @@ class AttachDetachController(ControllerBase):
         if attachment is None or attachment["metadata"].get("deletionTimestamp") or _users(attachment, view):
             self._unused_since.pop(name, None)
             return DONE
+        if not name.startswith("csi-"):  # not named by ``attachment_name``: another client manages it
+            return DONE
         node = view.get("nodes", attachment["spec"]["nodeName"])
         if node is not None and _is_mounted(attachment, node, view):
             left_ns = self._unused_since.setdefault(name, now_ns) + UNMOUNT_NS_MAX - now_ns

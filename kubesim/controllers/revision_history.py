@@ -12,12 +12,14 @@ from typing import Any
 import orjson
 
 from kubesim._core.kernel.fingerprint import fnv32a
+from kubesim.api import equality
 from kubesim.api.meta import controller_reference
 from kubesim.client.informer import looks_at
 from kubesim.client.owners import controller_uid_of
 from kubesim.controllers.template_hash import safe_encode
 from kubesim.types import Object
 
+DATA_SCHEMA = "io.k8s.api.apps.v1.DaemonSet"  # the data is a patch of spec.template, which a StatefulSet has too
 RESOURCE = "controllerrevisions.apps"
 HASH_LABEL = "controller.kubernetes.io/hash"
 POD_LABEL = "controller-revision-hash"
@@ -76,7 +78,7 @@ def new_revision(owner: Object, number: int, collision_count: int | None, annota
 
 def equal(revisions: Iterable[Object], data: Object) -> list[Object]:
     """Those of ``revisions`` that have this data, in their order."""
-    return [revision for revision in revisions if revision["data"] == data]
+    return [revision for revision in revisions if equality.equal(revision["data"], data, DATA_SCHEMA)]
 
 
 class PatchMemo:

@@ -84,6 +84,10 @@ def shell(containers: Containers) -> Shell:
         ("test -d /data && [ blue = $COLOR ] && exit 7; echo never", "", 7),
         ("for x in 1 2; do echo $x; done", "", 2),
         ("nope", "", 127),
+        ("exec echo hi; echo never", "hi\n", 0),
+        ("command -v sh; command -v nope || command echo none", "/bin/sh\nnone\n", 0),
+        ("nope >/dev/null 2>&1; nope 2>/dev/null; cat /x 2>&1 | grep -v open; echo a2>/tmp/x; cat /tmp/x", "a2\n", 0),
+        ("echo 'sh < /tmp/loop' > /tmp/loop; sh < /tmp/loop", "", 2),
     ],
 )
 def test_scripts(shell: Shell, script: str, stdout: str, code: int) -> None:
@@ -162,6 +166,7 @@ def test_kubectl_runs_commands_over_spdy_as_over_websockets(tmp_path: Path) -> N
         assert execute("printenv", "APP") == "box\n"
         assert execute("cat", given=text) == text
         assert execute("sh", given="cd /etc/app\npwd\n") == "/etc/app\n"
+        assert execute("sh", "-c", "command -v bash >/dev/null && exec bash || exec sh", given="echo k9s\n") == "k9s\n"
         with pytest.raises(AssertionError, match="command terminated with exit code 3"):
             execute("sh", "-c", "exit 3")
     assert served.stop() == 0

@@ -48,11 +48,14 @@ def _field(given: Object, name: str) -> Field:
         if not given.get("properties") and isinstance(more, dict):
             return Field("m", _field(more, f"{name}.*"), map_type=given.get("x-kubernetes-map-type", ""), is_custom=True)
         if not given.get("properties") and not is_resource and (more is True or given.get("x-kubernetes-preserve-unknown-fields")):
-            return ANYTHING
+            return ANYTHING._replace(map_type=given.get("x-kubernetes-map-type", ""))
         _define_object(given, name, is_resource)
         return Field("@", ref=name, map_type=given.get("x-kubernetes-map-type", ""))
     if type_ == "array" and isinstance(given.get("items"), dict):
         item = _field(given["items"], f"{name}[]")
         keys = tuple(given.get("x-kubernetes-list-map-keys") or ())
-        return Field("a", item, list_type=given.get("x-kubernetes-list-type", "atomic"), list_keys=keys, is_custom=True)
+        properties = given["items"].get("properties") or {}
+        defaults = tuple((key, properties[key]["default"]) for key in keys if "default" in properties.get(key, ()))
+        list_type = given.get("x-kubernetes-list-type", "atomic")
+        return Field("a", item, list_type=list_type, list_keys=keys, is_custom=True, key_defaults=defaults)
     return SCALARS.get(str(type_), ANYTHING)

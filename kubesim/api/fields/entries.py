@@ -14,6 +14,7 @@ from kubesim.api.errors import ApiError
 from kubesim.api.field import quote
 from kubesim.api.fields.ownership import Claim, Claims
 from kubesim.api.fields.paths import SETS_MAX, Path, Paths, from_fields, shown, to_fields
+from kubesim.api.fields.versions import as_served, as_stored
 from kubesim.types import Object
 
 APPLY, UPDATE = "Apply", "Update"
@@ -52,7 +53,7 @@ def decode(entries: Any) -> Managed:
             raise ValueError("missing fieldsType in managed fields entry" if not entry.get("fieldsType") else "invalid fieldsType")
         version = entry["apiVersion"]
         name = identity(entry.get("manager", ""), entry["operation"], version, entry.get("subresource", ""))
-        managed.claims[name] = Claim(paths_of(entry.get("fieldsV1") or {}), version, entry["operation"] == APPLY)
+        managed.claims[name] = Claim(as_stored(paths_of(entry.get("fieldsV1") or {}), version), version, entry["operation"] == APPLY)
         if entry.get("time"):
             managed.times[name] = entry["time"]
     return managed
@@ -66,7 +67,7 @@ def encode(managed: Managed) -> list[Object]:
         entry: Object = {"manager": known.get("manager", ""), "operation": known["operation"], "apiVersion": claim.version}
         if name in managed.times:
             entry["time"] = managed.times[name]
-        entry |= {"fieldsType": "FieldsV1", "fieldsV1": to_fields(claim.paths)}
+        entry |= {"fieldsType": "FieldsV1", "fieldsV1": to_fields(as_served(claim.paths, claim.version))}
         if known.get("subresource"):
             entry["subresource"] = known["subresource"]
         entries.append(entry)

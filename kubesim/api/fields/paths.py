@@ -11,11 +11,11 @@ from typing import Any
 
 import orjson
 
+from kubesim.api.limits import FIELDS_DEPTH_MAX
 from kubesim.types import Object
 
 Path = tuple[str, ...]
 Paths = frozenset[Path]
-DEPTH_MAX = 100
 SETS_MAX = 1024  # remembered in their other form
 NOTHING: Paths = frozenset()
 _RANKS = {"f": 0, "k": 1, "v": 2, "i": 3}
@@ -57,7 +57,7 @@ def from_fields(fields: Any) -> Paths:
 
 
 def _collect(node: Any, path: Path, found: list[Path]) -> None:
-    if not isinstance(node, Mapping) or len(path) > DEPTH_MAX:
+    if not isinstance(node, Mapping) or len(path) > FIELDS_DEPTH_MAX:
         raise ValueError(f"fieldsV1 at {'.'.join(path) or 'its root'}: expected a map of path elements")
     if path and (not node or "." in node):
         found.append(path)

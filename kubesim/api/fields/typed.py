@@ -18,6 +18,7 @@ from kubesim.api.schema import Field, definition
 from kubesim.types import Object
 
 ANY = Field("*")
+RAW_EXTENSION = "io.k8s.apimachinery.pkg.runtime.RawExtension"
 MISSING: Any = object()
 KEY_DEFAULTS = {"protocol": "TCP", "name": ""}  # of list keys that upstream's schema gives a default
 _NUMBERS, _UNTYPED = "iln", "xq"
@@ -37,6 +38,8 @@ class Shape(NamedTuple):
     item: Field = ANY
     keys: tuple[str, ...] = ()  # of a list that is a map; none for a set
     code: str = "s"
+    is_open: bool = False  # of a struct: it also has fields that its schema does not declare
+    key_defaults: tuple[tuple[str, Any], ...] = ()
 
 
 class Comparison(NamedTuple):
@@ -61,10 +64,13 @@ def shape_of(at: Field, value: Any) -> Shape:
     if code == "@":
         known = definition(at.ref)
         if known is not None and known.fields:
-            return Shape("map", "atomic" in (map_type, known.map_type), known.fields)
+            return Shape("map", "atomic" in (map_type, known.map_type), known.fields, is_open=known.is_open)
+        if at.ref == RAW_EXTENSION:
+            return Shape("scalar", code="*")
         code = known.code if known is not None and known.code != "@" else "*"
     if code == "a":
-        return Shape("list", at.list_type not in ("map", "set"), item=at.item or ANY, keys=at.list_keys if at.list_type == "map" else ())
+        keys = at.list_keys if at.list_type == "map" else ()
+        return Shape("list", at.list_type not in ("map", "set"), item=at.item or ANY, keys=keys, key_defaults=at.key_defaults)
     if code == "m":
         return Shape("map", map_type == "atomic", item=at.item or ANY)
     if code in "*o":
@@ -88,7 +94,7 @@ def element_of(shape: Shape, item: Any) -> str:
         raise ValueError("associative list with keys may not have a null element")
     if not isinstance(item, dict):
         raise ValueError("associative list with keys may not have non-map elements")
-    keys = {name: item[name] for name in shape.keys if item.get(name) is not None}
+    keys = dict(shape.key_defaults) | {name: item[name] for name in shape.keys if item.get(name) is not None}
     for name in shape.keys:
         if name not in keys and name in KEY_DEFAULTS and (name != "name" or "name" in _defaulted(shape)):
             keys[name] = KEY_DEFAULTS[name]
@@ -151,6 +157,9 @@ def compare(old: Any, new: Any, at: Field) -> Comparison:
 def _compare(old: Any, new: Any, at: Field, path: Path, result: Comparison) -> None:
     if old is new:
         return
+    if at.code in "*o" and at.map_type != "atomic" and _changes_type(old, new):
+        result.modified.add(path)
+        old, new = (each if isinstance(each, dict) else {} for each in (old, new))
     shape = shape_of(at, new if new is not MISSING and new is not None else old)
     if shape.kind == "scalar" or shape.atomic or (_is_empty(old) and _is_empty(new)):
         if old is MISSING:
@@ -170,6 +179,11 @@ def _compare(old: Any, new: Any, at: Field, path: Path, result: Comparison) -> N
         result.added.add(path)
     elif new is MISSING:
         result.removed.add(path)
+
+
+def _changes_type(old: Any, new: Any) -> bool:
+    """Whether a value without a schema becomes a map, or stops being one."""
+    return isinstance(old, dict) != isinstance(new, dict) and all(each is not MISSING and each is not None for each in (old, new))
 
 
 def _compare_lists(shape: Shape, old: Any, new: Any, path: Path, result: Comparison) -> None:
@@ -214,7 +228,11 @@ def _is_empty(value: Any) -> bool:
 
 def equal(left: Any, right: Any) -> bool:
     """Whether two JSON values are the same; true is not 1."""
-    return left is right or (left == right and isinstance(left, bool) is isinstance(right, bool))
+    if left is right or left != right:
+        return left is right
+    if isinstance(left, dict):
+        return all(equal(item, right[key]) for key, item in left.items())
+    return all(map(equal, left, right)) if isinstance(left, list) else isinstance(left, bool) is isinstance(right, bool)
 
 
 # -- merge -------------------------------------------------------------------------------------------------------------------------
@@ -224,7 +242,7 @@ def merge(live: Any, applied: Any, at: Field) -> Any:
     """``live`` with everything that ``applied`` says. Lists keep the order of ``applied``, with what only ``live`` has in between."""
     if applied is MISSING:
         return live
-    if live is MISSING:
+    if live is MISSING or _changes_type(live, applied):
         live = None
     shape = shape_of(at, applied if applied is not None else live)
     if shape.kind == "scalar" or shape.atomic or (_is_empty(live) and _is_empty(applied)):
@@ -360,7 +378,7 @@ def _check(value: Any, at: Field, path: Path) -> Iterator[str]:
     else:
         for name, item in value.items():
             below = (*path, field(str(name)))
-            if shape.fields is not None and name not in shape.fields:
+            if shape.fields is not None and name not in shape.fields and not shape.is_open:
                 yield f"{shown(below)}: field not declared in schema"
                 return  # as upstream: nobody looks at the rest of this map
             yield from _check(item, _child(shape, name), below)

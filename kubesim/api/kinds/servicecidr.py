@@ -9,7 +9,7 @@ from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.checks import text_errors
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.shape import get_in, keep_all_but_status, keep_status, without_status
+from kubesim.api.kinds.parts.shape import get_in, keep_all_but_bare_status, keep_status, without_status
 from kubesim.types import Object
 
 CIDRS_MAX = 2
@@ -62,7 +62,7 @@ KIND = Kind(
     subresources=("status",),
     prepare_create=without_status,
     prepare_update=keep_status,
-    prepare_status=keep_all_but_status,
+    prepare_status=keep_all_but_bare_status,
     validate=_validate,
     validate_update=_validate_update,
     validate_status=metadata_update_errors,

@@ -7,7 +7,10 @@ index counts from the end. Operations run in order; the first that fails rejects
 from collections.abc import Callable
 from typing import Any
 
+import orjson
+
 from kubesim.api.errors import bad_request, too_large, unprocessable
+from kubesim.api.limits import BODY_BYTES_MAX, FIELDS_DEPTH_MAX, TOO_DEEP, is_too_deep
 from kubesim.api.patch.go_text import json_kind
 from kubesim.types import Object
 
@@ -60,11 +63,18 @@ def apply_json_patch(obj: Object, operations: Any) -> Object:
 def apply_operations(obj: Object, operations: list[Object]) -> Object:
     """Apply operations that are maps; raises PatchFailed, which says why, where ``apply_json_patch`` may not tell a client."""
     result: Any = obj
+    copied_bytes = 0
     for operation in operations:
         try:
+            if operation.get("op") == "copy":  # each can double the object
+                copied_bytes += len(orjson.dumps(_get(result, _pointer(operation.get("from"))), default=str))
             result = _applied(result, operation)
-        except _Failed:
+        except (_Failed, orjson.JSONEncodeError):
             raise PatchFailed(operation) from None
+        if copied_bytes > BODY_BYTES_MAX:
+            raise too_large(f"the copy operations of a JSON patch may add at most {BODY_BYTES_MAX} bytes")
+    if is_too_deep(result):
+        raise bad_request(f"the patched object {TOO_DEEP}")
     patched: Object = result
     return patched
 
@@ -93,7 +103,7 @@ def _applied(document: Any, operation: Object) -> Any:
 
 def _pointer(text: Any) -> list[str]:
     """The parts of a JSON pointer; the root alone cannot be patched."""
-    if not isinstance(text, str) or not text.startswith("/"):
+    if not isinstance(text, str) or not text.startswith("/") or text.count("/") > FIELDS_DEPTH_MAX:
         raise _Failed
     return [part.replace("~1", "/").replace("~0", "~") for part in text[1:].split("/")]
 

@@ -6,6 +6,7 @@ Upstream: pkg/controller/deployment/util/deployment_util.go.
 from collections.abc import Iterable
 from typing import Any, NamedTuple
 
+from kubesim.api.equality import POD_SPEC, equal
 from kubesim.api.memo import IdentityMemo
 from kubesim.types import Object
 
@@ -102,7 +103,7 @@ def progress_deadline_seconds(deployment: Object) -> int | None:
 
 def equal_ignoring_hash(one: Object, other: Object) -> bool:
     """Whether two Pod templates are equal but for the pod-template-hash label. Shared parts compare by identity."""
-    return one["spec"] == other["spec"] and _without_hash(one) == _without_hash(other)
+    return _without_hash(one) == _without_hash(other) and equal(one["spec"], other["spec"], POD_SPEC)
 
 
 def _metadata_without_hash(template: Object) -> Object:

@@ -12,6 +12,7 @@ from typing import Any, TypeVar
 from urllib.parse import unquote
 
 from kubesim.api.errors import ApiError, bad_request, too_large
+from kubesim.api.limits import BODY_BYTES_MAX
 from kubesim.apiserver.outside import Suspended
 from kubesim.apiserver.registry import no_such_resource
 from kubesim.apiserver.server import ApiServer
@@ -28,7 +29,6 @@ from kubesim.server.apiserver.discovery.aggregated_openapi import describe
 from kubesim.server.apiserver.discovery.custom_routes import Converted
 from kubesim.server.apiserver.discovery.routes import Routes
 from kubesim.server.apiserver.encoding import media
-from kubesim.server.apiserver.encoding.bodies import BODY_BYTES_MAX
 from kubesim.server.apiserver.encoding.encoder import Encoder
 from kubesim.server.apiserver.encoding.representations import check_include
 from kubesim.server.apiserver.encoding.warning_headers import warning_headers

@@ -8,6 +8,7 @@ from collections.abc import Collection
 from typing import Any
 
 from kubesim.api import field
+from kubesim.api.equality import unchanged_from
 from kubesim.api.errors import ApiError, invalid, not_found
 from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.table import age_cell, name_cell
@@ -19,9 +20,8 @@ from kubesim.apiserver.requests import Request
 from kubesim.apiserver.server import ApiServer
 from kubesim.apiserver.verbs.patch import patched
 from kubesim.server.apiserver.answers import Answer
-from kubesim.server.apiserver.auth import escalation
-from kubesim.server.apiserver.auth.rbac import RESOURCES as RBAC_RESOURCES
 from kubesim.server.apiserver.auth.rbac import AlwaysAllow, Rbac
+from kubesim.server.apiserver.auth.writes import WriteAuthorizer
 from kubesim.server.apiserver.call import Call
 from kubesim.server.apiserver.discovery.custom_routes import Converted
 from kubesim.server.apiserver.encoding import bodies, representations
@@ -40,7 +40,7 @@ class Operations:
         self.server = server
         self.encoder = encoder
         self.components: Collection[str] = ()  # what runs beside the server
-        self._rbac = authorizer if isinstance(authorizer, Rbac) else None
+        self.writes = WriteAuthorizer(authorizer)
 
     def resource_of(self, call: Call) -> tuple[Resource, View | None]:
         """The stored resource behind a call's route, and the view when it is shown in another version."""
@@ -150,8 +150,8 @@ class Operations:
             body = bodies.decode_object(call, view.kind if view else resource.kind)
         if view is not None:
             body = view.stored(body)
-        if self._rbac is not None and resource.name in RBAC_RESOURCES:
-            escalation.check(self._rbac, call, resource.name, body, None)
+        bodies.check_micro_times(resource.kind, call.decoded, None)
+        self.writes.check_content(call, resource.name, lambda: body, None)
         obj = call.once(self.server.call, self._request(call, resource, "create", body, options))
         if target.subresource:
             return self.answer_plain(call, obj, 201)
@@ -178,8 +178,12 @@ class Operations:
             body = view.stored(body)
         old = call.once(self.server.peek, resource.name, _namespace(resource, target), target.name)
         existed = old is not None
-        if self._rbac is not None and resource.name in RBAC_RESOURCES:
-            escalation.check(self._rbac, call, resource.name, body, old)
+        bodies.check_micro_times(resource.kind, call.decoded, old)
+        if old is None and resource.kind.allow_create_on_update and not target.subresource:
+            self.writes.check_create(call, resource.name)
+        elif old is not None and is_whole and body.get("kind", old["kind"]) == old["kind"]:
+            body = unchanged_from(body, old, resource.kind.schema)
+        self.writes.check_content(call, resource.name, lambda: body, old)
         obj = call.once(self.server.call, self._request(call, resource, "update", body, options))
         if not is_whole:
             return self.answer_plain(call, obj)
@@ -197,8 +201,10 @@ class Operations:
             body = view.stored(body)
         old = call.once(self.server.peek, resource.name, _namespace(resource, target), target.name)
         existed = old is not None
-        if self._rbac is not None and resource.name in RBAC_RESOURCES:
-            self._check_patched_role(call, resource, body, options, old)
+        if old is None and type_ == "apply" and not target.subresource:
+            self.writes.check_create(call, resource.name)
+        dry_run = self._request(call, resource, "patch", body, {**options, "dryRun": True})
+        self.writes.check_content(call, resource.name, lambda: call.once(self.server.call, dry_run), old)
         if view is not None and old is not None and not view.takes(type_):
             asked = self._request(call, resource, "patch", body, dict(options))
             body = view.stored(patched(Resource(view.kind, ""), asked, view.shown(old)))
@@ -208,12 +214,6 @@ class Operations:
         if target.subresource == "scale":
             return self.answer_plain(call, obj)
         return self.answer_object(call, resource.kind, obj, view, 200 if existed else 201)
-
-    def _check_patched_role(self, call: Call, resource: Resource, body: Any, options: dict[str, Any], old: Object | None) -> None:
-        """Try the patch without writing it, and look at what would come of it."""
-        assert self._rbac is not None
-        tried = call.once(self.server.call, self._request(call, resource, "patch", body, {**options, "dryRun": True}))
-        escalation.check(self._rbac, call, resource.name, tried, old)
 
     def delete(self, call: Call) -> Answer:
         """Delete an object or a collection."""
@@ -256,7 +256,8 @@ class Operations:
     def _write_options(self, call: Call, verb: str, patch_type: str = "") -> dict[str, Any]:
         assert call.route is not None
         options = reading.write_options(verb, call.query, call.headers.get("user-agent", ""), patch_type) | self._known(call)
-        return options | call.route.view.options if call.route.view else options
+        view = call.route.view or view_of(call.route.group, call.route.version, call.route.plural)
+        return options | view.options if view else options
 
     @staticmethod
     def _known(call: Call) -> dict[str, Any]:

@@ -261,6 +261,7 @@ class Process:
         app.control = Control(server, self.guest, faults, lambda: self.cluster.faults)
         self.guest.is_watched = lambda: bool(app.streams)
         app.operations.components = flags.chosen_components()
+        app.operations.writes.disabled_plugins = flags.disable_admission_plugins.replace(",", " ").split()
         app.channels = Streams(Containers(server, kubelets), self.guest.wake, lambda: app.is_stopping)
         place = f"{flags.advertise_address}:{flags.advertise_port}"
         app.pages = Pages(routes, app.encoder, place, app.failing_checks, app.metrics, OpenApi(routes), issuer)

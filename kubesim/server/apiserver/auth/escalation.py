@@ -11,12 +11,13 @@ from kubesim.server.apiserver.auth.rbac import (
     CLUSTER_ROLES,
     GROUP,
     ROLES,
+    AlwaysAllow,
     Attributes,
     Rbac,
     compact_text,
     uncovered,
 )
-from kubesim.server.apiserver.auth.users import MASTERS, User
+from kubesim.server.apiserver.auth.users import User
 from kubesim.server.apiserver.call import Call
 from kubesim.types import Object
 
@@ -24,17 +25,18 @@ from kubesim.types import Object
 def check(rbac: Rbac, call: Call, resource: str, obj: Object, old: Object | None) -> None:
     """Raise 403 when the caller may not write this role or binding."""
     user, namespace = call.user, call.target.namespace
-    if MASTERS in user.groups:
-        return
     name = (obj.get("metadata") or {}).get("name", "")
     if resource in (ROLES, CLUSTER_ROLES):
-        if old is not None and old.get("rules") == obj.get("rules"):
+        if old is not None and all(old.get(key) == obj.get(key) for key in ("rules", "aggregationRule")):
             return
         if rbac.decide(user, Attributes("escalate", True, GROUP, resource.partition(".")[0], "", namespace, name)).allowed:
             return
         _refuse_uncovered(rbac, user, namespace, obj.get("rules") or [], resource, name)
+        is_aggregated = any(each and each.get("aggregationRule") for each in (obj, old))
+        if is_aggregated and uncovered(rbac.rules_of(user, "")[0], AlwaysAllow().rules_of(user, "")[0]):
+            raise forbidden(resource, name, "must have cluster-admin privileges to use the aggregationRule")
     elif resource in (BINDINGS, CLUSTER_BINDINGS):
-        reference = obj.get("roleRef") or {}
+        reference = {"kind": "", "name": ""} | (obj.get("roleRef") or {})
         if old is not None and (old.get("roleRef"), old.get("subjects")) == (reference, obj.get("subjects")):
             return
         plural = "roles" if reference.get("kind") == "Role" else "clusterroles"

@@ -19,7 +19,7 @@ from kubesim.server.apiserver.auth.issuer import Issuer
 from kubesim.server.apiserver.auth.rbac import Attributes
 from kubesim.server.apiserver.auth.users import AUTHENTICATED, Authenticator, User
 from kubesim.server.apiserver.call import Call
-from kubesim.server.apiserver.encoding import bodies
+from kubesim.server.apiserver.encoding import bodies, media
 from kubesim.server.apiserver.encoding.encoder import Encoder
 from kubesim.types import Object
 
@@ -59,6 +59,10 @@ class Reviews:
         return self._plain(call, handler(call, body))
 
     def _body(self, call: Call, kind: str, api_version: str) -> Object:
+        form = media.negotiate(call.headers.get("accept", ""), transforms=(media.PARTIAL,))  # these kinds have no table
+        if form is None:
+            raise media.not_acceptable()
+        call.form = form
         body = bodies.decode_part(call, api_version, kind)
         given = (body.get("apiVersion") or api_version, body.get("kind") or kind)
         if given != (api_version, kind):

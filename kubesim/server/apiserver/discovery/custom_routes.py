@@ -9,7 +9,6 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from hashlib import sha256
 
-from kubesim.api import schema
 from kubesim.api.crd.conversion import client_of
 from kubesim.api.crd.custom_kind import kind_of, schema_of, served_versions, storage_version, version_rank
 from kubesim.api.kinds.contract import Kind
@@ -22,7 +21,6 @@ from kubesim.types import Object
 
 VERBS = ["delete", "deletecollection", "get", "list", "patch", "create", "update", "watch"]
 SUBRESOURCE_VERBS = ["get", "patch", "update"]
-DESCRIBED = "io.k8s.api.core.v1.ConfigMap"  # has the sentences about the fields that every object has
 
 
 class CustomRoutes:
@@ -66,6 +64,7 @@ def row_of(definition: Object, version: Object) -> Object:
     row: Object = {
         "group": spec["group"], "version": version["name"], "kind": names["kind"], "plural": names["plural"],
         "singular": names.get("singular") or "", "namespaced": spec["scope"] == "Namespaced", "verbs": VERBS, "subresources": subresources,
+        "listKind": names["listKind"], "responseGroup": spec["group"], "responseVersion": version["name"],
         "shortNames": names.get("shortNames") or [], "categories": names.get("categories") or [],
         "storageVersionHash": b64encode(digest).decode(), "schema": schema_of(version), "definition": definition["metadata"]["name"],
     }  # fmt: skip
@@ -128,14 +127,3 @@ class Converted(View):
 
 def _as(kind: Kind) -> Callable[[Object], Object]:
     return lambda obj: {**obj, "apiVersion": kind.api_version}
-
-
-def component(row: Object) -> Object:
-    """The OpenAPI schema of a custom resource: the definition's own, with the fields that every object has."""
-    given = row["schema"]
-    common: dict[str, Object] = {name: {"description": schema.description(DESCRIBED, name)} for name in ("apiVersion", "kind", "metadata")}
-    common["apiVersion"]["type"] = common["kind"]["type"] = "string"
-    common["metadata"]["allOf"] = [{"$ref": "#/components/schemas/io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"}]
-    kind = {key: row[key] for key in ("group", "version", "kind")}
-    properties = {**(given.get("properties") or {}), **common}
-    return {**given, "type": "object", "properties": properties, "x-kubernetes-group-version-kind": [kind]}

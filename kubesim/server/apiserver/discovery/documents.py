@@ -106,10 +106,11 @@ def _resource(route: Route) -> Object:
         if row.get(key):
             entry[key] = row[key]
     if route.subresources:
+        inherited = (route.group, route.version) if "definition" in row else ("", "")
         entry["subresources"] = [
             {
                 "subresource": name,
-                "responseKind": _response_kind(sub["kind"], sub.get("group", ""), sub.get("version", "")),
+                "responseKind": _response_kind(sub["kind"], sub.get("group", inherited[0]), sub.get("version", inherited[1])),
                 "verbs": sub["verbs"],
             }
             for name, sub in route.subresources.items()

@@ -7,7 +7,7 @@ Upstream: kube-openapi (builder3, handler3).
 """
 
 import hashlib
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 import orjson
 
@@ -17,16 +17,14 @@ from kubesim.api.schema import Definition, Field, definition
 from kubesim.server.apiserver.answers import TEXT, Answer
 from kubesim.server.apiserver.call import Call
 from kubesim.server.apiserver.discovery.aggregated_openapi import NOTHING, Described, merged
-from kubesim.server.apiserver.discovery.custom_routes import component
+from kubesim.server.apiserver.discovery.custom_schemas import META, REFERENCE, custom_schemas
 from kubesim.server.apiserver.discovery.openapi_protobuf import version_2_protobuf
 from kubesim.server.apiserver.discovery.routes import Route, Routes
 from kubesim.server.apiserver.encoding.media import JSON, OFFERED, PROTOBUF, negotiate, not_acceptable
 from kubesim.types import Object
 from kubesim.version import VERSION
 
-META = "io.k8s.apimachinery.pkg.apis.meta.v1."
 QUANTITY, INT_OR_STRING = "io.k8s.apimachinery.pkg.api.resource.Quantity", "io.k8s.apimachinery.pkg.util.intstr.IntOrString"
-REFERENCE = "#/components/schemas/"
 KUBERNETES = "v1.36.2"
 VERSION_2_PROTOBUF = "application/com.github.proto-openapi.spec.v2@v1.0+protobuf"
 VERSION_2_ANSWERED = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf"
@@ -133,8 +131,10 @@ class OpenApi:
 
     def _index(self) -> Object:
         paths = {path: {"serverRelativeURL": url} for path, url in self._others.urls.items()}
-        for path in self._paths():
-            label = hashlib.sha512(f"{VERSION} {self._routes.generation} {path}".encode()).hexdigest().upper()
+        for path, (group, version) in self._paths().items():
+            # Clients cache a document for ever under its hash, across servers on one port: it must follow from the content.
+            rows = [route.row for route in self._routes.of_version(group, version)]
+            label = hashlib.sha512(orjson.dumps([VERSION, path, rows])).hexdigest().upper()
             paths[path] = {"serverRelativeURL": f"/openapi/v3/{path}?hash={label}"}
         return {"paths": dict(sorted(paths.items()))}
 
@@ -149,13 +149,13 @@ class OpenApi:
             answer = {"200": {"description": "OK"}}
             found[f"/{path}/" if path.startswith("api") else f"/{path}"] = {"get": {"responses": answer}}
         document = {"openapi": "3.0.0", "info": {"title": "Kubernetes", "version": KUBERNETES}, "paths": found}
-        customs = [route for route in self._routes.of_version(group, version) if is_custom(route)]
-        if customs:
-            names.add(f"{META}ObjectMeta")  # what their metadata refers to
-        components = schemas(names, self._routes)
-        for route in customs:
-            components[schema_of(group, version, route.kind, True)] = component(route.row)
-        return {**document, "components": {"schemas": components}}
+        return {**document, "components": {"schemas": self._schemas(names, self._routes.of_version(group, version), False)}}
+
+    def _schemas(self, names: set[str], routes: Iterable[Route], is_version_2: bool) -> Object:
+        custom: Object = {}
+        for route in filter(is_custom, routes):
+            custom |= custom_schemas(schema_of(route.group, route.version, route.kind, True), route.row, is_version_2)
+        return schemas(names | {f"{META}ObjectMeta", f"{META}ListMeta"} if custom else names, self._routes) | custom
 
     # -- version 2 --
 
@@ -165,7 +165,7 @@ class OpenApi:
         for route in self._routes.all():
             path = f"apis/{route.group}/{route.version}" if route.group else f"api/{route.version}"
             _add_route(found, route, names, path)
-        text = orjson.dumps(schemas(names, self._routes)).replace(REFERENCE.encode(), b"#/definitions/")
+        text = orjson.dumps(self._schemas(names, self._routes.all(), True)).replace(REFERENCE.encode(), b"#/definitions/")
         paths = {path: {method: _operation_2(operation) for method, operation in item.items() if method != "parameters"}
                  for path, item in found.items()}  # fmt: skip
         own = {"swagger": "2.0", "info": {"title": "Kubernetes", "version": KUBERNETES}, "paths": paths,
@@ -175,6 +175,8 @@ class OpenApi:
 
 def _schema_2(found: Object) -> Object:
     """A definition in the words of version 2, where a reference may have a description beside it."""
+    if "oneOf" in found:  # a quantity or an int-or-string
+        return {**{key: value for key, value in found.items() if key != "oneOf"}, "type": "string"}
     properties = {
         name: {**{key: value for key, value in each.items() if key != "allOf"}, **each["allOf"][0]} if "allOf" in each else each
         for name, each in (found.get("properties") or {}).items()

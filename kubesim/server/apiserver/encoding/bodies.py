@@ -1,17 +1,21 @@
 """Bodies to objects: JSON, YAML and protobuf, by what the Content-Type says; the rest is ``apiserver.decoding``."""
 
 
+import re
+
 from kubesim.api.errors import bad_request
 from kubesim.api.kinds.contract import Kind
+from kubesim.api.kinds.parts.shape import get_in
 from kubesim.apiserver import decoding
 from kubesim.apiserver.known_bodies import KnownBodies
+from kubesim.kernel.time import parse_time
 from kubesim.server.apiserver.call import Call
 from kubesim.server.apiserver.encoding import protobuf
 from kubesim.server.apiserver.encoding.media import JSON, PROTOBUF, YAML, content_type_of, unsupported_body, unsupported_patch
 from kubesim.server.apiserver.encoding.schemas import SCHEMAS
 from kubesim.types import Object
 
-BODY_BYTES_MAX = 3 * 1024 * 1024
+MICRO_TIMES = {"Lease": (("spec", "acquireTime"), ("spec", "renewTime")), "Event": (("eventTime",), ("series", "lastObservedTime"))}
 PATCH_TYPES = {
     "application/json-patch+json": "json",
     "application/merge-patch+json": "merge",
@@ -60,6 +64,18 @@ def decode_object(call: Call, kind: Kind) -> Object:
     if key is not None and len(call.warnings) == warned and call.decoded is None and isinstance(obj.get("metadata"), dict):
         _known.remember(key, obj)
     return obj
+
+
+def check_micro_times(kind: Kind, sent: Object | None, old: Object | None) -> None:
+    """Raise 400 for a MicroTime without exactly six fractional digits, unless it is the stored instant.
+
+    Virtual times are often whole seconds, which Python's clients write back without a fraction.
+    """
+    for path in () if kind.is_custom else MICRO_TIMES.get(kind.kind, ()):
+        text, stored = get_in(sent, *path), get_in(old, *path)
+        if text and not re.match(r"\.\d{6}\D", text[19:]) and not (stored and parse_time(stored) == parse_time(text)):
+            why = f'parsing time "{text}" as "2006-01-02T15:04:05.000000Z07:00": cannot parse "{text[19:]}" as ".000000"'
+            raise bad_request(f'{kind.kind} in version "{kind.version}" cannot be handled as a {kind.kind}: {why}')
 
 
 def decode_part(call: Call, api_version: str, kind: str) -> Object:

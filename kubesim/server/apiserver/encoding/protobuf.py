@@ -3,6 +3,7 @@
 
 from kubesim.api.errors import ApiError, bad_request
 from kubesim.api.kinds import KINDS
+from kubesim.api.limits import TOO_DEEP, is_too_deep
 from kubesim.api.protobuf import META, BadProtobuf, has_message, message, message_name
 from kubesim.apiserver.decoding import unrecognized
 from kubesim.server.apiserver.encoding.schemas import SCHEMAS
@@ -74,6 +75,8 @@ def decode(body: bytes, api_version: str = "", wanted: str = "") -> Object:
         values = envelope.get("typeMeta", {})
         kind, version = values.get("kind") or wanted, values.get("apiVersion") or api_version
         obj = message(message_of(version, kind)).decode(envelope.get("raw", b""))
+        if is_too_deep(obj):
+            raise BadProtobuf(TOO_DEEP)
     except BadProtobuf as error:
         why = str(error)
         if kind:

@@ -1,6 +1,6 @@
 """The shell of a simulated container: argument lists as exec sends them, and scripts of ``sh``.
 
-It knows pipes, ``;``, ``&&``, ``||``, ``>``, ``>>``, ``<``, quotes and variables; what it does not know (loops, ``$(...)``) is a syntax
+It knows pipes, ``;``, ``&&``, ``||``, redirections, quotes and variables; what it does not know (loops, ``$(...)``) is a syntax
 error.
 """
 
@@ -10,9 +10,11 @@ from collections.abc import Sequence
 from kubesim.server.apiserver.exec.programs import MISUSED, NOT_FOUND, PROGRAMS, Outcome, Session, failure
 
 SHELLS = ("sh", "bash", "ash")
+BUILT_INS = ("command", "exec", "type", "which")
+DEPTH_MAX = 16
 READERS = frozenset((*SHELLS, "cat", "grep", "head", "tail", "tar"))
 _TOKEN = re.compile(
-    r"""\s+|(?P<comment>\#[^\n]*)|(?P<operator>&&|\|\||>>|[;|><&\n()])"""
+    r"""\s+|(?P<comment>\#[^\n]*)|(?P<operator>&&|\|\||[12]?>&[12]|[12&]?>>?|[;|<&\n()])"""
     r"""|(?P<word>(?:'[^']*'|"(?:\\.|[^"\\])*"|\\.|[^\s;|><&()'"\\])+)"""
 )
 _PIECE = re.compile(r"""'([^']*)'|"((?:\\.|[^"\\])*)"|\\(.)|([^'"\\]+)""", re.DOTALL)
@@ -24,17 +26,42 @@ _KEYWORDS = frozenset(("if", "for", "while", "until", "case", "function", "{"))
 class Shell(Session):
     """Runs commands in a container."""
 
+    wants_session = False  # the script started a shell that reads standard input
+    _depth = 0
+
     def run(self, command: Sequence[str], given: bytes = b"") -> Outcome:
         """Run a program with arguments and standard input."""
         name, arguments = (command[0].rpartition("/")[2], list(command[1:])) if command else ("", [])
-        if name in SHELLS:
-            if arguments[:1] and arguments[0].lstrip("-") in ("c", "ec", "lc", "xc", "exc"):
-                return self.script(arguments[1] if len(arguments) > 1 else "")
-            return self.script(given.decode("utf-8", "replace"))
+        if name in (*SHELLS, *BUILT_INS):
+            if self._depth == DEPTH_MAX:
+                return failure(f"sh: commands are nested more than {DEPTH_MAX} deep", MISUSED)
+            self._depth += 1
+            try:
+                return self._shell(arguments, given) if name in SHELLS else self._built_in(name, arguments, given)
+            finally:
+                self._depth -= 1
         program = PROGRAMS.get(name)
         if program is None:
             return failure(f"{name or 'command'}: executable file not found in $PATH: a container of kubesim is a model", NOT_FOUND)
         return program(self, arguments, given)
+
+    def _shell(self, arguments: list[str], given: bytes) -> Outcome:
+        for at, word in enumerate(arguments):
+            if re.fullmatch("-[a-z]+", word) and "c" in word:
+                return self.script("".join(arguments[at + 1 : at + 2]))
+        self.wants_session = not given
+        return self.script(given.decode("utf-8", "replace"))
+
+    def _built_in(self, name: str, arguments: list[str], given: bytes) -> Outcome:
+        if name in ("which", "type") or (name == "command" and arguments[:1] in (["-v"], ["-V"])):
+            asked = [word.rpartition("/")[2] for word in arguments if word[:1] != "-"]
+            found = [word for word in asked if word in (*SHELLS, *BUILT_INS, *PROGRAMS)]
+            return Outcome("".join(f"/bin/{word}\n" for word in found).encode(), code=int(found != asked))
+        if not arguments:
+            return Outcome()
+        done = self.run(arguments, given)
+        self.has_ended |= name == "exec" and not self.wants_session
+        return done
 
     def script(self, text: str) -> Outcome:
         """Run the text of a script."""
@@ -44,7 +71,7 @@ class Shell(Session):
         stdout, stderr, skips = b"", b"", False
         pipeline: list[str] = []
         for is_operator, token in [*tokens, (True, ";")]:
-            if not is_operator or token in ("|", ">", ">>", "<"):
+            if not is_operator or token not in (";", "&&", "||"):
                 pipeline.append(f"\0{token}" if is_operator else token)
                 continue
             if pipeline and not skips:
@@ -66,29 +93,39 @@ class Shell(Session):
         return Outcome(done.stdout, stderr, done.code)
 
     def _redirected(self, words: list[str], given: bytes) -> Outcome:
-        target, appends, command = "", False, []
-        rest = iter(words)
+        command, rest = [], iter(words)
+        targets = {"1": "1", "2": "2"}  # where each stream goes: to a stream, or to a path
+        written = {"1": b"", "2": b""}
         for word in rest:
             if word[:1] != "\0":
                 command.append(self._expanded(word))
                 continue
+            source, _, mode = word[1:].partition(">")
+            if mode[:1] == "&":
+                targets[source or "1"] = targets[mode[1]]
+                continue
             path = self.path(self._expanded(next(rest, "")))
-            if word == "\0<":
-                found = self.files.all().get(path)
-                if found is None:
-                    return failure(f"sh: can't open {path}: no such file")
-                given = found
+            found = self.files.all().get(path)
+            if source != "<":
+                targets |= dict.fromkeys("12" if source == "&" else source or "1", path)
+                written[path] = (found or b"") if mode == ">" else b""
+            elif found is None:
+                return failure(f"sh: can't open {path}: no such file")
             else:
-                target, appends = path, word == "\0>>"
+                given = found
         while command and (assigned := _ASSIGNMENT.fullmatch(command[0])):
             self.variables[assigned[1]] = assigned[2]
             del command[0]
         done = self.run(command, given) if command else Outcome()
-        if not target or target == "/dev/null":
-            return Outcome(b"", done.stderr, done.code) if target else done
-        before = self.files.all().get(target, b"") if appends else b""
-        trouble = self.files.write(target, before + done.stdout)
-        return failure(f"sh: can't create {target}: {trouble}") if trouble else Outcome(b"", done.stderr, done.code)
+        written[targets["1"]] += done.stdout
+        written[targets["2"]] += done.stderr
+        return self._store(written, done.code)
+
+    def _store(self, written: dict[str, bytes], code: int) -> Outcome:
+        for path, data in written.items():
+            if path not in ("1", "2", "/dev/null") and (trouble := self.files.write(path, data)):
+                return failure(f"sh: can't create {path}: {trouble}")
+        return Outcome(written["1"], written["2"], code)
 
     def _expanded(self, word: str) -> str:
         def variable(match: re.Match[str]) -> str:

@@ -237,5 +237,5 @@ PROGRAMS: Mapping[str, Program] = {
     "hostname": lambda session, arguments, given: _text(f"{session.variables['HOSTNAME']}\n"),
     "pwd": lambda session, arguments, given: _text(f"{session.directory}\n"),
     "whoami": lambda session, arguments, given: _text("root\n"),
-    **dict.fromkeys(("true", ":", "sleep", "mkdir"), lambda session, arguments, given: Outcome()),
+    **dict.fromkeys(("true", ":", "sleep", "mkdir", "clear"), lambda session, arguments, given: Outcome()),
 }  # fmt: skip

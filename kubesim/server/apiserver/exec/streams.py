@@ -120,14 +120,12 @@ class Streams:
                 for start in range(0, len(data), MESSAGE_BYTES_MAX):
                     await send({"type": "websocket.send", "bytes": bytes((channel,)) + data[start : start + MESSAGE_BYTES_MAX]})
 
-        if not (options.get("stdin") and reads_input(commands)):
-            outcome = shell.run(commands)
+        has_input = bool(options.get("stdin"))
+        if not (has_input and is_session(commands)):
+            outcome = shell.run(commands, await given.all() if has_input and reads_input(commands) else b"")
             await tell(outcome)
-            return _ending(outcome.code)
-        if not is_session(commands):
-            outcome = shell.run(commands, await given.all())
-            await tell(outcome)
-            return _ending(outcome.code)
+            if not (has_input and shell.wants_session):
+                return _ending(outcome.code)
         terminal = Terminal(shell, has_terminal)
         await tell(Outcome(terminal.prompt()))
         while not shell.has_ended and (data := await given.next()) is not None:
