@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Install the Debian packages that some tests compare with. Where that is impossible it says why, and those tests skip with a reason.
 set -u
-packages=(etcd-server etcd-client haproxy faketime chromium chromium-driver)
+packages=(etcd-server etcd-client haproxy chromium chromium-driver)
 missing=()
 for package in "${packages[@]}"; do
   dpkg-query -W -f='${Status}' "$package" 2>/dev/null | grep -q 'install ok installed' || missing+=("$package")

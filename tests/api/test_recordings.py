@@ -1,39 +1,17 @@
-"""Recorded creates, updates and patches of a v1.36 server, answered by this room alone.
-
-What the server decides elsewhere (admission, allocation of addresses, the type of the request) is a difference here; the floors say how
-much of each verb agrees, and never fall. The same recordings against the whole server are in tests/fidelity.
-"""
+"""Defaults, validation and printer columns, on the objects that a v1.36 server received and stored."""
 
 import copy
+import gzip
+import json
+from pathlib import Path
 from typing import Any
 
 import pytest
 
-from kubesim.api.errors import ApiError
 from kubesim.api.kinds import KINDS
-from tests.api import replay
 
-LINES = [line for line in replay.recordings() if line["resource"] in KINDS]
-FLOORS = {"create": 0.86, "update": 0.87, "patch": 0.88}
-
-
-def agrees(line: dict[str, Any]) -> bool:
-    """Whether the object or the message is the recorded one."""
-    try:
-        made = replay.answer(line)
-    except ApiError as error:
-        return line["status"] == error.code and replay.same_message(line["answer"].get("message", ""), error.message)
-    return line["status"] < 300 and replay.comparable(line["answer"]) == replay.comparable(made)
-
-
-@pytest.mark.parametrize("verb", FLOORS)
-def test_recorded_answers(verb: str) -> None:
-    lines = [line for line in LINES if line["verb"] == verb]
-    passed = sum(agrees(line) for line in lines)
-    assert len(lines) > 300
-    assert passed >= FLOORS[verb] * len(lines), f"{passed} of {len(lines)}"
-
-
+RECORDED = gzip.decompress(Path(__file__).with_name("recordings.jsonl.gz").read_bytes())
+LINES = [line for line in map(json.loads, RECORDED.splitlines()) if line["resource"] in KINDS]
 CREATED = [line for line in LINES if line["status"] < 300 and line["verb"] != "patch"]
 
 

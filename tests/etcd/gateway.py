@@ -7,7 +7,6 @@ import gzip
 from base64 import b64decode, b64encode
 from collections.abc import Iterator
 from itertools import chain, groupby
-from pathlib import Path
 from typing import Any
 
 import orjson
@@ -19,8 +18,9 @@ from kubesim.etcd.errors import EtcdError, status_of
 from kubesim.etcd.local import LocalEtcd
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import MILLISECOND
+from tests.recordings import RECORDED
 
-RECORDINGS = Path(__file__).resolve().parents[2].parent / "shared" / "conformance" / "etcd"
+RECORDINGS = RECORDED / "etcd"
 SORT_FIELDS = {"VERSION": "version", "CREATE": "create_revision", "MOD": "mod_revision", "VALUE": "value"}
 OPERANDS = {"VERSION": "version", "CREATE": "create_revision", "MOD": "mod_revision", "LEASE": "lease"}
 Line = dict[str, Any]

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.etcd.gateway import RECORDINGS, Gateway, sequences, untied
+from tests.etcd.gateway import Gateway, sequences, untied
 
 # family: how many of its calls are to what is built
 CALLS = {"kv": 4000, "txn": 4000, "compaction": 3500, "lease": 3000, "errors": 1500}
@@ -13,8 +13,6 @@ def is_about_size(answer: dict) -> bool:
     return "too large" in answer.get("message", "").replace("too large lease", "") or "larger than max" in answer.get("message", "")
 
 
-@pytest.mark.shared
-@pytest.mark.skipif(not RECORDINGS.exists(), reason="the folder of recordings is not beside the checkout")
 @pytest.mark.parametrize("family", CALLS)
 def test_the_recorded_answers(family: str, record_property) -> None:
     calls = 0

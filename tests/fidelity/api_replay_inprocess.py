@@ -29,8 +29,8 @@ from kubesim.apiserver.server import ApiServer
 from kubesim.etcd.local import LocalEtcd
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import SECOND
+from tests.recordings import CHECKERS, RECORDED
 
-SHARED = Path(__file__).resolve().parents[2] / ".." / "shared" / "conformance"
 PATCH_TYPES = {
     "application/json-patch+json": "json",
     "application/merge-patch+json": "merge",
@@ -51,7 +51,7 @@ Line = dict[str, Any]
 
 def recordings(family: str) -> Path:
     """The file of a family."""
-    return SHARED / "api" / f"public-{family}.jsonl.gz"
+    return RECORDED / "api" / f"public-{family}.jsonl.gz"
 
 
 def cases(family: str) -> Iterator[tuple[str, list[Line]]]:
@@ -71,7 +71,7 @@ def cases(family: str) -> Iterator[tuple[str, list[Line]]]:
 
 def normaliser(kernel: Kernel, keep_managed: bool = False) -> Any:
     """The recordings' own normalisation, on the kernel's clock."""
-    spec = importlib.util.spec_from_file_location("golden_lib", SHARED / "api_replay" / "golden_lib.py")
+    spec = importlib.util.spec_from_file_location("golden_lib", CHECKERS / "api_replay" / "golden_lib.py")
     assert spec is not None and spec.loader is not None
     module = importlib.util.module_from_spec(spec)
     spec.loader.exec_module(module)

@@ -15,17 +15,19 @@ import pytest
 
 from tests.fidelity.controller_compare import differences
 from tests.fidelity.controller_replay import Replay
+from tests.recordings import RECORDED
 
-BESIDE = Path(__file__).resolve().parents[2].parent / "shared" / "conformance" / "controllers"
-FOLDER = Path(os.environ.get("KUBESIM_RECORDINGS") or BESIDE)
+FOLDER = Path(os.environ.get("KUBESIM_RECORDINGS") or RECORDED / "controllers")
 FILES = sorted(FOLDER.glob("*.jsonl.gz"))
-SEEDS_MAX = 12
+# Every scenario must match at seed 0, except those whose outcome is a race on the real system too. For them the recorded outcome must be
+# among those of the first RACE_SEEDS seeds.
+RACES = {
+    "dep_rolling_percent": "the number of scaling steps depends on which Pods become ready together",
+    "dep_min_ready_seconds": "the recording ends within a second of a Pod becoming available",
+    "rs_adopt_release": "of two Pods of equal rank, the one with the lower uid is deleted",
+}
+RACE_SEEDS = 12
 Object = dict[str, Any]
-
-pytestmark = [
-    pytest.mark.shared,
-    pytest.mark.skipif(not FILES, reason="the recordings of kube-controller-manager are not beside the checkout (KUBESIM_RECORDINGS)"),
-]
 
 
 def scenarios(path: Path) -> Iterator[tuple[Object, list[Object]]]:
@@ -54,13 +56,9 @@ def first_minute_seconds(runs: list[Object]) -> float | None:
 
 
 def replay(scenario: Object, runs: list[Object]) -> list[str]:
-    """What is wrong with the best of a few replays.
-
-    Which of equal Pods goes first hangs on their uids and on fractions of seconds, on the recorded system too, where two runs may agree by
-    chance: a scenario fails when no seed gives what was recorded.
-    """
+    """The differences between the recording and its replay."""
     wrong: list[list[str]] = []
-    for seed in range(SEEDS_MAX):
+    for seed in range(RACE_SEEDS if scenario["scenario"] in RACES else 1):
         wrong.append(differences(scenario, runs, Replay(scenario, first_minute_seconds(runs), seed, runs[0]).run().normalized()))
         if not wrong[-1]:
             return []

@@ -3,14 +3,14 @@
 import gzip
 import json
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
 
 from kubesim.scheduler.scenarios import ScenarioRun
+from tests.recordings import RECORDED
 
-RECORDINGS = Path(__file__).resolve().parents[2].parent / "shared" / "conformance" / "scheduler"
+RECORDINGS = RECORDED / "scheduler"
 FAMILIES = (
     "bestfit",
     "config",
@@ -31,11 +31,6 @@ FAMILIES = (
     "volumes",
 )
 Object = dict[str, Any]
-
-pytestmark = [
-    pytest.mark.shared,
-    pytest.mark.skipif(not RECORDINGS.is_dir(), reason="the recordings of kube-scheduler are not beside the checkout"),
-]
 
 
 def cases(family: str) -> Iterator[tuple[Object, Object]]:

@@ -8,15 +8,15 @@ import gzip
 import json
 import sys
 from collections.abc import Callable
-from pathlib import Path
 from typing import Any
 
 from kubesim.apiserver.managed_fields import FieldTracker
 from kubesim.cli.main import entry
 from kubesim.server.apiserver import bootstrap
 from kubesim.server.apiserver.auth import policy
+from tests.recordings import RECORDED
 
-API = Path(__file__).resolve().parents[3].parent / "shared" / "conformance" / "api"
+API = RECORDED / "api"
 VIEWER = "system:openshift:public-info-viewer"
 
 

@@ -14,11 +14,11 @@ from typing import Any
 
 import pytest
 
+from tests.recordings import RECORDED
 from tests.server.kubectl.compare import differences
 from tests.server.kubectl.session import Output, Session
 
-BESIDE = Path(__file__).resolve().parents[3].parent / "shared" / "conformance" / "kubectl"
-FOLDER = Path(os.environ.get("KUBESIM_RECORDINGS_KUBECTL") or BESIDE)
+FOLDER = Path(os.environ.get("KUBESIM_RECORDINGS_KUBECTL") or RECORDED / "kubectl")
 FILES = sorted(FOLDER.glob("*.jsonl.gz"))
 NAMES_FOLLOW = "name for the following"  # the note of a command whose output the following commands name
 # What somebody else did while a command watched, by what it watched: it is in the recorded exchanges, not among the commands.
@@ -33,8 +33,6 @@ OF_A_CRONJOB = re.compile(r'^pod "\w+-\d{8}-\w+" deleted', re.MULTILINE)
 Command = dict[str, Any]
 
 pytestmark = [
-    pytest.mark.shared,
-    pytest.mark.skipif(not FILES, reason="the recorded kubectl sessions are not beside the checkout (KUBESIM_RECORDINGS_KUBECTL)"),
     pytest.mark.skipif(shutil.which("kubectl") is None, reason="kubectl is not installed"),
 ]
 

@@ -1,0 +1,21 @@
+"""What release 0.1.0 offered keeps working, and what it stored still opens."""
+
+import subprocess
+import sys
+from importlib import import_module
+from pathlib import Path
+
+import pytest
+
+from kubesim._moved import MOVED
+
+
+@pytest.mark.parametrize("checker", ["check_surface.py", "check.py"])
+def test_the_released_api_and_data_directories(checker):
+    command = [sys.executable, Path(__file__).with_name(checker), Path(sys.executable).with_name("kubesim")]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=600, check=False)
+    assert done.returncode == 0 and done.stdout.endswith(" passed, 0 failed\n"), done.stdout + done.stderr
+
+
+def test_moved_modules_keep_their_old_names():
+    assert [old for old, new in MOVED.items() if import_module(old) is not import_module(new)] == []
