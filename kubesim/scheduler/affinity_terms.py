@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from kubesim.api import selectors
 from kubesim.scheduler.objects import Objects
-from kubesim.scheduler.pod_index import AffinityTerm, PodSelector
+from kubesim.scheduler.pod_index import AffinityTerm, PodSelector, selector_of
 from kubesim.types import ReadOnlyObject
 
 REQUIRED, PREFERRED = "requiredDuringSchedulingIgnoredDuringExecution", "preferredDuringSchedulingIgnoredDuringExecution"
@@ -63,28 +63,16 @@ def _named(term: ReadOnlyObject, namespace: str) -> frozenset[str]:
     return frozenset((namespace,)) if not names and term.get("namespaceSelector") is None else frozenset(names)
 
 
-def _own(term: ReadOnlyObject, namespace: str, objects: Objects, weight: int = 0) -> OwnTerm:
-    namespaces: frozenset[str] | None = _named(term, namespace)
-    if term.get("namespaceSelector") is not None:
-        selector = selectors.from_object(term["namespaceSelector"])
-        if selector.matches({}):
-            namespaces = None
-        else:
-            known = (found["metadata"] for found in objects.all("namespaces"))
-            namespaces = _named(term, namespace) | {m["name"] for m in known if selector.matches(m.get("labels") or {})}
-    requirements = selectors.from_object(term.get("labelSelector")).requirements
-    return OwnTerm(term.get("topologyKey") or "", PodSelector(namespaces, requirements), weight)
+def as_own(term: AffinityTerm, objects: Objects) -> OwnTerm:
+    """A term as the incoming Pod applies it, with its namespace selector expanded."""
+    namespaces: frozenset[str] | None = term.namespaces
+    if term.namespace_requirements is not None:
+        matches = selector_of(term.namespace_requirements).matches
+        known = (found["metadata"] for found in objects.all("namespaces"))
+        namespaces = None if matches({}) else term.namespaces | {m["name"] for m in known if matches(m.get("labels") or {})}
+    return OwnTerm(term.topology_key, PodSelector(namespaces, term.requirements), term.weight)
 
 
 def own_required(spec: ReadOnlyObject, namespace: str, kind: str, objects: Objects) -> tuple[OwnTerm, ...]:
     """The incoming Pod's required terms of ``kind`` ("podAffinity" or "podAntiAffinity")."""
-    return tuple(_own(term, namespace, objects) for term in _terms(spec, kind, REQUIRED))
-
-
-def own_preferred(spec: ReadOnlyObject, namespace: str, objects: Objects) -> tuple[OwnTerm, ...]:
-    """The incoming Pod's preferred terms of both kinds, weights signed."""
-    return tuple(
-        _own(weighted["podAffinityTerm"], namespace, objects, sign * weighted["weight"])
-        for kind, sign in (("podAffinity", 1), ("podAntiAffinity", -1))
-        for weighted in _terms(spec, kind, PREFERRED)
-    )
+    return tuple(as_own(_carried(term, namespace, kind, 0), objects) for term in _terms(spec, kind, REQUIRED))

@@ -34,6 +34,10 @@ class Cache:
         """The Pod, assumed or confirmed, or None."""
         return self._pods.get(uid)
 
+    def latest(self, count: int) -> list[PodInfo]:
+        """One Pod of each of the last ``count`` templates."""
+        return list({info.facts: info for info in reversed(self._pods.values())}.values())[:count]
+
     def is_assumed(self, uid: str) -> bool:
         """Whether the Pod's bind is still on its way."""
         return uid in self._assumed

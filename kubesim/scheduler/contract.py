@@ -2,7 +2,7 @@
 
 A plugin is a file ``plugins/<name>.py`` that exports a ``Plugin`` subclass as ``PLUGIN``. It is made once per profile and once per
 node table; it keeps nothing about a Pod: what it derives from a Pod it returns from ``pre_filter`` or ``pre_score`` and gets back.
-Pods of equal ``signature`` share those states, and with them masks and scores (cycle.py).
+Pods of equal ``signature`` share those states, and with them masks and scores (row_answers.py).
 
 Dimension key: N rows of the node table, ``rows`` an int64 array of row numbers (None: every row up to ``table.row_count``), K its
 length. A filter answers a reason code per row, int64 (K,), 0 = fits; a score int64 (K,) in upstream's integer arithmetic.
@@ -18,8 +18,8 @@ from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple
 
 import numpy as np
 
-from kubesim._core.scheduler.groups import GroupFilter, GroupScore
-from kubesim._core.scheduler.placement import Kernel
+from kubesim._core.scheduler.placement import FitKernel
+from kubesim._core.scheduler.scan import Step
 from kubesim.apiserver.requests import Request
 from kubesim.scheduler.gangs import Gangs
 from kubesim.scheduler.objects import Objects
@@ -64,6 +64,10 @@ class Rejection(NamedTuple):
     def is_resolvable(self) -> bool:
         """Whether removing Pods could help."""
         return self.code == UNSCHEDULABLE
+
+
+class CycleError(ValueError):
+    """A plugin failed, so the cycle has no verdict about the Pod."""
 
 
 class Skip:
@@ -182,9 +186,10 @@ class Plugin:
     normalization: ClassVar[Normalization] = Normalization.NONE
     needs_pre_filter: ClassVar[bool] = False  # its PostFilter fails when its PreFilter did not run
     gated_by: ClassVar[str] = ""  # its PreEnqueue lets every Pod in that has no such field in its spec
-    reads_other_nodes: ClassVar[bool] = False  # a changed node may change a CLUSTER score of other nodes
+    feature: ClassVar[int] = 0  # a built-in plugin is not called for Pods without this bit of ``PodFacts.features``
+    reads_other_nodes: ClassVar[bool] = False  # has no effect; kept for plugins written against 0.1.0
     score_reads_feasible: ClassVar[bool] = False  # pre_score looks at the feasible rows (CLUSTER scope only)
-    score_reads_pods: ClassVar[bool] = True  # a CLUSTER score's version may move without the table's ``node_epoch``
+    score_reads_pods: ClassVar[bool] = True  # has no effect; kept for plugins written against 0.1.0
     may_fail: ClassVar[bool] = False  # a rejection of its Filter may be an ERROR, which ends the cycle, whatever other nodes say
     post_filter_is_shared: ClassVar[bool] = False  # Pods of one kind get one answer, as long as nothing changes
 
@@ -199,7 +204,7 @@ class Plugin:
         return None
 
     def version(self, state: Any) -> Hashable:
-        """A token that moves whenever a CLUSTER-scoped answer, or a PreFilter's, may have changed."""
+        """A token that moves whenever a CLUSTER-scoped answer, or a PreFilter's, may have changed; None: ask for every Pod."""
         return None
 
     def skip_version(self, pod: "PodInfo") -> Hashable:
@@ -234,15 +239,12 @@ class Plugin:
         """The code of a row whose Pods were changed since the state was made; ``before`` is ``row_counts`` of then."""
         return int(self.filter(state, np.array([row], np.int64))[0])
 
-    def filter_kernel(self, state: Any) -> Kernel | None:
-        """A compiled filter of one row (ROW scope only), or None."""
+    def filter_kernel(self, state: Any) -> FitKernel | None:
+        """The filter as a check of a row's amounts (ROW scope only), or None."""
         return None
 
-    def group_filters(self, pod: "PodInfo", domains: "Domains") -> Sequence[GroupFilter] | None:
-        """The CLUSTER-scoped filter as compiled filters of counts per domain, none when it can never reject; None: it has no such form.
-
-        What they look at must be all that the plugin's ``version`` and ``skip_version`` follow.
-        """
+    def group_filters(self, pod: "PodInfo", domains: "Domains") -> Sequence[Step] | None:
+        """PreFilter and Filter as compiled steps; None leaves this Pod to the numpy methods. Subclasses do not inherit its use."""
         return None
 
     def rejection(self, state: Any, code: int) -> Rejection:
@@ -261,12 +263,11 @@ class Plugin:
         """The same for one row, in plain Python."""
         raise NotImplementedError(f"{self.name}: score_row")
 
-    def score_kernel(self, state: Any) -> Kernel | None:
-        """A compiled score of one row (ROW scope without normalization only), or None."""
-        return None
+    def score_kernel(self, state: Any) -> None:
+        """Not called; kept for plugins written against 0.1.0."""
 
-    def group_scores(self, pod: "PodInfo", domains: "Domains", weight: int) -> Sequence[GroupScore] | None:
-        """The CLUSTER-scoped score, normalized and weighted, as compiled scores of counts per domain; None: it has no such form."""
+    def group_scores(self, pod: "PodInfo", domains: "Domains", weight: int) -> Sequence[Step] | None:
+        """The normalized and weighted score as compiled steps, as in ``group_filters``."""
         return None
 
     def normalize(self, state: Any, scores: Any) -> Any:

@@ -10,19 +10,22 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
+from kubesim._core.scheduler.verdicts import record
 from kubesim.scheduler.contract import ERROR, UNRESOLVABLE, Plugin, Rejection
 
 if TYPE_CHECKING:
     from kubesim.scheduler.node_table import NodeTable
 
-NOTHING_CLOSED: Mapping[int, tuple[int, int]] = {}
 FITS, OUTSIDE, GONE = -1, -2, -3  # in place of a filter's index: passed, not among the PreFilter's names, not a node
 PRE_FILTER_RESULT = "PreFilterResult"
 NO_NODES = "no nodes available to schedule pods"
 
 
 class Diagnosis:
-    """The outcome of all filters on all nodes. ``filter_N`` (int16) is the index of the rejecting filter, or FITS, OUTSIDE, GONE."""
+    """The outcome of all filters on all nodes. ``filter_N`` (int16) is the index of the rejecting filter, or FITS, OUTSIDE, GONE.
+
+    ``known_codes`` has the codes of all rows for some filters, by index; the other filters are called.
+    """
 
     __slots__ = (
         "_counts",
@@ -42,13 +45,13 @@ class Diagnosis:
         self,
         table: "NodeTable",
         filters: list[tuple[Plugin, Any]],
-        allowed_N: Any,
+        node_names: frozenset[str] | None,
         names_plugins: tuple[str, ...],
         pre_filter: tuple[str, Rejection] | None,
-        closed: Mapping[int, tuple[int, int]] = NOTHING_CLOSED,
+        known_codes: Mapping[int, Any],
     ) -> None:
         self.memo: dict[Any, Any] = {}  # what PostFilter plugins worked out from it, for the next Pod of the same signature
-        self._counts: dict[tuple[int, int], int] | None = None  # (filter, code) -> rows, in this order
+        self._counts: dict[tuple[int, int], int] = {}  # (filter, code) -> rows, in this order
         self._messages: dict[str, str] = {}
         self._plugins: tuple[str, ...] | None = None
         self._resolvable: Any = None
@@ -56,35 +59,32 @@ class Diagnosis:
         self._filters = filters
         self._names_plugins = names_plugins  # the plugins whose PreFilter restricted the names
         self.pre_filter = pre_filter  # (plugin, rejection) when no filter ran at all
-        self.filter_N = np.full(table.row_count, GONE, np.int16)
         self.code_N = np.zeros(table.row_count, np.int64)
-        alive_N = table.alive_N[: table.row_count].astype(bool)
-        self.filter_N[alive_N] = OUTSIDE
-        if pre_filter is None:
-            for row, (index, code) in closed.items():  # nominated Pods count as being there
-                self.filter_N[row], self.code_N[row] = index, code
-            open_N = alive_N & allowed_N
-            open_N[list(closed)] = False
-            self._run(open_N)
+        self.filter_N = table.alive_N[: table.row_count].astype(np.int16)
+        self.filter_N *= (FITS if pre_filter is None and node_names is None else OUTSIDE) - GONE
+        self.filter_N += GONE
+        if pre_filter is None and node_names is not None:
+            self.filter_N[table.named_N(node_names)] = FITS
+            if outside_count := int(np.count_nonzero(self.filter_N == OUTSIDE)):
+                self._counts[OUTSIDE, 0] = outside_count
+        self._run(known_codes)
 
-    def _run(self, open_N: Any) -> None:
-        """Ask the filters in order about the rows that every earlier one let pass."""
-        rows = np.flatnonzero(open_N)
+    def _run(self, known_codes: Mapping[int, Any]) -> None:
+        """Apply the filters in order to the rows that every earlier one let pass."""
         for index, (plugin, state) in enumerate(self._filters):
-            if not len(rows):
+            if sum(self._counts.values()) == self._table.node_count:
                 return
-            codes = plugin.filter(state, rows)
-            rejected = codes != 0
-            if rejected.any():
-                self.filter_N[rows[rejected]] = index
-                self.code_N[rows[rejected]] = codes[rejected]
-                rows = rows[~rejected]
-        self.filter_N[rows] = FITS
+            codes_N = known_codes.get(index)
+            if codes_N is None:
+                codes_N, rows = np.zeros_like(self.code_N), self.feasible_rows()
+                codes_N[rows] = plugin.filter(state, rows)
+            for code, count in sorted(record(self.filter_N, self.code_N, codes_N, FITS, index).items()):
+                self._counts[index, code] = count
 
     def changed(self, verdicts: Mapping[int, tuple[int, int]]) -> "Diagnosis":
         """The diagnosis after some rows' verdicts, (filter or FITS, code), became others. O(verdicts) when none did, else O(N) copies;
         nobody is asked."""
-        counts = self._count()
+        counts = self._counts
         after = Diagnosis.__new__(Diagnosis)
         after.memo = {}
         after._table, after._filters = self._table, self._filters
@@ -107,15 +107,6 @@ class Diagnosis:
         after._counts = {key: moved[key] for key in sorted(moved) if moved[key]}
         return after
 
-    def _count(self) -> dict[tuple[int, int], int]:
-        """How many rows each (filter, code) has; O(N) the first time."""
-        if self._counts is None:
-            self._counts = {}
-            for index in (OUTSIDE, *range(len(self._filters))):
-                codes, counts = np.unique(self.code_N[self.filter_N == index], return_counts=True)
-                self._counts.update({(index, code): count for code, count in zip(codes.tolist(), counts.tolist())})
-        return self._counts
-
     @property
     def unschedulable_plugins(self) -> tuple[str, ...]:
         """Who rejected the Pod, or a node, by name."""
@@ -124,7 +115,7 @@ class Diagnosis:
             if self.pre_filter is not None:
                 names[self.pre_filter[0]] = None
             else:
-                names.update(dict.fromkeys(self._filters[index][0].name for index, _ in self._count() if index >= 0))
+                names.update(dict.fromkeys(self._filters[index][0].name for index, _ in self._counts if index >= 0))
             self._plugins = tuple(sorted(names))
         return self._plugins
 
@@ -140,14 +131,14 @@ class Diagnosis:
         return self._filters[index][0].name, self._meaning(index, int(self.code_N[row]))
 
     def counted(self) -> list[tuple[Rejection, int]]:
-        """(rejection, how many rows) of every different verdict. O(verdicts) after the first time."""
+        """(rejection, how many rows) of every different verdict. O(verdicts)."""
         if self.pre_filter is not None:
             return [(self.pre_filter[1], int((self.filter_N != GONE).sum()))]
-        return [(self._meaning(index, code), count) for (index, code), count in self._count().items()]
+        return [(self._meaning(index, code), count) for (index, code), count in self._counts.items()]
 
     def failure(self) -> str:
-        """What went wrong where a filter could not say whether a node will do, "" when nothing did. O(verdicts) after the first time."""
-        for (index, code), _ in self._count().items() if self.pre_filter is None else ():
+        """What went wrong where a filter could not say whether a node will do, "" when nothing did. O(verdicts)."""
+        for (index, code), _ in self._counts.items() if self.pre_filter is None else ():
             if index >= 0 and (meaning := self._meaning(index, code)).code == ERROR:
                 return f'running "{self._filters[index][0].name}" filter plugin: {", ".join(meaning.reasons)}'
         return ""
@@ -162,7 +153,7 @@ class Diagnosis:
         if self.pre_filter is not None:
             return np.flatnonzero(self.filter_N != GONE) if self.pre_filter[1].is_resolvable else np.zeros(0, np.int64)
         found_N = np.zeros(len(self.filter_N), bool)
-        for index, code in self._count():
+        for index, code in self._counts:
             if self._meaning(index, code).is_resolvable:
                 found_N |= (self.filter_N == index) & (self.code_N == code)
         return np.flatnonzero(found_N)

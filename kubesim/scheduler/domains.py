@@ -1,77 +1,72 @@
-"""The parts by which a state's rows are grouped (``_core/groups``): counts per domain of a topology key, and fixed numbers per row.
+"""A cache of what plugins derive from the nodes alone: topology domains and masks. It is emptied when a node changes.
 
-A plugin asks for the number of a part and gives it to the filters and scores that look at it; equal parts are made once.
+Dimension key: N rows of the node table.
 """
 
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable, Hashable
+from typing import Any, TypeVar
 
 import numpy as np
 
-from kubesim._core.scheduler.groups import Fixed, Part, Tally
+from kubesim._core.scheduler.counts import Topology
+from kubesim._core.scheduler.scan import Step
+from kubesim._core.scheduler.steps import Reject
+from kubesim.api.memo import make_room
+from kubesim.scheduler.arrays import grown
+from kubesim.scheduler.node_table import NodeTable
 
-if TYPE_CHECKING:
-    from kubesim.scheduler.node_table import NodeTable
-    from kubesim.scheduler.pod_index import Carrier, Counter
-
-PRESENCE_CAP = 1
+ENTRIES_MAX = 256  # of at most about 20 bytes a node
+T = TypeVar("T")
 
 
 class Domains:
-    """The parts of one signature's state. Arrays have ``capacity`` rows."""
+    """The cache of one profile. ``refresh`` must be called at the start of each cycle."""
 
-    def __init__(self, table: "NodeTable") -> None:
-        self.parts: list[Part] = []
-        self.has_tallies = False
-        self.reads_taints = False  # whether taints decide whose Pods count in a tally; else nothing of a node but its labels does
-        self._table = table
-        self._numbers: dict[Any, int] = {}
-        self._kept: list[Any] = []  # what the keys of _numbers name by id
+    def __init__(self, table: NodeTable) -> None:
+        self.table = table
+        self._entries: dict[Hashable, Any] = {}
+        self._version = (-1, -1)
 
-    def fixed(self, values_N: Any) -> int:
-        """The part of a number per row; whoever changes one asks about the row again."""
-        self.parts.append(Fixed(values_N))
-        return len(self.parts) - 1
+    def refresh(self) -> None:
+        """Drop everything if a node changed."""
+        version = (self.table.node_log.end, self.table.row_count)
+        if version != self._version:
+            self._version = version
+            self._entries.clear()
 
-    def tally(self, key: str, counted: "Counter | Carrier | None", counted_N: Any = None, is_presence: bool = False) -> int:
-        """The part of Pods per value of a topology key, -1 for rows without it.
+    def cached(self, key: Hashable, compute: Callable[..., T], *arguments: Any) -> T:
+        """``compute(*arguments)``, called once per key until a node changes."""
+        found: T | None = self._entries.get(key)
+        if found is None:
+            make_room(self._entries, ENTRIES_MAX)
+            found = self._entries[key] = compute(*arguments)
+        return found
 
-        ``counted_N`` (bool): the rows whose Pods count; None: all that have the key. ``is_presence``: whether there are any is all that
-        matters. O(N) the first time.
+    def mask(self, key: Hashable, codes: Callable[[], Any]) -> tuple[Step, ...]:
+        """The cached step that closes the rows where ``codes()`` is not zero; no step if there are none."""
+        return self.cached(key, self._mask, codes)
+
+    def _mask(self, codes: Callable[[], Any]) -> tuple[Step, ...]:
+        codes_N = codes()
+        return (Reject(grown(codes_N.astype(np.int64), self.table.capacity)),) if codes_N.any() else ()
+
+    def of_key(self, key: str) -> Topology:
+        """The cached domains of a topology key in which every node that has the key counts."""
+        return self._entries.get(key) or self.cached(key, self.build, key)
+
+    def build(self, key: str, ids_N: Any = None, counted_N: Any = None) -> Topology:
+        """New domains of a topology key. O(N).
+
+        Args:
+            key: the node label.
+            ids_N: the domain of each row up to the table's capacity, in place of the label's values.
+            counted_N: bool, the rows whose Pods count; by default those that have the key.
         """
-        column = self._table.label_column(key)
-        ids_N = column.ids_N
-        counts_N = self._all_that_have(ids_N) if counted_N is None else self._padded(counted_N)
-        number = (key, id(counted), counts_N.tobytes(), is_presence)
-        if number not in self._numbers:
-            self._make(number, ids_N, counted, counts_N, column.is_single, *((PRESENCE_CAP,) if is_presence else ()))
-        return self._numbers[number]
-
-    def any_with(self, key: str) -> bool:
-        """Whether a topology key was ever on any node. The first node that gets it has the state built anew."""
-        self.has_tallies = True
-        return len(self._table.label_column(key).values) > 1
-
-    def own_rows(self, key: str, counted: "Counter | Carrier | None") -> int:
-        """The part of each row's own Pods, -1 for rows without the topology key."""
-        number = (key, id(counted), "own")
-        if number not in self._numbers:
-            column = self._table.label_column(key)
-            ids_N = column.ids_N
-            each_N = ids_N if column.is_single else np.arange(1, len(ids_N) + 1, dtype=np.int32) * (ids_N != 0)
-            self._make(number, each_N, counted, self._all_that_have(ids_N), True)
-        return self._numbers[number]
-
-    def _make(self, number: Any, ids_N: Any, counted: "Counter | Carrier | None", counts_N: Any, is_single: bool, *cap: int) -> None:
-        count_N = np.zeros(len(ids_N), np.int64) if counted is None else counted.count_N
-        self._numbers[number] = len(self.parts)
-        self._kept.append(counted)
-        self.parts.append(Tally(ids_N, count_N, counts_N, is_single, *cap))
-        self.has_tallies = True
-
-    def _all_that_have(self, ids_N: Any) -> Any:
-        return (ids_N != 0).view(np.uint8)
-
-    def _padded(self, counted_N: Any) -> Any:
-        padded_N = np.zeros(self._table.capacity, np.uint8)
-        padded_N[: len(counted_N)] = counted_N
-        return padded_N
+        table = self.table
+        values_N = table.label_column(key).ids_N
+        labelled_N = values_N != 0
+        return Topology(
+            values_N if ids_N is None else ids_N,
+            labelled_N if counted_N is None else grown(counted_N, table.capacity),
+            None if np.count_nonzero(labelled_N) == table.node_count else labelled_N,
+        )

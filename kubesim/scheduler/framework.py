@@ -4,8 +4,7 @@ Upstream: pkg/scheduler/framework/runtime/framework.go.
 """
 
 from collections.abc import Generator, Hashable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any
-from weakref import WeakValueDictionary
+from typing import Any, NamedTuple
 
 import numpy as np
 
@@ -13,16 +12,24 @@ from kubesim.apiserver.requests import Request
 from kubesim.kernel.time import MINUTE
 from kubesim.scheduler.contract import UNSIGNABLE, ClusterEvent, Handle, Hint, Plugin, Prepared, Rejection, Scope, Skip, Steps, Wait
 from kubesim.scheduler.extender import ExtenderPlugin
+from kubesim.scheduler.missing_state import FILTER_ERRORS, SCORE_ERRORS, with_stand_ins
 from kubesim.scheduler.plugins import registry
-from kubesim.scheduler.pod_facts import PodInfo
+from kubesim.scheduler.pod_facts import NODE_NAME, PodInfo
 from kubesim.scheduler.profile import Profile
 from kubesim.scheduler.row_answers import SharedAnswers
 
-if TYPE_CHECKING:
-    from kubesim.scheduler.cycle import SignatureState
-
 SCORE_WEIGHT_MAX = 2**31 - 1
 PERMIT_TIMEOUT_NS_MAX = 15 * MINUTE
+
+
+class ActivePlugins(NamedTuple):
+    """The plugins that may have something to say about a Pod; ``after`` are those with Reserve, Permit or PreBind."""
+
+    pre_filter: list[Plugin]
+    filter: list[Plugin]
+    score: list[Plugin]
+    signing: list[Plugin]
+    after: list[Plugin]
 
 
 class Framework:
@@ -46,14 +53,13 @@ class Framework:
             self.weights[config.name] = config.weight or 1
             self.plugins.append(known[config.name](config.arguments, handle))
         self.answers = SharedAnswers(handle.table)
-        self.by_kernels: WeakValueDictionary[Hashable, SignatureState] = WeakValueDictionary()  # the last state with such kernels
         self.pre_enqueue = self._of("preEnqueue")
         self.pre_filter = self._of("preFilter")
-        self.filter = self._of("filter")
+        self.filter = with_stand_ins(self._of("filter"), self.pre_filter, FILTER_ERRORS)
+        self.pre_filter += [plugin for plugin in self.filter if "preFilter" in plugin.extends and plugin not in self.pre_filter]
         self.post_filter = self._of("postFilter")
-        pre_score = self._of("preScore")
-        # A score whose PreScore does not run has nothing to look at.
-        self.score = [plugin for plugin in self._of("score") if "preScore" not in plugin.extends or plugin in pre_score]
+        self.pre_score = self._of("preScore")
+        self.score = with_stand_ins(self._of("score"), self.pre_score, SCORE_ERRORS)
         self.queue_sort = next(iter(self._of("queueSort")), None)
         self.reserve = self._of("reserve")
         self.permit = self._of("permit")
@@ -63,12 +69,24 @@ class Framework:
         for extender in extenders:  # after everybody else
             self.plugins.append(extender)
             self.weights[extender.name] = extender.extender.weight
-            for plugins_of_point in (self.pre_filter, self.filter, self.score):
+            for plugins_of_point in (self.pre_filter, self.filter, self.pre_score, self.score):
                 plugins_of_point.append(extender)
         self.extenders = list(extenders)
         handle.extenders.extend(found for found in extenders if found not in handle.extenders)
-        self._signing = [plugin for plugin in self.plugins if type(plugin).signature is not Plugin.signature]
-        self._after = [plugin for plugin in self.plugins if plugin in self.reserve or plugin in self.permit or plugin in self.pre_bind]
+        self.custom = [plugin for plugin in self.plugins if type(plugin) is not registry().get(plugin.name)]
+        self._active: dict[int, ActivePlugins] = {}
+
+    def plugins_for(self, pod: PodInfo) -> ActivePlugins:
+        """The plugins without the built-in ones whose ``feature`` the Pod lacks."""
+        features = pod.facts.features | (NODE_NAME if pod.node_name else 0)
+        return self._active.get(features) or self._find_active(features)
+
+    def _find_active(self, features: int) -> ActivePlugins:
+        signing = [plugin for plugin in self.plugins if type(plugin).signature is not Plugin.signature]
+        after = [plugin for plugin in self.plugins if plugin in self.reserve or plugin in self.permit or plugin in self.pre_bind]
+        points = (self.pre_filter, self.filter, self.score, signing, after)
+        kept = [[each for each in point if not each.feature & ~features or each in self.custom] for point in points]
+        return self._active.setdefault(features, ActivePlugins(*kept))
 
     def _of(self, point: str) -> list[Plugin]:
         """The plugins of an extension point, in the profile's order for it."""
@@ -80,8 +98,8 @@ class Framework:
 
     def signature(self, pod: PodInfo) -> Hashable | None:
         """What decides this Pod's masks and scores; None when it must not share them. O(plugins)."""
-        parts = []
-        for plugin in self._signing:
+        parts: list[Hashable] = [pod.facts.features]
+        for plugin in self.plugins_for(pod).signing:
             parts.append(plugin.signature(pod))
             if parts[-1] is UNSIGNABLE:
                 return None
@@ -100,7 +118,7 @@ class Framework:
 
     def acts_after(self, pod: PodInfo) -> bool:
         """Whether Reserve, Permit or PreBind have anything to do for this Pod. O(plugins that have these)."""
-        for plugin in self._after:  # noqa: SIM110 - twice as fast as a generator, and it runs for every Pod
+        for plugin in self.plugins_for(pod).after:  # noqa: SIM110 - twice as fast as a generator, and it runs for every Pod
             if plugin.concerns(pod):
                 return True
         return False
@@ -109,7 +127,8 @@ class Framework:
         """The row of the one node that PreFilter leaves, if every filter lets the Pod in there; else -1. O(plugins)."""
         states: dict[str, Any] = {}
         names: frozenset[str] | None = None
-        for plugin in self.pre_filter:
+        active = self.plugins_for(pod)
+        for plugin in active.pre_filter:
             outcome = plugin.pre_filter(pod)
             if isinstance(outcome, Rejection):
                 return -1
@@ -120,9 +139,9 @@ class Framework:
             else:
                 states[plugin.name] = outcome
         row = self.table.find(next(iter(names))) if names is not None and len(names) == 1 else -1
-        if row < 0:
+        if row < 0 or self.extenders:
             return -1
-        for plugin in self.filter:
+        for plugin in active.filter:
             state = states.get(plugin.name)
             if isinstance(state, Skip):
                 continue
@@ -135,7 +154,8 @@ class Framework:
         kernel = plugin.filter_kernel(state) if plugin.filter_scope is Scope.ROW else None
         if kernel is not None:
             return kernel.at(row)
-        if type(plugin).filter_row is Plugin.filter_row:  # a user's own plugin may have no twin for one row
+        # A custom plugin may have no scalar method, and those that count Pods in domains walk the whole cluster.
+        if type(plugin).filter_row is Plugin.filter_row or plugin.filter_scope is Scope.CLUSTER:
             return int(plugin.filter(state, np.array([row], np.int64))[0])
         return plugin.filter_row(state, row)
 

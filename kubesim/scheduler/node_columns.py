@@ -8,6 +8,7 @@ from typing import Any
 
 import numpy as np
 
+from kubesim._core.scheduler.counts import Counts
 from kubesim.scheduler.arrays import grown
 from kubesim.scheduler.intern import Interner
 from kubesim.scheduler.pod_facts import ANY_ADDRESS, PortKey
@@ -18,25 +19,16 @@ ABSENT = 0  # the value number of a row without the label
 class LabelColumn:
     """One label key: a number per row (``ids_N``, int32) and the values behind the numbers (index 0: absent)."""
 
-    __slots__ = ("_is_single", "ids_N", "key", "values")
+    __slots__ = ("ids_N", "key", "values")
 
     def __init__(self, key: str, capacity: int) -> None:
         self.key = key
         self.ids_N = np.zeros(capacity, np.int32)
         self.values: Interner[str | None] = Interner([None])
-        self._is_single: bool | None = None  # None: to be found out
-
-    @property
-    def is_single(self) -> bool:
-        """Whether no value is on two rows. O(N) after a change."""
-        if self._is_single is None:
-            self._is_single = bool(np.bincount(self.ids_N)[1:].max(initial=0) <= 1)
-        return self._is_single
 
     def set(self, row: int, labels: Mapping[str, str]) -> None:
         """Put the row's value."""
         self.ids_N[row] = self.values.intern(labels.get(self.key))
-        self._is_single = None
 
 
 class LabelColumns:
@@ -158,7 +150,7 @@ class Image:
 
     def __init__(self, size: int, version: int) -> None:
         self.size = size
-        self.rows: dict[int, None] = {}
+        self.rows = Counts()
         self.version = version  # moves when size or rows change; never the same twice, also if the name comes back
 
 
@@ -171,6 +163,9 @@ class ImageTable:
         self._images: dict[str, Image] = {}
         self._by_row: dict[int, dict[str, int]] = {}
         self._version = 0
+
+    def __len__(self) -> int:
+        return len(self._images)
 
     def get(self, name: str) -> Image | None:
         """The image of this (normalized) name, or None."""
@@ -188,14 +183,14 @@ class ImageTable:
         if new == old:
             return
         for name in old:
-            if name not in new or (old[name] != new[name] and len(self._images[name].rows) == 1):
+            if name not in new or (old[name] != new[name] and self._images[name].rows.size == 1):
                 self._remove(row, name)
         for name, size in new.items():
             image = self._images.get(name)
             if image is None:
                 image = self._images[name] = Image(size, 0)
-            if row not in image.rows:
-                image.rows[row] = None
+            if not image.rows.at(row):
+                image.rows.add(row, 1)
                 self._moved(image)
         if new:
             self._by_row[row] = new
@@ -204,9 +199,9 @@ class ImageTable:
 
     def _remove(self, row: int, name: str) -> None:
         image = self._images[name]
-        del image.rows[row]
+        image.rows.add(row, -1)
         self._moved(image)
-        if not image.rows:
+        if not image.rows.size:
             del self._images[name]
 
     def _moved(self, image: Image) -> None:
@@ -216,7 +211,6 @@ class ImageTable:
     def check(self) -> None:
         """Verify both directions of the table. Raises AssertionError."""
         for name, image in self._images.items():
-            assert image.rows, name
-            assert all(name in self._by_row[row] for row in image.rows), name
+            assert 0 < image.rows.size == sum(name in names for names in self._by_row.values()), name
         for row, names in self._by_row.items():
-            assert all(row in self._images[name].rows for name in names), row
+            assert all(self._images[name].rows.at(row) for name in names), row

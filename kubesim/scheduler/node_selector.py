@@ -6,15 +6,30 @@ Upstream: k8s.io/component-helpers/scheduling/corev1/nodeaffinity, apimachinery/
 """
 
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple, Protocol
 
 import numpy as np
 
-if TYPE_CHECKING:
-    from kubesim.scheduler.node_table import NodeTable
-
 NAME_FIELD = "metadata.name"
 INT64_MAX = 2**63 - 1
+
+
+class LabelledRows(Protocol):
+    """What selectors read of the node table."""
+
+    names: list[str | None]
+
+    def index(self, rows: Any) -> Any:
+        """``rows`` as an array; None means all."""
+
+    def take(self, array: Any, rows: Any) -> Any:
+        """These rows of an array."""
+
+    def find(self, name: str) -> int:
+        """The row of a node, or -1."""
+
+    def label_column(self, key: str) -> Any:
+        """The ``LabelColumn`` of a key."""
 
 
 class Requirement(NamedTuple):
@@ -86,14 +101,14 @@ def requirements_match(requirements: Term, labels: Mapping[str, str], name: str)
     return all(r.matches((name if r.key == NAME_FIELD else None) if r.is_field else labels.get(r.key)) for r in requirements)
 
 
-def term_matches_rows(term: Term, table: "NodeTable", rows: Any) -> Any:
+def term_matches_rows(term: Term, table: LabelledRows, rows: Any) -> Any:
     """``term_matches`` for many rows: bool (K,)."""
     if not term:
         return np.zeros(len(table.index(rows)), bool)
     return requirements_match_rows(term, table, rows)
 
 
-def requirements_match_rows(requirements: Term, table: "NodeTable", rows: Any) -> Any:
+def requirements_match_rows(requirements: Term, table: LabelledRows, rows: Any) -> Any:
     """``requirements_match`` for many rows: bool (K,). O(K) per requirement plus O(distinct values) for Gt and Lt."""
     matched = np.ones(len(table.index(rows)), bool)
     for requirement in requirements:
@@ -101,7 +116,7 @@ def requirements_match_rows(requirements: Term, table: "NodeTable", rows: Any) -
     return matched
 
 
-def _label_rows(requirement: Requirement, table: "NodeTable", rows: Any) -> Any:
+def _label_rows(requirement: Requirement, table: LabelledRows, rows: Any) -> Any:
     column = table.label_column(requirement.key)
     ids = table.take(column.ids_N, rows)
     operator = requirement.operator
@@ -114,7 +129,7 @@ def _label_rows(requirement: Requirement, table: "NodeTable", rows: Any) -> Any:
     return np.array([requirement.matches(value) for value in column.values])[ids]
 
 
-def _field_rows(requirement: Requirement, table: "NodeTable", rows: Any) -> Any:
+def _field_rows(requirement: Requirement, table: LabelledRows, rows: Any) -> Any:
     index = table.index(rows)
     if requirement.key != NAME_FIELD:
         return np.full(len(index), requirement.matches(None))

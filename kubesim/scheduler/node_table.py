@@ -16,9 +16,11 @@ from typing import Any
 import numpy as np
 
 from kubesim._core.scheduler.placement import Demand, Rows
+from kubesim._core.scheduler.resources import ROWS_PER_BLOCK
 from kubesim.api.resources import node_amounts
 from kubesim.scheduler.affinity_terms import NO_TERMS
 from kubesim.scheduler.arrays import grown
+from kubesim.scheduler.change_log import ChangeLog
 from kubesim.scheduler.intern import Interner
 from kubesim.scheduler.node_columns import ClaimTable, ImageTable, LabelColumn, LabelColumns, PortTable
 from kubesim.scheduler.pod_facts import PodFacts, PodInfo
@@ -28,59 +30,19 @@ from kubesim.types import Object
 
 Taint = tuple[str, str, str]  # (key, value, effect)
 CAPACITY_FIRST = 64
-GROWTH_SHARE = 8  # a full table grows by one row in so many: every state of the cycle has arrays of this length, and reads them all
+GROWTH_SHARE = 8  # a full table grows by one row in so many: every cached mask and score has this length
 COLUMNS_FIRST = 8
-LOG_ENTRIES_MAX = 1 << 16
 NO_LABELS: Mapping[str, str] = {}
 FIXED_COLUMNS = (CPU, MEMORY, EPHEMERAL_STORAGE)
+_ORDINARY = frozenset((*FIXED_COLUMNS, PODS))
 _NO_TAINTS: tuple[Taint, ...] = ()
-
-
-class ChangeLog:
-    """Row numbers in the order they changed. A reader keeps a position; one that is too old (``start``) must look at every row."""
-
-    __slots__ = ("entries", "start")
-
-    def __init__(self) -> None:
-        self.entries: list[int] = []
-        self.start = 0
-
-    @property
-    def end(self) -> int:
-        """The position after the last entry."""
-        return self.start + len(self.entries)
-
-    def append(self, row: int) -> None:
-        """Write a row; drops everything when the log is full."""
-        self.entries.append(row)
-        if len(self.entries) > LOG_ENTRIES_MAX:
-            self._drop()
-
-    def extend(self, rows: list[int]) -> None:
-        """Write rows."""
-        self.entries.extend(rows)
-        if len(self.entries) > LOG_ENTRIES_MAX:
-            self._drop()
-
-    def rewind(self, end: int) -> None:
-        """Take back what was written from a position on, which nobody has read: the rows are as they were then."""
-        if end >= self.start:
-            del self.entries[end - self.start :]
-
-    def since(self, position: int) -> list[int] | None:
-        """What was written from a position on, None when it is too old. O(entries since)."""
-        return None if position < self.start else self.entries[position - self.start :]
-
-    def _drop(self) -> None:
-        self.start += len(self.entries)
-        self.entries = []
 
 
 class NodeTable:
     """See the module. Public arrays are read-only to everybody else."""
 
     def __init__(self, capacity: int = CAPACITY_FIRST) -> None:
-        self.capacity = max(1, capacity)
+        self.capacity = _whole_blocks(max(1, capacity))
         self.row_count = 0
         self.node_count = 0
         self.node_epoch = 0  # moves with every change of a node that anybody looks at
@@ -102,14 +64,16 @@ class NodeTable:
         self.labels: list[Mapping[str, str]] = []
         self.pods: list[dict[str, PodInfo]] = []  # by uid, in the order they came
         self.ports = PortTable()
-        self.index_of_pods = PodIndex(self.capacity)
+        self.index_of_pods = PodIndex()
         self.claims = ClaimTable()
         self.priorities: dict[int, int] = {}  # priority -> how many Pods
         self.images = ImageTable()
         self.node_log = ChangeLog()
         self.pod_log = ChangeLog()
         self.start_log = ChangeLog()  # rows where a Pod's start became known: only preemption looks at it
-        self.rows = Rows(self.allocatable_NR, self.used_NR, self.nominal_used_N2, self.pod_count_N, self.pod_count_max_N)
+        self.rows = Rows(self.allocatable_NR, self.used_NR, self.nominal_used_N2, self.pod_count_N, self.pod_count_max_N, self.alive_N)
+        self.rows.column_count = len(self.columns)
+        self.logs_every_update = False  # for custom plugins, which may read any field of a Node
         self._row_of: dict[str, int] = {}
         self._free: list[int] = []
         self._label_columns = LabelColumns()
@@ -131,6 +95,14 @@ class NodeTable:
     def node_rows(self) -> Iterator[int]:
         """The rows of the nodes that exist, ascending."""
         return (row for row, node in enumerate(self.nodes) if node is not None)
+
+    def named_N(self, names: frozenset[str] | None) -> Any:
+        """The nodes with these names (None: all nodes): a new bool array (row_count,)."""
+        if names is None:
+            return self.alive_N[: self.row_count].astype(bool)
+        named_N = np.zeros(self.row_count, bool)
+        named_N[[row for row in map(self.find, names) if row >= 0]] = True
+        return named_N
 
     def changed_rows(self, node_position: int, pod_position: int) -> list[int] | None:
         """The rows, each once, whose node or Pods changed since these positions in the logs; None: any may have. Not to be changed."""
@@ -163,16 +135,19 @@ class NodeTable:
         if demand is None and facts.like is not None:
             demand = facts.demand = self.demand(facts.like)
         if demand is None:
-            real = facts.requests.real
-            names = [name for name in FIXED_COLUMNS if name in real]
-            names += sorted(name for name in real if name not in FIXED_COLUMNS and name != PODS)
-            columns = [self.column(name) for name in names]
-            demand = facts.demand = Demand(columns, [real[name] for name in names], *facts.requests.nominal_used)
+            real, used, scored = facts.requests
+            columns, amounts = [0, 1, 2], [real.get(CPU, 0), real.get(MEMORY, 0), real.get(EPHEMERAL_STORAGE, 0)]
+            for name in () if _ORDINARY.issuperset(real) else sorted(real.keys() - _ORDINARY):
+                columns.append(self.column(name))
+                amounts.append(real[name])
+            demand = facts.demand = Demand(columns, amounts, *used, *scored)
         return demand
 
     def column(self, resource: str) -> int:
         """The column of a resource, a new one if it has none."""
         column = self.columns.intern(resource)
+        if column == self.rows.column_count:
+            self.rows.column_count += 1
         if column >= self.allocatable_NR.shape[1]:
             self.allocatable_NR = _wider(self.allocatable_NR)
             self.used_NR = _wider(self.used_NR)
@@ -197,7 +172,8 @@ class NodeTable:
         changed |= self._set_allocatable(row, node, old)
         self._set_images(row, node, old)
         self.nodes[row] = node
-        if changed:
+        if changed or self.logs_every_update:
+            self.rows.touch(row)
             self.node_log.append(row)
             self.node_epoch += 1
 
@@ -218,6 +194,7 @@ class NodeTable:
         self.labels[row] = NO_LABELS
         self._label_columns.set(row, NO_LABELS)
         self.images.set(row, None)
+        self.rows.touch(row)
         self.node_log.append(row)
         self._release(row)
 
@@ -290,14 +267,13 @@ class NodeTable:
         return row
 
     def enter_pods(self, infos: list[PodInfo], rows: list[int], key: GroupKey) -> None:
-        """Pods of one group and template came to rows, which have taken their demands already (``Chain.place``). O(Pods)."""
+        """Pods of one group and template came to rows, whose amounts and counts include them already (``Placer.place``). O(Pods)."""
         facts = infos[0].facts
         pods = self.pods
         for info, row in zip(infos, rows):
             pods[row][info.uid] = info
             info.row = row
             info.counted_as = key
-        self.index_of_pods.enter(rows, key, facts.terms(infos[0].namespace))
         self.priorities[facts.priority] = self.priorities.get(facts.priority, 0) + len(rows)
         if facts.volume_count:
             np.add.at(self.volume_count_N, rows, facts.volume_count)
@@ -375,7 +351,7 @@ class NodeTable:
             heapq.heappush(self._free, row)
 
     def _grow(self) -> None:
-        self.capacity += max(CAPACITY_FIRST, self.capacity // GROWTH_SHARE)
+        self.capacity += _whole_blocks(self.capacity // GROWTH_SHARE)
         for name in (
             "alive_N",
             "allocatable_NR",
@@ -389,12 +365,11 @@ class NodeTable:
         ):
             setattr(self, name, grown(getattr(self, name), self.capacity))
         self._label_columns.grow(self.capacity)
-        self.index_of_pods.grow(self.capacity)
         self.layout += 1
         self._bind()
 
     def _bind(self) -> None:
-        self.rows.bind(self.allocatable_NR, self.used_NR, self.nominal_used_N2, self.pod_count_N, self.pod_count_max_N)
+        self.rows.bind(self.allocatable_NR, self.used_NR, self.nominal_used_N2, self.pod_count_N, self.pod_count_max_N, self.alive_N)
 
     # ---- the oracle ----------------------------------------------------------------------------------------------------------
 
@@ -456,6 +431,10 @@ def plain_row(node: Object | None, pods: list[PodInfo]) -> dict[str, Any]:
         "taints": tuple((taint["key"], taint.get("value") or "", taint["effect"]) for taint in spec.get("taints") or ()),
         "labels": dict(source["metadata"].get("labels") or {}),
     }
+
+
+def _whole_blocks(row_count: int) -> int:
+    return -(-row_count // ROWS_PER_BLOCK) * ROWS_PER_BLOCK
 
 
 def _wider(array: Any) -> Any:

@@ -1,7 +1,7 @@
 """What the scheduler knows of a Pod: facts of its spec, shared by every Pod of one template, and the Pod itself.
 
-Facts are remembered by the identity of the parts of the spec that they come from, because Pods of one template share those parts
-(ARCHITECTURE.md), also when each has a spec of its own around them. Two Pods of equal but not shared parts have two equal facts.
+Facts are cached by the identity of the spec's parts. Input is interned at the public boundary, so equal parts are identical, also when
+each Pod has a spec of its own around them.
 """
 
 from collections.abc import Mapping
@@ -10,6 +10,7 @@ from typing import Any
 from kubesim._core.scheduler.placement import Demand
 from kubesim.api.memo import make_room
 from kubesim.scheduler.affinity_terms import NO_TERMS, carried_terms, has_pod_terms
+from kubesim.scheduler.node_rules import NO_RULES, NodeRules, rules_of
 from kubesim.scheduler.pod_index import AffinityTerm, GroupKey
 from kubesim.scheduler.requests import PodRequests, is_sidecar, requests_of
 from kubesim.types import Object
@@ -21,6 +22,7 @@ ANY_ADDRESS = "0.0.0.0"
 NO_LABELS: Mapping[str, str] = {}
 FACTS_MAX = 16384
 NEVER_ATTACHED = frozenset(("configMap", "downwardAPI", "emptyDir", "hostPath", "projected", "secret"))
+HOST_PORTS, STORAGE, DEVICES, NODE_NAME = 1, 2, 4, 8  # the bits of ``PodFacts.features``; the last is no fact of a template
 TERMINAL_PHASES = ("Succeeded", "Failed")
 # What any plugin may read of a spec. hostname, volumes of ConfigMaps and the like differ between Pods without a difference here.
 PARTS = (
@@ -49,23 +51,23 @@ class PodFacts:
         "_terms",
         "claims",
         "demand",
+        "features",
         "gates",
         "group",
         "has_claims",
         "has_pod_terms",
         "host_ports",
         "like",
-        "names_nodes",
+        "node_rules",
         "preemption_policy",
         "priority",
         "requests",
         "scheduler_name",
         "spec",
-        "state",
         "volume_count",
     )
 
-    def __init__(self, spec: Object, like: "PodFacts | None" = None) -> None:
+    def __init__(self, spec: Object, like: "PodFacts | None" = None, node_rules: NodeRules | None = None) -> None:
         self.spec = spec  # any spec of these facts; its nodeName is not a fact
         self.like = like
         self.requests: PodRequests = requests_of(spec) if like is None else like.requests
@@ -73,26 +75,27 @@ class PodFacts:
         self.priority: int = spec.get("priority") or 0
         self.preemption_policy: str = spec.get("preemptionPolicy") or "PreemptLowerPriority"
         self.scheduler_name: str = spec.get("schedulerName") or DEFAULT_SCHEDULER_NAME
-        self.gates: tuple[str, ...] = tuple(gate["name"] for gate in spec.get("schedulingGates") or ())
-        self.group: str = (spec.get("schedulingGroup") or {}).get("podGroupName") or ""
+        self.node_rules = node_rules or rules_of(*_rule_parts(spec))
+        gates, group, volumes = spec.get("schedulingGates"), spec.get("schedulingGroup"), spec.get("volumes")
+        self.gates: tuple[str, ...] = tuple(gate["name"] for gate in gates) if gates else ()
+        self.group: str = (group and group.get("podGroupName")) or ""
         self.demand: Demand | None = None  # set by the node table, whose columns it speaks of
-        self.state: Any = None  # the cycle's shared state of the last signature: (identity, a weak reference)
-        volumes = spec.get("volumes") or ()
-        self.claims = tuple(v["persistentVolumeClaim"]["claimName"] for v in volumes if "persistentVolumeClaim" in v)
-        self.has_claims = any("persistentVolumeClaim" in v or "ephemeral" in v for v in volumes)
-        self.volume_count = sum(map(NEVER_ATTACHED.isdisjoint, volumes))  # those that a driver may have to attach
+        self.volume_count = sum(map(NEVER_ATTACHED.isdisjoint, volumes)) if volumes else 0  # those that a driver may have to attach
+        self.features = (HOST_PORTS if self.host_ports else 0) | (DEVICES if spec.get("resourceClaims") else 0)
+        self.claims: tuple[str, ...] = ()
+        self.has_claims = False
+        if volumes and self.volume_count:
+            self.features |= STORAGE
+            self.claims = tuple(v["persistentVolumeClaim"]["claimName"] for v in volumes if "persistentVolumeClaim" in v)
+            self.has_claims = bool(self.claims) or any("ephemeral" in v for v in volumes)
         self.has_pod_terms = has_pod_terms(spec)
-        self.names_nodes = _names_nodes(spec)
-        self._terms: dict[str, tuple[AffinityTerm, ...]] = {}
+        self._terms = ("", NO_TERMS)  # of the last namespace
 
     def terms(self, namespace: str) -> tuple[AffinityTerm, ...]:
-        """What the Pod's affinity terms mean for Pods that come later, when it is in this namespace."""
-        if not self.has_pod_terms:
-            return NO_TERMS
-        terms = self._terms.get(namespace)
-        if terms is None:
-            terms = self._terms[namespace] = carried_terms(self.spec, namespace)
-        return terms
+        """The Pod's affinity terms when it is in this namespace."""
+        if self.has_pod_terms and self._terms[0] != namespace:
+            self._terms = (namespace, carried_terms(self.spec, namespace))
+        return self._terms[1]
 
     def __repr__(self) -> str:
         return f"<PodFacts {self.requests.real}>"
@@ -145,25 +148,26 @@ class PodInfo:
 class FactsMemo:
     """Facts by the identity of a spec's parts; at most ``FACTS_MAX``, the oldest go first."""
 
-    __slots__ = ("_by_asking", "_by_parts", "_by_spec")
+    __slots__ = ("_by_asking", "_by_parts", "_by_spec", "_rules")
 
     def __init__(self) -> None:
         self._by_spec: dict[int, tuple[Object, PodFacts]] = {}  # the spec is held, so that its id stays its own
         self._by_parts: dict[tuple[Any, ...], PodFacts] = {}
         self._by_asking: dict[tuple[Any, ...], PodFacts] = {}
+        self._rules: dict[tuple[int, ...], tuple[NodeRules, object]] = {}
 
     def facts(self, spec: Object) -> PodFacts:
         """The facts of a spec; O(1) when its parts were seen before."""
         known = self._by_spec.get(id(spec))
         if known is not None and known[0] is spec:
             return known[1]
-        key = (*[id(spec.get(name)) for name in PARTS], *[spec.get(name) for name in SCALARS])
+        key = (*map(id, map(spec.get, PARTS)), *map(spec.get, SCALARS))
         facts = self._by_parts.get(key)
         if facts is None:
             asking = key[:ASKING]
             like = self._by_asking.get(asking)
             make_room(self._by_parts, FACTS_MAX)
-            facts = self._by_parts[key] = PodFacts(spec, like)
+            facts = self._by_parts[key] = PodFacts(spec, like, self._node_rules(spec))
             if like is None:
                 make_room(self._by_asking, FACTS_MAX)
                 self._by_asking[asking] = facts
@@ -172,16 +176,24 @@ class FactsMemo:
             self._by_spec[id(spec)] = (spec, facts)
         return facts
 
+    def _node_rules(self, spec: Object) -> NodeRules:
+        parts = _rule_parts(spec)
+        if not any(parts):
+            return NO_RULES
+        key = tuple(map(id, parts))
+        if key not in self._rules:
+            make_room(self._rules, FACTS_MAX)
+            self._rules[key] = (rules_of(*parts), parts)
+        return self._rules[key][0]
+
     def info(self, obj: Object) -> PodInfo:
         """A Pod object with its facts."""
         return PodInfo(obj, self.facts(obj["spec"]))
 
 
-def _names_nodes(spec: Object) -> bool:
-    """Whether the Pod asks for nodes by a field, which is their name: as every Pod of a DaemonSet does."""
-    affinity = (spec.get("affinity") or {}).get("nodeAffinity") or {}
-    required = affinity.get("requiredDuringSchedulingIgnoredDuringExecution") or {}
-    return any(term.get("matchFields") for term in required.get("nodeSelectorTerms") or ())
+def _rule_parts(spec: Object) -> tuple[Any, Any, Any]:
+    affinity = spec.get("affinity")
+    return spec.get("tolerations"), spec.get("nodeSelector"), affinity.get("nodeAffinity") if affinity else None
 
 
 def is_terminal(obj: Object) -> bool:
@@ -192,8 +204,10 @@ def is_terminal(obj: Object) -> bool:
 def host_ports(spec: Mapping[str, Any]) -> tuple[PortKey, ...]:
     """The host ports of containers and sidecars; plain init containers do not count."""
     found: dict[PortKey, None] = {}
-    sidecars = [container for container in spec.get("initContainers") or () if is_sidecar(container)]
-    for container in (*(spec.get("containers") or ()), *sidecars):
+    containers = spec.get("containers") or ()
+    if spec.get("initContainers"):
+        containers = [*containers, *filter(is_sidecar, spec["initContainers"])]
+    for container in containers:
         for port in container.get("ports") or ():
             number = port.get("hostPort") or 0
             if number > 0:

@@ -50,6 +50,15 @@ def columns_for(pod: PodInfo, resources: Iterable[tuple[str, int]], table: "Node
     return found
 
 
+def use_of_rows(wanted: ResourceColumns, table: "NodeTable", rows: Any, with_request: bool = True) -> list[tuple[Any, Any, int]]:
+    """(use with the Pod, allocatable, weight) of each resource: int64 arrays over ``rows``."""
+    found = []
+    for column, request, weight, nominal in zip(*wanted):
+        used = table.take(table.used_NR[:, column] if nominal == REAL else table.nominal_used_N2[:, nominal], rows)
+        found.append((used + (request if with_request else 0), table.take(table.allocatable_NR[:, column], rows), weight))
+    return found
+
+
 def use_after(wanted: ResourceColumns, table: "NodeTable", row: int, with_request: bool = True) -> list[tuple[int, int, int]]:
     """(use with the Pod, allocatable, weight) of each resource that one row has any of: for the scalar twins."""
     found = []

@@ -1,7 +1,6 @@
-"""What a plugin without a kernel says of every row: kept as an array, and only changed rows are asked again.
+"""The filter codes and raw scores of plugins without a compiled form, cached per plugin signature.
 
-One array serves every signature that the plugin cannot tell apart, so that a new Deployment costs no look at every node, and a user's own
-plugin in Python is asked once about a changed row and not once per signature; the chain reads it as it reads a kernel (``ArrayKernel``).
+One array serves all Pods that the plugin cannot tell apart, whatever else they request, and only changed rows are computed again.
 
 Dimension key: N rows of the node table.
 """
@@ -11,62 +10,69 @@ from typing import Any
 
 import numpy as np
 
-from kubesim._core.scheduler.placement import ArrayKernel
-from kubesim.scheduler.contract import UNSIGNABLE
+from kubesim.api.memo import make_room
+from kubesim.scheduler.contract import UNSIGNABLE, Plugin, Scope
 from kubesim.scheduler.node_table import NodeTable
+from kubesim.scheduler.pod_facts import PodInfo
 
 ANSWERS_MAX = 256
-ALL_ROWS_SHARE = 8  # more changed rows than one in this many: ask about all
+ALL_ROWS_SHARE = 8  # more changed rows than one in this many: compute all
 
 
 class RowAnswers:
-    """The answers of ``ask(rows)`` (None: all rows). ``refresh`` before they are read; of use while the table's layout stays.
+    """The results of ``ask(state, rows)`` in ``values_N``, which has the table's capacity."""
 
-    ``reads_pods``: a row is asked about again when its Pods change, not only when its node does.
-    """
+    __slots__ = ("_ask", "_positions", "state", "values_N", "version")
 
-    __slots__ = ("_ask", "_positions", "_reads_pods", "_table", "kernel", "layout", "values_N")
-
-    def __init__(self, table: NodeTable, ask: Callable[[Any], Any], reads_pods: bool) -> None:
-        self._table = table
+    def __init__(self, ask: Callable[[Any, Any], Any], state: Any, values_N: Any, version: Hashable) -> None:
         self._ask = ask
-        self._reads_pods = reads_pods
-        self.layout = table.layout
-        self.values_N = np.zeros(table.capacity, np.int64)
-        self.kernel = ArrayKernel(table.rows, self.values_N)
         self._positions = (-1, -1)  # in the logs of nodes and Pods
-        self.refresh()
+        self.state = state
+        self.values_N = values_N
+        self.version = version
 
-    def refresh(self) -> None:
-        """Ask about the rows that changed since the last time. O(these rows)."""
-        table = self._table
-        positions = (table.node_log.end, table.pod_log.end if self._reads_pods else 0)
+    def refresh(self, table: NodeTable, reads_pods: bool) -> None:
+        """Compute the rows whose node changed, and with ``reads_pods`` also those whose Pods did."""
+        positions = (table.node_log.end, table.pod_log.end if reads_pods else 0)
         if positions != self._positions:
-            rows = table.changed_rows(*self._positions) if self._reads_pods else table.node_log.since(self._positions[0])
-            self._positions = positions
+            rows = table.changed_rows(*self._positions) if reads_pods else table.node_log.since(self._positions[0])
             if rows is None or len(rows) * ALL_ROWS_SHARE > table.row_count:
-                self.values_N[: table.row_count] = self._ask(None)
+                self.values_N[: table.row_count] = self._ask(self.state, None)
             else:
                 index = np.array(rows, np.int64)
-                self.values_N[index] = self._ask(index)
+                self.values_N[index] = self._ask(self.state, index)
+            self._positions = positions
 
 
 class SharedAnswers:
-    """The answers of one framework's plugins; at most ``ANSWERS_MAX``, the oldest out first (who reads them keeps them)."""
+    """The cache of one profile; at most ``ANSWERS_MAX`` arrays, the oldest out first."""
 
     def __init__(self, table: NodeTable) -> None:
         self._table = table
-        self._known: dict[tuple[str, str, Hashable], RowAnswers] = {}
+        self._known: dict[Hashable, RowAnswers] = {}
 
-    def get(self, name: str, method: str, signature: Hashable, ask: Callable[[Any], Any], reads_pods: bool) -> RowAnswers:
-        """Those of a plugin's method, by the part of the Pod's signature that is the plugin's."""
-        if signature is UNSIGNABLE:
-            return RowAnswers(self._table, ask, reads_pods)
-        found = self._known.get((name, method, signature))
-        if found is None or found.layout != self._table.layout:
-            found = self._known[name, method, signature] = RowAnswers(self._table, ask, reads_pods)
-            if len(self._known) > ANSWERS_MAX:
-                del self._known[next(iter(self._known))]
-        else:
-            found.refresh()
+    def codes(self, plugin: Plugin, pod: PodInfo, state: Any) -> RowAnswers:
+        """A filter's current reason codes (int64)."""
+        return self._get(plugin, pod, state, plugin.filter, plugin.filter_scope, np.int64)
+
+    def scores(self, plugin: Plugin, pod: PodInfo, state: Any) -> RowAnswers:
+        """A plugin's current raw scores (whole numbers in float64)."""
+        return self._get(plugin, pod, state, lambda *asked: np.asarray(plugin.score(*asked), np.int64), plugin.score_scope, np.float64)
+
+    def _get(self, plugin: Plugin, pod: PodInfo, state: Any, ask: Callable[[Any, Any], Any], scope: Scope, dtype: type) -> RowAnswers:
+        table, signature = self._table, plugin.signature(pod)
+        version: Hashable = table.layout
+        if scope is Scope.CLUSTER:
+            own = plugin.version(state)
+            signature, version = UNSIGNABLE if own is None else signature, (table.layout, table.node_epoch, own)
+        key = (plugin.name, dtype, signature)
+        found = self._known.get(key)
+        if found is None or found.version != version:
+            found = RowAnswers(ask, state, np.zeros(table.capacity, dtype), version)
+            if signature is not UNSIGNABLE:
+                make_room(self._known, ANSWERS_MAX)
+                self._known[key] = found
+        found.refresh(table, scope is Scope.ROW)
+        if found.state is not state and plugin.signature(pod) != signature:
+            return self._get(plugin, pod, state, ask, scope, dtype)  # a ScalarPlugin read one more field of the other Pod just now
         return found

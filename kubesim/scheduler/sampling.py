@@ -1,4 +1,4 @@
-"""Looking at some of the nodes only, as kube-scheduler does above 100 of them: which ones, and who is best among these.
+"""Looking at some of the nodes only, as kube-scheduler does above 100 of them.
 
 A search begins where the last one ended, in an order that alternates between zones, and stops when enough feasible nodes are found. Without
 a configuration every node is looked at (the sample is there for speed, which the node table has anyway); a KubeSchedulerConfiguration means
@@ -8,21 +8,19 @@ Dimension key: N rows of the table, A allowed nodes in the order of the search. 
 (findNodesThatPassFilters, numFeasibleNodesToFind), backend/cache/node_tree.go.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from typing import Any
 
 import numpy as np
 
-from kubesim.scheduler.cycle import SignatureState
+from kubesim._core.scheduler.steps import Sample
 from kubesim.scheduler.node_table import NodeTable
-from kubesim.scheduler.pod_facts import PodInfo
 
 ALL = 100
 WANTED_MIN = 100  # feasible nodes; also: with fewer nodes all are looked at
 ADAPTIVE_START, ADAPTIVE_STEP, ADAPTIVE_MIN = 50, 125, 5
 ZONE_LABELS = ("topology.kubernetes.io/zone", "failure-domain.beta.kubernetes.io/zone")
 REGION_LABELS = ("topology.kubernetes.io/region", "failure-domain.beta.kubernetes.io/region")
-CLOSED = (0, 0)  # what a row outside the sample is closed with: nobody asks why
 
 
 def wanted_count(node_count: int, percentage: int) -> int:
@@ -78,42 +76,30 @@ def _first(labels: Mapping[str, str], keys: tuple[str, ...]) -> str:
 
 
 class Sampler:
-    """Chooses among a sample; remembers where the next search begins."""
+    """The search order of one scheduler, and where the next search begins."""
 
     def __init__(self, table: NodeTable) -> None:
         self.order = NodeOrder()
-        self.next_start = 0
         self._table = table
+        self._step = Sample()
         self._rows: tuple[list[str], Any] = ([], np.zeros(0, np.int64))
 
-    def choose(self, state: SignatureState, pod: PodInfo, percentage: int, below: Callable[[int], int] | None) -> int:
-        """The best row of the sample, -1 when no node can take the Pod. O(N), and a cycle's more where scores depend on each other."""
-        rows_A = self._allowed_rows(state)
-        if not len(rows_A):
-            return state.choose(below)
-        wanted = 1 if not state.framework.score else wanted_count(len(rows_A), percentage)
-        totals_N = np.empty(self._table.row_count, np.int64)
-        state.ranking.read(totals_N)
-        start = self.next_start % len(rows_A)
-        rows_A = np.concatenate((rows_A[start:], rows_A[:start]))
-        found = np.flatnonzero(totals_N[rows_A] >= 0)
-        looked_at = len(rows_A) if len(found) < wanted else int(found[wanted - 1]) + 1
-        self.next_start = (start + looked_at) % len(rows_A)
-        sample = rows_A[found[:wanted]]
-        if len(sample) == len(found):
-            return state.choose(below)
-        if state.framework.score and not state.scores_stand_alone:
-            kept = np.zeros(self._table.row_count, bool)
-            kept[sample] = True
-            closed = {**state.closed, **dict.fromkeys(np.flatnonzero(~kept).tolist(), CLOSED)}
-            return SignatureState(state.framework, pod, closed).choose(below)
-        best = np.sort(sample[totals_N[sample] == totals_N[sample].max()])
-        return int(best[below(len(best)) if below is not None and len(best) > 1 else 0])
+    @property
+    def next_start(self) -> int:
+        """The place in the order where the next search begins."""
+        return self._step.start
 
-    def _allowed_rows(self, state: SignatureState) -> Any:
+    def restart(self) -> None:
+        """Begin the next search at the first node, as after a search among one node."""
+        self._step.start = 0
+
+    def step(self, node_names: frozenset[str] | None, percentage: int, has_scores: bool) -> Sample:
+        """The step that keeps a sample of the feasible nodes; without score plugins the first one is enough."""
         names = self.order.names()
         if self._rows[0] is not names:
             rows = np.array([self._table.find(name) for name in names], np.int64)
             self._rows = (names, rows[rows >= 0])
-        rows_A = self._rows[1]
-        return rows_A if state.node_names is None else rows_A[state.allowed_N()[rows_A]]
+        rows_A = self._rows[1] if node_names is None else self._rows[1][self._table.named_N(node_names)[self._rows[1]]]
+        self._step.set_order(rows_A)
+        self._step.wanted = wanted_count(len(rows_A), percentage) if has_scores else 1
+        return self._step

@@ -17,6 +17,7 @@ from collections.abc import Hashable, Mapping
 from typing import Any
 
 import numpy as np
+import orjson
 
 from kubesim.scheduler.contract import (
     ASSIGNED_POD_ADD,
@@ -55,6 +56,20 @@ POINTS_OF = {
 EVENTS = (NODE_ADD, NODE_ALLOCATABLE, NODE_LABEL, NODE_TAINT, ASSIGNED_POD_ADD, ASSIGNED_POD_DELETE)
 
 
+class _Metadata(dict[str, Any]):
+    """A Pod's metadata that records in ``read`` the keys that a plugin looks up."""
+
+    read: set[str]
+
+    def __getitem__(self, key: str) -> Any:
+        self.read.add(key)
+        return dict.__getitem__(self, key)
+
+    def get(self, key: str, default: Any = None) -> Any:
+        self.read.add(key)
+        return dict.get(self, key, default)
+
+
 class NodeView:
     """One node as a plugin sees it; read only."""
 
@@ -86,7 +101,8 @@ class NodeView:
 
     def allocatable(self, resource: str) -> int:
         """What it has: cpu in millicores, everything else in units."""
-        return int(self._table.allocatable_NR[self._row, self._table.column(resource)])
+        column = self._table.column(resource)  # a new one may come with another array
+        return int(self._table.allocatable_NR[self._row, column])
 
     def free(self, resource: str) -> int:
         """What its Pods leave of it."""
@@ -109,6 +125,7 @@ class ScalarPlugin(Plugin):
         super().__init__(arguments, handle)
         self._codes: dict[str | Rejection, int] = {}  # 1, 2, ... in the order in which the reasons came up
         self._rejections: list[Rejection] = []
+        self._read = {"namespace", "labels", "ownerReferences"}  # the fields of metadata that are in the signature
 
     def filter_node(self, pod: Object, node: NodeView) -> str | Rejection | None:
         """Why the node cannot take the Pod, or None. A text is a reason that fewer Pods on the node might cure."""
@@ -119,11 +136,17 @@ class ScalarPlugin(Plugin):
         raise NotImplementedError(f"{self.name}: score_node")
 
     def signature(self, pod: PodInfo) -> Hashable:
-        """Pods of one template and the same labels; override it with less for more sharing. Annotations and names are not in it."""
-        return pod.group_key(), pod.owner(), pod.facts
+        """The spec, namespace, labels, owners and any other metadata that the plugin has read. Override it with less to be faster."""
+        metadata = pod.obj["metadata"]
+        return orjson.dumps((pod.obj["spec"], {key: metadata.get(key) for key in sorted(self._read)}), default=repr)
+
+    def _observed(self, pod: PodInfo) -> Object:
+        metadata = _Metadata(pod.obj["metadata"])
+        metadata.read = self._read
+        return {**pod.obj, "metadata": metadata}
 
     def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
-        return Prepared(pod.obj)
+        return Prepared(self._observed(pod))
 
     def filter(self, state: Object, rows: Any) -> Any:
         return np.array([self.filter_row(state, row) for row in self.table.index(rows).tolist()], np.int64)
@@ -143,7 +166,7 @@ class ScalarPlugin(Plugin):
         return self._rejections[code - 1]
 
     def pre_score(self, pod: PodInfo, feasible_rows: Any) -> Any:
-        return pod.obj
+        return self._observed(pod)
 
     def score(self, state: Object, rows: Any) -> Any:
         return np.array([self.score_row(state, row) for row in self.table.index(rows).tolist()], np.int64)

@@ -224,8 +224,9 @@ class ScenarioRun:
         points = {name: [int(points_N[table.find(name)]) for points_N in scores.values()] for name in feasible}
         if scores:
             record["scorePlugins"] = list(scores)
-        record["scores"] = points
-        record["totals"] = totals = {name: sum(row) for name, row in points.items()}
+        totals = {name: sum(row) for name, row in points.items()}
+        if state.framework.score:
+            record["scores"], record["totals"] = points, totals
         highest = max(totals.values())
         record["best"] = [name for name, total in totals.items() if total == highest]
         record["chosen"] = decision.node_name
@@ -242,7 +243,8 @@ class ScenarioRun:
             record["postFilterMessage"] = outcome.message
         if outcome.clears_nomination:
             record["clearNomination"] = True
-            self.engine.nominator.remove(decision.pod.uid)
+            if self._mode != RECORD:
+                self.engine.nominator.remove(decision.pod.uid)
         if outcome.preemption is not None:
             found, chosen = outcome.preemption, outcome.preemption.chosen
             self._victims = chosen.victims

@@ -83,7 +83,7 @@ class Scheduler:
         self._has_own_plugins = bool(plugins)
         self.kernel = kernel
         self.link = link
-        self.engine = SchedulingEngine(config, stream=kernel.rng(f"{name}/ties"), plugins=plugins, door=door)
+        self.engine = SchedulingEngine(config, stream=kernel.rng(f"{name}/ties"), plugins=plugins, door=door, copies_input=False)
         self.config = self.engine.config
         frameworks = self.engine.frameworks
         hints = {scheduler_name: framework.hints() for scheduler_name, framework in frameworks.items()}

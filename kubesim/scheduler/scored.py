@@ -1,52 +1,36 @@
-"""One plugin's scores over all rows: raw, normalized over the feasible rows, weighted.
+"""One plugin's scores of the feasible rows in numpy: PreScore, Score and NormalizeScore.
 
-Dimension key: N rows. Upstream: pkg/scheduler/framework/plugins/helper/normalize_score.go.
+Dimension key: F feasible rows. Upstream: pkg/scheduler/framework/plugins/helper/normalize_score.go.
 """
 
 from typing import Any
 
 import numpy as np
 
-from kubesim.scheduler.contract import SCORE_MAX, Normalization, Plugin
-from kubesim.scheduler.row_answers import RowAnswers
+from kubesim.scheduler.contract import SCORE_MAX, Normalization, Plugin, Skip
+from kubesim.scheduler.pod_facts import PodInfo
+from kubesim.scheduler.row_answers import SharedAnswers
 
 
-class Scored:
-    """One plugin's scores: int64 (N,). ``raw_N`` is what its ``answers`` hold, who may serve others too."""
-
-    __slots__ = ("answers", "final_N", "plugin", "raw_N", "state", "weight")
-
-    def __init__(self, plugin: Plugin, state: Any, weight: int, answers: RowAnswers) -> None:
-        self.plugin = plugin
-        self.state = state
-        self.weight = weight
-        self.answers = answers
-        self.raw_N = answers.values_N
-        self.final_N: Any = None  # before ``normalize``
-
-    def normalize(self, feasible_N: Any) -> bool:
-        """Make ``final_N`` of ``raw_N``; rows that are not feasible get anything from 0 on. Whether that changes any. O(N)."""
-        before_N, self.final_N = self.final_N, self._points(feasible_N) * self.weight
-        return bool(self.final_N.any()) if before_N is None else not np.array_equal(before_N, self.final_N)
-
-    def _points(self, feasible_N: Any) -> Any:
-        kind = self.plugin.normalization
-        if kind is Normalization.NONE:
-            return self.raw_N
-        if not feasible_N.any():
-            return np.zeros_like(self.raw_N)
-        feasible = np.flatnonzero(feasible_N)
-        if kind is not Normalization.CUSTOM:
-            return normalized(self.raw_N, int(self.raw_N[feasible].max()), kind)
-        points_N = np.zeros_like(self.raw_N)
-        points_N[feasible] = self.plugin.normalize(self.state, self.raw_N[feasible])
-        return points_N
+def scores_of(plugin: Plugin, pod: PodInfo, feasible_rows: Any, cache: SharedAnswers | None = None) -> Any:
+    """Normalized scores, int64 (F,); None when the plugin skips the Pod."""
+    state = plugin.pre_score(pod, feasible_rows) if "preScore" in plugin.extends else None
+    if isinstance(state, Skip):
+        return None
+    if not len(feasible_rows):
+        return np.zeros(0, np.int64)
+    if cache is None or plugin.score_reads_feasible:
+        raw_F = np.asarray(plugin.score(state, feasible_rows), np.int64)
+    else:
+        raw_F = cache.scores(plugin, pod, state).values_N[feasible_rows].astype(np.int64)
+    if plugin.normalization is Normalization.NONE:
+        return raw_F
+    if plugin.normalization is Normalization.CUSTOM:
+        return np.asarray(plugin.normalize(state, raw_F), np.int64)
+    return normalized(raw_F, int(raw_F.max()), plugin.normalization)
 
 
-def normalized(raw_N: Any, raw_max: int, kind: Normalization) -> Any:
-    """Upstream's DefaultNormalizeScore: 100 * s / max, reversed 100 - that; with max 0 all 0, reversed all 100.
-
-    A row beyond the maximum is not feasible now; it is held at the maximum, so that its total stays positive.
-    """
-    scaled = SCORE_MAX * np.minimum(raw_N, raw_max) // raw_max if raw_max else np.zeros_like(raw_N)
+def normalized(raw_F: Any, raw_max: int, kind: Normalization) -> Any:
+    """Upstream's DefaultNormalizeScore: 100 * s / max, reversed 100 - that; with max 0 all 0, reversed all 100."""
+    scaled = SCORE_MAX * raw_F // raw_max if raw_max else np.zeros_like(raw_F)
     return SCORE_MAX - scaled if kind is Normalization.REVERSED else scaled

@@ -10,7 +10,7 @@ from kubesim.api import selectors
 from kubesim.api.selectors import EQUALS, IN, Requirement
 from kubesim.scheduler.objects import Objects
 from kubesim.scheduler.pod_facts import PodInfo
-from kubesim.scheduler.pod_index import PodSelector, Question, Requirements
+from kubesim.scheduler.pod_index import PodSelector, Question, Requirements, selector_of
 
 HARD, SOFT = "DoNotSchedule", "ScheduleAnyway"
 HONOR = "Honor"
@@ -49,7 +49,7 @@ def compiled(constraints: Sequence[Mapping[str, Any]], action: str, labels: Mapp
             if keys and requirements is not None:
                 merged = [Requirement(key, IN, (labels[key],)) for key in keys if key in labels]
                 requirements = (*requirements, *[r for r in merged if r not in requirements])
-            found.append(_compile(constraint, requirements, selectors.Selector(requirements).matches(labels)))
+            found.append(_compile(constraint, requirements, selector_of(requirements).matches(labels)))
     return tuple(found)
 
 
@@ -71,7 +71,7 @@ def defaults(constraints: Sequence[Mapping[str, Any]], action: str, pod: PodInfo
     requirements = default_selector(pod, objects) if wanted else ()
     if not requirements:
         return ()
-    is_self_matched = selectors.Selector(requirements).matches(pod.labels)
+    is_self_matched = selector_of(requirements).matches(pod.labels)
     return tuple([_compile(constraint, requirements, is_self_matched) for constraint in wanted])
 
 

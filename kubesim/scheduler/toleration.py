@@ -6,8 +6,6 @@ Upstream: k8s.io/component-helpers/scheduling/corev1/helpers.go, api/core/v1/tol
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from kubesim.api.memo import IdentityMemo
-
 Taint = tuple[str, str, str]
 Toleration = Mapping[str, Any]
 
@@ -48,7 +46,6 @@ def first_untolerated(taints: Iterable[Taint], tolerations: Sequence[Toleration]
     return next((taint for taint in taints if taint[2] in effects and not tolerated(taint, tolerations)), None)
 
 
-@IdentityMemo
 def as_signature(tolerations: Iterable[Toleration]) -> tuple[tuple[str, str, str, str], ...]:
     """What of the tolerations matters, hashable; tolerationSeconds does not."""
     return tuple((t.get("key") or "", t.get("operator") or "", t.get("value") or "", t.get("effect") or "") for t in tolerations)

@@ -12,7 +12,7 @@ from typing import Any
 import numpy as np
 
 from kubesim.scheduler.contract import Scope
-from kubesim.scheduler.cycle import Closed, SignatureState
+from kubesim.scheduler.cycle import SignatureState
 from kubesim.scheduler.node_table import NodeTable
 from kubesim.scheduler.nominator import Nominator
 from kubesim.scheduler.pod_facts import PodInfo
@@ -83,46 +83,3 @@ def add_amounts(table: NodeTable, row: int, pods: Iterable[PodInfo], sign: int) 
     """Put Pods on a row, or take them off (-1), as far as kernels can tell. No log learns of it: it has to be taken back."""
     for info in pods:
         table.rows.add(row, table.demand(info.facts), sign)
-
-
-def closed_by_nominated(state: SignatureState, pod: PodInfo, nominator: Nominator) -> Closed:
-    """The rows where the Pods nominated there come first and leave no room: row -> (filter's index, code). The state must be fresh.
-
-    Rows that kernels close in the same words without them are left out. O(nominated nodes) after a change; until the next one
-    Pods of one signature and priority differ in their own nodes only, and all of them are tried again whenever a victim has gone.
-    """
-    position = (state.table.node_log.end, state.table.pod_log.end, nominator.version, pod.facts.priority)
-    own = nominator.node_of(pod.uid)
-    since, other, before = state.memo.get("nominated", (None, "", {}))
-    closed, names = (dict(before), (own, other)) if since == position else ({}, nominator.nodes())
-    state.update_filters()
-    for name in names if state.pre_filter is None else ():
-        row = state.table.find(name)
-        closed.pop(row, None)
-        if row >= 0 and (state.node_names is None or name in state.node_names) and (found := _with_promised(state, row, nominator, pod)):
-            closed[row] = found
-    state.memo["nominated"] = (position, own, closed)
-    return closed
-
-
-def is_promised_away(state: SignatureState, pod: PodInfo, nominator: Nominator) -> bool:
-    """Whether other Pods' nominations close a row that is open otherwise; else they change reasons, but no choice. O(nominated nodes)."""
-    rows = [row for row in map(state.table.find, nominator.nodes()) if row >= 0 and state.ranking[row] >= 0]
-    if rows:
-        state.update_filters()
-    return any(_with_promised(state, row, nominator, pod) for row in rows)
-
-
-def _with_promised(state: SignatureState, row: int, nominator: Nominator, pod: PodInfo) -> tuple[int, int] | None:
-    promised = nominator.before(pod, state.table.names[row] or "")
-    if not promised:
-        return None
-    if state.is_decided_by_kernels(row):
-        add_amounts(state.table, row, promised, 1)
-        verdict = state.verdict(row)
-        add_amounts(state.table, row, promised, -1)
-        return None if verdict == state.verdict(row) else verdict
-    trial = Trial(state, row, nominator, pod)
-    found = trial.rejection()
-    trial.restore()
-    return found

@@ -7,7 +7,6 @@ from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
 from kubesim.api import quantity, selectors
-from kubesim.api.memo import IdentityMemo
 from kubesim.scheduler.node_selector import Requirement, Term, compile_labels, compile_term, compile_terms, requirements_match
 from kubesim.scheduler.objects import Objects, key_of
 from kubesim.scheduler.pod_facts import PodInfo
@@ -30,6 +29,7 @@ MIGRATED = {
     "gcePersistentDisk": ("kubernetes.io/gce-pd", "pd.csi.storage.gke.io", "pdName"),
     "portworxVolume": ("kubernetes.io/portworx-volume", "pxd.portworx.com", "volumeID"),
 }
+STORAGE_KINDS = frozenset(("persistentVolumeClaim", "ephemeral", "iscsi", "rbd", *MIGRATED))
 DRIVER_OF = {provisioner: driver for provisioner, driver, _ in MIGRATED.values()}
 
 
@@ -69,11 +69,9 @@ def claim_keys(pod: PodInfo) -> list[str]:
     return [f"{pod.namespace}/{use.name}" for use in claim_uses(pod)]
 
 
-@IdentityMemo
 def has_storage(spec: Mapping[str, Any]) -> bool:
     """Whether a spec has a volume that any of the volume plugins looks at."""
-    kinds = ("persistentVolumeClaim", "ephemeral", "iscsi", "rbd", *MIGRATED)
-    return any(kind in volume for volume in spec.get("volumes") or () for kind in kinds)
+    return not all(map(STORAGE_KINDS.isdisjoint, spec.get("volumes") or ()))
 
 
 def claim_of(objects: Objects, namespace: str, name: str) -> Object | None:

@@ -8,7 +8,7 @@ import pytest
 from kubesim.kernel.rng import Stream
 from kubesim.scheduler import PluginConfig, Profile, SchedulerConfig, SchedulingEngine
 from kubesim.scheduler.contract import UNSCHEDULABLE, Normalization, Plugin, Prepared, Rejection, Scope
-from kubesim.scheduler.engine import STATES_MAX
+from kubesim.scheduler.cycle import STATES_MAX
 from kubesim.scheduler.profile import DEFAULT_PLUGINS, FIRST
 from tests.scheduler.builders import node, pod
 
@@ -146,6 +146,9 @@ def test_more_signatures_than_are_kept() -> None:
     engine = engine_of(node("n1", cpu="1000", memory="1000Gi", pods="2000"))
     for index in range(STATES_MAX + 50):
         assert engine.schedule(pod(f"p{index}", f"{index + 1}m")).node_name == "n1"
+    assert not engine._states, "a Pod that fits needs no state"
+    for index in range(STATES_MAX + 50):
+        assert "Insufficient cpu" in engine.schedule(pod(f"q{index}", str(1000 + index))).message
     assert len(engine._states) == STATES_MAX
     assert engine.schedule(pod("again", "1m")).node_name == "n1"
     engine.table.check()

@@ -39,7 +39,7 @@ from kubesim.scheduler.contract import (
 from kubesim.scheduler.device_allocation import Allocator, InUse, devices_in_use
 from kubesim.scheduler.devices import DeviceError, pools_of
 from kubesim.scheduler.node_selector import compile_terms, term_matches
-from kubesim.scheduler.pod_facts import PodInfo
+from kubesim.scheduler.pod_facts import DEVICES, PodInfo
 from kubesim.types import Object
 
 RESERVATIONS_MAX = 256
@@ -73,6 +73,7 @@ class DynamicResources(Plugin):
 
     name = "DynamicResources"
     extends = frozenset({"preEnqueue", "preFilter", "filter", "preScore", "score", "postFilter", "reserve", "preBind"})
+    feature = DEVICES
     score_scope = Scope.NODE
     normalization = Normalization.BY_MAX
     needs_pre_filter = True

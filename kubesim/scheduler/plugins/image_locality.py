@@ -3,13 +3,15 @@
 Upstream: plugins/imagelocality/image_locality.go.
 """
 
-from collections.abc import Hashable, Mapping
+from collections.abc import Hashable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 import numpy as np
 
-from kubesim.api.memo import IdentityMemo
+from kubesim._core.scheduler.scan import Step
+from kubesim._core.scheduler.steps import Locality
 from kubesim.scheduler.contract import SCORE_MAX, Plugin, Scope
+from kubesim.scheduler.domains import Domains
 from kubesim.scheduler.pod_facts import PodInfo
 
 MEBIBYTE = 1024 * 1024
@@ -24,7 +26,6 @@ class Images(NamedTuple):
     container_count: int
 
 
-@IdentityMemo
 def images_of(spec: Mapping[str, Any]) -> Images:
     """The normalized image names of a spec."""
     containers = [*(spec.get("initContainers") or ()), *(spec.get("containers") or ())]
@@ -46,7 +47,6 @@ class ImageLocality(Plugin):
     name = "ImageLocality"
     extends = frozenset({"preScore", "score"})
     score_scope = Scope.CLUSTER
-    score_reads_pods = False
 
     def signature(self, pod: PodInfo) -> Hashable:
         return images_of(pod.facts.spec)
@@ -67,17 +67,26 @@ class ImageLocality(Plugin):
         for name in state.names:
             image = table.images.get(name)
             if image is not None:
-                sums[np.fromiter(image.rows, np.int64, len(image.rows))] += self._share(image.size, len(image.rows))
+                sums += image.rows.dense(table.row_count) * self._share(image.size, image.rows.size)
         sum_max = CONTAINER_SUM_MAX * state.container_count
         scores = SCORE_MAX * (np.clip(sums, SUM_MIN, max(sum_max, SUM_MIN)) - SUM_MIN) // max(sum_max - SUM_MIN, 1)
         return table.take(scores, rows)
+
+    def group_scores(self, pod: PodInfo, domains: Domains, weight: int) -> Sequence[Step]:
+        if not self.table.images:
+            return ()
+        names, container_count = images_of(pod.facts.spec)
+        shares = [(image.rows, self._share(image.size, image.rows.size)) for image in map(self.table.images.get, names) if image]
+        if not container_count or sum([share for _, share in shares]) <= SUM_MIN:
+            return ()
+        return (Locality(weight, shares, SUM_MIN, CONTAINER_SUM_MAX * container_count),)
 
     def score_row(self, state: Images, row: int) -> int:
         total = 0
         for name in state.names:
             image = self.table.images.get(name)
-            if image is not None and row in image.rows:
-                total += self._share(image.size, len(image.rows))
+            if image is not None and image.rows.at(row):
+                total += self._share(image.size, image.rows.size)
         sum_max = CONTAINER_SUM_MAX * state.container_count
         return SCORE_MAX * (max(SUM_MIN, min(total, sum_max)) - SUM_MIN) // (sum_max - SUM_MIN)
 

@@ -11,15 +11,16 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from kubesim._core.scheduler.groups import Attraction, Empty, GroupFilter, GroupScore, Together
+from kubesim._core.scheduler.scan import Step
+from kubesim._core.scheduler.steps import Apart, Attraction, Together
+from kubesim.api.memo import make_room
 from kubesim.scheduler.affinity_terms import (
     REQUIRED_AFFINITY,
     REQUIRED_ANTI,
     WEIGHTED,
     OwnTerm,
+    as_own,
     carried_terms,
-    own_preferred,
-    own_required,
 )
 from kubesim.scheduler.contract import (
     ASSIGNED_POD_ADD,
@@ -44,7 +45,7 @@ from kubesim.scheduler.contract import (
     always,
 )
 from kubesim.scheduler.domains import Domains
-from kubesim.scheduler.pod_facts import NO_LABELS, PodInfo
+from kubesim.scheduler.pod_facts import FACTS_MAX, NO_LABELS, PodInfo
 from kubesim.scheduler.pod_index import AffinityTerm, Carrier, Counter, Question
 from kubesim.types import ReadOnlyObject
 
@@ -55,6 +56,18 @@ REJECTIONS = {
     EXISTING: Rejection(UNSCHEDULABLE, ("node(s) didn't satisfy existing pods anti-affinity rules",)),
 }
 HARD_WEIGHT_DEFAULT = 1
+
+
+class OwnTerms(NamedTuple):
+    """The incoming Pod's terms with their counters; required affinity has one counter, of the Pods that match all its terms."""
+
+    affinity: tuple[OwnTerm, ...] = ()
+    affinity_counter: Counter | None = None
+    anti: tuple[tuple[OwnTerm, Counter], ...] = ()
+    preferred: tuple[tuple[OwnTerm, Counter], ...] = ()
+
+
+NO_OWN_TERMS = OwnTerms()
 
 
 class Required(NamedTuple):
@@ -91,32 +104,56 @@ class InterPodAffinity(Plugin):
     filter_scope = Scope.CLUSTER
     score_scope = Scope.CLUSTER
     normalization = Normalization.CUSTOM
-    reads_other_nodes = True
 
     def __init__(self, arguments: Mapping[str, Any], handle: Handle) -> None:
         super().__init__(arguments, handle)
         weight = arguments.get("hardPodAffinityWeight")
         self._hard_weight = HARD_WEIGHT_DEFAULT if weight is None else weight
         self._ignores_existing = bool(arguments.get("ignorePreferredTermsOfExistingPods"))
+        self._own_terms: dict[Hashable, tuple[OwnTerms, object]] = {}  # by the identity of ``spec.affinity``, which is held
+        self._last: tuple[object, object, list[Carrier]] = (None, None, [])  # filter and score look up the same carriers
 
     def signature(self, pod: PodInfo) -> Hashable:
         carried = tuple(carrier.term for carrier in self._carriers(pod))
         if not pod.facts.has_pod_terms:
             return carried or None
-        affinity, anti = self._required(pod)
-        return carried, affinity, self._matches_itself(affinity, pod), anti, own_preferred(pod.facts.spec, pod.namespace, self.objects)
+        own = self._own(pod)
+        return carried, own, self._matches_itself(own.affinity, pod)
 
-    def _required(self, pod: PodInfo) -> tuple[tuple[OwnTerm, ...], tuple[OwnTerm, ...]]:
-        """The Pod's own required terms: of affinity, and of anti-affinity."""
+    def _own(self, pod: PodInfo) -> OwnTerms:
         if not pod.facts.has_pod_terms:
-            return (), ()
-        spec, namespace, objects = pod.facts.spec, pod.namespace, self.objects
-        return own_required(spec, namespace, "podAffinity", objects), own_required(spec, namespace, "podAntiAffinity", objects)
+            return NO_OWN_TERMS
+        affinity = pod.facts.spec["affinity"]
+        key = (id(affinity), pod.namespace, self.objects.version("namespaces"))
+        found = self._own_terms.get(key)
+        if found is None:
+            make_room(self._own_terms, FACTS_MAX)
+            found = self._own_terms[key] = (self._compile(pod), affinity)
+        return found[0]
+
+    def _compile(self, pod: PodInfo) -> OwnTerms:
+        counter = self.table.index_of_pods.counter
+        affinity, anti, preferred = [], [], []
+        for carried in pod.facts.terms(pod.namespace):
+            term = as_own(carried, self.objects)
+            if carried.kind == REQUIRED_AFFINITY:
+                affinity.append(term)
+            elif carried.kind == REQUIRED_ANTI:
+                anti.append((term, counter(Question((term.selector,)))))
+            else:
+                preferred.append((term, counter(Question((term.selector,)))))
+        everyone = counter(Question(tuple(term.selector for term in affinity))) if affinity else None
+        return OwnTerms(tuple(affinity), everyone, tuple(anti), tuple(preferred))
 
     def _carriers(self, pod: PodInfo) -> list[Carrier]:
         """The terms of existing Pods that mean this one."""
         index = self.table.index_of_pods
-        return index.meaning(pod.namespace, pod.labels, self.objects.namespace_labels(pod.namespace)) if index.carriers else []
+        if not index.carriers:
+            return []
+        version = (index.term_epoch, self.objects.signature_version)
+        if self._last[0] is not pod.obj or self._last[1] != version:
+            self._last = (pod.obj, version, index.meaning(pod.namespace, pod.labels, self.objects.namespace_labels(pod.namespace)))
+        return self._last[2]
 
     def version(self, state: Any) -> Hashable:
         if isinstance(state, Required):
@@ -126,11 +163,8 @@ class InterPodAffinity(Plugin):
         return None
 
     def skip_version(self, pod: PodInfo) -> Hashable:
-        counter = self.table.index_of_pods.counter
-        preferred = own_preferred(pod.facts.spec, pod.namespace, self.objects) if pod.facts.has_pod_terms else ()
-        own = tuple(counter(Question((term.selector,))).version for term in preferred)
-        carried = tuple(carrier.version for carrier in self._carriers(pod))
-        return (own, carried) if own or carried else None
+        carried = self._repelling(pod)
+        return (self.table.label_epoch, *[carrier.version for carrier in carried]) if carried else None
 
     def _ids(self, key: str, rows: Any = None) -> Any:
         return self.table.take(self.table.label_column(key).ids_N, rows)
@@ -138,7 +172,7 @@ class InterPodAffinity(Plugin):
     def _domain_counts(self, key: str, counted: Counter | Carrier) -> Any:
         """Pods per value of a key, int64 (V,); those on nodes without the key do not count."""
         size = len(self.table.label_column(key).values)
-        count_V = np.bincount(self._ids(key), counted.count_N[: self.table.row_count], size).astype(np.int64)
+        count_V = np.bincount(self._ids(key), counted.dense(self.table.row_count), size).astype(np.int64)
         count_V[0] = 0
         return count_V
 
@@ -146,34 +180,29 @@ class InterPodAffinity(Plugin):
 
     def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
         carried = self._repelling(pod)
-        affinity, anti = self._required(pod)
+        affinity, everyone, anti, _ = self._own(pod)
         if not affinity and not anti and not any(self._domain_counts(c.term.topology_key, c).any() for c in carried):
             return SKIP
-        counter = self.table.index_of_pods.counter
-        everyone = counter(Question(tuple(term.selector for term in affinity))) if affinity else None
-        pairs = tuple((term, counter(Question((term.selector,)))) for term in anti)
         epoch = self.table.index_of_pods.term_epoch
-        return Prepared(Required(pod, affinity, everyone, self._matches_itself(affinity, pod), pairs, carried, epoch))
+        return Prepared(Required(pod, affinity, everyone, self._matches_itself(affinity, pod), anti, carried, epoch))
 
     def _repelling(self, pod: PodInfo) -> tuple[Carrier, ...]:
         """The terms of existing Pods that keep this one away."""
         return tuple(carrier for carrier in self._carriers(pod) if carrier.term.kind == REQUIRED_ANTI)
 
-    def group_filters(self, pod: PodInfo, domains: Domains) -> Sequence[GroupFilter]:
-        affinity, anti = self._required(pod)
-        counter = self.table.index_of_pods.counter
-        taken: list[tuple[str, Counter | Carrier]] = [
-            (carrier.term.topology_key, carrier) for carrier in self._carriers(pod) if carrier.term.kind == REQUIRED_ANTI
-        ]
-        taken += [(term.topology_key, counter(Question((term.selector,)))) for term in anti]
-        filters: list[GroupFilter] = []
-        if taken:
-            filters.append(Empty([domains.tally(key, counted, is_presence=True) for key, counted in taken]))
-        if affinity:
-            everyone = counter(Question(tuple(term.selector for term in affinity)))
-            parts = [domains.tally(term.topology_key, everyone, is_presence=True) for term in affinity]
-            filters.append(Together(parts, self._matches_itself(affinity, pod)))
-        return filters
+    def group_filters(self, pod: PodInfo, domains: Domains) -> Sequence[Step]:
+        steps: list[Step] = []
+        for carrier in self._carriers(pod):
+            if carrier.term.kind == REQUIRED_ANTI:
+                steps.append(Apart(carrier, domains.of_key(carrier.term.topology_key)))
+        if pod.facts.has_pod_terms:
+            affinity, everyone, anti, _ = self._own(pod)
+            for term, counter in anti:
+                steps.append(Apart(counter, domains.of_key(term.topology_key)))
+            if everyone is not None:
+                topologies = [domains.of_key(term.topology_key) for term in affinity]
+                steps.append(Together(everyone, topologies, self._matches_itself(affinity, pod)))
+        return steps
 
     def _matches_itself(self, terms: tuple[OwnTerm, ...], pod: PodInfo) -> bool:
         return all(term.selector.matches(pod.namespace, pod.labels) for term in terms)
@@ -267,12 +296,12 @@ class InterPodAffinity(Plugin):
 
     def _pulls(self, pod: PodInfo) -> list[tuple[str, int, Counter | Carrier]]:
         """(topology key, weight of each Pod, who is counted) of everything that draws the Pod somewhere, or away."""
-        preferred = own_preferred(pod.facts.spec, pod.namespace, self.objects) if pod.facts.has_pod_terms else ()
+        preferred = self._own(pod).preferred
         parts: list[tuple[str, int, Counter | Carrier]] = []
         if self._ignores_existing and not preferred:
             return parts
-        for term in preferred:
-            parts.append((term.topology_key, term.weight, self.table.index_of_pods.counter(Question((term.selector,)))))
+        for term, counter in preferred:
+            parts.append((term.topology_key, term.weight, counter))
         for carrier in self._carriers(pod):
             if carrier.term.kind == WEIGHTED:
                 parts.append((carrier.term.topology_key, carrier.term.weight, carrier))
@@ -280,11 +309,11 @@ class InterPodAffinity(Plugin):
                 parts.append((carrier.term.topology_key, self._hard_weight, carrier))
         return parts
 
-    def group_scores(self, pod: PodInfo, domains: Domains, weight: int) -> Sequence[GroupScore]:
+    def group_scores(self, pod: PodInfo, domains: Domains, weight: int) -> Sequence[Step]:
         parts = self._pulls(pod)
         if not parts:
             return ()
-        return [Attraction(weight, [domains.tally(key, counted) for key, _, counted in parts], [pull for _, pull, _ in parts])]
+        return [Attraction(weight, [(counted, domains.of_key(key), pull) for key, pull, counted in parts])]
 
     def score(self, state: Weighted, rows: Any) -> Any:
         scores = np.zeros(len(self.table.index(rows)), np.int64)
@@ -295,7 +324,7 @@ class InterPodAffinity(Plugin):
     def score_row(self, state: Weighted, row: int) -> int:
         labels, pod = self.table.labels[row], state.pod
         total = 0
-        for term in own_preferred(pod.facts.spec, pod.namespace, self.objects):
+        for term, _ in self._own(pod).preferred:
             total += term.weight * self._plain_matching((term,), term.topology_key, labels.get(term.topology_key))
         for carried in self._plain_terms(pod, labels):
             total += carried.weight if carried.kind == WEIGHTED else self._hard_weight * (carried.kind == REQUIRED_AFFINITY)

@@ -4,11 +4,10 @@ Upstream: plugins/nodeaffinity/node_affinity.go.
 """
 
 from collections.abc import Hashable, Mapping
-from typing import Any, NamedTuple
+from typing import Any
 
 import numpy as np
 
-from kubesim.api.memo import IdentityMemo
 from kubesim.scheduler.contract import (
     NODE_ADD,
     NODE_LABEL,
@@ -23,14 +22,11 @@ from kubesim.scheduler.contract import (
     Rejection,
     Skip,
 )
+from kubesim.scheduler.node_rules import REQUIRED, Preferred, Required, preferred_of
 from kubesim.scheduler.node_selector import (
     NAME_FIELD,
     Term,
-    compile_labels,
-    compile_term,
     compile_terms,
-    requirements_match,
-    requirements_match_rows,
     term_matches,
     term_matches_rows,
 )
@@ -43,45 +39,6 @@ REJECTIONS = {
     ENFORCED: Rejection(UNRESOLVABLE, ("node(s) didn't match scheduler-enforced node affinity",)),
 }
 CONFLICT = Rejection(UNRESOLVABLE, ("pod affinity terms conflict",))
-REQUIRED, PREFERRED = "requiredDuringSchedulingIgnoredDuringExecution", "preferredDuringSchedulingIgnoredDuringExecution"
-Preferred = tuple[tuple[int, Term], ...]
-
-
-class Required(NamedTuple):
-    """A Pod's demands: labels of ``nodeSelector`` and ORed terms (None: no terms demanded)."""
-
-    labels: Term
-    terms: tuple[Term, ...] | None
-
-    def match(self, labels: Mapping[str, str], name: str) -> bool:
-        """Whether one node satisfies both."""
-        if not requirements_match(self.labels, labels, name):
-            return False
-        return self.terms is None or any(term_matches(term, labels, name) for term in self.terms)
-
-
-def _affinity(pod: PodInfo) -> Mapping[str, Any]:
-    return (pod.facts.spec.get("affinity") or {}).get("nodeAffinity") or {}
-
-
-def required_of(pod: PodInfo) -> Required:
-    """What the Pod demands of a node."""
-    return _required(pod.facts.spec)
-
-
-@IdentityMemo
-def _required(spec: Mapping[str, Any]) -> Required:
-    affinity = (spec.get("affinity") or {}).get("nodeAffinity") or {}
-    return Required(compile_labels(spec.get("nodeSelector")), _terms_of(affinity.get(REQUIRED)))
-
-
-_terms_of: IdentityMemo[tuple[Term, ...] | None] = IdentityMemo(compile_terms)  # the daemons of a node share theirs
-
-
-def _preferred(affinity: Mapping[str, Any]) -> Preferred:
-    """(weight, term); what has no weight or no requirement is ignored."""
-    terms = ((term.get("weight") or 0, compile_term(term.get("preference") or {})) for term in affinity.get(PREFERRED) or ())
-    return tuple((weight, term) for weight, term in terms if weight and term)
 
 
 class NodeAffinity(Plugin):
@@ -95,13 +52,13 @@ class NodeAffinity(Plugin):
         super().__init__(arguments, handle)
         added = arguments.get("addedAffinity") or {}
         self._added = Required((), compile_terms(added.get(REQUIRED)))
-        self._added_preferred = _preferred(added)
+        self._added_preferred = preferred_of(added)
 
     def signature(self, pod: PodInfo) -> Hashable:
-        return required_of(pod), _preferred(_affinity(pod))
+        return pod.facts.node_rules.required, pod.facts.node_rules.preferred
 
     def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
-        required = required_of(pod)
+        required = pod.facts.node_rules.required
         if not required.labels and required.terms is None and self._added.terms is None:
             return SKIP
         names = _node_names(required.terms)
@@ -110,9 +67,9 @@ class NodeAffinity(Plugin):
         return Prepared(required, names)
 
     def filter(self, state: Required, rows: Any) -> Any:
-        codes = np.where(self._match_rows(state, rows), 0, POD)
+        codes = np.where(state.match_rows(self.table, rows), 0, POD)
         if self._added.terms is not None:
-            codes = np.where(self._match_rows(self._added, rows), codes, ENFORCED)
+            codes = np.where(self._added.match_rows(self.table, rows), codes, ENFORCED)
         return codes.astype(np.int64)
 
     def filter_row(self, state: Required, row: int) -> int:
@@ -125,7 +82,7 @@ class NodeAffinity(Plugin):
         return REJECTIONS[code]
 
     def pre_score(self, pod: PodInfo, feasible_rows: Any) -> Preferred | Skip:
-        return (*self._added_preferred, *_preferred(_affinity(pod))) or SKIP
+        return (*self._added_preferred, *pod.facts.node_rules.preferred) or SKIP
 
     def score(self, state: Preferred, rows: Any) -> Any:
         scores = np.zeros(len(self.table.index(rows)), np.int64)
@@ -137,21 +94,12 @@ class NodeAffinity(Plugin):
         labels, name = self.table.labels[row], self.table.names[row] or ""
         return sum(weight for weight, term in state if term_matches(term, labels, name))
 
-    def _match_rows(self, required: Required, rows: Any) -> Any:
-        matched = requirements_match_rows(required.labels, self.table, rows)
-        if required.terms is not None:
-            any_term = np.zeros(len(matched), bool)
-            for term in required.terms:
-                any_term |= term_matches_rows(term, self.table, rows)
-            matched &= any_term
-        return matched
-
     def events(self) -> Mapping[ClusterEvent, Hint]:
         return {NODE_ADD: self._is_matched, NODE_LABEL: self._is_matched}
 
     def _is_matched(self, pod: PodInfo, old: Object | None, new: Object) -> bool:
         """The node matches now and did not before."""
-        required = required_of(pod)
+        required = pod.facts.node_rules.required
         return self._matches(required, new) and not (old is not None and self._matches(required, old))
 
     def _matches(self, required: Required, node: Object) -> bool:
@@ -159,7 +107,6 @@ class NodeAffinity(Plugin):
         return self._added.match(labels, name) and required.match(labels, name)
 
 
-@IdentityMemo
 def _node_names(terms: tuple[Term, ...] | None) -> frozenset[str] | None:
     """The only names that can match, when every term names some; empty when the terms contradict themselves."""
     if not terms:

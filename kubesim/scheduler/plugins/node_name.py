@@ -9,7 +9,7 @@ from typing import Any
 import numpy as np
 
 from kubesim.scheduler.contract import NODE_ADD, SKIP, UNRESOLVABLE, ClusterEvent, Hint, Plugin, Prepared, Rejection, Skip
-from kubesim.scheduler.pod_facts import PodInfo
+from kubesim.scheduler.pod_facts import NODE_NAME, PodInfo
 
 REJECTION = Rejection(UNRESOLVABLE, ("node(s) didn't match the requested node name",))
 
@@ -19,6 +19,7 @@ class NodeName(Plugin):
 
     name = "NodeName"
     extends = frozenset({"preFilter", "filter"})
+    feature = NODE_NAME
 
     def signature(self, pod: PodInfo) -> Hashable:
         return pod.node_name

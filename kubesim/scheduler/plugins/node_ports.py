@@ -23,7 +23,7 @@ from kubesim.scheduler.contract import (
     always,
 )
 from kubesim.scheduler.node_columns import collides
-from kubesim.scheduler.pod_facts import PodInfo, PortKey, host_ports
+from kubesim.scheduler.pod_facts import HOST_PORTS, PodInfo, PortKey, host_ports
 from kubesim.types import Object
 
 REJECTION = Rejection(UNSCHEDULABLE, ("node(s) didn't have free ports for the requested pod ports",))
@@ -35,6 +35,7 @@ class NodePorts(Plugin):
 
     name = "NodePorts"
     extends = frozenset({"preFilter", "filter"})
+    feature = HOST_PORTS
     filter_scope = Scope.ROW
 
     def signature(self, pod: PodInfo) -> Hashable:

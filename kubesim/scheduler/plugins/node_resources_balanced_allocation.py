@@ -9,10 +9,9 @@ from typing import Any
 
 import numpy as np
 
-from kubesim._core.scheduler.placement import BalanceKernel
 from kubesim.scheduler.contract import SCORE_MAX, SKIP, Handle, Plugin, Scope, Skip
 from kubesim.scheduler.pod_facts import PodInfo
-from kubesim.scheduler.resource_columns import ResourceColumns, columns_for, use_after, weighted_resources
+from kubesim.scheduler.resource_columns import ResourceColumns, columns_for, use_after, use_of_rows, weighted_resources
 
 
 class NodeResourcesBalancedAllocation(Plugin):
@@ -34,19 +33,26 @@ class NodeResourcesBalancedAllocation(Plugin):
         return state if any(state.requests) else SKIP
 
     def score(self, state: ResourceColumns, rows: Any) -> Any:
-        index = self.table.index(rows)
-        scores = np.empty(len(index), np.int64)
-        self.score_kernel(state).evaluate(index, scores)
-        return scores
-
-    def score_kernel(self, state: ResourceColumns) -> BalanceKernel:
-        return BalanceKernel(self.table.rows, *state)
+        before = _balance_of_rows(use_of_rows(state, self.table, rows, with_request=False))
+        after = _balance_of_rows(use_of_rows(state, self.table, rows))
+        return SCORE_MAX // 2 + (SCORE_MAX // 2 + after - before) // 2
 
     def score_row(self, state: ResourceColumns, row: int) -> int:
         # 50 + (50 + S_after - S_before) / 2: an unchanged balance is 75
         before = _balance(use_after(state, self.table, row, with_request=False))
         after = _balance(use_after(state, self.table, row))
         return SCORE_MAX // 2 + (SCORE_MAX // 2 + after - before) // 2
+
+
+def _balance_of_rows(use: list[tuple[Any, Any, int]]) -> Any:
+    """``_balance`` for K rows, over the R resources that each has."""
+    has_RK = np.array([allocatable > 0 for _, allocatable, _ in use])
+    fractions_RK = has_RK * np.array([np.minimum(1.0, used / np.maximum(allocatable, 1)) for used, allocatable, _ in use])
+    count_K = np.maximum(has_RK.sum(axis=0), 1)
+    mean_K = sum(fractions_RK) / count_K  # added in order, as upstream does
+    of_many_K = np.sqrt(sum(has_RK * (fractions_RK - mean_K) ** 2) / count_K)
+    of_two_K = (fractions_RK.max(axis=0) - fractions_RK.min(axis=0, where=has_RK, initial=1.0)) / 2
+    return ((1 - np.where(count_K == 2, of_two_K, of_many_K)) * SCORE_MAX).astype(np.int64)
 
 
 def _balance(use: list[tuple[int, int, int]]) -> int:

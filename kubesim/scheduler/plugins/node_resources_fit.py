@@ -1,6 +1,6 @@
 """NodeResourcesFit: the Pod's real requests fit into what is free; the score says how much is, or would be, used.
 
-The vectorised methods are compiled kernels (``_core/placement.pyx``); the twins beside them are plain Python.
+Pods are placed by the fused pass of ``_core/scheduler/resources``; the methods here explain it and are its reference.
 
 Upstream: plugins/noderesources/fit.go, least_allocated.go, most_allocated.go, requested_to_capacity_ratio.go.
 """
@@ -10,17 +10,8 @@ from typing import Any
 
 import numpy as np
 
-from kubesim._core.scheduler.placement import (
-    COLUMN_BIT,
-    COUNT_BIT,
-    HOPELESS_BIT,
-    LEAST,
-    MOST,
-    RATIO,
-    AllocationKernel,
-    Demand,
-    FitKernel,
-)
+from kubesim._core.scheduler.placement import COLUMN_BIT, COUNT_BIT, HOPELESS_BIT, Demand, FitKernel
+from kubesim._core.scheduler.resources import LEAST, MOST, RATIO
 from kubesim.scheduler.contract import (
     ASSIGNED_POD_DELETE,
     ASSIGNED_POD_SCALE_DOWN,
@@ -42,7 +33,7 @@ from kubesim.scheduler.contract import (
 )
 from kubesim.scheduler.pod_facts import PodInfo
 from kubesim.scheduler.requests import PODS, amounts_of, requests_of
-from kubesim.scheduler.resource_columns import ResourceColumns, columns_for, use_after, weighted_resources
+from kubesim.scheduler.resource_columns import ResourceColumns, columns_for, use_after, use_of_rows, weighted_resources
 from kubesim.types import Object
 
 STRATEGIES = {"LeastAllocated": LEAST, "MostAllocated": MOST, "RequestedToCapacityRatio": RATIO}
@@ -67,6 +58,9 @@ class NodeResourcesFit(Plugin):
         self.resources = weighted_resources(strategy.get("resources"))
         shape = (strategy.get("requestedToCapacityRatio") or {}).get("shape") or ()
         self.shape = tuple((point["utilization"], point["score"] * SHAPE_SCORE_SCALE) for point in shape)
+        if self.strategy == RATIO and not self.shape:
+            raise ValueError("requestedToCapacityRatio.shape: must have at least one point")
+        self.shape_scores = list(map(self._shape_score, range(SCORE_MAX + 1))) if self.shape else []  # by utilization
         self._ignored = frozenset(arguments.get("ignoredResources") or ())
         self._ignored_groups = frozenset(arguments.get("ignoredResourceGroups") or ())
 
@@ -77,12 +71,12 @@ class NodeResourcesFit(Plugin):
     # ---- filter --------------------------------------------------------------------------------------------------------------
 
     def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
-        demand = self.table.demand(pod.facts)
-        if self._ignored or self._ignored_groups:
-            demand = self._without_ignored(demand)
-        return Prepared(demand)
+        return Prepared(self.without_ignored(self.table.demand(pod.facts)))
 
-    def _without_ignored(self, demand: Demand) -> Demand:
+    def without_ignored(self, demand: Demand) -> Demand:
+        """The part of a demand that must fit."""
+        if not self._ignored and not self._ignored_groups:
+            return demand
         kept = [(column, amount) for column, amount in demand.items() if not self._is_ignored(self.table.columns[column])]
         return Demand([column for column, _ in kept], [amount for _, amount in kept])
 
@@ -91,7 +85,7 @@ class NodeResourcesFit(Plugin):
         return bool(slash) and (resource in self._ignored or group in self._ignored_groups)
 
     def filter(self, state: Demand, rows: Any) -> Any:
-        return _evaluate(self.filter_kernel(state), self.table.index(rows))
+        return FitKernel(self.table.rows, state).codes(self.table.index(rows))
 
     def filter_kernel(self, state: Demand) -> FitKernel:
         return FitKernel(self.table.rows, state)
@@ -120,10 +114,18 @@ class NodeResourcesFit(Plugin):
         return columns_for(pod, self.resources, self.table, is_nominal=True)
 
     def score(self, state: ResourceColumns, rows: Any) -> Any:
-        return _evaluate(self.score_kernel(state), self.table.index(rows))
-
-    def score_kernel(self, state: ResourceColumns) -> AllocationKernel:
-        return AllocationKernel(self.table.rows, *state, self.strategy, self.shape)
+        score_sum, weight_sum = np.zeros((2, len(self.table.index(rows))), np.int64)
+        for requested, allocatable, weight in use_of_rows(state, self.table, rows):
+            used = np.minimum(requested, allocatable)
+            scores = (allocatable - used if self.strategy == LEAST else used) * SCORE_MAX // np.maximum(allocatable, 1)
+            counts = allocatable > 0
+            if self.strategy == RATIO:
+                scores = np.take(self.shape_scores, scores, mode="clip")
+                counts &= scores > 0
+            score_sum += counts * scores * weight
+            weight_sum += counts * weight
+        divisor = np.maximum(weight_sum, 1)
+        return (2 * score_sum + weight_sum) // (2 * divisor) if self.strategy == RATIO else score_sum // divisor
 
     def score_row(self, state: ResourceColumns, row: int) -> int:
         score_sum = weight_sum = 0
@@ -192,12 +194,6 @@ def _allocatable(node: Object) -> dict[str, int]:
 
 def _holds(room: Mapping[str, int], requested: Mapping[str, int]) -> bool:
     return room.get(PODS, 0) >= 1 and all(amount <= room.get(name, 0) for name, amount in requested.items())
-
-
-def _evaluate(kernel: FitKernel | AllocationKernel, rows: Any) -> Any:
-    answers = np.empty(len(rows), np.int64)
-    kernel.evaluate(rows, answers)
-    return answers
 
 
 PLUGIN = NodeResourcesFit

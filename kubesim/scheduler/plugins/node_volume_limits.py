@@ -3,12 +3,14 @@
 Upstream: plugins/nodevolumelimits/csi.go.
 """
 
-from collections.abc import Hashable, Iterator, Mapping
+from collections.abc import Hashable, Iterator, Mapping, Sequence
+from functools import reduce
 from itertools import repeat
 from typing import Any
 
 import numpy as np
 
+from kubesim._core.scheduler.scan import Step
 from kubesim.scheduler.contract import (
     ASSIGNED_POD_DELETE,
     CLAIM_ADD,
@@ -28,8 +30,9 @@ from kubesim.scheduler.contract import (
     Skip,
     always,
 )
+from kubesim.scheduler.domains import Domains
 from kubesim.scheduler.objects import NOTHING
-from kubesim.scheduler.pod_facts import PodInfo
+from kubesim.scheduler.pod_facts import STORAGE, PodInfo
 from kubesim.scheduler.volumes import claim_of, claim_uses, handles_of, has_storage, migrated, not_found, uses_claim
 
 ATTACHMENT_DELETE = ClusterEvent("volumeattachments", "Delete")
@@ -42,11 +45,13 @@ class NodeVolumeLimits(Plugin):
 
     name = "NodeVolumeLimits"
     extends = frozenset({"preFilter", "filter"})
+    feature = STORAGE
     filter_scope = Scope.CLUSTER
 
     def __init__(self, arguments: Mapping[str, Any], handle: Handle) -> None:
         super().__init__(arguments, handle)
         self._limits: dict[str, tuple[tuple[int, ...], Any]] = {}  # by driver: the versions that they are of, and int64 (row_count,)
+        self._attachments: tuple[tuple[int, ...], Any] = ((), None)  # the same for the number of VolumeAttachments
 
     def signature(self, pod: PodInfo) -> Hashable:
         return UNSIGNABLE if has_storage(pod.facts.spec) else None
@@ -66,19 +71,33 @@ class NodeVolumeLimits(Plugin):
             codes_K[crowded_K] = [self._code(new, row) for row in index[crowded_K].tolist()]
         return codes_K
 
+    def group_filters(self, pod: PodInfo, domains: Domains) -> Sequence[Step] | None:
+        """No step while no node is near a limit."""
+        if self._missing(pod):
+            return None
+        new = dict.fromkeys(handles_of(pod, self.objects)) if self.objects.version("csinodes") else {}
+        return None if new and self._crowded(new).any() else ()
+
     def _crowded(self, new: Mapping[tuple[str, str], None]) -> Any:
         """The rows that are above a limit if all volumes and attachments there are different ones of its driver: bool (row_count,)."""
-        limit_N = np.min([self._limits_of(driver) for driver, _ in new], axis=0)
-        if (limit_N == NO_LIMIT).all():
-            return np.zeros(len(limit_N), bool)
-        attachments = map(self.objects.grouped("volumeattachments", _node_of).get, self.table.names, repeat(NOTHING))
-        return np.fromiter(map(len, attachments), np.int64) + self.table.take(self.table.volume_count_N, None) + len(new) > limit_N
+        limits = [limit_N for driver, _ in new if (limit_N := self._limits_of(driver)) is not None]
+        if not limits:
+            return np.zeros(self.table.row_count, bool)
+        return self._attachment_counts() + self.table.take(self.table.volume_count_N, None) + len(new) > reduce(np.minimum, limits)
+
+    def _attachment_counts(self) -> Any:
+        versions = (self.objects.version("volumeattachments"), self.table.label_epoch, self.table.row_count)
+        if self._attachments[0] != versions:
+            attachments = map(self.objects.grouped("volumeattachments", _node_of).get, self.table.names, repeat(NOTHING))
+            self._attachments = (versions, np.fromiter(map(len, attachments), np.int64))
+        return self._attachments[1]
 
     def _limits_of(self, driver: str) -> Any:
+        """The limit of each row; None when no node has one."""
         versions = (self.objects.version("csinodes"), self.table.label_epoch, self.table.row_count)
         if driver not in self._limits or self._limits[driver][0] != versions:
             limits = [limits_of(self.objects.get("csinodes", name or "")).get(driver, NO_LIMIT) for name in self.table.names]
-            self._limits[driver] = (versions, np.array(limits, np.int64))
+            self._limits[driver] = (versions, np.array(limits, np.int64) if min(limits, default=NO_LIMIT) < NO_LIMIT else None)
         return self._limits[driver][1]
 
     def _missing(self, pod: PodInfo) -> int:

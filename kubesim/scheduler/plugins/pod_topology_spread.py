@@ -12,7 +12,9 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from kubesim._core.scheduler.groups import Evenness, GroupFilter, GroupScore, Skew
+from kubesim._core.scheduler.counts import Counts
+from kubesim._core.scheduler.scan import Step
+from kubesim.api.memo import make_room
 from kubesim.api.selectors import Selector
 from kubesim.scheduler.contract import (
     ASSIGNED_POD_ADD,
@@ -39,29 +41,28 @@ from kubesim.scheduler.contract import (
     Skip,
 )
 from kubesim.scheduler.domains import Domains
-from kubesim.scheduler.node_selector import requirements_match, requirements_match_rows, term_matches, term_matches_rows
-from kubesim.scheduler.plugins.node_affinity import Required, required_of
 from kubesim.scheduler.plugins.taint_toleration import REJECTING, taints_of
-from kubesim.scheduler.pod_facts import PodInfo
-from kubesim.scheduler.pod_index import Counter, PodSelector, Question
+from kubesim.scheduler.pod_facts import FACTS_MAX, PodInfo
+from kubesim.scheduler.pod_index import PodSelector, Question
 from kubesim.scheduler.spread_constraints import HARD, SOFT, SYSTEM_DEFAULTS, Constraint, compiled, defaults
-from kubesim.scheduler.toleration import as_signature, first_untolerated
+from kubesim.scheduler.spread_steps import HOSTNAME, Counted, eligible_N, filter_steps, score_step, with_keys_N
+from kubesim.scheduler.toleration import first_untolerated
 
-HOSTNAME = "kubernetes.io/hostname"
 SKEWED, UNLABELLED = 1, 2
 REJECTIONS = {
     SKEWED: Rejection(UNSCHEDULABLE, ("node(s) didn't match pod topology spread constraints",)),
     UNLABELLED: Rejection(UNRESOLVABLE, ("node(s) didn't match pod topology spread constraints (missing required label)",)),
 }
 IGNORED = -1  # the raw score of a node that lacks a key
-NO_COUNT = 2**62
+NOTHING_COUNTED = Counted()
+UNCONSTRAINED = (NOTHING_COUNTED, NOTHING_COUNTED, None)
 
 
 class HardDomains(NamedTuple):
     """One hard constraint's domains: ``count_V`` Pods (int64), ``counted_V`` whether a node of the domain counts."""
 
     constraint: Constraint
-    counter: Counter | None
+    counter: Counts
     count_V: Any
     counted_V: Any
     minimum: int
@@ -80,7 +81,7 @@ class SoftState(NamedTuple):
 
     pod: PodInfo
     constraints: tuple[Constraint, ...]
-    counters: tuple[Counter | None, ...]
+    counters: tuple[Counts, ...]
     count_CV: tuple[Any, ...]
     weights: tuple[float, ...]
     requires_all_keys: bool
@@ -101,86 +102,67 @@ class PodTopologySpread(Plugin):
         super().__init__(arguments, handle)
         self._is_system_default = (arguments.get("defaultingType") or "System") == "System"
         self._defaults = SYSTEM_DEFAULTS if self._is_system_default else tuple(arguments.get("defaultConstraints") or ())
+        self._parsed: dict[Hashable, tuple[Counted, Counted, object]] = {}
 
     def signature(self, pod: PodInfo) -> Hashable:
-        hard, soft = self._constraints(pod, HARD), self._constraints(pod, SOFT)
-        if not hard and not soft:
+        hard, soft, _ = self._parse(pod)
+        if not hard.constraints and not soft.constraints:
             return None
-        tolerations = as_signature(pod.facts.spec.get("tolerations") or ())
-        return pod.namespace, hard, soft, self._requires_all_keys(pod), required_of(pod), tolerations
+        return pod.namespace, hard.constraints, soft.constraints, soft.keys, pod.facts.node_rules
 
-    def _constraints(self, pod: PodInfo, action: str) -> tuple[Constraint, ...]:
-        own = pod.facts.spec.get("topologySpreadConstraints")
-        if own:
-            return compiled(own, action, pod.labels)
-        return defaults(self._defaults, action, pod, self.objects)
+    def _parse(self, pod: PodInfo) -> tuple[Counted, Counted, object]:
+        """The hard and the soft constraints, cached; the third item keeps the identity in the cache key valid."""
+        own, version = pod.facts.spec.get("topologySpreadConstraints"), self.objects.signature_version
+        if not own and not version:  # there never was a Service or an owner
+            return UNCONSTRAINED
+        key = (pod.group_key(), id(own)) if own else (pod.group_key(), pod.owner(), version)
+        found = self._parsed.get(key)
+        if found is None:
+            make_room(self._parsed, FACTS_MAX)
+            found = self._parsed[key] = (self._counted(pod, own, HARD), self._counted(pod, own, SOFT), own)
+        return found
 
-    def _requires_all_keys(self, pod: PodInfo) -> bool:
-        return bool(pod.facts.spec.get("topologySpreadConstraints")) or not self._is_system_default
+    def _counted(self, pod: PodInfo, own: Any, action: str) -> Counted:
+        constraints = compiled(own, action, pod.labels) if own else defaults(self._defaults, action, pod, self.objects)
+        if not constraints:
+            return NOTHING_COUNTED
+        questions = [constraint.question(pod.namespace) for constraint in constraints]
+        counters = [Counts() if question is None else self.table.index_of_pods.counter(question) for question in questions]
+        keys = [constraint.key for constraint in constraints] if own or not self._is_system_default else []
+        return Counted(constraints, tuple(counters), tuple(keys))
 
-    def _counter(self, constraint: Constraint, namespace: str) -> Counter | None:
-        question = constraint.question(namespace)
-        return None if question is None else self.table.index_of_pods.counter(question)
+    def _hard(self, pod: PodInfo) -> tuple[Constraint, ...]:
+        return self._parse(pod)[0].constraints
 
     def version(self, state: Any) -> Hashable:
         if isinstance(state, HardState):
-            return tuple(domains.counter.version for domains in state.domains if domains.counter is not None)
+            return tuple(domains.counter.version for domains in state.domains)
         if isinstance(state, SoftState):
-            return tuple(counter.version for counter in state.counters if counter is not None)
+            return tuple(counter.version for counter in state.counters)
         return None
-
-    # ---- which nodes count ---------------------------------------------------------------------------------------------------
 
     def _ids(self, key: str, rows: Any = None) -> Any:
         return self.table.take(self.table.label_column(key).ids_N, rows)
 
-    def _with_all_keys_N(self, constraints: tuple[Constraint, ...]) -> Any:
-        found_N = self.table.alive_N[: self.table.row_count].astype(bool)
-        for constraint in constraints:
-            found_N = found_N & (self._ids(constraint.key) != 0)
-        return found_N
-
-    def _admitted_N(self, constraint: Constraint, pod: PodInfo) -> Any:
-        """The rows that the constraint's inclusion policies admit."""
-        table = self.table
-        admitted_N = np.ones(table.row_count, bool)
-        if constraint.honors_affinity:
-            required = required_of(pod)
-            admitted_N &= requirements_match_rows(required.labels, table, None)
-            if required.terms is not None:
-                any_N = np.zeros(table.row_count, bool)
-                for term in required.terms:
-                    any_N |= term_matches_rows(term, table, None)
-                admitted_N &= any_N
-        if constraint.honors_taints:
-            tolerations = pod.facts.spec.get("tolerations") or ()
-            fine = [first_untolerated(taints, tolerations, REJECTING) is None for taints in table.taint_sets]
-            admitted_N &= np.array(fine, bool)[table.taint_set_N[: table.row_count]]
-        return admitted_N
-
     # ---- filter --------------------------------------------------------------------------------------------------------------
 
     def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
-        constraints = self._constraints(pod, HARD)
-        if not constraints:
+        hard = self._parse(pod)[0]
+        if not hard.constraints:
             return SKIP
-        keyed_N = self._with_all_keys_N(constraints)
-        return Prepared(HardState(pod, tuple(self._domains(constraint, pod, keyed_N) for constraint in constraints)))
+        pairs = zip(hard.constraints, hard.counters)
+        domains = [self._domains(each, counter, eligible_N(self.table, each, hard.keys, pod)) for each, counter in pairs]
+        return Prepared(HardState(pod, tuple(domains)))
 
-    def _domains(self, constraint: Constraint, pod: PodInfo, keyed_N: Any) -> HardDomains:
-        counter = self._counter(constraint, pod.namespace)
-        eligible_N = keyed_N & self._admitted_N(constraint, pod)
+    def _domains(self, constraint: Constraint, counter: Counts, counted_N: Any) -> HardDomains:
         size = len(self.table.label_column(constraint.key).values)
-        ids = self._ids(constraint.key)[eligible_N]
+        ids = self._ids(constraint.key)[counted_N]
         counted_V = np.zeros(size, bool)
         counted_V[ids] = True
-        count_V = np.zeros(size, np.int64)
-        if counter is not None:
-            weights = counter.count_N[: self.table.row_count][eligible_N]
-            count_V = np.bincount(ids, weights, size).astype(np.int64)  # exact: far below 2**53
+        count_V = np.bincount(ids, counter.dense(self.table.row_count)[counted_N], size).astype(np.int64)  # exact: far below 2**53
         enough = int(counted_V.sum()) >= constraint.domain_count_min
         minimum = int(count_V[counted_V].min()) if enough else 0
-        return HardDomains(constraint, counter, count_V, counted_V, minimum, eligible_N)
+        return HardDomains(constraint, counter, count_V, counted_V, minimum, counted_N)
 
     def filter(self, state: HardState, rows: Any) -> Any:
         codes = np.zeros(len(self.table.index(rows)), np.int64)
@@ -192,16 +174,9 @@ class PodTopologySpread(Plugin):
             codes = np.where(codes == 0, found, codes)
         return codes
 
-    def group_filters(self, pod: PodInfo, domains: Domains) -> Sequence[GroupFilter]:
-        constraints = self._constraints(pod, HARD)
-        keyed_N = self._with_all_keys_N(constraints)
-        filters = []
-        for constraint in constraints:
-            eligible_N = keyed_N & self._admitted_N(constraint, pod)
-            part = domains.tally(constraint.key, self._counter(constraint, pod.namespace), eligible_N)
-            domains.reads_taints |= constraint.honors_taints
-            filters.append(Skew([part], int(constraint.is_self_matched), constraint.max_skew, constraint.domain_count_min))
-        return filters
+    def group_filters(self, pod: PodInfo, domains: Domains) -> Sequence[Step]:
+        hard = self._parse(pod)[0]
+        return filter_steps(hard, pod, domains) if hard.constraints else ()
 
     def filter_row(self, state: HardState, row: int) -> int:
         constraints = tuple(domains.constraint for domains in state.domains)
@@ -228,7 +203,7 @@ class PodTopologySpread(Plugin):
     def _is_admitted(self, constraint: Constraint, pod: PodInfo, row: int) -> bool:
         node = self.table.nodes[row]
         assert node is not None
-        if constraint.honors_affinity and not _matches(required_of(pod), self.table.labels[row], node["metadata"]["name"]):
+        if constraint.honors_affinity and not pod.facts.node_rules.required.match(self.table.labels[row], node["metadata"]["name"]):
             return False
         tolerations = pod.facts.spec.get("tolerations") or ()
         return not constraint.honors_taints or first_untolerated(taints_of(node), tolerations, REJECTING) is None
@@ -246,7 +221,7 @@ class PodTopologySpread(Plugin):
     def _moved(self, constraint: Constraint, namespace: str, row: int) -> int:
         """The Pods on a row that count when they go: as upstream's, terminating ones too, and all of them for an empty selector."""
         question = Question((PodSelector(frozenset((namespace,)), constraint.requirements),))
-        return int(self.table.index_of_pods.counter(question).count_N[row])
+        return self.table.index_of_pods.counter(question).at(row)
 
     def filter_changed(self, state: HardState, row: int, before: tuple[int, ...]) -> int:
         for domains, count_before in zip(state.domains, before):
@@ -270,22 +245,17 @@ class PodTopologySpread(Plugin):
     # ---- score ---------------------------------------------------------------------------------------------------------------
 
     def pre_score(self, pod: PodInfo, feasible_rows: Any) -> SoftState | Skip:
-        constraints = self._constraints(pod, SOFT)
+        constraints, counters, keys = self._parse(pod)[1]
         if not constraints:
             return SKIP
-        requires_all_keys = self._requires_all_keys(pod)
-        candidates_N = np.ones(self.table.row_count, bool)
-        if requires_all_keys:
-            candidates_N = self._with_all_keys_N(constraints)
-        scored_rows = feasible_rows[candidates_N[feasible_rows]]
-        counters = tuple(self._counter(constraint, pod.namespace) for constraint in constraints)
-        found = [self._soft_domains(c, counter, pod, candidates_N, scored_rows) for c, counter in zip(constraints, counters)]
+        scored_rows = feasible_rows[with_keys_N(self.table, keys)[feasible_rows]]
+        found = [self._soft_domains(c, counter, pod, keys, scored_rows) for c, counter in zip(constraints, counters)]
         weights = tuple(math.log(size + 2) for size, _ in found)
         counts = tuple(count_V for _, count_V in found)
-        return SoftState(pod, constraints, counters, counts, weights, requires_all_keys, feasible_rows)
+        return SoftState(pod, constraints, counters, counts, weights, bool(keys), feasible_rows)
 
     def _soft_domains(
-        self, constraint: Constraint, counter: Counter | None, pod: PodInfo, candidates_N: Any, scored_rows: Any
+        self, constraint: Constraint, counter: Counts, pod: PodInfo, keys: tuple[str, ...], scored_rows: Any
     ) -> tuple[int, Any]:
         """How many domains the feasible nodes have, and the Pods in each (None for host names: each node's own)."""
         if constraint.key == HOSTNAME:
@@ -296,13 +266,10 @@ class PodTopologySpread(Plugin):
         if empty > 0:
             ids_N = np.where(ids_N == empty, 0, ids_N)  # a node without the label is in the domain ""
         size = int((np.bincount(ids_N[scored_rows], minlength=1) > 0).sum())
-        count_V = np.zeros(len(column.values), np.int64)
-        if counter is not None:
-            counted_N = candidates_N & self._admitted_N(constraint, pod) & self.table.alive_N[: self.table.row_count].astype(bool)
-            weights = counter.count_N[: self.table.row_count][counted_N]
-            count_V = np.bincount(ids_N[counted_N], weights, len(column.values)).astype(np.int64)
-            if empty > 0:
-                count_V[empty] = count_V[0]
+        counted_N = eligible_N(self.table, constraint, keys, pod)
+        count_V = np.bincount(ids_N[counted_N], counter.dense(self.table.row_count)[counted_N], len(column.values)).astype(np.int64)
+        if empty > 0:
+            count_V[empty] = count_V[0]
         return size, count_V
 
     def score(self, state: SoftState, rows: Any) -> Any:
@@ -311,7 +278,7 @@ class PodTopologySpread(Plugin):
         lacks_key = np.zeros(len(index), bool)
         for constraint, counter, count_V, weight in zip(state.constraints, state.counters, state.count_CV, state.weights):
             ids = self._ids(constraint.key, rows)
-            counts = (counter.count_N[index] if counter is not None else np.zeros(len(index))) if count_V is None else count_V[ids]
+            counts = counter.dense(self.table.row_count)[index] if count_V is None else count_V[ids]
             total = np.where(ids != 0, total + (counts * weight + float(constraint.max_skew - 1)), total)
             lacks_key |= ids == 0
         whole = np.floor(total)
@@ -345,27 +312,9 @@ class PodTopologySpread(Plugin):
                 count += self._plain_count(constraint, namespace, other)
         return len(values), count
 
-    def group_scores(self, pod: PodInfo, domains: Domains, weight: int) -> Sequence[GroupScore] | None:
-        constraints = self._constraints(pod, SOFT)
-        if not constraints:
-            return ()
-        needs_all = self._requires_all_keys(pod)
-        if not needs_all:
-            constraints = tuple([constraint for constraint in constraints if domains.any_with(constraint.key)])
-            if any(self.table.label_column(constraint.key).values.find("") > 0 for constraint in constraints):
-                return None  # rows without the label are in the domain of a value then, and yet get nothing for it
-        candidates_N = self.table.alive_N[: self.table.row_count].astype(bool)
-        if needs_all:
-            candidates_N = self._with_all_keys_N(constraints)
-        parts = []
-        for constraint in constraints:
-            counter = self._counter(constraint, pod.namespace)
-            if constraint.key == HOSTNAME:
-                parts.append(domains.own_rows(constraint.key, counter))
-            else:
-                parts.append(domains.tally(constraint.key, counter, candidates_N & self._admitted_N(constraint, pod)))
-                domains.reads_taints |= constraint.honors_taints
-        return [Evenness(weight, parts, [constraint.max_skew - 1 for constraint in constraints], needs_all)]
+    def group_scores(self, pod: PodInfo, domains: Domains, weight: int) -> Sequence[Step]:
+        soft = self._parse(pod)[1]
+        return (score_step(soft, pod, domains, weight),) if soft.constraints else ()
 
     def normalize(self, state: SoftState, scores: Any) -> Any:
         counted = scores[scores != IGNORED]
@@ -383,7 +332,7 @@ class PodTopologySpread(Plugin):
             **dict.fromkeys((ASSIGNED_POD_LABEL, POD_LABEL), self._is_counted_otherwise),
             **dict.fromkeys((ASSIGNED_POD_ADD, ASSIGNED_POD_DELETE), self._is_counted),
             **dict.fromkeys((NODE_ADD, NODE_DELETE, NODE_LABEL, NODE_TAINT), self._moves_domains),
-            POD_TOLERATION: lambda pod, old, new: any(constraint.honors_taints for constraint in self._constraints(pod, HARD)),
+            POD_TOLERATION: lambda pod, old, new: any(constraint.honors_taints for constraint in self._hard(pod)),
         }
 
     def _is_counted(self, pod: PodInfo, old: Any, new: Any) -> bool:
@@ -398,22 +347,16 @@ class PodTopologySpread(Plugin):
         metadata = other["metadata"]
         is_near = (metadata.get("namespace") or "default") == pod.namespace
         labels = metadata.get("labels") or {}
-        return [is_near and Selector(constraint.requirements).matches(labels) for constraint in self._constraints(pod, HARD)]
+        return [is_near and Selector(constraint.requirements).matches(labels) for constraint in self._hard(pod)]
 
     def _moves_domains(self, pod: PodInfo, old: Any, new: Any) -> bool:
         """A node with all keys came or went, or one got other values or taints."""
-        keys = [constraint.key for constraint in self._constraints(pod, HARD)]
+        keys = [constraint.key for constraint in self._hard(pod)]
         before, after = (tuple((((node or {}).get("metadata") or {}).get("labels") or {}).get(key) for key in keys) for node in (old, new))
         had, has = old is not None and None not in before, new is not None and None not in after
         if had != has or not has:
             return had != has
         return before != after or taints_of(old) != taints_of(new)
-
-
-def _matches(required: Required, labels: Mapping[str, str], name: str) -> bool:
-    if not requirements_match(required.labels, labels, name):
-        return False
-    return required.terms is None or any(term_matches(term, labels, name) for term in required.terms)
 
 
 PLUGIN = PodTopologySpread

@@ -32,7 +32,6 @@ from kubesim.scheduler.toleration import (
     PREFER_NO_SCHEDULE,
     Taint,
     Toleration,
-    as_signature,
     first_untolerated,
     tolerated,
 )
@@ -80,7 +79,7 @@ class TaintToleration(Plugin):
     normalization = Normalization.REVERSED
 
     def signature(self, pod: PodInfo) -> Hashable:
-        return as_signature(pod.facts.spec.get("tolerations") or ())
+        return pod.facts.node_rules.tolerations
 
     def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
         return Prepared(_tolerations(pod))

@@ -4,10 +4,12 @@ Upstream: plugins/volumebinding/{volume_binding,binder}.go.
 """
 
 from collections.abc import Hashable, Mapping, Sequence
+from functools import partial
 from typing import Any, NamedTuple
 
 import numpy as np
 
+from kubesim._core.scheduler.scan import Step
 from kubesim.scheduler.contract import (
     CLAIM_ADD,
     CLAIM_UPDATE,
@@ -33,8 +35,9 @@ from kubesim.scheduler.contract import (
     Steps,
     always,
 )
+from kubesim.scheduler.domains import Domains
 from kubesim.scheduler.node_selector import requirements_match_rows
-from kubesim.scheduler.pod_facts import PodInfo
+from kubesim.scheduler.pod_facts import STORAGE, PodInfo
 from kubesim.scheduler.volume_writes import VolumeWrites
 from kubesim.scheduler.volumes import (
     SELECTED_NODE,
@@ -93,6 +96,7 @@ class VolumeBinding(Plugin):
 
     name = "VolumeBinding"
     extends = frozenset({"preFilter", "filter", "preScore", "score", "reserve", "preBind"})
+    feature = STORAGE
     filter_scope = Scope.CLUSTER
 
     def __init__(self, arguments: Mapping[str, Any], handle: Handle) -> None:
@@ -124,6 +128,23 @@ class VolumeBinding(Plugin):
     def filter(self, state: Claims, rows: Any) -> Any:
         codes_K = self._bound_codes(state, rows) | self._waiting_codes(state, rows)
         return np.where(self.table.take(self.table.alive_N, rows), codes_K, NO_VOLUME)
+
+    def group_filters(self, pod: PodInfo, domains: Domains) -> Sequence[Step] | None:
+        """Claims that are bound, or can only be provisioned, each confine the Pod to a reach, and equal reaches share a mask."""
+        outcome = self.pre_filter(pod)
+        if not isinstance(outcome, Prepared):
+            return () if isinstance(outcome, Skip) else None
+        objects, (bound, waiting) = self.objects, outcome.state
+        volumes = [objects.get("persistentvolumes", claim["spec"]["volumeName"]) for claim in bound]
+        needed = [() if volume is None else reach_of(volume) for volume in volumes]
+        for claim in waiting:
+            if _selected_node(claim) or volumes_for(objects, claim):
+                return None
+            needed += (provisioning_reach(class_of(objects, claim)), capacity_reach(objects, claim))
+        return [step for reach in needed for step in domains.mask((self.name, reach), partial(self._unreached, reach))]
+
+    def _unreached(self, reach: Reach) -> Any:
+        return ~self._reached(reach, None)
 
     def _reached(self, reach: Reach, rows: Any) -> Any:
         """``reaches`` for many rows: bool (K,)."""

@@ -25,7 +25,7 @@ from kubesim.scheduler.contract import (
     Skip,
     always,
 )
-from kubesim.scheduler.pod_facts import PodInfo
+from kubesim.scheduler.pod_facts import STORAGE, PodInfo
 from kubesim.scheduler.volumes import EXCLUSIVE, claim_of, claim_uses, has_storage, names_claim, not_found
 
 DISK, CLAIM = 1, 2
@@ -47,6 +47,7 @@ class VolumeRestrictions(Plugin):
 
     name = "VolumeRestrictions"
     extends = frozenset({"preFilter", "filter"})
+    feature = STORAGE
     filter_scope = Scope.CLUSTER
 
     def signature(self, pod: PodInfo) -> Hashable:

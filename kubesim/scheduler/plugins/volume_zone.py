@@ -3,11 +3,12 @@
 Upstream: plugins/volumezone/volume_zone.go.
 """
 
-from collections.abc import Hashable, Iterable, Mapping
+from collections.abc import Hashable, Iterable, Mapping, Sequence
 from typing import Any
 
 import numpy as np
 
+from kubesim._core.scheduler.scan import Step
 from kubesim.scheduler.contract import (
     CLAIM_ADD,
     CLAIM_UPDATE,
@@ -28,8 +29,9 @@ from kubesim.scheduler.contract import (
     Skip,
     always,
 )
+from kubesim.scheduler.domains import Domains
 from kubesim.scheduler.node_selector import Requirement, requirements_match_rows
-from kubesim.scheduler.pod_facts import PodInfo
+from kubesim.scheduler.pod_facts import STORAGE, PodInfo
 from kubesim.scheduler.volumes import (
     WAIT_FOR_CONSUMER,
     claim_of,
@@ -55,6 +57,7 @@ class VolumeZone(Plugin):
 
     name = "VolumeZone"
     extends = frozenset({"preFilter", "filter"})
+    feature = STORAGE
     filter_scope = Scope.CLUSTER
 
     def signature(self, pod: PodInfo) -> Hashable:
@@ -97,6 +100,12 @@ class VolumeZone(Plugin):
         for key, values in state:
             wrong_K |= np.where(having(key, "Exists"), having(key, "NotIn", values), having(GENERAL_KEY.get(key, key), "NotIn", values))
         return (wrong_K & np.any([having(key, "Exists") for key in KEYS], axis=0)).astype(np.int64)
+
+    def group_filters(self, pod: PodInfo, domains: Domains) -> Sequence[Step] | None:
+        outcome = self.pre_filter(pod)
+        if isinstance(outcome, Prepared):
+            return domains.mask((self.name, outcome.state), lambda: self.filter(outcome.state, None))
+        return () if isinstance(outcome, Skip) else None
 
     def filter_row(self, state: tuple[Demand, ...], row: int) -> int:
         labels = self.table.labels[row]

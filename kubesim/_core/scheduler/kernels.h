@@ -1,0 +1,91 @@
+/* The passes of a scheduling cycle over all rows, compiled for two instruction sets from one source (kernels_body.h).
+ *
+ * Every array is float64 and has a multiple of BLOCK_ROWS rows. A total of -INFINITY marks an infeasible row, so adding a score
+ * needs no mask. All values are integers below 2^53, or are float64 upstream too; both builds therefore give the same bits, provided
+ * that the compiler does not fuse multiplications and additions (-ffp-contract=off).
+ */
+#ifndef KUBESIM_KERNELS_H
+#define KUBESIM_KERNELS_H
+
+#include <math.h>
+#include <stddef.h>
+#include <stdint.h>
+
+enum { BLOCK_ROWS = 64, LANES_MAX = 4, TERMS_MAX = 60, SCORE_MAX = 100 };
+enum { LEAST_ALLOCATED, MOST_ALLOCATED, CAPACITY_RATIO };
+
+/* One resource: its two node columns, and the Pod's request. */
+typedef struct {
+    const double *allocatable, *used;
+    double request, weight;
+} Term;
+
+/* NodeResourcesFit and NodeResourcesBalancedAllocation for one Pod. */
+typedef struct {
+    const double *slots; /* how many more Pods a row takes; -INFINITY without a node */
+    double slots_min;
+    const double *balance_before;
+    double allocation_weight, balance_weight;
+    int strategy, fit_count, allocation_count, balance_count;
+    int is_pair; /* each score reads two resources that all nodes have, below 2^43, and the strategy is linear */
+    Term fit[TERMS_MAX], allocation[TERMS_MAX], balance[TERMS_MAX];
+    double shape[SCORE_MAX + 1]; /* CAPACITY_RATIO: the score of each utilization */
+} Query;
+
+/* weight * floor(outer * ((offset + slope * clamp(round(raw), low, high)) / divisor)) */
+typedef struct {
+    double weight, outer, offset, slope, divisor, low, high;
+} Scale;
+
+typedef struct {
+    const char *name;
+    void (*resources)(const Query *, double *out, ptrdiff_t start, ptrdiff_t end);
+    void (*balance)(const Query *, double *out, ptrdiff_t start, ptrdiff_t end);
+    void (*reject)(double *totals, const int64_t *codes, ptrdiff_t size);
+    void (*keep_between)(double *totals, const double *values, double low, double high, ptrdiff_t size);
+    void (*add)(double *sums, const double *values, double slope, double offset, const double *factors, ptrdiff_t size);
+    void (*add_scaled)(double *totals, const double *raw, const double *scored, const Scale *, ptrdiff_t size);
+    void (*extremes)(const double *raw, const double *scored, Scale *, ptrdiff_t size);
+    void (*block_maxima)(const double *totals, double *maxima, ptrdiff_t size);
+    ptrdiff_t (*count_equal)(const double *totals, double value, ptrdiff_t size);
+} Kernels;
+
+/* Two lanes in the vector extension of GCC and clang: SSE2 on x86-64, NEON on ARM, scalar code elsewhere. */
+#define NAME(name) name##_portable
+#define LABEL "portable"
+#define LANES 2
+#define TARGET
+#define SPLAT(x) ((vec){(x), (x)})
+#define SELECT(m, a, b) ((vec)(((mask)(m) & (mask)(a)) | (~(mask)(m) & (mask)(b))))
+#define SQRT(a) ((vec){sqrt((a)[0]), sqrt((a)[1])})
+#define LOWER(a, b) SELECT((a) < (b), a, b)
+#define HIGHER(a, b) SELECT((a) > (b), a, b)
+#define NEAREST(a) (((a) + 0x1.8p52) - 0x1.8p52) /* for magnitudes below 2^51 */
+#define FLOOR(a) (NEAREST(a) - WHERE(NEAREST(a) > (a), SPLAT(1.0)))
+#include "kernels_body.h"
+
+#if defined(__x86_64__)
+#include <immintrin.h>
+#define NAME(name) name##_avx2
+#define LABEL "avx2"
+#define LANES 4
+#define TARGET __attribute__((target("avx2")))
+#define SPLAT(x) _mm256_set1_pd(x)
+#define SELECT(m, a, b) _mm256_blendv_pd(b, a, (vec)(m))
+#define SQRT(a) _mm256_sqrt_pd(a)
+#define LOWER(a, b) _mm256_min_pd(a, b)
+#define HIGHER(a, b) _mm256_max_pd(a, b)
+#define FLOOR(a) _mm256_floor_pd(a)
+#include "kernels_body.h"
+#endif
+
+/* The widest kernels that this processor runs, or the portable ones. */
+static inline const Kernels *choose_kernels(int is_portable) {
+#if defined(__x86_64__)
+    if (!is_portable && __builtin_cpu_supports("avx2")) return &kernels_avx2;
+#endif
+    (void)is_portable;
+    return &kernels_portable;
+}
+
+#endif

@@ -1,0 +1,39 @@
+from libc.stddef cimport ptrdiff_t
+from libc.stdint cimport int64_t
+
+
+cdef extern from "kernels.h":
+    enum:
+        BLOCK_ROWS, LANES_MAX, TERMS_MAX, SCORE_MAX, LEAST_ALLOCATED, MOST_ALLOCATED, CAPACITY_RATIO
+
+    ctypedef struct Term:
+        const double *allocatable
+        const double *used
+        double request, weight
+
+    ctypedef struct Query:
+        const double *slots
+        const double *balance_before
+        double slots_min, allocation_weight, balance_weight
+        int strategy, fit_count, allocation_count, balance_count, is_pair
+        Term *fit
+        Term *allocation
+        Term *balance
+        double *shape
+
+    ctypedef struct Scale:
+        double weight, outer, offset, slope, divisor, low, high
+
+    ctypedef struct Kernels:
+        const char *name
+        void (*resources)(const Query *, double *, ptrdiff_t, ptrdiff_t) noexcept
+        void (*balance)(const Query *, double *, ptrdiff_t, ptrdiff_t) noexcept
+        void (*reject)(double *, const int64_t *, ptrdiff_t) noexcept
+        void (*keep_between)(double *, const double *, double, double, ptrdiff_t) noexcept
+        void (*add)(double *, const double *, double, double, const double *, ptrdiff_t) noexcept
+        void (*add_scaled)(double *, const double *, const double *, const Scale *, ptrdiff_t) noexcept
+        void (*extremes)(const double *, const double *, Scale *, ptrdiff_t) noexcept
+        void (*block_maxima)(const double *, double *, ptrdiff_t) noexcept
+        ptrdiff_t (*count_equal)(const double *, double, ptrdiff_t) noexcept
+
+    const Kernels *choose_kernels(int is_portable)

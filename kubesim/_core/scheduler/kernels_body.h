@@ -1,0 +1,217 @@
+/* The kernels, included by kernels.h once per instruction set. Formulas: kubernetes/pkg/scheduler/framework/plugins. */
+
+#define vec NAME(vec)
+#define mask NAME(mask)
+#define INLINE static inline __attribute__((always_inline)) TARGET
+#define AT(array, row) (*(vec *)((array) + (row)))
+#define WHERE(m, a) ((vec)((mask)(m) & (mask)(a))) /* a where m holds, else 0 */
+#define CLOSED SPLAT(-INFINITY)
+
+typedef double vec __attribute__((vector_size(8 * LANES), aligned(8)));
+typedef int64_t mask __attribute__((vector_size(8 * LANES), aligned(8)));
+
+INLINE mask NAME(is_short)(const Query *query, int fit_count, ptrdiff_t row) {
+    mask is_short = (mask)(AT(query->slots, row) < SPLAT(query->slots_min));
+    for (int index = 0; index < fit_count; index++) {
+        const Term *term = &query->fit[index];
+        is_short |= (mask)(AT(term->used, row) + term->request > AT(term->allocatable, row));
+    }
+    return is_short;
+}
+
+/* min(1, requested / allocatable) */
+INLINE vec NAME(fraction)(const Term *term, double request, ptrdiff_t row) {
+    vec fraction = (AT(term->used, row) + request) / AT(term->allocatable, row);
+    return LOWER(fraction, SPLAT(1.0));
+}
+
+/* The weighted mean of a score per resource that the node has. Least: (allocatable - requested) * 100 / allocatable. Most:
+ * requested * 100 / allocatable. Ratio: the shape at that value; zeros are left out and the mean is rounded.
+ * The floor of a float64 quotient of integers below 2^53 is their integer quotient. */
+INLINE vec NAME(allocation_at)(const Query *query, ptrdiff_t row) {
+    vec sum = SPLAT(0.0), weights = SPLAT(0.0);
+    for (int index = 0; index < query->allocation_count; index++) {
+        const Term *term = &query->allocation[index];
+        vec allocatable = AT(term->allocatable, row);
+        vec requested = LOWER(AT(term->used, row) + term->request, allocatable);
+        vec share = (query->strategy == LEAST_ALLOCATED ? allocatable - requested : requested) * 100.0 / allocatable;
+        mask counts = (mask)(allocatable > SPLAT(0.0));
+        vec score = WHERE(counts, FLOOR(share));
+        if (query->strategy == CAPACITY_RATIO) {
+            for (int lane = 0; lane < LANES; lane++) score[lane] = query->shape[(int)score[lane]];
+            counts &= (mask)(score > SPLAT(0.0));
+        }
+        sum += WHERE(counts, score * term->weight);
+        weights += WHERE(counts, SPLAT(term->weight));
+    }
+    if (query->strategy == CAPACITY_RATIO) sum += weights * 0.5;
+    vec mean = sum / HIGHER(weights, SPLAT(1.0));
+    return FLOOR(mean);
+}
+
+/* trunc((1 - deviation) * 100). The deviation of two fractions is half their distance; of more, the standard deviation. */
+INLINE vec NAME(balance_at)(const Query *query, int with_pod, ptrdiff_t row) {
+    vec fractions[TERMS_MAX], count = SPLAT(0.0), sum = SPLAT(0.0), low = SPLAT(1.0), high = SPLAT(0.0);
+    for (int index = 0; index < query->balance_count; index++) {
+        const Term *term = &query->balance[index];
+        mask counts = (mask)(AT(term->allocatable, row) > SPLAT(0.0));
+        vec fraction = NAME(fraction)(term, with_pod ? term->request : 0.0, row); /* 1 where nothing is allocatable */
+        low = LOWER(low, fraction);
+        fractions[index] = fraction = WHERE(counts, fraction);
+        high = HIGHER(high, fraction);
+        sum += fraction;
+        count += WHERE(counts, SPLAT(1.0));
+    }
+    vec deviation = HIGHER((high - low) * 0.5, SPLAT(0.0));
+    if (query->balance_count > 2) {
+        vec mean = sum / count, squares = SPLAT(0.0);
+        for (int index = 0; index < query->balance_count; index++) {
+            vec distance = fractions[index] - mean;
+            squares += WHERE(AT(query->balance[index].allocatable, row) > SPLAT(0.0), distance * distance);
+        }
+        vec variance = squares / count;
+        deviation = SELECT(count > SPLAT(2.0), SQRT(variance), deviation);
+    }
+    vec balance = (1.0 - deviation) * 100.0;
+    return FLOOR(balance);
+}
+
+/* 50 + (50 + after - before) / 2, weighted, without the constant 75. */
+INLINE vec NAME(balance_gain)(const Query *query, vec after, ptrdiff_t row) {
+    vec gain = (after - AT(query->balance_before, row)) * 0.5;
+    return FLOOR(gain) * query->balance_weight;
+}
+
+static TARGET void NAME(any_resources)(const Query *query, double *restrict out, ptrdiff_t start, ptrdiff_t end) {
+    for (ptrdiff_t row = start; row < end; row += LANES) {
+        vec total = NAME(allocation_at)(query, row) * query->allocation_weight;
+        if (query->balance_count) total += NAME(balance_gain)(query, NAME(balance_at)(query, 1, row), row);
+        AT(out, row) = SELECT(NAME(is_short)(query, query->fit_count, row), CLOSED, total);
+    }
+}
+
+/* Two resources that every node has, with two divisions in place of five where both scores see the same amounts (is_shared).
+ * 100 * fraction is within 2^-45 of the true value, and a true value that is no integer is at least 1 / allocatable > 2^-43 from the
+ * next one. Adding 2^-44 before the floor therefore gives the integer quotient. */
+INLINE void NAME(two_resources)(const Query *query, int is_shared, int fit_count, double *restrict out, ptrdiff_t start, ptrdiff_t end) {
+    const Term first = query->balance[0], second = query->balance[1], *scored = query->allocation;
+    const int is_least = query->strategy == LEAST_ALLOCATED;
+    const double slope = is_least ? -100.0 : 100.0, offset = (is_least ? 100.0 : 0.0) + 0x1p-44;
+    const double weights = scored[0].weight + scored[1].weight;
+    const double share0 = scored[0].weight / weights, share1 = scored[1].weight / weights, margin = 0.5 / weights;
+    for (ptrdiff_t row = start; row < end; row += LANES) {
+        vec one = NAME(fraction)(&first, first.request, row), other = NAME(fraction)(&second, second.request, row);
+        vec after = (1.0 - (vec)((mask)(one - other) & INT64_MAX) * 0.5) * 100.0;
+        if (!is_shared) {
+            one = NAME(fraction)(&scored[0], scored[0].request, row);
+            other = NAME(fraction)(&scored[1], scored[1].request, row);
+        }
+        one = one * slope + offset;
+        other = other * slope + offset;
+        vec mean = FLOOR(one) * share0 + (FLOOR(other) * share1 + margin);
+        vec total = FLOOR(mean) * query->allocation_weight + NAME(balance_gain)(query, FLOOR(after), row);
+        AT(out, row) = SELECT(NAME(is_short)(query, fit_count, row), CLOSED, total);
+    }
+}
+
+/* Fit and both resource scores. */
+static TARGET void NAME(resources)(const Query *restrict query, double *restrict out, ptrdiff_t start, ptrdiff_t end) {
+    int is_shared = query->is_pair;
+    for (int index = 0; is_shared && index < 2; index++) {
+        const Term *scored = &query->allocation[index], *balanced = &query->balance[index];
+        is_shared = scored->used == balanced->used && scored->request == balanced->request;
+    }
+    if (!query->is_pair) NAME(any_resources)(query, out, start, end);
+    else if (is_shared && query->fit_count == 2) NAME(two_resources)(query, 1, 2, out, start, end); /* constants unroll the loop */
+    else NAME(two_resources)(query, is_shared, query->fit_count, out, start, end);
+}
+
+/* The balance of each row without the Pod. */
+static TARGET void NAME(balance)(const Query *query, double *out, ptrdiff_t start, ptrdiff_t end) {
+    for (ptrdiff_t row = start; row < end; row += LANES) AT(out, row) = NAME(balance_at)(query, 0, row);
+}
+
+static TARGET void NAME(reject)(double *totals, const int64_t *codes, ptrdiff_t size) {
+    for (ptrdiff_t row = 0; row < size; row += LANES) AT(totals, row) += WHERE(*(const mask *)(codes + row) != 0, CLOSED);
+}
+
+static TARGET void NAME(keep_between)(double *totals, const double *values, double low, double high, ptrdiff_t size) {
+    for (ptrdiff_t row = 0; row < size; row += LANES)
+        AT(totals, row) += WHERE((mask)(AT(values, row) < SPLAT(low)) | (mask)(AT(values, row) > SPLAT(high)), CLOSED);
+}
+
+/* sums += (values * slope + offset) * factors; factors may be NULL. */
+static TARGET void NAME(add)(double *sums, const double *values, double slope, double offset, const double *factors, ptrdiff_t size) {
+    for (ptrdiff_t row = 0; row < size; row += LANES) {
+        vec term = AT(values, row) * slope + offset;
+        AT(sums, row) += factors ? term * AT(factors, row) : term;
+    }
+}
+
+/* Add the normalized score to the rows where `scored` is finite. floor(raw + 0.5) is Go's math.Round for integers and from 0.5 on. */
+static TARGET void NAME(add_scaled)(double *totals, const double *raw, const double *scored, const Scale *given, ptrdiff_t size) {
+    const Scale scale = *given;
+    for (ptrdiff_t row = 0; row < size; row += LANES) {
+        vec value = HIGHER(AT(raw, row), SPLAT(scale.low));
+        value = LOWER(value, SPLAT(scale.high)) + 0.5;
+        value = scale.outer * ((scale.offset + scale.slope * FLOOR(value)) / scale.divisor);
+        AT(totals, row) += WHERE(AT(scored, row) > CLOSED, FLOOR(value) * scale.weight);
+    }
+}
+
+/* The lowest and highest rounded raw score of the rows where `scored` is finite; low > high when there is none. */
+static TARGET void NAME(extremes)(const double *raw, const double *scored, Scale *scale, ptrdiff_t size) {
+    vec low = SPLAT(INFINITY), high = CLOSED;
+    for (ptrdiff_t row = 0; row < size; row += LANES) {
+        vec value = (vec)((mask)AT(raw, row) | (mask)(AT(scored, row) == CLOSED)); /* NaN loses both comparisons */
+        low = LOWER(value, low);
+        high = HIGHER(value, high);
+    }
+    for (int lane = 1; lane < LANES; lane++) {
+        if (low[lane] < low[0]) low[0] = low[lane];
+        if (high[lane] > high[0]) high[0] = high[lane];
+    }
+    scale->low = floor(low[0] + 0.5);
+    scale->high = floor(high[0] + 0.5);
+}
+
+static TARGET void NAME(block_maxima)(const double *totals, double *maxima, ptrdiff_t size) {
+    for (ptrdiff_t start = 0; start < size; start += BLOCK_ROWS) {
+        vec high = AT(totals, start);
+        for (int row = LANES; row < BLOCK_ROWS; row += LANES) high = HIGHER(high, AT(totals, start + row));
+        double maximum = high[0];
+        for (int lane = 1; lane < LANES; lane++) maximum = high[lane] > maximum ? high[lane] : maximum;
+        *maxima++ = maximum;
+    }
+}
+
+static TARGET ptrdiff_t NAME(count_equal)(const double *totals, double value, ptrdiff_t size) {
+    mask counts = {0};
+    for (ptrdiff_t row = 0; row < size; row += LANES) counts -= (mask)(AT(totals, row) == SPLAT(value));
+    ptrdiff_t count = 0;
+    for (int lane = 0; lane < LANES; lane++) count += counts[lane];
+    return count;
+}
+
+static const Kernels NAME(kernels) = {
+    LABEL,     NAME(resources),  NAME(balance),  NAME(reject),       NAME(keep_between),
+    NAME(add), NAME(add_scaled), NAME(extremes), NAME(block_maxima), NAME(count_equal),
+};
+
+#undef vec
+#undef mask
+#undef INLINE
+#undef AT
+#undef WHERE
+#undef CLOSED
+#undef NAME
+#undef LABEL
+#undef LANES
+#undef TARGET
+#undef SPLAT
+#undef SELECT
+#undef SQRT
+#undef LOWER
+#undef HIGHER
+#undef NEAREST
+#undef FLOOR

@@ -1,0 +1,41 @@
+from libc.stdint cimport int64_t
+
+from kubesim._core.scheduler.kernels cimport Kernels, Query, Term
+from kubesim._core.scheduler.placement cimport Demand, Rows
+
+
+cdef class Column:
+    cdef readonly object array
+    cdef double *values
+    cdef int64_t position  # of ``Rows`` when the values were computed; -1: never
+
+
+cdef class Resource:
+    cdef Column allocatable, used, nominal
+    cdef double largest        # no amount was ever above it; infinite after a negative one
+    cdef bint is_everywhere    # no node was ever without it
+    cdef bint nominal_differs  # from ``used``, on some row at some time
+
+    cdef void store(self, Column column, Py_ssize_t row, int64_t amount) noexcept
+
+
+cdef class ResourceScores:
+    cdef const Kernels *kernels
+    cdef Query query
+    cdef Rows rows
+    cdef Py_ssize_t capacity
+    cdef Py_ssize_t size  # whole blocks up to the last row that ever had a node
+    cdef list allocated, balanced, resources
+    cdef Column slots, scratch, current, balance
+    cdef bytes scratch_key
+    cdef dict recent, balances
+    cdef bint is_exact
+
+    cdef int sync(self) except -1
+    cdef void copy_row(self, Py_ssize_t row) noexcept
+    cdef int prepare(self, Demand demand, Demand fitted) except -1
+    cdef Resource set_term(self, Term *term, Py_ssize_t column, int64_t request, double limit)
+    cdef int set_allocation(self, Demand demand) except -1
+    cdef int set_balance(self, Demand demand) except -1
+    cdef Column column_for(self, bytes key)
+    cdef int update(self) except -1

@@ -1,0 +1,231 @@
+"""Fit and both resource scores of one Pod on all rows, in one pass over float64 copies of the node columns.
+
+A Pod never seen before costs that pass and no memory. Requests that recur keep their column, and only changed rows are computed again.
+The reference implementations are the plugins NodeResourcesFit and NodeResourcesBalancedAllocation.
+"""
+
+cimport cython
+from libc.float cimport DBL_MAX
+from libc.math cimport INFINITY
+from libc.stddef cimport ptrdiff_t
+from libc.stdint cimport int64_t, uint64_t
+
+from kubesim._core.scheduler.kernels cimport (
+    BLOCK_ROWS, CAPACITY_RATIO, LANES_MAX, LEAST_ALLOCATED, MOST_ALLOCATED, SCORE_MAX, TERMS_MAX, Query, Term, choose_kernels,
+)
+from kubesim._core.scheduler.placement cimport RING_SIZE, Demand, Rows
+
+import numpy as np
+
+from kubesim._core.support.memo import make_room
+
+cdef enum:
+    NOMINAL_COLUMNS = 2    # cpu and memory
+    FIXED_COLUMNS = 3      # and ephemeral storage: scored also for a Pod that does not request them
+    RECENT_MAX = 128
+    CHANGED_SHARE = 16     # with more changes than one per this many rows, a full pass is cheaper
+    LINE_BYTES = 64
+
+# The amounts up to which float64 gives upstream's int64 results: in sums, in products with 100, and in ``two_resources``.
+cdef double FIT_MAX = 2.0**52, SCORED_MAX = 2.0**46, PAIR_MAX = 2.0**43
+
+LEAST, MOST, RATIO = LEAST_ALLOCATED, MOST_ALLOCATED, CAPACITY_RATIO
+ROWS_PER_BLOCK = BLOCK_ROWS
+
+ctypedef void (*Pass)(const Query *, double *, ptrdiff_t, ptrdiff_t) noexcept
+
+
+cdef class Column:
+    """A float64 per row, aligned to a cache line."""
+
+    def __cinit__(self, Py_ssize_t size, double fill=0.0):
+        padded = np.full(size + LINE_BYTES // sizeof(double), fill)
+        cdef double[::1] view = padded
+        cdef Py_ssize_t start = (LINE_BYTES - <size_t> &view[0] % LINE_BYTES) % LINE_BYTES // sizeof(double)
+        self.array = padded[start : start + size]
+        self.values = &view[start]
+        self.position = -1
+
+
+cdef class Resource:
+    """The columns of one resource."""
+
+    def __cinit__(self, Py_ssize_t capacity, bint has_nominal):
+        self.allocatable, self.used = Column(capacity), Column(capacity)
+        self.nominal = Column(capacity) if has_nominal else None
+        self.is_everywhere = True
+
+    cdef void store(self, Column column, Py_ssize_t row, int64_t amount) noexcept:
+        column.values[row] = amount
+        self.largest = INFINITY if amount < 0 else max(self.largest, <double> amount)
+
+
+cdef class ResourceScores:
+    """The resource plugins of one profile, valid while the table keeps its capacity.
+
+    Args:
+        rows: the table's amounts.
+        allocated: (column, weight) of each resource that NodeResourcesFit scores.
+        allocation_weight: that plugin's weight.
+        strategy: LEAST, MOST or RATIO.
+        shape: for RATIO, the score of each utilization from 0 to 100.
+        balanced: the columns that NodeResourcesBalancedAllocation scores.
+        balance_weight: that plugin's weight.
+        is_portable: use the fallback kernels on any processor.
+    """
+
+    def __cinit__(self, Rows rows not None, allocated, allocation_weight, strategy, shape, balanced, balance_weight, bint is_portable):
+        self.capacity = rows.count_N.shape[0]
+        if self.capacity % BLOCK_ROWS:
+            raise ValueError(f"rows: {self.capacity} is no multiple of {BLOCK_ROWS}")
+        self.kernels = choose_kernels(is_portable)
+        self.rows = rows
+        self.allocated, self.balanced, self.resources = list(allocated), list(balanced), []
+        self.slots, self.scratch = Column(self.capacity, -INFINITY), Column(self.capacity, -INFINITY)
+        self.recent, self.balances = {}, {}
+        self.query.slots = self.slots.values
+        self.query.strategy = strategy
+        self.query.allocation_weight, self.query.balance_weight = allocation_weight, balance_weight
+        for utilization, score in enumerate(shape[: SCORE_MAX + 1]):
+            self.query.shape[utilization] = score
+
+    @property
+    def instruction_set(self):
+        """The kernels in use: "avx2" or "portable"."""
+        return self.kernels.name.decode()
+
+    cdef int sync(self) except -1:
+        """Copy the rows that changed in the table."""
+        cdef Rows rows = self.rows
+        cdef int64_t index
+        if rows.count_N.shape[0] != self.capacity:
+            raise ValueError(f"rows: the table grew from {self.capacity} to {rows.count_N.shape[0]}")
+        while len(self.resources) < rows.column_count:
+            self.resources.append(Resource(self.capacity, len(self.resources) < NOMINAL_COLUMNS))
+            self.slots.position = -1
+        if self.slots.position < 0 or rows.position - self.slots.position > min(RING_SIZE, self.capacity):
+            for index in range(self.capacity):
+                self.copy_row(index)
+        else:
+            for index in range(self.slots.position, rows.position):
+                self.copy_row(rows.ring[index % RING_SIZE])
+        self.slots.position = rows.position
+        return 0
+
+    cdef void copy_row(self, Py_ssize_t row) noexcept:
+        cdef Rows rows = self.rows
+        cdef Resource resource
+        cdef Py_ssize_t column
+        if not rows.alive_N[row]:
+            self.slots.values[row] = -INFINITY
+            return
+        self.size = max(self.size, (row // BLOCK_ROWS + 1) * BLOCK_ROWS)
+        self.slots.values[row] = rows.count_max_N[row] - rows.count_N[row]
+        for column in range(len(self.resources)):
+            resource = <Resource> self.resources[column]
+            resource.store(resource.allocatable, row, rows.allocatable_NR[row, column])
+            resource.store(resource.used, row, rows.used_NR[row, column])
+            resource.is_everywhere &= rows.allocatable_NR[row, column] > 0
+            if column < NOMINAL_COLUMNS:
+                resource.store(resource.nominal, row, rows.nominal_used_N2[row, column])
+                resource.nominal_differs |= rows.nominal_used_N2[row, column] != rows.used_NR[row, column]
+
+    cdef int prepare(self, Demand demand, Demand fitted) except -1:
+        """Bring ``current`` up to date for a Pod; false when float64 would not be exact. ``fitted``: what must fit, None for nothing."""
+        cdef Query *query = &self.query
+        cdef Py_ssize_t index
+        self.sync()
+        if max(len(self.allocated), len(self.balanced)) > TERMS_MAX:
+            return False
+        self.is_exact = True
+        query.slots_min = -DBL_MAX if fitted is None else 1
+        query.fit_count = 0 if fitted is None else fitted.size
+        for index in range(query.fit_count):
+            self.set_term(&query.fit[index], fitted.columns[index], fitted.amounts[index], FIT_MAX)
+        self.set_allocation(demand)
+        self.set_balance(demand)
+        if self.is_exact:
+            self.current = self.column_for(demand.key())
+            self.update()
+        return self.is_exact
+
+    @cython.boundscheck(True)
+    cdef Resource set_term(self, Term *term, Py_ssize_t column, int64_t request, double limit):
+        cdef Resource resource = self.resources[column]
+        term.allocatable, term.used, term.request = resource.allocatable.values, resource.used.values, request
+        self.is_exact &= 0 <= request < limit and resource.largest < limit
+        return resource
+
+    cdef int set_allocation(self, Demand demand) except -1:
+        cdef Query *query = &self.query
+        cdef Term *term = query.allocation
+        cdef Py_ssize_t column
+        cdef int64_t request
+        query.is_pair = query.strategy != CAPACITY_RATIO
+        for column, weight in self.allocated:
+            request = demand.scored[column] if column < NOMINAL_COLUMNS else demand.amount_of(column)
+            if request or column < FIXED_COLUMNS:
+                resource = self.set_term(term, column, request, SCORED_MAX)
+                term.weight = weight
+                if resource.nominal_differs:
+                    term.used = resource.nominal.values
+                query.is_pair &= resource.is_everywhere and resource.largest < PAIR_MAX
+                term += 1
+        query.allocation_count = term - query.allocation
+        return 0
+
+    cdef int set_balance(self, Demand demand) except -1:
+        cdef Query *query = &self.query
+        cdef Py_ssize_t index, column, count = 0
+        cdef uint64_t chosen = 0  # a bit per entry of ``balanced``
+        cdef int64_t request
+        cdef bint requests_any = False
+        for index in range(len(self.balanced)):
+            column = self.balanced[index]
+            request = demand.amount_of(column)
+            if request or column < FIXED_COLUMNS:
+                query.is_pair &= self.set_term(&query.balance[count], column, request, FIT_MAX).is_everywhere
+                requests_any |= request != 0
+                chosen |= (<uint64_t> 1) << index
+                count += 1
+        query.balance_count = count if requests_any else 0
+        query.is_pair &= query.allocation_count == 2 and query.balance_count == 2
+        self.balance = self.balances.get(chosen)
+        if self.balance is None:
+            make_room(self.balances, RECENT_MAX)
+            self.balance = self.balances[chosen] = Column(self.capacity)
+        query.balance_before = self.balance.values
+        return 0
+
+    cdef Column column_for(self, bytes key):
+        """The scratch column for new requests; one of their own once they have come back after others."""
+        if key == self.scratch_key:
+            return self.scratch
+        if key in self.recent:
+            if self.recent[key] is None:
+                self.recent[key] = Column(self.capacity, -INFINITY)
+            return self.recent[key]
+        make_room(self.recent, RECENT_MAX)
+        self.recent[key] = None
+        self.scratch_key = key
+        self.scratch.position = -1
+        return self.scratch
+
+    cdef int update(self) except -1:
+        if self.query.balance_count:
+            compute(self, self.balance, self.kernels.balance)
+        compute(self, self.current, self.kernels.resources)
+        return 0
+
+
+cdef void compute(ResourceScores scores, Column column, Pass run) noexcept:
+    """Run a pass over the rows that changed since the column was computed, or over all."""
+    cdef Rows rows = scores.rows
+    cdef int64_t index, start
+    if column.position < 0 or rows.position - column.position > min(RING_SIZE, scores.size // CHANGED_SHARE):
+        run(&scores.query, column.values, 0, scores.size)
+    else:
+        for index in range(column.position, rows.position):
+            start = rows.ring[index % RING_SIZE] // LANES_MAX * LANES_MAX
+            run(&scores.query, column.values, start, start + LANES_MAX)
+    column.position = rows.position

@@ -1,0 +1,34 @@
+from libc.stdint cimport int32_t
+
+from kubesim._core.kernel.random cimport Stream
+from kubesim._core.scheduler.counts cimport Counts, Tally, Topology
+from kubesim._core.scheduler.kernels cimport Kernels
+from kubesim._core.scheduler.placement cimport Demand
+from kubesim._core.scheduler.resources cimport Column, ResourceScores
+
+
+cdef class Step:
+    cdef bint is_static  # a placement changes its result only by making the row infeasible
+
+    cdef int apply(self, Scan scan) except -1
+
+
+cdef class Scan:
+    cdef readonly ResourceScores resources
+    cdef const Kernels *kernels
+    cdef Stream stream
+    cdef Py_ssize_t size
+    cdef Column totals
+    cdef Column raw, scored  # scratch space of the steps; rows of ``scored`` from ``size`` on stay -inf
+    cdef Column maxima       # of each block
+    cdef int32_t[::1] ties   # how many rows of each block have its maximum; 0: not counted yet
+    cdef list tallies
+    cdef Py_ssize_t tally_count  # those used in this cycle
+
+    cpdef bint start(self, Demand demand, Demand fitted) except -1
+    cpdef int apply(self, list steps) except -1
+    cpdef Py_ssize_t select(self) noexcept
+    cdef Py_ssize_t draw(self) noexcept
+    cdef int expect_rows(self, Py_ssize_t count) except -1
+    cdef Tally tally(self, Counts counts, Topology topology)
+    cdef double *zeroed_raw(self) noexcept

@@ -1,0 +1,155 @@
+"""One scheduling cycle over all rows: the resource pass, then filter and score steps, then the best row.
+
+The state of a cycle is one column of totals, -inf on infeasible rows. Scores that are equal on all feasible rows are left out, so totals
+differ from upstream's by a constant. The reference implementation is ``kubesim.scheduler.cycle``.
+"""
+
+from libc.math cimport INFINITY
+from libc.stdint cimport int32_t
+from libc.string cimport memcpy, memset
+
+from kubesim._core.kernel.random cimport Stream
+from kubesim._core.scheduler.counts cimport Counts, Tally, Topology
+from kubesim._core.scheduler.kernels cimport BLOCK_ROWS
+from kubesim._core.scheduler.placement cimport Demand
+from kubesim._core.scheduler.resources cimport Column, ResourceScores
+
+import numpy as np
+
+cdef enum:
+    TALLIES_MAX = 16
+
+
+cdef class Step:
+    """A compiled filter or score (``steps.pyx``)."""
+
+    cdef int apply(self, Scan scan) except -1:
+        raise NotImplementedError
+
+
+cdef class Scan:
+    """The scratch space of one profile's cycles. ``stream`` breaks ties; without it the first row wins."""
+
+    def __cinit__(self, ResourceScores resources not None, Stream stream):
+        cdef Py_ssize_t capacity = resources.capacity
+        self.resources, self.kernels, self.stream = resources, resources.kernels, stream
+        self.totals, self.raw, self.scored = Column(capacity, -INFINITY), Column(capacity), Column(capacity, -INFINITY)
+        self.maxima = Column(capacity // BLOCK_ROWS)
+        self.ties = np.zeros(capacity // BLOCK_ROWS, np.int32)
+        self.tallies = []
+
+    @property
+    def totals_N(self):
+        """The totals of the current cycle; the caller may close rows and add scores."""
+        return self.totals.array
+
+    cpdef bint start(self, Demand demand, Demand fitted) except -1:
+        """Begin a cycle with the resource pass; false when an amount is too large for it. ``fitted``: what must fit, or None."""
+        if demand is None:
+            raise TypeError("demand: expected a Demand, got None")
+        if not self.resources.prepare(demand, fitted):
+            return False
+        self.size, self.tally_count = self.resources.size, 0
+        memcpy(self.totals.values, self.resources.current.values, self.size * sizeof(double))
+        return True
+
+    def start_with(self, feasible_rows):
+        """Begin a cycle with these rows at zero."""
+        self.resources.sync()
+        self.size, self.tally_count = self.resources.size, 0
+        self.totals.array[:] = -INFINITY
+        self.totals.array[feasible_rows] = 0
+
+    cpdef int apply(self, list steps) except -1:
+        """Run steps in order; filters must come before scores."""
+        for step in steps:
+            (<Step?> step).apply(self)
+        return 0
+
+    cpdef Py_ssize_t select(self) noexcept:
+        """The row with the highest total, -1 when none is feasible."""
+        self.kernels.block_maxima(self.totals.values, self.maxima.values, self.size)
+        memset(&self.ties[0], 0, self.ties.shape[0] * sizeof(int32_t))
+        return self.draw()
+
+    cdef Py_ssize_t draw(self) noexcept:
+        """One of the best rows, from the maxima of the blocks."""
+        cdef const double *maxima = self.maxima.values
+        cdef Py_ssize_t block, row, tie_count = 0, skipped = 0, block_count = self.size // BLOCK_ROWS
+        cdef double best = -INFINITY
+        for block in range(block_count):
+            best = max(best, maxima[block])
+        if best == -INFINITY:
+            return -1
+        for block in range(block_count if self.stream is not None else 0):
+            if maxima[block] == best:
+                if self.ties[block] == 0:
+                    self.ties[block] = self.kernels.count_equal(self.totals.values + block * BLOCK_ROWS, best, BLOCK_ROWS)
+                tie_count += self.ties[block]
+        if tie_count > 1:
+            skipped = self.stream.draw_below(tie_count)
+        for block in range(block_count):
+            if maxima[block] == best:
+                if skipped == 0 or skipped < self.ties[block]:
+                    break
+                skipped -= self.ties[block]
+        for row in range(block * BLOCK_ROWS, (block + 1) * BLOCK_ROWS):
+            skipped -= self.totals.values[row] == best
+            if skipped < 0:
+                return row
+        return -1
+
+    def place(self, Demand demand not None, Demand fitted, list filters not None, list scores not None, counts, Py_ssize_t pod_count):
+        """Choose rows for equal Pods, adding each to the table's amounts and to ``counts`` before the next one chooses.
+
+        Returns:
+            The rows in order; fewer than ``pod_count`` when the next Pod is infeasible or ``start`` refuses it.
+        """
+        cdef list chosen = [], steps = filters + scores
+        cdef bint is_static = all([(<Step?> step).is_static for step in steps])
+        cdef Py_ssize_t row = -1
+        while len(chosen) < pod_count:
+            if row >= 0 and is_static and update_row(self, row, demand, fitted, len(scores) > 0):
+                row = self.draw()
+            elif self.start(demand, fitted):
+                self.apply(steps)
+                row = self.select()
+            else:
+                break
+            if row < 0:
+                break
+            self.resources.rows.take(row, demand, 1)
+            for each in counts:
+                (<Counts?> each).add(row, 1)
+            chosen.append(row)
+        return chosen
+
+    cdef int expect_rows(self, Py_ssize_t count) except -1:
+        if count != self.resources.capacity:
+            raise ValueError(f"a step has {count} rows, the table {self.resources.capacity}")
+        return 0
+
+    cdef Tally tally(self, Counts counts, Topology topology):
+        """Counts per domain, valid until the next call. The n-th call of each cycle gets the same space: equal Pods find their sums."""
+        cdef Py_ssize_t index = min(self.tally_count, TALLIES_MAX - 1)
+        self.expect_rows(topology.ids_N.shape[0])
+        if index == len(self.tallies):
+            self.tallies.append(Tally(self.resources.capacity))
+        self.tally_count += 1
+        (<Tally> self.tallies[index]).load(counts, topology)
+        return self.tallies[index]
+
+    cdef double *zeroed_raw(self) noexcept:
+        return <double *> memset(self.raw.values, 0, self.size * sizeof(double))
+
+
+cdef bint update_row(Scan scan, Py_ssize_t row, Demand demand, Demand fitted, bint is_normalized) except -1:
+    """Update the total of the row that took the last Pod; false when that is not enough."""
+    cdef Py_ssize_t block = row // BLOCK_ROWS
+    cdef double before = scan.resources.current.values[row]
+    if not scan.resources.prepare(demand, fitted) or (is_normalized and scan.resources.current.values[row] == -INFINITY):
+        return False
+    scan.totals.values[row] += scan.resources.current.values[row] - before
+    scan.kernels.block_maxima(scan.totals.values + block * BLOCK_ROWS, scan.maxima.values + block, BLOCK_ROWS)
+    scan.ties[block] = 0
+    return True

@@ -1,0 +1,33 @@
+from typing import Any
+
+from kubesim._core.scheduler.counts import Counts, Topology
+from kubesim._core.scheduler.scan import Step
+
+class Reject(Step):
+    def __init__(self, codes_N: Any) -> None: ...
+
+class Apart(Step):
+    def __init__(self, counts: Counts, topology: Topology) -> None: ...
+
+class Together(Step):
+    def __init__(self, counts: Counts, topologies: list[Topology], may_begin: bool) -> None: ...
+
+class Skew(Step):
+    def __init__(self, counts: Counts, topology: Topology, slack: int, domain_count_min: int) -> None: ...
+
+class Sample(Step):
+    wanted: int
+    start: int
+    def set_order(self, order: Any) -> None: ...
+
+class Score(Step):
+    def __init__(self, raw_N: Any, weight: int, by_maximum: bool) -> None: ...
+
+class Locality(Step):
+    def __init__(self, weight: int, images: list[tuple[Counts, int]], low: int, high: int) -> None: ...
+
+class Attraction(Step):
+    def __init__(self, weight: int, terms: list[tuple[Counts, Topology, int]]) -> None: ...
+
+class Evenness(Step):
+    def __init__(self, weight: int, terms: list[tuple[Counts, Topology, int]], needs_all_keys: bool) -> None: ...

@@ -1,0 +1,3 @@
+from typing import Any
+
+def record(filter_N: Any, code_N: Any, codes_N: Any, fits: int, index: int) -> dict[int, int]: ...

@@ -1,0 +1,38 @@
+"""Which filter rejects each row first, and how many rows have each reason: the inner loop of a ``Diagnosis``."""
+
+from libc.stdint cimport int16_t, int64_t
+
+cdef enum:
+    RECENT_BITS = 6
+    RECENT_SIZE = 64
+
+
+def record(int16_t[::1] filter_N, int64_t[::1] code_N, const int64_t[::1] codes_N, int16_t fits, int16_t index):
+    """Give filter ``index`` the rows that are marked ``fits`` and have a code in ``codes_N``; code -> how many rows."""
+    cdef int64_t codes[RECENT_SIZE]  # a small hash table in front of ``counts``
+    cdef int64_t pending[RECENT_SIZE]
+    cdef Py_ssize_t row, slot
+    cdef int64_t code
+    cdef dict counts = {}
+    if min(code_N.shape[0], codes_N.shape[0]) < filter_N.shape[0]:
+        raise ValueError(f"code_N and codes_N must have {filter_N.shape[0]} rows")
+    for slot in range(RECENT_SIZE):
+        codes[slot] = pending[slot] = 0
+    for row in range(filter_N.shape[0]):
+        code = codes_N[row]
+        if code and filter_N[row] == fits:
+            filter_N[row], code_N[row] = index, code
+            slot = (code ^ code >> (62 - RECENT_BITS)) & (RECENT_SIZE - 1)  # NodeResourcesFit sets the lowest bits and bit 61
+            if codes[slot] != code:
+                flush(counts, codes[slot], pending[slot])
+                codes[slot], pending[slot] = code, 0
+            pending[slot] += 1
+    for slot in range(RECENT_SIZE):
+        flush(counts, codes[slot], pending[slot])
+    return counts
+
+
+cdef inline int flush(dict counts, int64_t code, int64_t count) except -1:
+    if count:
+        counts[code] = counts.get(code, 0) + count
+    return 0

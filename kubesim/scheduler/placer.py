@@ -1,0 +1,120 @@
+"""Choose a node for a Pod: run its plan, with nominated Pods and sampling between the filters and the scores.
+
+Dimension key: N rows, F feasible rows. Upstream: pkg/scheduler/schedule_one.go (schedulePod).
+"""
+
+from typing import Any
+
+import numpy as np
+
+from kubesim._core.scheduler.placement import Demand
+from kubesim._core.scheduler.scan import Scan, Step
+from kubesim.kernel.rng import Stream
+from kubesim.scheduler.contract import CycleError
+from kubesim.scheduler.cycle import SignatureState, States
+from kubesim.scheduler.framework import Framework
+from kubesim.scheduler.nominations import Nominations
+from kubesim.scheduler.plan import Plan, Planner
+from kubesim.scheduler.pod_facts import PodInfo
+from kubesim.scheduler.sampling import ALL, Sampler
+from kubesim.scheduler.scored import scores_of
+
+
+class Placer:
+    """The compiled cycle of one profile. ``stream`` breaks ties; ``percentage`` of the nodes are sampled."""
+
+    is_portable = False  # use the fallback kernels on any processor
+
+    def __init__(
+        self, framework: Framework, states: States, nominations: Nominations, stream: Stream | None, sampler: Sampler, percentage: int
+    ) -> None:
+        self._framework = framework
+        self._table = framework.table
+        self._planner = Planner(framework)
+        self._states = states
+        self._nominations = nominations
+        self._stream = stream
+        self._sampler = sampler
+        self._percentage = percentage
+        self._new_scan()
+
+    def _new_scan(self) -> None:
+        self._layout = self._table.layout
+        self.scan = Scan(self._planner.resource_scores(self.is_portable), self._stream)
+
+    def choose(self, pod: PodInfo) -> int:
+        """The best row, -1 when no node can take the Pod. Raises CycleError."""
+        has_nominations = len(self._nominations.nominator) > 0
+        if pod.facts.node_rules.names_nodes and not has_nominations and (row := self._framework.only_row(pod)) >= 0:
+            if self._percentage != ALL:
+                self._sampler.restart()
+            return row
+        plan = self._filter(pod)
+        if has_nominations:
+            self._nominations.close(self.scan.totals_N, pod, lambda: self._states.of(self._framework, pod))
+        if self._percentage != ALL:
+            self.scan.apply(self._sampling(plan))
+        if plan.scores or plan.late:
+            self._score(pod, plan)
+        return self.scan.select()
+
+    def place(self, pod: PodInfo, count: int) -> list[int]:
+        """Choose rows for up to ``count`` Pods equal to this one, as ``choose`` and an assumption would in turn.
+
+        Amounts and Pod counts are updated, and the caller enters the Pods. No rows if a placement would need Python.
+        """
+        index, key, terms = self._table.index_of_pods, pod.group_key(), pod.facts.terms(pod.namespace)
+        for term in terms:
+            index.carrier(term)  # the plan must see the terms that the first Pod brings
+        plan = self._planner.plan(pod)
+        if plan is None or not plan.is_repeatable:
+            return []
+        demand, fitted = self._demands(pod)
+        rows = self.scan.place(demand, fitted, plan.filters + self._sampling(plan), plan.scores, index.counted_by(key, terms), count)
+        index.drop_if_empty(key)
+        return rows
+
+    def _demands(self, pod: PodInfo) -> tuple[Demand, Demand | None]:
+        """What the Pod takes, and what of it must fit. Also makes the scan match the table."""
+        if self._layout != self._table.layout:
+            self._new_scan()
+        demand, fit = pod.facts.demand or self._table.demand(pod.facts), self._planner.fit
+        return demand, None if fit is None else fit.without_ignored(demand)
+
+    def _filter(self, pod: PodInfo) -> Plan:
+        """Begin the scan and close the infeasible rows. Without a plan, or with huge amounts, the numpy plugins do the whole cycle."""
+        demand, fitted = self._demands(pod)
+        plan = self._planner.plan(pod)
+        if plan is not None and self.scan.start(demand, fitted):
+            self.scan.apply(plan.filters)
+            return plan
+        state = self._states.of(self._framework, pod)
+        if failure := state.failure():
+            raise CycleError(failure)
+        self.scan.start_with(state.diagnosis().feasible_rows())
+        plan = Plan([], [], state.node_names)
+        plan.late = tuple(self._framework.score)
+        return plan
+
+    def _sampling(self, plan: Plan) -> list[Step]:
+        return [] if self._percentage == ALL else [self._sampler.step(plan.node_names, self._percentage, bool(self._framework.score))]
+
+    def _score(self, pod: PodInfo, plan: Plan) -> None:
+        self.scan.apply(plan.scores)
+        if plan.late and len(feasible := self._feasible_rows()) > 1:
+            for plugin in plan.late:
+                scores_F = scores_of(plugin, pod, feasible, self._framework.answers)
+                if scores_F is not None:
+                    self.scan.totals_N[feasible] += scores_F * self._framework.weights[plugin.name]
+
+    def _feasible_rows(self) -> Any:
+        return np.flatnonzero(self.scan.totals_N > -np.inf)
+
+    def check(self, pod: PodInfo) -> None:
+        """Compare the Pod's feasible rows and totals with those of the numpy plugins. Raises AssertionError. O(N) and more."""
+        self._score(pod, self._filter(pod))
+        reference = SignatureState(self._framework, pod, is_plain=True)
+        feasible = reference.diagnosis().feasible_rows()
+        assert self._feasible_rows().tolist() == feasible.tolist(), f"{pod}: feasible {self._feasible_rows()}, expected {feasible}"
+        offsets_F = self.scan.totals_N[feasible] - sum(scores_N[feasible] for scores_N in reference.scores().values())
+        assert len(np.unique(offsets_F)) <= 1, f"{pod}: the totals of rows {feasible} differ by {offsets_F}, expected a constant"
