@@ -20,9 +20,11 @@ EXIT_INTERRUPTED = 130
 
 COMMANDS = {  # subcommand -> module and name; imported when it is called, or listed
     "bench": "kubesim.cli.bench:bench",
+    "compare": "kubesim.cli.compare:compare",
     "definitions": "kubesim.cli.definitions:definitions",
     "etcd": "kubesim.cli.etcd:etcd",
     "explain": "kubesim.cli.explain:explain",
+    "replay": "kubesim.cli.replay:replay",
     "run": "kubesim.cli.run:run",
     "scenarios": "kubesim.cli.scenarios:scenarios",
     "schedule": "kubesim.cli.schedule:schedule",

@@ -7,13 +7,16 @@ import resource
 import sys
 import time
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import click
 
+from kubesim.cli import study_options as shared
 from kubesim.cli.errors import BadInput, Interrupted
 from kubesim.cli.progress import Progress
+from kubesim.cli.reporting import report_option, write_report
 
 FLOW_REPLICAS = 2
 CONVERGENCE_TIMEOUT = "24h"
@@ -34,13 +37,11 @@ DEFAULT_NODES = 10
 @click.option("--flow", is_flag=True, help="Print the path of one Deployment, step by step; without a MANIFEST, of a small one.")
 @click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 @click.option("--scheduler-config", metavar="FILE", help="A KubeSchedulerConfiguration: profiles, plugins, weights, arguments.")
-@click.option(
-    "--backlog",
-    type=click.Choice(["screened", "upstream"]),
-    help="Skip scheduling retries that are certain to fail, or make and report all of them.  [default: screened]",
-)
+@shared.plugin_option
+@shared.backlog_option
 @click.option("--faults", metavar="FILE", help="A FaultScenario: what fails, when and for how long (docs/faults.md).")
-@click.option("--report", metavar="FILE", help="Write a report; the name ends in .html or .md.")
+@shared.output_options
+@report_option
 def run(
     manifests: tuple[str, ...],
     nodes: int | None,
@@ -53,8 +54,11 @@ def run(
     flow: bool,
     as_json: bool,
     scheduler_config: str | None,
+    plugins: tuple[str, ...],
     backlog: str | None,
     faults: str | None,
+    output: str | None,
+    table_format: str,
     report: str | None,
 ) -> None:
     """Apply manifests to a new cluster and run it in virtual time.
@@ -73,20 +77,21 @@ def run(
     """
     started = time.perf_counter()
     duration_ns = _until(until)
-    _check(manifests, nodes, nodes_file, pods, flow, report)
+    _check(manifests, nodes, nodes_file, pods, flow)
+    shared.check_output(output, table_format)
     from kubesim._core.support.arenas import use_large_pages
     from kubesim.drive.session import steady_collector
 
     use_large_pages()
     click.get_current_context().with_resource(steady_collector())  # also while modules are read and the result is put together
     from kubesim.cluster.cluster import Cluster
-    from kubesim.drive.http_door import post_json
     from kubesim.workload.manifests import ManifestError
 
     try:
         where: Any = nodes_file if nodes_file is not None else DEFAULT_NODES if nodes is None else nodes
         options: dict[str, Any] = {"backlog": backlog, "control_planes": control_planes, "etcd_members": etcd_members}
-        cluster = Cluster(where, seed, timeline_entries_max=0, scheduler_config=scheduler_config, scheduler_door=post_json, **options)
+        options |= shared.scheduler_options(scheduler_config, plugins)
+        cluster = Cluster(where, seed, timeline_entries_max=0, record=output is not None or report is not None, **options)
         follower = cluster.follow() if flow else None
         if faults is not None:
             cluster.inject_file(faults)
@@ -100,8 +105,11 @@ def run(
     unfinished = _run(cluster, duration_ns)
     result = _result(cluster, time.perf_counter() - started)
     _print(result, follower, as_json, unfinished)
-    if report is not None:
-        _write_report(report, result, follower)
+    if cluster.config.record:
+        results = cluster.results()
+        shared.save_output(output, table_format, results)
+        if report is not None:
+            _write_report(report, results.report(" ".join(["kubesim run", *manifests])), result, follower)
 
 
 def _until(text: str) -> int | None:
@@ -117,7 +125,7 @@ def _until(text: str) -> int | None:
 
 
 def _check(
-    manifests: tuple[str, ...], nodes: int | None, nodes_file: str | None, pods: int | None, flow: bool, report: str | None
+    manifests: tuple[str, ...], nodes: int | None, nodes_file: str | None, pods: int | None, flow: bool
 ) -> None:
     if nodes is not None and nodes_file is not None:
         raise BadInput("--nodes and --nodes-file are both given; expected one of them")
@@ -127,11 +135,6 @@ def _check(
         raise BadInput(f"--nodes is {nodes}; expected 0 or more")
     if not manifests and pods is None and not flow:
         raise BadInput("nothing to run; expected a MANIFEST, --pods N or --flow")
-    if report is not None and Path(report).suffix not in (".html", ".md"):
-        raise BadInput(f'--report is "{report}"; expected a file name that ends in .html or .md')
-    if report is not None and not Path(report).resolve().parent.is_dir():
-        raise BadInput(f'--report is "{report}"; expected a file in a directory that exists')
-
 
 
 def _apply(cluster: Any, manifests: tuple[str, ...], pods: int | None, flow: bool) -> None:
@@ -208,10 +211,7 @@ def _print(result: dict[str, Any], follower: Any, as_json: bool, unfinished: str
     output.print_summary(result)
 
 
-def _write_report(path: str, result: dict[str, Any], follower: Any) -> None:
-    from kubesim.observe.report import render
+def _write_report(path: str, report: Any, result: dict[str, Any], follower: Any) -> None:
+    from kubesim.observe.report import summary_sections
 
-    try:
-        Path(path).write_text(render(result, Path(path).suffix[1:], follower.steps if follower else ()), encoding="utf-8")
-    except OSError as error:
-        raise click.FileError(path, error.strerror or "cannot be written") from error
+    write_report(path, replace(report, sections=[*report.sections, *summary_sections(result, follower.steps if follower else ())]))

@@ -57,7 +57,7 @@ class Recorder(WriteObserver):
         self.start_ns = start_ns
         self.pods: dict[str, PodRecord] = {}
         self.nodes: dict[str, list[NodeState]] = {}
-        self.on_pod_end: list[Callable[[PodOutcome], None]] = []
+        self.on_pod_end: list[Callable[[PodOutcome], object]] = []
         self._objects = objects
         self.resync(start_ns)
         for record in self.pods.values():

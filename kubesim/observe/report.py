@@ -1,28 +1,24 @@
-"""Write the result of a run as one file: Markdown, or HTML that needs nothing beside it."""
+"""The tables of a cluster's summary, as sections of a report."""
 
+from collections import Counter
 from collections.abc import Iterable, Sequence
-from html import escape
 from typing import Any
 
 from kubesim.observe.flow import Step
+from kubesim.report import Report, Section
 from kubesim.types import Object
 
 Table = tuple[str, Sequence[str], list[Sequence[str]]]  # heading, columns, rows
-FORMATS = ("html", "md")
-TITLE = "kubesim report"
-STYLE = """body{font:15px/1.5 system-ui,sans-serif;margin:2rem auto;max-width:70rem;padding:0 1rem;color:#1b1f24;background:#fff}
-h1{font-size:1.5rem}h2{font-size:1.15rem;margin-top:2rem;border-bottom:1px solid #d0d7de}
-table{border-collapse:collapse;font-variant-numeric:tabular-nums}th,td{text-align:left;vertical-align:top;padding:.2rem 1rem .2rem 0}
-th{color:#57606a;font-weight:600}tr+tr td{border-top:1px solid #eaeef2}
-@media(prefers-color-scheme:dark){body{color:#e6edf3;background:#0d1117}h2,tr+tr td{border-color:#30363d}th{color:#8b949e}}"""
+
+
+def summary_sections(result: Object, steps: Sequence[Step] = (), collapsed: bool = True) -> list[Section]:
+    """Return the sections for ``Cluster.summary()``, with wall time and memory if it has them, and for the steps of a flow."""
+    return [Section(*table, collapsed=collapsed) for table in _tables(result, steps)]
 
 
 def render(result: Object, form: str, steps: Sequence[Step] = ()) -> str:
-    """The text of a report. ``form`` is ``html`` or ``md``; ``result`` is a Cluster's summary, with wall time and memory if known."""
-    if form not in FORMATS:
-        raise ValueError(f"the form of a report is {form!r}; expected {' or '.join(FORMATS)}")
-    tables = list(_tables(result, steps))
-    return _html(tables) if form == "html" else _markdown(tables)
+    """Return a report of the summary alone, as "html" or "md". ``Cluster.results().report()`` has charts."""
+    return Report("kubesim run", f"Pods: {dict(_facts(result))['Pods']}.", sections=summary_sections(result, steps, False)).render(form)
 
 
 def _tables(result: Object, steps: Sequence[Step]) -> Iterable[Table]:
@@ -41,7 +37,10 @@ def _tables(result: Object, steps: Sequence[Step]) -> Iterable[Table]:
     if result["services"]:
         rows = [(_place(each), _number(each["endpoints"])) for each in result["services"]]
         yield "Services", ("name", "endpoints"), rows
-    yield "Writes by component", ("component", "writes"), [(name, _number(count)) for name, count in result["writes_by_component"].items()]
+    writes: Counter[str] = Counter()
+    for name, count in result["writes_by_component"].items():
+        writes["kubelets" if name.startswith(("kubelet", "system:node:")) else name] += count
+    yield "Writes by component", ("component", "writes"), [(name, _number(count)) for name, count in writes.items()]
     yield "Writes by resource", ("resource", "operation", "writes"), [
         (resource, operation, _number(count)) for resource, row in result["writes"].items() for operation, count in row.items()
     ]
@@ -72,27 +71,3 @@ def _number(value: Any) -> str:
     if value is None:
         return "none"
     return f"{value:,.3f}" if isinstance(value, float) else f"{value:,}"
-
-
-def _markdown(tables: Iterable[Table]) -> str:
-    lines = [f"# {TITLE}"]
-    for heading, columns, rows in tables:
-        lines += ["", f"## {heading}", "", f"| {' | '.join(columns)} |", f"|{' --- |' * len(columns)}"]
-        lines += [f"| {' | '.join(_cell(cell) for cell in row)} |" for row in rows]
-    return "\n".join(lines) + "\n"
-
-
-def _cell(text: str) -> str:
-    return text.replace("|", "\\|").replace("\n", " ")
-
-
-def _html(tables: Iterable[Table]) -> str:
-    head = f'<head><meta charset="utf-8"><title>{TITLE}</title><style>{STYLE}</style></head>'
-    parts = [f'<!doctype html>\n<html lang="en">{head}<body>', f"<h1>{TITLE}</h1>"]
-    for heading, columns, rows in tables:
-        parts.append(f"<h2>{escape(heading)}</h2>\n<table>")
-        if any(columns):
-            parts.append(f"<tr>{''.join(f'<th>{escape(name)}</th>' for name in columns)}</tr>")
-        parts += [f"<tr>{''.join(f'<td>{escape(cell)}</td>' for cell in row)}</tr>" for row in rows]
-        parts.append("</table>")
-    return "\n".join([*parts, "</body></html>", ""])

@@ -4,19 +4,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from html import escape
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
 from kubesim.report.charts import Chart
 
 FORMATS = ("html", "md")
-
-
-class Cell(NamedTuple):
-    """A table cell with a second line, whose ``verdict`` ("good", "bad" or "") sets its colour."""
-
-    text: str
-    note: str = ""
-    verdict: str = ""
 
 
 @dataclass(frozen=True)

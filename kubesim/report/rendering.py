@@ -3,19 +3,17 @@
 import base64
 import gzip
 import re
-from collections.abc import Sequence
 from functools import cache
 from importlib.resources import files
 from typing import Any
 
 import jinja2
 
-from kubesim.report.units import number
+from kubesim.report.cells import alignments, cell_text
 from kubesim.version import VERSION
 
 ROWS_MAX = 200  # per HTML table
 CELL_LENGTH_MAX = 600
-_FIGURE = re.compile(r"[-+−]?[\d,.]+( ?[%a-zA-Z]{1,3})?|–|")
 
 
 def render(template: str, **values: Any) -> str:
@@ -33,7 +31,7 @@ def _environment() -> jinja2.Environment:
         lstrip_blocks=True,
     )
     environment.policies["json.dumps_kwargs"] = {"separators": (",", ":"), "allow_nan": False}
-    environment.filters.update(text=_text, markdown=_markdown, alignments=_alignments)
+    environment.filters.update(text=cell_text, markdown=_markdown, alignments=alignments)
     environment.globals.update(chart_library=_chart_library, version=VERSION, rows_max=ROWS_MAX, cell_length_max=CELL_LENGTH_MAX)
     return environment
 
@@ -45,16 +43,5 @@ def _chart_library() -> str:
     return base64.b64encode(gzip.compress(script, compresslevel=4, mtime=0)).decode()
 
 
-def _text(value: Any) -> str:
-    if isinstance(value, bool):
-        return "yes" if value else "no"
-    return number(value) if value is None or isinstance(value, int | float) else str(getattr(value, "text", value))
-
-
 def _markdown(value: Any) -> str:
-    return re.sub(r"[\\`*_\[\]<>|&~$#]", r"\\\g<0>", " ".join(_text(value).split()))
-
-
-def _alignments(rows: Sequence[Sequence[Any]]) -> list[str]:
-    """The CSS class of each column: figures are right-aligned."""
-    return ["figure" if all(_FIGURE.fullmatch(_text(cell)) for cell in column) else "words" for column in zip(*rows)]
+    return re.sub(r"[\\`*_\[\]<>|&~$#]", r"\\\g<0>", " ".join(cell_text(value).split()))

@@ -74,7 +74,7 @@ class Results:
             sections.over_time(self.series, self.faults),
             *sections.waits(self.pods),
             *sections.node_map(self.nodes, self.series),
-            *sections.causes(self.pods, self.metrics["duration_seconds"]),
+            sections.causes(self.pods, self.metrics["duration_seconds"]),
             Section("All metrics", ("metric", "value"), sections.figures(self.metrics, self.metrics), collapsed=True),
         ]
 

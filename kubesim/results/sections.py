@@ -7,7 +7,7 @@ from typing import Any
 import numpy as np
 
 from kubesim.report import Chart, Section
-from kubesim.report.charts import Line, bar_chart, thin, time_chart
+from kubesim.report.charts import Line, Span, bar_chart, thin, time_chart
 from kubesim.report.heat_map import heat_map
 from kubesim.report.units import counted, duration
 from kubesim.results.metrics import describe, resources_of, share
@@ -15,6 +15,7 @@ from kubesim.results.table import Table
 
 WAIT_EDGES = (0.1, 1, 3, 10, 30, 120, 600, 3600, 6 * 3600, 86400)
 WAIT_BINS = ("< 0.1 s", "0.1–1 s", "1–3 s", "3–10 s", "10–30 s", "30–120 s", "2–10 min", "10–60 min", "1–6 h", "6–24 h", "≥ 1 d", "never")
+CAUSE_COLUMNS = ("cause", "Pods", "still waiting", "mean wait", "for example")
 MAPPED_RESOURCES_MAX = 4
 
 
@@ -46,13 +47,14 @@ def figures(metrics: Mapping[str, Any], names: Iterable[str]) -> list[tuple[str,
 
 def headline(metrics: Mapping[str, Any], series: Table) -> list[tuple[str, str]]:
     """Return the six figures that head a report."""
-    scarcest = _by_scarcity(series)[0]
+    scarcest = by_scarcity(series)[0]
     span, cost = ("duration_seconds", "cost_per_hour") if metrics["makespan_seconds"] is None else ("makespan_seconds", "cost")
     usage = (f"{scarcest}_utilisation", f"{scarcest}_fragmentation")
     return figures(metrics, ("wait_mean_seconds", "wait_p99_seconds", span, *usage, cost, "nodes_in_use"))[:6]
 
 
-def _by_scarcity(series: Table) -> list[str]:
+def by_scarcity(series: Table) -> list[str]:
+    """Return the resources, the one with the highest peak first."""
     return sorted(resources_of(series), key=lambda name: -share(series, name, "allocated").max())
 
 
@@ -61,9 +63,14 @@ def percent_lines(series: Table, part: str) -> dict[str, Line]:
     return {name: thin(series["time"], 100 * share(series, name, part)) for name in resources_of(series)}
 
 
+def fault_spans(faults: Table) -> list[Span]:
+    """Return the faults as marks for a chart; one without an end is a line."""
+    return [(fault["kind"], fault["start"], fault["start"] if fault["end"] is None else fault["end"]) for fault in faults]
+
+
 def over_time(series: Table, faults: Table) -> Section:
     """Chart allocation, the queue, stranded capacity and the nodes, with faults marked."""
-    spans = [(fault["kind"], fault["start"], fault["start"] if fault["end"] is None else fault["end"]) for fault in faults]
+    spans = fault_spans(faults)
 
     def counts(title: str, columns: Mapping[str, str]) -> Chart:
         return time_chart(title, {name: thin(series["time"], series[column]) for name, column in columns.items()}, "", spans)
@@ -95,21 +102,23 @@ def waits(pods: Table) -> list[Section]:
     return [] if all(pods["initial"]) else [wait_section("Pods by time since creation", groups)]
 
 
-def node_chart(nodes: Table, series: Table) -> Chart:
-    """Draw the heat map of allocation."""
-    resources = _by_scarcity(series)[:MAPPED_RESOURCES_MAX]
+def node_tiles(nodes: Table, series: Table) -> dict[str, Any]:
+    """Return the arguments of ``heat_map``."""
+    resources = by_scarcity(series)[:MAPPED_RESOURCES_MAX]
     kinds = ("mean", "peak") if series["time"][-1] else ("peak",)
     views = {f"{kind} {name}": nodes[f"{name}_{kind}"] for name in resources for kind in kinds}
     zones, pools = ([name or f"no {column}" for name in nodes[column]] for column in ("zone", "pool"))
-    return heat_map("Allocated share of each node", nodes["name"], zones, pools, views)
+    return {"names": nodes["name"], "zones": zones, "pools": pools, "views": views}
 
 
 def node_map(nodes: Table, series: Table) -> list[Section]:
     """Return the heat map's section, if there are nodes."""
-    return [Section("Nodes by zone and pool", charts=[node_chart(nodes, series)])] if len(nodes) else []
+    if not len(nodes):
+        return []
+    return [Section("Nodes by zone and pool", charts=[heat_map("Allocated share of each node", **node_tiles(nodes, series))])]
 
 
-def causes(pods: Table, end: float) -> list[Section]:
+def causes(pods: Table, end: float) -> Section:
     """Group the Pods that waited for a node, or are not ready now, by cause."""
     groups: dict[str, list[tuple[float, bool, str]]] = defaultdict(list)  # seconds, whether it still waits, workload
     for pod in pods:
@@ -123,5 +132,4 @@ def causes(pods: Table, end: float) -> list[Section]:
     for cause, group in sorted(groups.items(), key=lambda item: -len(item[1])):
         seconds, waiting, workloads = zip(*group)
         rows.append((cause, len(group), sum(waiting), duration(sum(seconds) / len(group)), Counter(workloads).most_common(1)[0][0]))
-    columns = ("cause", "Pods", "still waiting", "mean wait", "for example")
-    return [Section("Why Pods wait", columns, rows, text="" if rows else "No Pod had to wait.")]
+    return Section("Why Pods wait", CAUSE_COLUMNS, rows, text="" if rows else "No Pod had to wait.")

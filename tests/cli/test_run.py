@@ -125,7 +125,7 @@ def test_a_report(suffix: str, tmp_path: Path, capsys: pytest.CaptureFixture[str
     assert result["digest"] in text
     assert "default/hello" in text and "create_to_running".replace("_", " ") in text
     assert ("<table>" in text) is (suffix == "html")
-    assert "http" not in text.replace("https://", "http").split("</style>")[-1], "a report needs nothing from elsewhere"
+    assert "://" not in text, "a report needs nothing from elsewhere"
 
 
 def test_manifests_from_standard_input(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,0 +1,129 @@
+"""``kubesim compare``: one workload under several schedulers or on several sets of nodes."""
+
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+import click
+
+from kubesim.cli import study_options as shared
+from kubesim.cli.errors import BadInput, Interrupted
+from kubesim.cli.reporting import print_json, print_report, print_warnings, report_option, write_report
+
+DEFAULT = "default"
+Choices = list[tuple[str, dict[str, Any]]]  # names, with their arguments of Cluster
+
+
+@click.command()
+@click.argument("workload", nargs=-1, metavar="[TRACE | MANIFEST]...")
+@click.option("-R", "--recursive", is_flag=True, help="Also read the subfolders of a folder of manifests.")
+@click.option("--pods", type=click.IntRange(0), default=0, metavar="N", help="Generate Deployments with N Pods in all.")
+@click.option("--scheduler-config", "configs", multiple=True, metavar="FILE", help='A KubeSchedulerConfiguration or "default"; repeatable.')
+@shared.plugin_option
+@click.option("--nodes", "counts", type=int, multiple=True, metavar="N", help="A number of nodes, as in replay; repeatable.")
+@click.option("--nodes-file", "--pools", "node_files", multiple=True, metavar="FILE", help="A file of nodes or node pools; repeatable.")
+@shared.backlog_option
+@shared.trace_options
+@click.option("--seeds", type=click.IntRange(1), default=5, metavar="N", help="Run each variant with the seeds 0 to N-1.  [default: 5]")
+@click.option("--workers", type=click.IntRange(1), metavar="N", help="Local processes.  [default: one per CPU]")
+@click.option("--dask", metavar="ADDRESS", help="Run on the dask.distributed scheduler at this address instead.")
+@click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
+@shared.output_options
+@report_option
+def compare(
+    workload: tuple[str, ...],
+    configs: tuple[str, ...],
+    plugins: tuple[str, ...],
+    counts: tuple[int, ...],
+    node_files: tuple[str, ...],
+    workers: int | None,
+    dask: str | None,
+    as_json: bool,
+    report: str | None,
+    **options: Any,
+) -> int:
+    """Compare schedulers or node pools on one workload, over several seeds.
+
+    Each --scheduler-config is a variant, and so is each --plugin that no configuration names. Each runs on every set of nodes. The
+    first variant is the baseline; a lone one is compared with the default. With --output, the same command resumes an interrupted
+    study. The exit status is 1 if a run failed. See docs/guides/studies.md.
+
+    \b
+    Examples:
+      kubesim compare examples/trace --scheduler-config examples/packing.yaml --report report.html
+      kubesim compare shop.yaml --nodes-file small.yaml --nodes-file large.yaml
+      kubesim compare openb/ --plugin mine.py:Mine --seeds 30 --dask tcp://127.0.0.1:8786 --output study
+    """
+    if workers is not None and dask is not None:
+        raise BadInput("--workers and --dask are both given; expected one of them")
+    from kubesim.studies.compare import compare as run_comparison
+
+    try:
+        with shared.bad_input():
+            variants = _variants(_schedulers(configs, plugins), _node_sets(counts, node_files))
+            comparison = run_comparison(variants, executor=workers or dask, **_sources(workload), **options)
+    except KeyboardInterrupt:
+        hint = "the same command resumes the study" if options["output"] else "with --output DIR, finished runs would have been kept"
+        raise Interrupted(f"interrupted; {hint}") from None
+    document = comparison.report(" ".join(["kubesim compare", *workload]))
+    if report is not None:
+        write_report(report, document)
+    print_warnings(comparison.warnings)
+    if as_json:
+        tables = {"comparison": list(comparison.table), "runs": list(comparison.runs)}
+        print_json({"answer": document.answer, "variants": comparison.variants, "warnings": comparison.warnings, **tables})
+    else:
+        print_report(document.answer, document.sections[:1])
+    return int(any(comparison.runs["error"]))
+
+
+def _sources(workload: Sequence[str]) -> dict[str, Any]:
+    from kubesim.workload.traces import is_trace
+
+    traces = list(filter(is_trace, workload))
+    if len(traces) > 1:
+        raise ValueError(f"{' and '.join(traces)} are all traces; expected one, and the nodes in --nodes-file")
+    return {"trace": traces[0] if traces else None, "manifests": [source for source in workload if source not in traces]}
+
+
+def _names(files: Sequence[str]) -> list[str]:
+    stems = [Path(file.removesuffix(".gz")).stem for file in files]
+    return [stem if stems.count(stem) == 1 else file for stem, file in zip(stems, files)]
+
+
+def _schedulers(configs: Sequence[str], plugins: Sequence[str]) -> Choices:
+    from kubesim.cluster.scheduling import scheduler_config
+    from kubesim.drive.http_door import post_json
+    from kubesim.studies.plugins import load_plugin
+
+    classes = [load_plugin(spec) for spec in plugins]
+    choices: Choices = []
+    for name, file in zip(_names(configs), configs):
+        config = scheduler_config(None if file == DEFAULT else file, classes)
+        named = [plugin for plugin in classes if config and config.enables(plugin.name)]
+        choices.append((name, {"scheduler_config": config, "scheduler_plugins": named, "scheduler_door": post_json}))
+    used = {plugin for _, options in choices for plugin in options["scheduler_plugins"]}
+    return choices + [(plugin.name, {"scheduler_plugins": [plugin]}) for plugin in classes if plugin not in used]
+
+
+def _node_sets(counts: Sequence[int], files: Sequence[str]) -> Choices:
+    from kubesim.report.units import counted
+
+    names = [*(counted(count, "node") for count in counts), *_names(files)]
+    return [(name, {"nodes": nodes}) for name, nodes in zip(names, [*counts, *files])]
+
+
+def _variants(schedulers: Choices, node_sets: Choices) -> dict[str, dict[str, Any]]:
+    """Every scheduler on every set of nodes, named by what differs."""
+    if not schedulers and not node_sets:
+        raise ValueError("there is nothing to compare; expected --scheduler-config, --plugin, --nodes or --nodes-file")
+    if len(schedulers) <= 1 and len(node_sets) <= 1:
+        (schedulers or node_sets).insert(0, (DEFAULT, {}))
+    variants = {}
+    for scheduler, options in schedulers or [("", {})]:
+        for node_set, nodes in node_sets or [("", {})]:
+            name = " on ".join(part for part, choices in ((scheduler, schedulers), (node_set, node_sets)) if len(choices) > 1)
+            if name in variants:
+                raise ValueError(f"two variants are called {name}; expected different ones")
+            variants[name] = {**options, **nodes}
+    return variants

@@ -1,0 +1,110 @@
+"""``kubesim replay``: a trace of Pods on a list of nodes."""
+
+import time
+from bisect import bisect_right
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from kubesim.cli import study_options as shared
+from kubesim.cli.errors import BadInput
+from kubesim.cli.progress import Progress
+from kubesim.cli.reporting import print_json, print_report, print_warnings, report_option, write_report
+
+if TYPE_CHECKING:
+    from kubesim.results import Results, Table
+
+JSON_SAMPLES, TEXT_SAMPLES, CAUSES_MAX = 200, 10, 5
+
+
+@click.command()
+@click.argument("trace")
+@click.option("--nodes", type=int, metavar="N", help="Use N of the trace's nodes; if it has none, N nodes of 8 CPUs and 32 GiB.")
+@click.option("--nodes-file", metavar="FILE", help="Nodes from a CSV, YAML or JSON file, or a file of node pools.")
+@click.option("--scheduler-config", metavar="FILE", help="A KubeSchedulerConfiguration: profiles, plugins, weights, arguments.")
+@shared.plugin_option
+@shared.backlog_option
+@shared.trace_options
+@click.option("--seed", type=int, default=0, show_default=True, metavar="S", help="Seed of everything that is random.")
+@click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
+@shared.output_options
+@report_option
+def replay(
+    trace: str,
+    nodes: int | None,
+    nodes_file: str | None,
+    scheduler_config: str | None,
+    plugins: tuple[str, ...],
+    backlog: str | None,
+    seed: int,
+    as_json: bool,
+    output: str | None,
+    table_format: str,
+    report: str | None,
+    **inputs: Any,
+) -> None:
+    """Replay a trace of Pods: waits, makespan and allocation over time.
+
+    TRACE is a CSV file with the columns arrival, duration, cpu and memory, and optionally name, gpu, priority and labels. Or it is a
+    folder with pods.csv and nodes.csv, or with the files of the openb trace. See docs/guides/replay.md.
+
+    \b
+    Examples:
+      kubesim replay examples/trace --report report.html
+      kubesim replay pods.csv --nodes-file nodes.csv --json
+      kubesim replay openb/ --nodes 12 --scheduler-config packing.yaml --output results
+    """
+    started = time.perf_counter()
+    if nodes is not None and nodes_file is not None:
+        raise BadInput("--nodes and --nodes-file are both given; expected one of them")
+    shared.check_output(output, table_format)
+    from kubesim.drive.session import steady_collector
+    from kubesim.studies.workload import read_workload
+
+    click.get_current_context().with_resource(steady_collector())
+    with shared.bad_input():
+        options = {"nodes": nodes_file or nodes, "backlog": backlog, **shared.scheduler_options(scheduler_config, plugins)}
+        workload = read_workload(trace, **inputs)
+        run = workload.start(workload.configure(options), seed)
+    with Progress(run.cluster) as progress:
+        results = run.finish(progress.update)
+    shared.save_output(output, table_format, results)
+    if report is not None:
+        write_report(report, results.report(f"kubesim replay {trace}"))
+    print_warnings(results.warnings)
+    if as_json:
+        facts = {"seed": seed, "digest": run.cluster.digest, "wall_seconds": round(time.perf_counter() - started, 3)}
+        series = _sample(results.series, JSON_SAMPLES)
+        print_json({**facts, "nodes": len(results.nodes), "metrics": results.metrics, "warnings": results.warnings, "series": list(series)})
+    else:
+        _print(results)
+
+
+def _sample(series: "Table", steps: int) -> "Table":
+    """The series at evenly spaced times, unless it is that short already."""
+    if len(series) <= steps:
+        return series
+    times = [series["time"][-1] * (step / steps) for step in range(steps + 1)]
+    return series.from_rows({**series[bisect_right(series["time"], moment) - 1], "time": moment} for moment in times)
+
+
+def _print(results: "Results") -> None:
+    from kubesim.report import Section
+    from kubesim.report.units import duration, percent
+    from kubesim.results import sections
+    from kubesim.results.metrics import METRICS, RESOURCE_METRICS, resources_of, share
+
+    metrics, series = results.metrics, _sample(results.series, TEXT_SAMPLES)
+    resources = resources_of(series)
+    usage = [(name, *(percent(metrics[f"{name}_{kind}"]) for kind in RESOURCE_METRICS)) for name in resources]
+    shares = [map(percent, share(series, name, "allocated")) for name in resources]
+    over_time = list(zip(map(duration, series["time"]), series["bound_pods"], series["pending_pods"], *shares))
+    causes = [(pods, cause) for cause, pods, *_ in sections.causes(results.pods, metrics["duration_seconds"]).rows[:CAUSES_MAX]]
+    figures = [name for name in METRICS if name.startswith(("wait", "makespan", "nodes", "cost"))]
+    tables = [
+        Section("", ("", ""), sections.figures(metrics, figures)),
+        Section("", ("resource", *RESOURCE_METRICS), usage),
+        Section("", ("time", "on a node", "in the queue", *resources), over_time),
+        Section("", ("Pods", "waited because of"), causes),
+    ]
+    print_report(results.answer(), tables)

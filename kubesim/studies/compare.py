@@ -1,0 +1,93 @@
+"""``compare``: one workload on several variants of a cluster, with the same seeds."""
+
+from collections.abc import Mapping, Sequence
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from kubesim.cluster.config import ClusterConfig, Duration
+from kubesim.results import folder as folders
+from kubesim.studies.comparison import Comparison
+from kubesim.studies.comparison_report import details_of
+from kubesim.studies.executors import ExecutorSpec
+from kubesim.studies.grid import Seeds, seed_list
+from kubesim.studies.sweep import OnProgress, run_sweep
+from kubesim.studies.workload import Workload, read_workload
+from kubesim.types import Object
+
+VARIANTS_MAX = 32
+
+
+def compare(
+    variants: Mapping[str, Mapping[str, Any]],
+    *,
+    trace: Any = None,
+    manifests: Any = None,
+    pods: int = 0,
+    limit: int | None = None,
+    saturate: float | None = None,
+    faults: str | Path | None = None,
+    until: Duration | None = None,
+    recursive: bool = False,
+    seeds: Seeds = 5,
+    executor: ExecutorSpec = None,
+    output: str | Path | None = None,
+    table_format: str = "csv",
+    progress: bool | OnProgress = True,
+    **options: Any,
+) -> Comparison:
+    """Run a workload on each variant with each seed, and compare the others with the first variant.
+
+    Args:
+        variants: Name to arguments of ``Cluster``, usually ``scheduler_config``, ``scheduler_plugins`` or ``nodes`` (as in ``replay``).
+        trace: A trace, as in ``replay``.
+        manifests: What ``Cluster.apply`` takes.
+        pods: Generate Deployments with this many Pods.
+        limit: As in ``replay``.
+        saturate: As in ``replay``.
+        faults: A FaultScenario file.
+        until: Stop each run after this virtual time instead of when nothing more happens.
+        recursive: Also read the subfolders of a folder of manifests.
+        seeds: As in ``sweep``.
+        executor: As in ``sweep``.
+        output: As in ``sweep``; it also gets the tables ``runs`` and ``comparison``.
+        table_format: "csv" or "parquet".
+        progress: As in ``sweep``.
+        options: Arguments of ``Cluster`` that all variants share.
+
+    Raises:
+        ValueError: For bad input in any variant, before any run starts.
+    """
+    if not isinstance(variants, Mapping) or not 2 <= len(variants) <= VARIANTS_MAX:
+        raise ValueError(f"expected 2 to {VARIANTS_MAX} variants, as a dict from name to arguments of Cluster")
+    if trace is None and not (manifests or pods):
+        raise ValueError("there is no workload; expected a trace, manifests, a dump or a number of Pods")
+    folders.check_format(table_format)
+    seeds = seed_list(seeds)
+    workload = read_workload(trace, manifests, pods=pods, limit=limit, saturate=saturate, faults=faults, until=until, recursive=recursive)
+    configs = _checked(workload, variants, options, seeds[0])
+    function = partial(_run, workload, next(iter(configs.values())).nodes, seeds[0])
+    comparison = Comparison(run_sweep(function, {"variant": configs}, seeds, executor, output, progress))
+    if output is not None:
+        saved = Comparison.load(output)  # with the seeds of earlier calls too
+        folders.write_tables(Path(output), {"runs": saved.runs, "comparison": saved.table}, table_format)
+    return comparison
+
+
+def _checked(workload: Workload, variants: Mapping[str, Any], shared: Mapping[str, Any], seed: int) -> dict[str, ClusterConfig]:
+    """Read each variant's files and build its cluster once, so that every mistake shows now."""
+    configs = {}
+    for name, options in variants.items():
+        try:
+            if not isinstance(options, Mapping) or "seed" in {**shared, **options}:
+                raise ValueError("expected a dict of arguments of Cluster, without a seed")
+            configs[str(name)] = workload.configure({**shared, **options})
+            workload.start(configs[str(name)], seed, next(iter(configs.values())).nodes)
+        except ValueError as error:
+            raise ValueError(f"variant {name}: {error}") from error
+    return configs
+
+
+def _run(workload: Workload, reference_nodes: Sequence[Object], first_seed: int, variant: ClusterConfig, seed: int) -> dict[str, Any]:
+    results = workload.start(variant, seed, reference_nodes).finish()
+    return {**results.metrics, "warnings": results.warnings, "details": details_of(results) if seed == first_seed else None}

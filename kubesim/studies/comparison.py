@@ -1,0 +1,98 @@
+"""The result of ``compare``: each metric of each variant against the baseline, paired by seed."""
+
+from math import isclose
+from pathlib import Path
+from typing import Any, Self
+
+from kubesim.report import Report
+from kubesim.results import Table
+from kubesim.results.metrics import describe
+from kubesim.studies import comparison_report
+from kubesim.studies.intervals import mean_interval
+from kubesim.studies.sweep import load_sweep
+
+BySeed = dict[int, float]
+
+
+class Comparison:
+    """Variants side by side. In a notebook it displays as its report.
+
+    Attributes:
+        variants: Their names; the first is the baseline.
+        runs: A row per variant and seed, with its metrics or its error.
+        table: A row per metric and variant: the mean, the mean difference from the baseline with its 95 % interval, and a verdict.
+        warnings: Failed runs, and what else limits the comparison.
+    """
+
+    def __init__(self, runs: Table) -> None:
+        self.variants: list[str] = list(dict.fromkeys(runs["variant"]))
+        self.runs = Table({name: values for name, values in runs.columns.items() if name not in ("details", "warnings")})
+        metrics = [name for name in self.runs.columns if name not in ("variant", "seed", "error")]
+        self.table = Table.from_rows(row for metric in metrics for row in self._rows(metric))
+        self.warnings = _warnings(runs)
+        self._details = {run["variant"]: run["details"] for run in runs if run.get("details")}
+
+    @classmethod
+    def load(cls, folder: str | Path) -> Self:
+        """Read the output folder of ``compare``, written by this or an earlier release. Raises ValueError for any other."""
+        runs = load_sweep(folder)
+        if "variant" not in runs.columns:
+            raise ValueError(f"{folder} holds no runs of a comparison; load_sweep reads those of a sweep")
+        return cls(runs)
+
+    def _rows(self, metric: str) -> list[dict[str, Any]]:
+        values: dict[str, BySeed] = {variant: {} for variant in self.variants}
+        for variant, seed, value in zip(self.runs["variant"], self.runs["seed"], self.runs[metric]):
+            if value is not None:
+                values[variant][seed] = value
+        baseline = values[self.variants[0]]
+        rows = [{"metric": metric, "variant": variant, **_against(metric, own, baseline)} for variant, own in values.items()]
+        return rows if any(values.values()) else []
+
+    def answer(self) -> str:
+        """Return a sentence per variant on how it differs from the baseline."""
+        return comparison_report.answer(self.table, self.variants)
+
+    def report(self, title: str = "kubesim compare") -> Report:
+        """Return the report; ``comparison.report().write("report.html")`` saves it."""
+        table = comparison_report.metrics_section(self.table, self.variants, len(set(self.runs["seed"])))
+        charts = comparison_report.detail_sections(self._details, min(self.runs["seed"]))
+        return Report(title, self.answer(), "bad" if any(self.runs["error"]) else "", (), [table, *charts], self.warnings)
+
+    def __repr__(self) -> str:
+        return f"<Comparison: {self.answer()}>"
+
+    def _repr_html_(self) -> str:
+        return self.report()._repr_html_()
+
+
+def _against(metric: str, own: BySeed, baseline: BySeed) -> dict[str, Any]:
+    pairs = [] if own is baseline else [(value, baseline[seed]) for seed, value in own.items() if seed in baseline]
+    differences = [0.0 if isclose(value, base) else value - base for value, base in pairs]
+    difference, low, high = mean_interval(differences)
+    verdict = "baseline" if own is baseline else _verdict(differences, low, high, describe(metric).better)
+    mean = mean_interval(list(own.values()))[0]
+    return {"mean": mean, "difference": difference, "low": low, "high": high, "pairs": len(pairs), "verdict": verdict}
+
+
+def _verdict(differences: list[float], low: float | None, high: float | None, better: int) -> str:
+    if differences and not any(differences):
+        return "same"
+    if low is None or high is None:
+        return "too few seeds"
+    if low <= 0 <= high:
+        return "within noise"
+    if not better:
+        return "higher" if low > 0 else "lower"
+    return "better" if low * better > 0 else "worse"
+
+
+def _warnings(runs: Table) -> list[str]:
+    failures: dict[tuple[str, str], list[str]] = {}
+    for run in runs:
+        if run["error"]:
+            failures.setdefault((run["variant"], run["error"]), []).append(str(run["seed"]))
+    found = [f"{variant} failed with seed {', '.join(seeds)}: {error}" for (variant, error), seeds in failures.items()]
+    if any(run.get("pods_unscheduled") for run in runs):
+        found.append("some Pods were never scheduled; waits and makespan leave them out, so compare the unscheduled Pods first")
+    return [*found, *dict.fromkeys(warning for run in runs for warning in run.get("warnings") or ())]

@@ -1,0 +1,102 @@
+"""Where the runs of a sweep execute: in this process, in local processes, or on a Dask cluster."""
+
+import re
+from collections.abc import Callable, Iterator
+from concurrent.futures import BrokenExecutor, Executor, Future, ThreadPoolExecutor
+from contextlib import contextmanager
+from queue import SimpleQueue
+from typing import Any
+
+import loky
+
+from kubesim.results.table import require
+
+SERIAL = "serial"
+WORKERS_MAX = 1024
+IDLE_SECONDS = 10  # an idle worker exits, so that none outlives a killed parent for long
+CONNECT_SECONDS, WORKER_WAIT_SECONDS = 10, 120
+ExecutorSpec = Executor | int | str | None
+
+
+class SerialExecutor(Executor):
+    """Runs each task at once in this process, where a debugger can follow it."""
+
+    def submit(self, fn: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
+        """Run the task and return its finished future."""
+        future: Future[Any] = Future()
+        future.set_result(fn(*args, **kwargs))
+        return future
+
+
+class LocalPool(Executor):
+    """Worker processes that fail one by one. In a plain process pool, the death of one worker fails every task."""
+
+    def __init__(self, workers: int) -> None:
+        self._threads = ThreadPoolExecutor(workers)
+        self._processes: dict[int, Any] = {}
+        self._closed = False
+        self._idle: SimpleQueue[int] = SimpleQueue()
+        for slot in range(workers):
+            self._idle.put(slot)
+
+    def submit(self, fn: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
+        """Queue a task. If its process dies, it is tried once more in a new one."""
+        return self._threads.submit(self._run, lambda process: process.submit(fn, *args, **kwargs).result())
+
+    def _run(self, task: Callable[[Any], Any]) -> Any:
+        slot = self._idle.get()
+        try:
+            for _attempt in range(2):
+                if self._closed:
+                    break
+                if slot not in self._processes:
+                    self._processes[slot] = loky.ProcessPoolExecutor(1, timeout=IDLE_SECONDS, env={"OPENBLAS_NUM_THREADS": "1"})
+                try:
+                    return task(self._processes[slot])
+                except BrokenExecutor:
+                    self._processes.pop(slot).shutdown()
+            raise BrokenExecutor("the worker process died twice during this run; it may have run out of memory")
+        finally:
+            self._idle.put(slot)
+
+    def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
+        """Stop the processes now, also in the middle of a task."""
+        self._closed = True
+        for process in list(self._processes.values()):
+            process.shutdown(kill_workers=True)
+        self._threads.shutdown(cancel_futures=True)
+
+
+@contextmanager
+def open_executor(spec: ExecutorSpec) -> Iterator[Executor]:
+    """Yield the executor that ``sweep``'s argument means. One that the caller passed is left open."""
+    if spec is None or (isinstance(spec, int) and 1 <= spec <= WORKERS_MAX):
+        with LocalPool(spec or loky.cpu_count()) as pool:
+            yield pool
+    elif spec == SERIAL:
+        yield SerialExecutor()
+    elif isinstance(spec, str):
+        with _dask_client(spec) as client:
+            yield client.get_executor(pure=False)
+    elif hasattr(spec, "get_executor"):
+        yield spec.get_executor(pure=False)
+    elif isinstance(spec, Executor):
+        yield spec
+    else:
+        raise ValueError(f'executor is {spec!r}; expected 1 to {WORKERS_MAX} processes, "serial", a Dask address or client, or an Executor')
+
+
+@contextmanager
+def _dask_client(address: str) -> Iterator[Any]:
+    if not re.fullmatch(r"(\w+://)?[^/\s]+:\d{1,5}", address):
+        raise ValueError(f"the Dask scheduler's address is {address!r}; expected one such as tcp://127.0.0.1:8786")
+    try:
+        client = require("distributed", "dask").Client(address, timeout=CONNECT_SECONDS, set_as_default=False)
+    except OSError as error:
+        raise ValueError(f"cannot connect to a Dask scheduler at {address}: {error}") from error
+    with client:
+        try:
+            client.wait_for_workers(1, timeout=WORKER_WAIT_SECONDS)
+        except TimeoutError:
+            raise ValueError(f"the Dask scheduler at {address} has no workers; start one with: dask worker {address}") from None
+        yield client

@@ -1,0 +1,29 @@
+"""Confidence intervals of a mean, from Student's t distribution."""
+
+from collections.abc import Sequence
+from functools import cache
+from math import pi, sqrt, tan
+from statistics import fmean, stdev
+
+import numpy as np
+
+CONFIDENCE = 0.95
+
+
+@cache
+def t_critical(degrees: int) -> float:
+    """Return t such that ``CONFIDENCE`` of the distribution lies between -t and t, to four decimals.
+
+    With t = sqrt(degrees) tan(a), the density of a is proportional to cos(a) ** (degrees - 1). Integrating that saves importing SciPy.
+    """
+    edges = np.linspace(0, pi / 2, 100_001)
+    mass = np.cumsum(np.cos((edges[:-1] + edges[1:]) / 2) ** (degrees - 1))
+    return round(sqrt(degrees) * tan(np.interp(CONFIDENCE * mass[-1], mass, edges[1:])), 4)
+
+
+def mean_interval(values: Sequence[float]) -> tuple[float | None, float | None, float | None]:
+    """Return the mean and the two ends of its interval. One value has no interval, and none has no mean."""
+    if len(values) < 2:
+        return (float(values[0]) if values else None), None, None
+    mean, margin = fmean(values), t_critical(len(values) - 1) * stdev(values) / sqrt(len(values))
+    return mean, mean - margin, mean + margin

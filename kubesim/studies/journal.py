@@ -1,0 +1,57 @@
+"""The output folder of a sweep: a manifest that identifies the study, and a line per finished run."""
+
+import fcntl
+import json
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+from kubesim.results import folder as folders
+from kubesim.version import VERSION
+
+KIND = "study"
+JOURNAL = "runs.jsonl"
+Key = tuple[int, int]  # the index of a grid point, and a seed
+Record = dict[str, Any]  # "point", "parameters", "seed" and the run's outcome
+
+
+def read_journal(folder: Path) -> dict[Key, Record]:
+    """Return the last record of each run. A last line that an interruption cut short is ignored."""
+    folders.read_manifest(folder, KIND)
+    path, records = folder / JOURNAL, {}
+    for number, line in enumerate(path.read_bytes().split(b"\n")[:-1] if path.exists() else (), 1):
+        try:
+            record = json.loads(line)
+            records[record["point"], record["seed"]] = record
+        except (ValueError, KeyError, TypeError):
+            raise ValueError(f"{path}:{number}: the line is damaged; delete it to repeat that run") from None
+    return records
+
+
+@contextmanager
+def open_journal(folder: Path, study: str) -> Iterator[Callable[[Record], None]]:
+    """Claim or reopen the folder of the study with this fingerprint, and yield the function that appends a record.
+
+    Raises ValueError if the folder holds anything else, or another process is writing to it.
+    """
+    if not (folder / folders.MANIFEST).exists():
+        folders.create(folder, KIND, study=study)
+    manifest = folders.read_manifest(folder, KIND)
+    if (manifest.get("study"), manifest.get("kubesim_version")) != (study, VERSION):
+        raise ValueError(f"{folder} holds another study: its inputs, code or kubesim version differ; expected a new or empty folder")
+    with (folder / JOURNAL).open("ab") as file:
+        try:
+            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise ValueError(f"{folder} is in use by a study that is still running") from None
+        file.truncate((folder / JOURNAL).read_bytes().rfind(b"\n") + 1)
+
+        def append(record: Record) -> None:
+            file.write(json.dumps(record, separators=(",", ":")).encode() + b"\n")
+            file.flush()
+
+        try:
+            yield append
+        finally:
+            fcntl.flock(file, fcntl.LOCK_UN)  # a forked worker of the caller's executor may still have the file open

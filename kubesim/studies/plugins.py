@@ -1,0 +1,64 @@
+"""Custom scheduler plugins: load one from a file, and add it to a configuration that does not name it."""
+
+import sys
+import traceback
+from collections.abc import Iterable
+from dataclasses import replace
+from pathlib import Path
+from types import ModuleType
+
+from kubesim.scheduler import Plugin, PluginConfig, Profile, SchedulerConfig
+from kubesim.studies.gpu_devices import GpuDevices
+
+
+def load_plugin(spec: str) -> type[Plugin]:
+    """Return the class that ``"file.py:Class"`` names. The file may import its neighbours. Raises ValueError."""
+    file, _, name = spec.rpartition(":")
+    if not file or not name.isidentifier():
+        raise ValueError(f"the plugin is {spec!r}; expected FILE.py:CLASS")
+    module = _execute(Path(file).expanduser())
+    plugins = {key: value for key, value in vars(module).items() if isinstance(value, type) and issubclass(value, Plugin)}
+    if name not in plugins:
+        own = ", ".join(key for key, value in plugins.items() if value.__module__ == module.__name__) or "none"
+        raise ValueError(f"{file} has no subclass of Plugin or ScalarPlugin called {name}; it defines {own}")
+    if not plugins[name].extends:
+        raise ValueError(f"{spec} implements no extension point; expected filter_node or score_node in a ScalarPlugin, or `extends`")
+    plugins[name].name = vars(plugins[name]).get("name") or name
+    return plugins[name]
+
+
+def _execute(path: Path) -> ModuleType:
+    if not path.is_file():
+        raise ValueError(f"{path}: there is no such file; expected the Python file of a plugin")
+    module = sys.modules[f"kubesim_plugin_{path.stem}"] = ModuleType(f"kubesim_plugin_{path.stem}")
+    module.__file__, folder = str(path.resolve()), str(path.resolve().parent)
+    sys.path.append(folder)
+    try:
+        exec(compile(path.read_bytes(), module.__file__, "exec"), vars(module))
+    except (Exception, SystemExit) as error:
+        lines = [f":{frame.lineno}" for frame in traceback.extract_tb(error.__traceback__) if frame.filename == module.__file__]
+        raise ValueError(f"{path}{lines[-1] if lines else ''}: cannot be imported: {type(error).__name__}: {error}") from error
+    finally:
+        sys.path.remove(folder)
+    return module
+
+
+def with_plugins(config: SchedulerConfig | None, plugins: Iterable[type[Plugin]]) -> SchedulerConfig:
+    """Return the configuration with each plugin that it does not enable added to every profile.
+
+    A subclass of ``GpuDevices`` is always enabled at all its extension points: it would overcommit GPUs with only some.
+    """
+    config = config or SchedulerConfig()
+    for plugin in plugins:
+        if not config.enables(plugin.name) or issubclass(plugin, GpuDevices):
+            config = replace(config, profiles=tuple(_with_plugin(profile, plugin) for profile in config.profiles))
+    return config
+
+
+def _with_plugin(profile: Profile, plugin: type[Plugin]) -> Profile:
+    points, names = dict(profile.points), [each.name for each in profile.plugins]
+    for point in sorted(plugin.extends):
+        others = [name for name in points.get(point, names) if name != plugin.name]
+        points[point] = (plugin.name, *others) if point in ("queueSort", "bind") else (*others, plugin.name)  # there, the first one wins
+    added = () if plugin.name in names else (PluginConfig(plugin.name, plugin.weight),)
+    return replace(profile, plugins=(*profile.plugins, *added), points=points)

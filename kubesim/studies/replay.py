@@ -1,0 +1,50 @@
+"""``replay``: run a trace of Pods on a list of nodes."""
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+from kubesim.cluster.cluster import Cluster
+from kubesim.cluster.config import Duration
+from kubesim.results import Results
+from kubesim.studies.workload import read_workload
+from kubesim.workload.csv_rows import Source
+from kubesim.workload.traces import Trace
+
+
+def replay(
+    trace: Trace | Source,
+    nodes: Any = None,
+    seed: int = 0,
+    *,
+    limit: int | None = None,
+    saturate: float | None = None,
+    faults: str | Path | None = None,
+    until: Duration | None = None,
+    progress: Callable[[Cluster], object] | None = None,
+    **options: Any,
+) -> Results:
+    """Submit each Pod at its arrival, and run it for its duration once it has a node.
+
+    Args:
+        trace: A CSV file, a folder (pods.csv and nodes.csv, or openb's files), a DataFrame, dicts by column name, or a ``Trace``.
+        nodes: A CSV file or rows of nodes, or what ``Cluster`` takes. If the trace has nodes, they are the default, and a number
+            takes that many of them.
+        seed: Decides ties between nodes, and the order of Pods with ``saturate``.
+        limit: Replay only the first Pods.
+        saturate: Ignore the trace's times, and submit its Pods in random order until they request this percentage of the cluster.
+        faults: A FaultScenario file.
+        until: Stop after this virtual time instead of when nothing more happens.
+        progress: Called with the cluster from time to time.
+        options: Other arguments of ``Cluster``, such as ``scheduler_config`` and ``scheduler_plugins``.
+
+    Raises:
+        ValueError: For bad input, before the run starts.
+
+    >>> pods = [{"arrival": 0, "duration": 60, "cpu": 8}] * 2
+    >>> round(replay(pods, nodes=1).metrics["makespan_seconds"])
+    120
+    """
+    workload = read_workload(trace, limit=limit, saturate=saturate, faults=faults, until=until)
+    run = workload.start(workload.configure({"nodes": nodes, **options}), seed)
+    return run.finish(None if progress is None else lambda: progress(run.cluster))
