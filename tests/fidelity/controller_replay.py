@@ -31,6 +31,9 @@ NOT_RECORDED = frozenset(("events", "leases"))
 # What a cycle of the scheduler and a write of a controller take, by seed, in ms: their round trips, which varied on the recorded system.
 PACES = ((10, 10), (10, 10), (0, 10), (10, 30), (15, 20), (10, 50))
 SETTLE_LATENCY_NS = 20_000_000  # what a real round trip gives the others time to do before the next operation
+# From this seed on, an operation follows the one before it at once. On a busy recorded system the script outran the controllers: a wait
+# was satisfied by the status from before a patch, or a budget was created before the Pods of the Deployment before it.
+FIRST_HURRIED_SEED = 12
 
 
 class Change(NamedTuple):
@@ -46,6 +49,13 @@ class Change(NamedTuple):
         return f"{self.plural}/{self.obj['metadata']['name']}"
 
 
+def overrun_ns(recorded: Object) -> int:
+    """How long the recording went on after its last operation, if the cluster was still changing then."""
+    end_seconds = recorded["steps"][-1]["t"] + recorded["steps"][-1]["took"]
+    is_changing = any(change["t"] > end_seconds for change in recorded["timeline"])
+    return int((recorded["seconds"] - end_seconds) * SECOND) if is_changing else 0
+
+
 class Replay:
     """One run of a scenario."""
 
@@ -54,6 +64,8 @@ class Replay:
         offset_ns = int((30.0 + 0.31 * seed if minute_offset_seconds is None else minute_offset_seconds) * SECOND)
         start_ns = EPOCH_NS + MINUTE - offset_ns
         self.scenario = scenario
+        self.overrun_ns = overrun_ns(recorded) if recorded is not None and seed >= FIRST_HURRIED_SEED else 0
+        self.pause_ns = SETTLE_LATENCY_NS if seed < FIRST_HURRIED_SEED else 0
         self.foreign = foreign_operations(scenario, recorded) if recorded is not None else []
         self.kernel = Kernel(seed=seed, start_ns=start_ns - 5 * SECOND)
         self.server = ApiServer(self.kernel, LocalEtcd(self.kernel), profile=SERVE_PROFILE, debug=True)
@@ -99,7 +111,8 @@ class Replay:
                 self.kernel.after(int(after_seconds * SECOND), self._apply_foreign, request_of)
             outcome = operation(step)
             self.steps.append({"step": number, "t": self._seconds(), **outcome})
-            self._run(SETTLE_LATENCY_NS)
+            self._run(self.pause_ns)
+        self._run(self.overrun_ns)
         self._drain()
         return self
 
