@@ -56,8 +56,8 @@ check: $(STAMPS)/build  ## ruff, mypy, the floors, the build log, the house styl
 	@$(BIN)/lint-imports --no-logo 2>/dev/null || $(BIN)/lint-imports
 	@$(BIN)/python tools/check_build_log.py $(STAMPS)/build.log
 
-bench: $(STAMPS)/build $(STAMPS)/debian  ## run the benchmarks at full size and print the table of README.md
-	@$(BIN)/python -m bench.table
+bench: $(STAMPS)/build  ## print the table of docs/performance.md; BENCH="NAME... OPTIONS" selects (bench/README.md)
+	@$(BIN)/python -m bench $(BENCH)
 
 debug: $(STAMPS)/venv   ## build the extensions with every check on and run the tests on that build
 	@KUBESIM_DEBUG=1 $(BIN)/python setup.py build_ext --inplace --force --parallel 2 > $(STAMPS)/debug.log 2>&1 || { cat $(STAMPS)/debug.log; exit 1; }

@@ -80,19 +80,19 @@ def events(count: int) -> tuple[ApiServer, list[Request]]:
     return fresh_server(), [create("events", "default", {**obj, "metadata": {"name": f"p.{index}"}}) for index in range(count)]
 
 
-OPERATIONS: dict[str, tuple[Callable[[int], tuple[ApiServer, list[Request]]], str, int, int]] = {  # ..., writes per request, floor
-    "get a Pod": (gets, "gets", 0, 1_000_000),
-    "create a Pod of a template": (creates, "Pods", 1, 60_000),
-    "bind a Pod": (bindings, "bindings", 1, 0),
-    "update a Pod's status": (status_updates, "updates", 1, 80_000),
-    "delete a bound Pod at once": (deletes, "deletes", 2, 0),
-    "create an Event": (events, "Events", 1, 0),
+OPERATIONS: dict[str, tuple[Callable[[int], tuple[ApiServer, list[Request]]], str, int]] = {  # ..., writes per request
+    "get a Pod": (gets, "gets", 0),
+    "create a Pod of a template": (creates, "Pods", 1),
+    "bind a Pod": (bindings, "bindings", 1),
+    "update a Pod's status": (status_updates, "updates", 1),
+    "delete a bound Pod at once": (deletes, "deletes", 2),
+    "create an Event": (events, "Events", 1),
 }
 
 
 @pytest.mark.parametrize("operation", OPERATIONS)
 def test_verbs(benchmark, scale, operation: str) -> None:
-    prepare, unit, writes, floor = OPERATIONS[operation]
+    prepare, unit, writes = OPERATIONS[operation]
     count = scale(50, 20_000)
     heads: list[int] = []
 
@@ -103,7 +103,7 @@ def test_verbs(benchmark, scale, operation: str) -> None:
         return (server, requests), {}
 
     head = benchmark.pedantic(call_all, setup=set_up, rounds=3)
-    benchmark.extra_info.update(room="apiserver", operation=operation, count=count, unit=unit, floor=floor)
+    benchmark.extra_info.update(room="apiserver", operation=operation, count=count, unit=unit)
     assert head == heads[-1] + writes * count
 
 

@@ -13,15 +13,15 @@ from kubesim.testing.scripts import set_image
 from kubesim.workload import generators
 
 SMOKE_DIVISOR = 100
-CASES = {  # operation -> (nodes, Pods, floor in seconds)
-    "rolling update of 10,000 Pods": (1000, 10_000, 10),
-    "loss of 10 % of 5,000 nodes until recovered": (5000, 50_000, 10),
+CASES = {  # operation -> (nodes, Pods)
+    "rolling update of 10,000 Pods": (1000, 10_000),
+    "loss of 10 % of 5,000 nodes until recovered": (5000, 50_000),
 }
 
 
 @pytest.mark.parametrize("operation", CASES)
 def test_change(benchmark, size: str, operation: str) -> None:
-    nodes, pods, floor = CASES[operation]
+    nodes, pods = CASES[operation]
     if size != "full":
         nodes, pods = nodes // SMOKE_DIVISOR, pods // SMOKE_DIVISOR
     cluster = Cluster(nodes=nodes, timeline_entries_max=0)
@@ -38,7 +38,7 @@ def test_change(benchmark, size: str, operation: str) -> None:
         assert {pod["spec"]["containers"][0]["image"] for pod in cluster.objects("pods")} == {"registry.example/new:2"}
     else:
         assert cluster.faults.counts() == {"fail-node": 1}
-    benchmark.extra_info.update(room="cluster", operation=operation, count=pods, unit="Pods", floor={"wall_seconds": floor})
+    benchmark.extra_info.update(room="cluster", operation=operation, count=pods, unit="Pods")
     benchmark.extra_info.update(digest=cluster.digest, wall_seconds=round(wall_seconds, 3))
 
 

@@ -8,7 +8,6 @@ import time
 from kubesim import Cluster
 
 SMOKE_DIVISOR = 50
-FLOOR_SECONDS = 60
 JOB = {
     "template": {
         "metadata": {"annotations": {"kubesim.dev/run-for": "60s"}},
@@ -43,5 +42,5 @@ def test_day_of_jobs(benchmark, size: str) -> None:
     assert 3 * cronjobs <= len(kept) <= 5 * cronjobs
     assert all(job["status"].get("succeeded") for job in cluster.objects("jobs.batch") if not job["status"].get("active"))
     operation = f"a virtual day of {nodes:,} nodes, {cronjobs} CronJobs and {created:,} Jobs"
-    benchmark.extra_info.update(room="cluster", operation=operation, count=created, unit="Jobs", floor={"wall_seconds": FLOOR_SECONDS})
+    benchmark.extra_info.update(room="cluster", operation=operation, count=created, unit="Jobs")
     benchmark.extra_info.update(digest=cluster.digest, wall_seconds=round(wall_seconds, 3))

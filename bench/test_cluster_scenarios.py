@@ -42,7 +42,7 @@ def test_scenario(benchmark, size: str, path: Path, tmp_path: Path) -> None:
     if until == "24h":
         assert result["virtual_seconds"] >= 24 * 3600
     benchmark.extra_info.update(room="cluster", operation=scenario["operation"], count=pods or 1, unit="Pods" if pods else "virtual days")
-    benchmark.extra_info.update(floor=scenario.get("floor", {}), digest=result["digest"])
+    benchmark.extra_info.update(digest=result["digest"])
     benchmark.extra_info.update({key: result[key] for key in ("wall_seconds", "pods_per_second", "peak_memory_bytes", "write_count")})
 
 
@@ -52,9 +52,10 @@ def test_three_masters(benchmark, scale) -> None:
     one = run(*load)
     result = benchmark.pedantic(lambda: run(*load, "--control-planes", 3), rounds=1)
     assert result["pods"]["phases"] == {"Running": pods}
-    operation = f"three masters, {nodes:,} nodes, {pods:,} Pods from Deployments to Running (2.5 times one master's time)"
+    ratio = result["wall_seconds"] / one["wall_seconds"]
+    operation = f"three masters, {nodes:,} nodes, {pods:,} Pods from Deployments to Running ({ratio:.1f} times one master's time)"
     benchmark.extra_info.update(room="cluster", operation=operation, count=pods, unit="Pods")
-    benchmark.extra_info.update(floor={"wall_seconds": 2.5 * one["wall_seconds"]}, wall_seconds=result["wall_seconds"])
+    benchmark.extra_info.update(wall_seconds=result["wall_seconds"])
 
 
 def run(*arguments: Any) -> dict[str, Any]:

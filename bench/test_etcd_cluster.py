@@ -10,7 +10,6 @@ STEPS = 60
 PACES = (3, 4, 4, 5, 5, 6)  # of schedules.PACES_NS: 150 ms to 2.5 s
 FAULT_PERCENT = 25
 SECOND_NS = 1_000_000_000
-FLOOR = 200
 
 
 def schedule(seed: int) -> Schedule:
@@ -38,7 +37,6 @@ def test_five_members_under_faults(benchmark, scale, is_checked: bool) -> None:
         operation=f"five members under faults and load, {checked}",
         count=seconds,
         unit="virtual s",
-        floor=0 if is_checked else FLOOR,
     )
     outcomes = benchmark.pedantic(work, rounds=1)
     assert sum(outcome.virtual_ns for outcome in outcomes) // SECOND_NS == seconds > 0

@@ -15,10 +15,6 @@ import pytest
 from bench.etcd_load import Client, put_message, run
 from tests.server.etcd.members import Debian, Member, Zygote
 
-# clients, fsync -> puts per second at least, with kubesim
-FLOORS = {(1, False): 1_200, (16, False): 4_000, (128, False): 5_000, (128, True): 3_846}
-LATENCY_SECONDS_MAX = 0.060  # p99 at 128 clients
-FAIL_OVER_SECONDS_MAX = 1.2
 PROBE_SECONDS = 0.02
 SETTLE_SECONDS = 3.0
 
@@ -45,7 +41,7 @@ def named(server: str) -> str:
     return "" if server == "kubesim" else "; Debian's etcd 3.4 beside it"
 
 
-@pytest.mark.parametrize(("clients", "is_synced"), FLOORS)
+@pytest.mark.parametrize(("clients", "is_synced"), [(1, False), (16, False), (128, False), (128, True)])
 def test_puts(benchmark, scale, server: str, clients: int, is_synced: bool, zygote: Zygote, tmp_path: Path) -> None:
     puts = scale(2 * clients, 2_000 if clients == 1 else 10_000)
     flags = {} if is_synced else {"unsafe_no_fsync": "true"}
@@ -65,8 +61,7 @@ def test_puts(benchmark, scale, server: str, clients: int, is_synced: bool, zygo
     p99 = f"p99 {statistics.median(p99s) * 1000:.1f} ms"
     how = "fsync, group commit" if is_synced else "no fsync"
     operation = f"puts over gRPC, {clients} client{'s' * (clients > 1)}, {how} ({p99}){named(server)}"
-    floor = (FLOORS[clients, is_synced] if server == "kubesim" else "") or ""
-    benchmark.extra_info.update(room="etcd server", operation=operation, count=puts, unit="puts", floor=floor)
+    benchmark.extra_info.update(room="etcd server", operation=operation, count=puts, unit="puts")
 
 
 def test_fail_over(benchmark, scale, server: str, zygote: Zygote, tmp_path: Path) -> None:
@@ -94,8 +89,7 @@ def test_fail_over(benchmark, scale, server: str, zygote: Zygote, tmp_path: Path
     for member in members:
         member.kill()
     operation = f"fail-over of a cluster of three: kill -9 of the leader to the next put, median of {len(seconds)}{named(server)}"
-    floor = f"at most {FAIL_OVER_SECONDS_MAX} s" if server == "kubesim" else ""
-    benchmark.extra_info.update(room="etcd server", operation=operation, seconds=statistics.median(seconds), floor=floor)
+    benchmark.extra_info.update(room="etcd server", operation=operation, seconds=statistics.median(seconds))
 
 
 def next_put(member: Member) -> float:

@@ -48,7 +48,7 @@ def test_create_pods(benchmark: Any, server: Server, scale: Any) -> None:
     before = server.cpu_seconds()
     statuses = benchmark.pedantic(run, (connections, requests), rounds=1, iterations=1)
     assert statuses == {201: count}
-    note(benchmark, server, before, operation="create of a Pod over HTTPS, 8 connections", count=count, unit="Pods", floor=1_500)
+    note(benchmark, server, before, operation="create of a Pod over HTTPS, 8 connections", count=count, unit="Pods")
     for connection in connections:
         connection.close()
 
@@ -60,7 +60,7 @@ def test_get_a_pod(benchmark: Any, server: Server, scale: Any) -> None:
     before = server.cpu_seconds()
     statuses = benchmark.pedantic(run, (connections, requests), rounds=1, iterations=1)
     assert statuses == {200: count}
-    note(benchmark, server, before, operation="GET of a Pod over HTTPS, 8 connections", count=count, unit="requests", floor=3_000)
+    note(benchmark, server, before, operation="GET of a Pod over HTTPS, 8 connections", count=count, unit="requests")
     for connection in connections:
         connection.close()
 
@@ -72,7 +72,7 @@ def test_list_pods(benchmark: Any, server: Server, scale: Any) -> None:
     status, body = benchmark.pedantic(exchange, (connection, request("GET", PODS)), rounds=5, iterations=1)
     assert status == 200
     assert len(orjson.loads(body)["items"]) == stored
-    note(benchmark, server, before, operation=f"LIST of {stored:,} Pods over HTTPS", count=1, unit="lists", floor=6.7)
+    note(benchmark, server, before, operation=f"LIST of {stored:,} Pods over HTTPS", count=1, unit="lists")
     connection.close()
 
 
@@ -117,7 +117,7 @@ def test_a_thousand_watches(benchmark: Any, server: Server, scale: Any) -> None:
     assert len(late) == changes
     p99 = sorted(late)[len(late) * 99 // 100]
     operation = f"{watches:,} open watches, 500 changes a second: p99 of a change's way to its watch {p99 * 1000:.0f} ms"
-    note(benchmark, server, before, operation=operation, count=changes, unit="changes", floor="p99 at most 100 ms")
+    note(benchmark, server, before, operation=operation, count=changes, unit="changes")
     for connection in (*streams, writer):
         connection.close()
 
@@ -137,6 +137,6 @@ def test_start_with_100_nodes(benchmark: Any, tmp_path: Path, scale: Any) -> Non
     before = time.perf_counter()
     found = benchmark.pedantic(start, rounds=1, iterations=1)
     operation = f"kubesim serve --nodes {nodes} until kubectl has listed them"
-    benchmark.extra_info.update(room="server", operation=operation, seconds=time.perf_counter() - before, floor="at most 2 s")
+    benchmark.extra_info.update(room="server", operation=operation, seconds=time.perf_counter() - before)
     assert os.getpid() != found.process.pid
     found.stop()

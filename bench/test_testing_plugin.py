@@ -17,7 +17,7 @@ def test_the_fixture(benchmark, scale, tmp_path) -> None:
     start()  # certificates and imports are of the session
     assert benchmark.pedantic(start, rounds=scale(1, 20)) == 2
     operation = "the fixture kubesim: start, two nodes, stop"
-    benchmark.extra_info.update(room="testing", operation=operation, count=1, unit="clusters", floor=1 / 0.3)
+    benchmark.extra_info.update(room="testing", operation=operation, count=1, unit="clusters")
 
 
 def test_a_deployment_created_and_waited_for(benchmark, scale, tmp_path) -> None:
@@ -37,4 +37,4 @@ def test_a_deployment_created_and_waited_for(benchmark, scale, tmp_path) -> None
     assert benchmark.pedantic(work, setup=fresh, rounds=scale(1, 20)) == 2
     clusters[0].close()
     operation = "a Deployment created over HTTP and waited for"
-    benchmark.extra_info.update(room="testing", operation=operation, count=1, unit="tests", floor=1 / 0.05)
+    benchmark.extra_info.update(room="testing", operation=operation, count=1, unit="tests")

@@ -3,4 +3,3 @@ nodes: 5000
 pods: 150000
 mixed: true
 until: 60s
-floor: {wall_seconds: 40, peak_memory_bytes: 6000000000}

@@ -1,0 +1,96 @@
+"""``python -m bench``: run workloads, each in a fresh process, and print their costs as ratios."""
+
+import json
+import os
+import platform
+import subprocess
+import sys
+
+import click
+
+from bench import control_plane
+from bench.figures import ROOT, figure, markdown, peak_memory_bytes
+from bench.shapes import Object
+from bench.workloads import WORKLOADS, measure
+
+# The checkout goes last on the path, so that a baseline interpreter imports its own kubesim.
+CHILD = f"import sys; sys.path.append({str(ROOT)!r}); from bench.__main__ import main; main()"
+SCHEDULE_FIGURES = {"makespan_seconds": "makespan", "mean_wait_seconds": "mean wait"}
+
+
+@click.command(epilog=f"Workloads: {', '.join(WORKLOADS)}.")
+@click.argument("names", nargs=-1, type=click.Choice(list(WORKLOADS)), metavar="[NAME]...")
+@click.option("--baseline", type=click.Path(exists=True), metavar="PYTHON", help="An interpreter with another kubesim, to compare with.")
+@click.option("--binaries", type=click.Path(exists=True), metavar="DIR", help="Look here, before PATH, for the real control plane.")
+@click.option("--rounds", type=click.IntRange(1), default=1, help="Run each workload so often, and keep the fastest.")
+@click.option("--seed", default=1, help="Seed of the inputs.")
+@click.option("--scale", type=click.FloatRange(0, min_open=True), default=1.0, help="Multiply the numbers of nodes and Pods.")
+@click.option("--json", "as_json", is_flag=True, help="Print the figures as JSON.")
+@click.option("--in-process", is_flag=True, help="Run the named workloads in this process and print JSON, for a profiler.")
+def main(
+    names: tuple[str, ...], baseline: str, binaries: str, rounds: int, seed: int, scale: float, as_json: bool, in_process: bool
+) -> None:
+    """Measure the named workloads and those they are compared with; without a name, all but the slow ones.
+
+    Example: python -m bench cluster-apps backlog-upstream --rounds 3
+    """
+    if binaries:
+        os.environ["PATH"] = os.pathsep.join((os.path.abspath(binaries), os.environ["PATH"]))
+    if in_process:
+        for name in names:
+            result = measure(name, seed, scale)
+            click.echo(json.dumps({"peak_memory_bytes": peak_memory_bytes(os.getpid()), **result}))
+        return
+    results = {}
+    for name in _chosen(names):
+        click.echo(f"running {name}", err=True)
+        sides = [sys.executable, *([baseline] if baseline and WORKLOADS[name].has_baseline else [])]
+        runs = [[_in_child(python, name, seed, scale) for python in sides] for _ in range(rounds)]
+        ours, *other = (min(side, key=lambda run: run["seconds"]) for side in zip(*runs, strict=True))
+        results[name] = ours | ({"baseline_seconds": other[0]["seconds"]} if other else {})
+    click.echo(json.dumps(results, indent=2) if as_json else table(results))
+
+
+def _chosen(names: tuple[str, ...]) -> list[str]:
+    wanted = {*names} or {name for name, workload in WORKLOADS.items() if not workload.is_slow}
+    if "real" in wanted and (missing := control_plane.missing_binaries()):
+        message = f"the workload real needs {', '.join(missing)} on PATH or in --binaries (bench/README.md)"
+        if names:
+            raise click.UsageError(message)
+        click.echo(f"skipped: {message}", err=True)
+        wanted -= {"real", "simulated"}
+    wanted |= {WORKLOADS[name].reference for name in wanted}
+    return [name for name in WORKLOADS if name in wanted]
+
+
+def _in_child(python: str, name: str, seed: int, scale: float) -> Object:
+    command = [python, "-P", "-c", CHILD, "--in-process", f"--seed={seed}", f"--scale={scale}", name]
+    done = subprocess.run(command, stdout=subprocess.PIPE, check=False)
+    if done.returncode:
+        raise click.ClickException(f"{name} failed under {python}")
+    return json.loads(done.stdout)
+
+
+def table(results: dict[str, Object]) -> str:
+    """The results in Markdown, and what they were measured on."""
+    head = ["workload", "what", "nodes", "Pods", "CPU s", "Pods/s", "MB", "CPU per Pod", "speed-up over the baseline"]
+    width = len(head) - all("baseline_seconds" not in result for result in results.values())
+    rows = [_cells(name, result, results)[:width] for name, result in results.items()]
+    versions = "".join(f" {result['versions']}." for result in results.values() if "versions" in result)
+    return f"{markdown(head[:width], rows)}\n\nPython {platform.python_version()}, {os.cpu_count()} {platform.machine()} cores.{versions}"
+
+
+def _cells(name: str, result: Object, results: dict[str, Object]) -> list[str]:
+    pods, seconds, reference = result["pods"], result["seconds"], WORKLOADS[name].reference
+    compared = []
+    if other := results.get(reference):
+        compared = [f"{figure(seconds / pods * other['pods'] / other['seconds'])} x {reference}"]
+        if name == f"{reference}-upstream":
+            compared += [f"{title} {result[key] / other[key] - 1:+.1%}" for key, title in SCHEDULE_FIGURES.items() if other.get(key)]
+    figures = map(figure, (seconds, pods / seconds, result["peak_memory_bytes"] / 1e6))
+    speed_up = figure(result["baseline_seconds"] / seconds) if "baseline_seconds" in result else ""
+    return [name, result["what"], f"{result['nodes']:,}", f"{pods:,}", *figures, ", ".join(compared), speed_up]
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,155 @@
+"""Run Deployments on the real etcd, kube-apiserver, kube-controller-manager and kube-scheduler, on loopback.
+
+There are no kubelets: this process marks each bound Pod Running with one status write, and its own CPU time is not counted. The real
+side also does without node heartbeats, authorization, fsync and client rate limits, and its scheduler samples nodes as by default.
+"""
+
+import json
+import secrets
+import shutil
+import socket
+import ssl
+import subprocess
+import tempfile
+import time
+from collections.abc import Callable
+from contextlib import ExitStack, closing, suppress
+from http.client import HTTPSConnection
+from pathlib import Path
+
+from bench.figures import cpu_seconds, peak_memory_bytes
+from bench.shapes import Object
+
+BINARIES = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler")
+LOOPBACK, TIMEOUT_SECONDS = "127.0.0.1", 300
+PODS, DEPLOYMENTS = "/api/v1/namespaces/default/pods", "/apis/apps/v1/namespaces/default/deployments"
+RUNNING = {"status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}}
+
+
+def missing_binaries() -> list[str]:
+    """Those that are not on PATH."""
+    return [name for name in BINARIES if not shutil.which(name)]
+
+
+def run(nodes: list[Object], deployments: list[Object]) -> Object:
+    """The CPU time of the four processes from the first Deployment's creation until all are available."""
+    with ExitStack() as stack:
+        plane = ControlPlane(stack)
+        for node in nodes:
+            plane.call("POST", "/api/v1/nodes", node)
+        plane.start_clients()
+        pod_count = sum(each["spec"]["replicas"] for each in deployments)
+        before = [cpu_seconds(process.pid) for process in plane.processes]
+        for deployment in deployments:
+            plane.call("POST", DEPLOYMENTS, deployment)
+        plane.start_pods(pod_count)
+        plane.wait(lambda: sum(each["status"].get("availableReplicas", 0) for each in plane.call("GET", DEPLOYMENTS)["items"]) == pod_count)
+        seconds = [cpu_seconds(process.pid) - start for process, start in zip(plane.processes, before, strict=True)]
+        versions = [subprocess.check_output([name, "--version"], text=True).splitlines()[0] for name in BINARIES[:2]]
+        return {
+            "pods": pod_count,
+            "seconds": sum(seconds),
+            "seconds_by_process": dict(zip(BINARIES, seconds, strict=True)),
+            "peak_memory_bytes": sum(peak_memory_bytes(process.pid) for process in plane.processes),
+            "versions": ", ".join(versions),
+        }
+
+
+class ControlPlane:
+    """Starts etcd and the apiserver in a temporary folder. All processes end with ``stack``."""
+
+    def __init__(self, stack: ExitStack) -> None:
+        self._stack, self._folder = stack, Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        self._token = secrets.token_hex()
+        self._headers = {"Authorization": f"Bearer {self._token}"}
+        self._connection: HTTPSConnection | None = None
+        self.processes: list[subprocess.Popen[bytes]] = []
+        self._port, *ports = _free_ports(3)
+        client, peer = (f"http://{LOOPBACK}:{port}" for port in ports)
+        (self._folder / "tokens.csv").write_text(f"{self._token},bench,bench,system:masters\n")
+        (self._folder / "signing.key").write_bytes(_private_key())
+        self._start(
+            f"etcd --unsafe-no-fsync --listen-client-urls={client} --advertise-client-urls={client} --listen-peer-urls={peer} "
+            f"--initial-advertise-peer-urls={peer} --initial-cluster=default={peer}"
+        )
+        self._start(
+            f"kube-apiserver --etcd-servers={client} --bind-address={LOOPBACK} --advertise-address={LOOPBACK} --secure-port={self._port} "
+            "--cert-dir=. --token-auth-file=tokens.csv --endpoint-reconciler-type=none --service-cluster-ip-range=10.96.0.0/16 "
+            "--service-account-issuer=bench --service-account-key-file=signing.key --service-account-signing-key-file=signing.key "
+            "--disable-admission-plugins=TaintNodesByCondition"
+        )
+        self.wait(lambda: self.call("GET", "/api/v1/namespaces/default"))
+
+    def start_clients(self) -> None:
+        """Start the controller manager and the scheduler, and wait until the controllers have finished starting."""
+        cluster = {"server": f"https://{LOOPBACK}:{self._port}", "certificate-authority": "apiserver.crt"}
+        entries = {"cluster": cluster, "user": {"token": self._token}, "context": {"cluster": "bench", "user": "bench"}}
+        config = {f"{key}s": [{"name": "bench", key: value}] for key, value in entries.items()}
+        (self._folder / "kubeconfig").write_text(json.dumps({"apiVersion": "v1", "kind": "Config", "current-context": "bench", **config}))
+        flags = "--kubeconfig=kubeconfig --leader-elect=false --secure-port=0 --kube-api-qps=5000 --kube-api-burst=5000"
+        self._start(f"kube-controller-manager {flags} --controllers=*,-nodelifecycle,-ttl --flex-volume-plugin-dir=flex")
+        self._start(f"kube-scheduler {flags}")
+        self.wait(lambda: self.call("GET", "/api/v1/namespaces/default/serviceaccounts/default"))
+        time.sleep(5)  # their first reconciliations are no part of the workload
+
+    def _start(self, command: str) -> None:
+        arguments = command.split()
+        with (self._folder / f"{arguments[0]}.log").open("wb") as log:
+            process = self._stack.enter_context(subprocess.Popen(arguments, cwd=self._folder, stdout=log, stderr=log))
+        self._stack.callback(process.kill)
+        self.processes.append(process)
+
+    def _connect(self) -> HTTPSConnection:
+        context = ssl.create_default_context(cafile=self._folder / "apiserver.crt")
+        connection = HTTPSConnection(LOOPBACK, self._port, timeout=TIMEOUT_SECONDS, context=context)
+        connection.connect()
+        return self._stack.enter_context(closing(connection))
+
+    def call(self, method: str, path: str, body: Object | None = None) -> Object:
+        """Send a request. Raises OSError unless it succeeds."""
+        self._connection = self._connection or self._connect()
+        content_type = "application/strategic-merge-patch+json" if method == "PATCH" else "application/json"
+        self._connection.request(method, path, body and json.dumps(body), self._headers | {"Content-Type": content_type})
+        response = self._connection.getresponse()
+        if response.status >= 300:
+            raise OSError(f"{method} {path}: {response.read().decode()}")
+        return json.load(response)
+
+    def start_pods(self, count: int) -> None:
+        """Mark Pods Running as they are bound, until there are ``count``. The apiserver may end a slow watch; then a new one begins."""
+        started: set[str] = set()
+        while len(started) < count:
+            watch = self._connect()
+            watch.request("GET", f"{PODS}?watch=1&resourceVersion=0&fieldSelector=spec.nodeName!%3D", headers=self._headers)
+            for event in map(json.loads, watch.getresponse()):
+                name = event["object"]["metadata"]["name"]
+                if name not in started:
+                    self.call("PATCH", f"{PODS}/{name}/status", RUNNING)
+                    started.add(name)
+                if len(started) == count:
+                    break
+            watch.close()
+
+    def wait(self, holds: Callable[[], object]) -> None:
+        """Poll once a second. Raises RuntimeError when a process ends or the time is up."""
+        for _ in range(TIMEOUT_SECONDS):
+            for name, process in zip(BINARIES, self.processes, strict=False):
+                if process.poll() is not None:
+                    raise RuntimeError(f"{name} ended:\n{(self._folder / f'{name}.log').read_text()[-2000:]}")
+            with suppress(OSError):
+                if holds():
+                    return
+            time.sleep(1)
+        raise RuntimeError(f"the control plane did not get ready in {TIMEOUT_SECONDS} s")
+
+
+def _free_ports(count: int) -> list[int]:
+    with ExitStack() as stack:
+        return [stack.enter_context(socket.create_server((LOOPBACK, 0))).getsockname()[1] for _ in range(count)]
+
+
+def _private_key() -> bytes:
+    from cryptography.hazmat.primitives.asymmetric import rsa  # a baseline interpreter may lack it
+    from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+
+    return rsa.generate_private_key(65537, 2048).private_bytes(Encoding.PEM, PrivateFormat.TraditionalOpenSSL, NoEncryption())

@@ -1,0 +1,23 @@
+"""Every workload of ``python -m bench`` does its work at a small size, and the command relates them."""
+
+import pytest
+from click.testing import CliRunner
+
+from bench.__main__ import main
+from bench.workloads import WORKLOADS, measure
+
+
+@pytest.mark.parametrize("name", [name for name, workload in WORKLOADS.items() if name != "real" and not workload.is_slow])
+def test_a_workload_places_its_pods(name):
+    assert measure(name, seed=1, scale=3 / WORKLOADS[name].count)["pods"] >= 3
+
+
+def test_a_named_workload_is_shown_beside_its_reference():
+    output = CliRunner().invoke(main, ["backlog-upstream", "--scale", "0.02"]).output
+    assert "| backlog " in output and "x backlog, makespan +0.0%" in output
+
+
+def test_missing_binaries_are_named(monkeypatch):
+    monkeypatch.setenv("PATH", "")
+    result = CliRunner().invoke(main, ["real"])
+    assert result.exit_code == 2 and "needs etcd, kube-apiserver" in result.output

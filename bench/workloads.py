@@ -1,0 +1,142 @@
+"""The workloads of ``python -m bench``. Each checks its work, and counts CPU time from handing over its objects to the end."""
+
+import time
+from collections import Counter
+from collections.abc import Callable, Collection
+from functools import partial
+from random import Random
+from typing import Any, NamedTuple
+
+from bench import control_plane, shapes
+from bench.backlog import FEATURES, run_queue, schedule_of
+from bench.shapes import Object
+from kubesim import Cluster
+from kubesim.scheduler import SchedulingEngine
+
+
+class Workload(NamedTuple):
+    """``run(seed, count, node_count)`` returns at least "pods" and "seconds". The table relates its CPU per Pod to the ``reference``'s."""
+
+    what: str
+    run: Callable[[int, int, int], Object]
+    count: int
+    node_count: int
+    reference: str = ""
+    is_slow: bool = False  # runs only by name
+    has_baseline: bool = True  # an earlier release can run it, in reasonable time
+
+
+def equal_pods(count: int, rng: Random) -> list[Object]:
+    """Copies of one Pod."""
+    of = shapes.template("app", rng)
+    return [shapes.pod(f"pod-{number}", of) for number in range(count)]
+
+
+def distinct_pods(count: int, rng: Random) -> list[Object]:
+    """Pods that each have their own requests."""
+    return [shapes.pod(f"pod-{number}", shapes.template(f"app-{number}", rng)) for number in range(count)]
+
+
+def application_pods(count: int, rng: Random) -> list[Object]:
+    """The Pods of ``count`` applications, in random order."""
+    templates = [of for of, replicas in shapes.applications(count, rng) for _ in range(replicas)]
+    return [shapes.pod(f"pod-{number}", of) for number, of in enumerate(rng.sample(templates, len(templates)))]
+
+
+def applications(count: int, rng: Random) -> list[Object]:
+    """The Deployments of ``count`` applications."""
+    return [shapes.deployment(*app) for app in shapes.applications(count, rng)]
+
+
+def large_deployments(count: int, rng: Random) -> list[Object]:
+    """Deployments of 100 replicas."""
+    return [shapes.deployment(shapes.template(f"app-{number}", rng), 100) for number in range(count)]
+
+
+def on_engine(nodes: list[Object], pods: list[Object]) -> Object:
+    """Place the Pods with ``SchedulingEngine``."""
+    engine = SchedulingEngine()
+    for node in nodes:
+        engine.add_node(node)
+    start = time.process_time()
+    placed = sum(bool(decision.node_name) for decision in engine.schedule_all(pods))
+    seconds = time.process_time() - start
+    assert placed == len(pods) and not engine.overcommitted(), placed
+    return {"pods": placed, "seconds": seconds}
+
+
+def on_cluster(nodes: list[Object], objects: list[Object]) -> Object:
+    """Apply Pods or Deployments to a ``Cluster``, and run until all Pods are Running."""
+    cluster = Cluster(nodes)
+    seconds = _converge(cluster, objects)
+    phases = Counter(pod["status"]["phase"] for pod in cluster.objects("pods"))
+    assert phases == {"Running": sum(obj["spec"].get("replicas", 1) for obj in objects)}, phases
+    return {"pods": phases["Running"], "seconds": seconds}
+
+
+def _converge(cluster: Cluster, objects: list[Object]) -> float:
+    start = time.process_time()
+    cluster.apply(objects)
+    cluster.run_until_converged()
+    return time.process_time() - start
+
+
+def placing(on: Callable[..., Object], make: Callable[[int, Random], list[Object]]) -> Callable[[int, int, int], Object]:
+    """The workload that hands ``make``'s objects to ``on``."""
+    return lambda seed, count, nodes: on(*shapes.unshared([shapes.nodes(nodes, Random(seed)), make(count, Random(seed))]))
+
+
+def queue(seed: int, count: int, node_count: int, features: Collection[str] = (), **options: Any) -> Object:
+    """Run queued Jobs to completion. The time includes making the cluster and the Jobs."""
+    start = time.process_time()
+    cluster = run_queue(count, node_count, features, seed, **options)
+    return {"pods": count, "seconds": time.process_time() - start, **schedule_of(cluster)._asdict()}
+
+
+def preemption(seed: int, count: int, node_count: int, **options: Any) -> Object:
+    """Fill nodes of 8 cores with four Pods each, then submit ``count`` different Pods of higher priority at once."""
+    rng, cluster = Random(seed), Cluster(node_count, **options)
+
+    def pods(priority: str, number: int, cpu_millicores: tuple[int, int]) -> list[Object]:
+        made = [shapes.pod(f"{priority}-{each}", shapes.template(priority, rng, cpu_millicores)) for each in range(number)]
+        return [pod | {"spec": pod["spec"] | {"priorityClassName": priority}} for pod in made]
+
+    _converge(cluster, shapes.priority_classes() + pods("low", 4 * node_count, (1800, 1950)))
+    seconds = _converge(cluster, pods("high", count, (2000, 7000)))
+    left = Counter((pod["spec"]["priorityClassName"], pod["status"]["phase"]) for pod in cluster.objects("pods"))
+    assert left["high", "Running"] == count and left["low", "Running"] <= 4 * node_count - count, left
+    return {"pods": count, "seconds": seconds}
+
+
+APPS, ALL_RETRIES = "{:,} small applications with spread and anti-affinity", 'the same with backlog="upstream"'
+MIXED = "{:,} queued Jobs with priorities, GPUs, selectors, anti-affinity, spread"
+mixed_queue = partial(queue, features=FEATURES, waves=10)
+Alone = partial(Workload, has_baseline=False)
+WORKLOADS = {
+    "engine-apps": Workload(APPS, placing(on_engine, application_pods), 2000, 5000, "engine-equal"),
+    "engine-distinct": Workload("every Pod has its own requests", placing(on_engine, distinct_pods), 6000, 5000, "engine-equal"),
+    "engine-equal": Workload("identical Pods (best case)", placing(on_engine, equal_pods), 20000, 5000),
+    "cluster-apps": Workload(APPS, placing(on_cluster, applications), 2000, 2000, "cluster-uniform"),
+    "cluster-bare": Workload("bare Pods, all different", placing(on_cluster, distinct_pods), 6000, 2000, "cluster-uniform"),
+    "cluster-uniform": Workload("Deployments of 100 replicas (best case)", placing(on_cluster, large_deployments), 100, 1000),
+    "backlog": Workload("{:,} queued Jobs", queue, 400, 12),
+    "backlog-upstream": Alone(ALL_RETRIES, partial(queue, backlog="upstream"), 400, 12, "backlog"),
+    "backlog-long": Alone("{:,} queued Jobs", queue, 10000, 12, "backlog"),
+    "backlog-mixed": Alone(MIXED, mixed_queue, 400, 12, "backlog"),
+    "backlog-mixed-upstream": Alone(ALL_RETRIES, partial(mixed_queue, backlog="upstream"), 400, 12, "backlog-mixed", is_slow=True),
+    "backlog-wide": Alone(MIXED, mixed_queue, 10000, 500, "backlog-mixed", is_slow=True),
+    "preemption": Alone("{:,} different Pods preempt at once", preemption, 200, 200),
+    "preemption-upstream": Alone(ALL_RETRIES, partial(preemption, backlog="upstream"), 200, 200, "preemption", is_slow=True),
+    "preemption-large": Alone("{:,} different Pods preempt at once", preemption, 2000, 2000, "preemption", is_slow=True),
+    "simulated": Workload(APPS, placing(on_cluster, applications), 500, 500),
+    "real": Alone("the same on the real control plane", placing(control_plane.run, applications), 500, 500, "simulated"),
+}
+NODE_COUNT_MIN = 60  # when scaled down: eight replicas that keep apart still find spot nodes in every zone
+
+
+def measure(name: str, seed: int, scale: float) -> Object:
+    """Run a workload in this process, with its counts multiplied by ``scale``."""
+    workload = WORKLOADS[name]
+    count = max(1, round(workload.count * scale))
+    node_count = max(min(workload.node_count, NODE_COUNT_MIN), round(workload.node_count * scale))
+    return {"what": workload.what.format(count), "nodes": node_count, **workload.run(seed, count, node_count)}
