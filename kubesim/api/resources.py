@@ -212,18 +212,15 @@ def qos_class(spec: Object) -> str:
 
 
 def _qos(all_resources: Iterable[Object]) -> str:
-    requests: Amounts = {}
-    limits: Amounts = {}
-    guaranteed = True
+    surplus = {CPU: 0, MEMORY: 0}  # of all limits over all requests
+    has_any, has_all_limits = False, True
     for resources in all_resources:
-        _add(requests, _positive(resources.get("requests")))
-        own_limits = _positive(resources.get("limits"))
-        _add(limits, own_limits)
-        guaranteed = guaranteed and len(own_limits) == 2
-    if not requests and not limits:
-        return BEST_EFFORT
-    return GUARANTEED if guaranteed and requests == limits else BURSTABLE
-
-
-def _positive(values: Mapping[str, Any] | None) -> Amounts:
-    return {name: amount for name in (CPU, MEMORY) if values and name in values and (amount := amount_of(name, values[name])) > 0}
+        requests, limits = resources.get("requests") or {}, resources.get("limits") or {}
+        for name in (CPU, MEMORY):
+            request = max(amount_of(name, requests[name]), 0) if name in requests else 0
+            limit = max(amount_of(name, limits[name]), 0) if name in limits else 0
+            has_any, has_all_limits = has_any or request + limit > 0, has_all_limits and limit > 0
+            if has_any and not has_all_limits:
+                return BURSTABLE
+            surplus[name] += limit - request
+    return BEST_EFFORT if not has_any else BURSTABLE if any(surplus.values()) else GUARANTEED

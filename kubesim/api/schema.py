@@ -20,6 +20,7 @@ import gzip
 import re
 from collections.abc import Iterator
 from functools import cache
+from operator import is_
 from pkgutil import get_data
 from typing import Any, NamedTuple
 
@@ -216,30 +217,33 @@ def go_type(at: Field) -> str:
     return _GO_TYPES.get(at.code, "interface {}")
 
 
-class _Place(NamedTuple):
-    """Where in a manifest: the path for people, the path for Go (no indices), the struct that holds the field."""
+# Where in a manifest, as a linked list that is formatted only for a problem: (parent, field name or key or index, definition of a field).
+_Place = tuple[Any, str | int, str] | None
 
-    path: str
-    go_path: str
-    struct: str
 
-    def of(self, name: str, struct: str) -> "_Place":
-        return _Place(f"{self.path}.{name}" if self.path else name, f"{self.go_path}.{name}" if self.go_path else name, struct)
+def _path(place: _Place) -> str:
+    if place is None:
+        return ""
+    parent, step = _path(place[0]), place[1]
+    return f"{parent}[{step}]" if isinstance(step, int) else f"{parent}.{step}" if parent else step
 
-    def at(self, index: int) -> "_Place":
-        return self._replace(path=f"{self.path}[{index}]")
 
-    def under(self, key: str) -> "_Place":
-        return self._replace(path=f"{self.path}.{key}" if self.path else key)
+def _go_location(place: _Place) -> str:
+    """How Go's decoder names a place: the innermost struct, and the field names without indices and keys."""
+    fields = []
+    while place is not None:
+        place, step, owner = place
+        if owner:
+            fields.append((str(step), owner.rpartition(".")[2]))
+    return f"Go struct field {fields[0][1]}.{'.'.join(name for name, _ in reversed(fields))}" if fields else "Go value"
 
 
 def _mistyped(value: Any, at: Field, place: _Place) -> Problem:
     kind = _json_kind(value)
     if kind == "number" and (at.code in _INTEGERS or at.code == "x"):
         kind = f"number {value}"
-    where = f"Go struct field {place.struct}.{place.go_path}" if place.go_path else "Go value"
-    message = f"json: cannot unmarshal {kind} into {where} of type {go_type(at)}"
-    return Problem(place.path, "type", value, _EXPECTED[at.code], message, at)
+    message = f"json: cannot unmarshal {kind} into {_go_location(place)} of type {go_type(at)}"
+    return Problem(_path(place), "type", value, _EXPECTED[at.code], message, at)
 
 
 def canonical_time(text: str, code: str) -> str | None:
@@ -312,7 +316,7 @@ def _problems(value: Any, at: Field, place: _Place) -> Iterator[Problem]:
                 yield _mistyped(value, at, place)
             return
         for index, item in enumerate(value):
-            yield from _problems(item, at.item, place.at(index))
+            yield from _problems(item, at.item, (place, index, ""))
     elif at.code == "m":
         assert at.item is not None
         if not isinstance(value, dict):
@@ -320,14 +324,14 @@ def _problems(value: Any, at: Field, place: _Place) -> Iterator[Problem]:
                 yield _mistyped(value, at, place)
             return
         for key, item in value.items():
-            yield from _problems(item, at.item, place.under(str(key)))
+            yield from _problems(item, at.item, (place, str(key), ""))
     elif at.code == "q":
         if message := _scalar_message(value, "q"):
-            yield Problem(place.path, "type", value, _EXPECTED["q"], message, at)
+            yield Problem(_path(place), "type", value, _EXPECTED["q"], message, at)
     elif not _fits(value, at.code):
         yield _mistyped(value, at, place)
     elif message := _scalar_message(value, at.code):
-        yield Problem(place.path, "type", value, _EXPECTED[at.code], message, at)
+        yield Problem(_path(place), "type", value, _EXPECTED[at.code], message, at)
 
 
 def _definition_problems(value: Any, at: Field, place: _Place) -> Iterator[Problem]:
@@ -342,15 +346,14 @@ def _definition_problems(value: Any, at: Field, place: _Place) -> Iterator[Probl
         if not known.is_custom:
             yield _mistyped(value, at, place)
         return
-    struct = at.ref.rpartition(".")[2]
     for name, item in value.items():
-        child = place.of(str(name), struct)
+        child = (place, str(name), at.ref)
         inner = known.fields.get(name)
         if inner is None:
             if known.is_open:
                 continue
-            yield Problem(child.path, "unknown", item, "a known field", f'unknown field "{child.path}"')
-        else:
+            yield Problem(_path(child), "unknown", item, "a known field", f'unknown field "{_path(child)}"')
+        elif inner.code != "s" or type(item) is not str:
             yield from _problems(item, inner, child)
 
 
@@ -360,7 +363,7 @@ def check(obj: Any, name: str) -> list[Problem]:
     Returns at most PROBLEMS_MAX problems in the order of the manifest; none for a definition that the schema does not have.
     """
     found: list[Problem] = []
-    for problem in _problems(obj, Field("@", ref=name), _Place("", "", "")):
+    for problem in _problems(obj, Field("@", ref=name), None):
         found.append(problem)
         if len(found) == PROBLEMS_MAX:
             break
@@ -398,6 +401,8 @@ def _is_nothing(value: Any, at: Field, name: str, owner: Definition) -> bool:
 
 
 def _clean(value: Any, at: Field) -> Any:
+    if at.code == "s":
+        return value
     if at.code in "tu":
         return canonical_time(value, at.code)
     if at.code == "q":
@@ -408,7 +413,7 @@ def _clean(value: Any, at: Field) -> Any:
         if not isinstance(value, list) or (at.item.code not in "@amq" and None not in value):
             return value
         items = [_element(item, at.item) for item in value]
-        return value if all(new is old for new, old in zip(items, value)) else items
+        return value if all(map(is_, items, value)) else items
     if at.code == "m" and at.item is not None:
         if not isinstance(value, dict):
             return value
@@ -452,4 +457,4 @@ def _clean_custom(value: Any, known: Definition) -> Any:
 
 
 def _same_or(new: Object, old: Object) -> Object:
-    return old if len(new) == len(old) and all(new[key] is old[key] for key in new) else new
+    return old if len(new) == len(old) and all(map(is_, new.values(), old.values())) else new

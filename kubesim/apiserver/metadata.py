@@ -7,6 +7,7 @@ that is written after the store knows the revision.
 
 from typing import Any
 
+from kubesim._core.support.revised import equal_except
 from kubesim.api import field
 from kubesim.api.errors import ApiError, bad_request, invalid
 from kubesim.api.kinds import KINDS
@@ -165,15 +166,4 @@ def spec_changed(new: Object, old: Object) -> bool:
 
 def same_but_version(new: Object, old: Object) -> bool:
     """Whether an update changes nothing at all (the resourceVersion aside), so that nothing needs to be written."""
-    status, known = new.get("status"), old.get("status")
-    if status is not known and status != known:  # most updates that change something are reports
-        return False
-    for key, value in new.items():
-        if key != "metadata" and value is not old.get(key, value) and value != old.get(key):
-            return False
-    if new.keys() != old.keys():
-        return False
-    before, after = old["metadata"], new["metadata"]
-    if before.keys() != after.keys():
-        return False
-    return all(value is before[key] or value == before[key] or key == "resourceVersion" for key, value in after.items())
+    return equal_except(new, old, "metadata") and equal_except(new["metadata"], old["metadata"], "resourceVersion")

@@ -85,7 +85,7 @@ class Pipeline:
             if review is not None:
                 review.obj, review.name = strategy.view.shown(write.obj), write.name
                 yield from self.dynamic.validate(review)
-            if self._has_quotas and _is_charged(write):
+            if self._has_quotas and _is_charged(write) and "ResourceQuota" not in self.admission.disabled:
                 yield from charge(self.storage, resource, request, write.obj, old)
             stored = yield from (self._replace(write, found) if old else self._insert(write))
             if stored is not None or old:

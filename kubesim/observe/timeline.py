@@ -46,13 +46,19 @@ class Timeline(WriteObserver):
 
     def event_created(self, time_ns: int, what: What, event: LazyEvent, revision: int) -> None:
         """Remember one write of which nobody has made the object."""
-        user, verb, resource, subresource = what
-        self._rows.append((time_ns, revision, user, verb, subresource, resource, event.template.namespace, event.name))
+        self._rows.append((time_ns, revision, what, event))
 
     def entries(self, resource: str = "", namespace: str = "", name: str = "") -> list[Entry]:
         """The writes to the objects selected, oldest first; an empty argument selects all."""
         return [
             Entry(time_ns, revision, user, f"{verb} {subresource}".strip(), found, where, called)
-            for time_ns, revision, user, verb, subresource, found, where, called in self._rows
+            for time_ns, revision, user, verb, subresource, found, where, called in map(_expanded, self._rows)
             if (not resource or found == resource) and (not namespace or where == namespace) and (not name or called == name)
         ]
+
+
+def _expanded(row: tuple[Any, ...]) -> tuple[Any, ...]:
+    if not isinstance(row[-1], LazyEvent):
+        return row
+    time_ns, revision, (user, verb, resource, subresource), event = row
+    return time_ns, revision, user, verb, subresource, resource, event.template.namespace, event.name

@@ -5,7 +5,7 @@ import re
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from kubesim._core.support.revised import others
+from kubesim._core.support.revised import equal_except, others
 from kubesim._core.support.texts import is_plain_ipv4
 from kubesim.apiserver.frozen import FrozenDict, FrozenList
 
@@ -31,3 +31,8 @@ def test_one_plain_address_is_not_among_the_others() -> None:
     wrong = ([{"ip": "10.0.0.300"}], [{"ip": None}], [{}], ["10.0.0.1"], [], "10.0.0.1", plain * 2)
     assert others({"a": plain, "b": frozen}, {"b": plain}, ("a", "b")) == []
     assert [each for each in wrong if not others({"a": each}, {}, ("a",))] == []
+
+
+@given(*[st.dictionaries(st.sampled_from("abc"), st.sampled_from([None, 1, [1]]))] * 2)
+def test_equal_except_ignores_one_value(one, other):
+    assert equal_except(one, FrozenDict(other), "a") == (one.keys() == other.keys() and {**one, "a": 0} == {**other, "a": 0})

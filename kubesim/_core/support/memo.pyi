@@ -1,8 +1,10 @@
 from collections.abc import Callable
+from contextlib import AbstractContextManager
 from typing import Any, Generic, TypeVar
 
 Value = TypeVar("Value")
 
+def retained() -> AbstractContextManager[None]: ...
 def make_room(entries: dict[Any, Any], size_max: int) -> None: ...
 
 class IdentityMemo(Generic[Value]):

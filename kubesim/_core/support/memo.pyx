@@ -4,16 +4,30 @@ A memo is asked a dozen times for each object that is written, and nearly always
 The plain twin is in ``tests/api/memo_twin.py``.
 """
 
+from contextlib import contextmanager
 from itertools import islice
 
+cdef int retaining = 0  # open ``retained`` blocks
 
-def make_room(dict entries not None, Py_ssize_t size_max):
-    """Before one more entry: drop the oldest eighth of a memo that has ``size_max``. O(1), amortised.
 
-    To drop the oldest alone is not O(1): a dict looks for it through the places of all that were dropped before.
+@contextmanager
+def retained():
+    """Evict nothing inside this block: two passes over more objects than a cache holds would otherwise miss every time."""
+    global retaining
+    retaining += 1
+    try:
+        yield
+    finally:
+        retaining -= 1
+
+
+cpdef make_room(dict entries, Py_ssize_t size_max):
+    """Before one more entry: shrink a full cache to seven eighths of ``size_max``, oldest first. O(1), amortised.
+
+    Dropping only the oldest entry is not O(1), because a dict scans past all deleted ones to find it.
     """
-    if len(entries) >= size_max:
-        for key in list(islice(entries, size_max // 8 + 1)):
+    if len(entries) >= size_max and not retaining:
+        for key in list(islice(entries, len(entries) - size_max + size_max // 8 + 1)):
             del entries[key]
 
 

@@ -1,7 +1,8 @@
 """The next state of a stored object, where only a part of it is new: what is the very same object as before is not looked at again."""
 
-from cpython.dict cimport PyDict_Copy, PyDict_SetItem
+from cpython.dict cimport PyDict_Copy, PyDict_Next, PyDict_SetItem
 from cpython.list cimport PyList_GET_SIZE
+from cpython.ref cimport PyObject
 
 from kubesim._core.support.mappings cimport value_in
 from kubesim._core.support.texts cimport is_plain_ipv4
@@ -29,3 +30,19 @@ def keep_all_but_status(new not None, old not None):
     elif "status" in obj:
         del obj["status"]
     return obj
+
+
+def equal_except(one not None, other not None, str ignored):
+    """Whether two dicts have the same keys, and equal values under all keys but ``ignored``."""
+    cdef PyObject* key
+    cdef PyObject* value
+    cdef Py_ssize_t position = 0
+    if len(one) != len(other):
+        return False
+    while PyDict_Next(one, &position, &key, &value):
+        found = value_in(other, <object> key)
+        if found is None and <object> key not in other:
+            return False
+        if found is not <object> value and <object> key != ignored and found != <object> value:
+            return False
+    return True

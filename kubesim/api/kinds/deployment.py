@@ -12,6 +12,7 @@ from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, 
 from kubesim.api.kinds.parts.pod_spec import default_template
 from kubesim.api.kinds.parts.shape import change, changed_spec, empty_status, fill, get_in, keep_all_but_status, keep_status, put, without
 from kubesim.api.kinds.parts.workload import available_errors, collision_errors, selector_errors, status_count_errors, template_errors
+from kubesim.api.memo import IdentityMemo
 from kubesim.types import Object
 
 ROLLING_UPDATE, RECREATE = "RollingUpdate", "Recreate"
@@ -19,6 +20,7 @@ _SPEC = {"replicas": 1, "strategy": {}, "revisionHistoryLimit": 10, "progressDea
 _ROLLING = {"maxUnavailable": "25%", "maxSurge": "25%"}
 
 
+@IdentityMemo
 def _default_strategy(strategy: Object) -> Object:
     filled = fill(strategy, {"type": ROLLING_UPDATE})
     if filled["type"] != ROLLING_UPDATE:
@@ -26,6 +28,7 @@ def _default_strategy(strategy: Object) -> Object:
     return change(fill(filled, {"rollingUpdate": {}}), "rollingUpdate", lambda rolling: fill(rolling, _ROLLING))
 
 
+@IdentityMemo
 def _default_spec(spec: Object) -> Object:
     return change(change(fill(spec, _SPEC), "strategy", _default_strategy), "template", default_template)
 
@@ -43,6 +46,7 @@ def _prepare_status(new: Object, old: Object) -> Object:
     return {**kept, "metadata": put(without(new["metadata"], "labels"), "labels", labels) if labels else without(new["metadata"], "labels")}
 
 
+@IdentityMemo
 def _strategy_errors(strategy: Object) -> list[FieldError]:
     at = "spec.strategy"
     rolling = strategy.get("rollingUpdate")
@@ -67,6 +71,7 @@ def _rolling_errors(rolling: Object, path: str) -> list[FieldError]:
     return wrong + not_above_all_errors(unavailable, f"{path}.maxUnavailable")
 
 
+@IdentityMemo
 def _spec_errors(spec: Object) -> list[FieldError]:
     wrong = not_negative_errors(spec.get("replicas"), "spec.replicas")
     wrong += selector_errors(spec, "empty selector is invalid for deployment")

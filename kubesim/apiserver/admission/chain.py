@@ -44,9 +44,9 @@ class AdmissionChain:
             entry = self._idle[namespace] = (self.policy_revision, names)
         return entry[1]
 
-    def _choose(self, operation: str, resource: str, namespace: str | None) -> tuple[Runs, tuple[Plugin, ...]]:
-        """The plugins of an operation in a namespace (None: in any): runs of cacheable and other mutating ones, and validating ones."""
-        idle = () if namespace is None else self._idle_in(namespace)
+    def _choose(self, operation: str, resource: str, namespace: str) -> tuple[Runs, tuple[Plugin, ...]]:
+        """The plugins of an operation in a namespace: runs of cacheable and other mutating ones, and validating ones."""
+        idle = self._idle_in(namespace)
         key = (operation, resource, idle)
         chosen = self._chosen.get(key)
         if chosen is None:
@@ -68,10 +68,6 @@ class AdmissionChain:
         if entry is None or entry[0] != self.policy_revision or not entry[3]:
             return None
         return _with_part(obj, part, entry[2])
-
-    def is_silent(self, operation: str, resource: str, namespace: str | None = None) -> bool:
-        """Whether no plugin has anything to say about an operation on a resource."""
-        return self._choose(operation, resource, namespace) == ((), ())
 
     def mutate(self, attributes: Attributes) -> Object:
         """The object after all mutating plugins; raises the ApiError of the first that refuses."""

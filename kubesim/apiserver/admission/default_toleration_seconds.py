@@ -3,6 +3,7 @@
 Upstream: plugin/pkg/admission/defaulttolerationseconds/admission.go.
 """
 
+from kubesim.api.memo import IdentityMemo
 from kubesim.apiserver.admission.contract import CREATE, UPDATE, Attributes, Plugin, Policy
 from kubesim.types import Object
 
@@ -17,9 +18,14 @@ def mutate(attributes: Attributes, policy: Policy) -> Object:
     """Add the tolerations that are missing."""
     pod: Object = attributes.obj
     spec = pod.get("spec") or {}
-    tolerations = spec.get("tolerations") or []
+    tolerations = _completed(spec.get("tolerations") or ())
+    return pod if tolerations is spec.get("tolerations") else {**pod, "spec": {**spec, "tolerations": tolerations}}
+
+
+@IdentityMemo  # so that Pods with the same tolerations, or with none, share one list
+def _completed(tolerations: list[Object]) -> list[Object]:
     added = [TOLERATIONS[key] for key in KEYS if not _tolerates(tolerations, key)]
-    return {**pod, "spec": {**spec, "tolerations": [*tolerations, *added]}} if added else pod
+    return [*tolerations, *added] if added else tolerations
 
 
 def _tolerates(tolerations: list[Object], key: str) -> bool:

@@ -44,6 +44,8 @@ def containers_errors(spec: Object, path: str, volumes: Volumes) -> list[FieldEr
     pod = _Pod(volumes, claims, grace, policy, spec.get("hostUsers") is not False)
     containers = spec.get("containers") or []
     wrong = _regular_errors(containers, f"{path}.containers", pod) if containers else [field.required(f"{path}.containers")]
+    if "initContainers" not in spec and "ephemeralContainers" not in spec:
+        return wrong
     used = {container.get("name", "") for container in containers}
     wrong += _init_errors(spec.get("initContainers") or (), f"{path}.initContainers", pod, used)
     return wrong + _ephemeral_errors(spec.get("ephemeralContainers") or (), f"{path}.ephemeralContainers", pod, used)

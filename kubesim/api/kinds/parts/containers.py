@@ -7,7 +7,7 @@ from functools import lru_cache
 from typing import Any
 
 from kubesim.api import quantity
-from kubesim.api.kinds.parts.shape import change, change_each, fill
+from kubesim.api.kinds.parts.shape import Transform, change, change_each, each, fill
 from kubesim.types import Object
 
 AMOUNTS_MAX = 4096
@@ -23,12 +23,10 @@ def default_template_container(container: Object) -> Object:
     """A container of a Pod template with its defaults."""
     policy = "Always" if _tag_of(container.get("image", "")) == "latest" else "IfNotPresent"
     filled = fill(container, {**_CONTAINER, "imagePullPolicy": policy})
-    filled = change_each(filled, "ports", lambda port: fill(port, _PORT))
-    filled = change_each(filled, "env", _default_env)
-    for probe in ("livenessProbe", "readinessProbe", "startupProbe"):
-        filled = change(filled, probe, _default_probe)
-    filled = change(filled, "lifecycle", _default_lifecycle)
-    return change(filled, "resources", canonical_resources)
+    for name, default in _DEFAULTERS:
+        if name in filled:
+            filled = change(filled, name, default)
+    return filled
 
 
 def default_pod_container(container: Object) -> Object:
@@ -101,3 +99,12 @@ def requests_from_limits(resources: Object) -> Object:
     requests = resources.get("requests") or {}
     filled = fill(requests, limits)
     return resources if filled is resources.get("requests") else {**resources, "requests": filled}
+
+
+_DEFAULTERS: tuple[tuple[str, Transform], ...] = (
+    ("ports", lambda ports: each(ports, lambda port: fill(port, _PORT))),
+    ("env", lambda variables: each(variables, _default_env)),
+    *((probe, _default_probe) for probe in ("livenessProbe", "readinessProbe", "startupProbe")),
+    ("lifecycle", _default_lifecycle),
+    ("resources", canonical_resources),
+)

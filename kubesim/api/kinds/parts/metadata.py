@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from kubesim._core.support import texts
+from kubesim._core.support.revised import equal_except
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError
 from kubesim.api.go_dump import as_struct
@@ -112,9 +113,7 @@ _IMMUTABLE_FIELDS = ("name", "namespace", "uid", "creationTimestamp", "deletionT
 def metadata_update_errors(new: Object, old: Object) -> list[FieldError]:
     """Errors of a change of metadata; what is the very same dict or list as before is not looked at again."""
     after, before = new["metadata"], old["metadata"]
-    if after is before or after == before:
-        return []
-    if len(after) == len(before) and {**after, "resourceVersion": before.get("resourceVersion")} == before:
+    if equal_except(after, before, "resourceVersion"):
         return []  # another version and nothing else: what most writes are
     wrong: list[FieldError] = []
     if before.get("deletionTimestamp") is not None:

@@ -16,7 +16,7 @@ _by_parts: dict[tuple[Any, ...], Object] = {}  # names and ids of the parts -> t
 
 
 def _shared_part(spec: Object) -> Object:
-    if not any(name in spec for name in OWN_FIELDS):
+    if spec.keys().isdisjoint(OWN_FIELDS):
         return spec
     rest = {name: part for name, part in spec.items() if name not in OWN_FIELDS}
     key = (*rest, *map(id, rest.values()))

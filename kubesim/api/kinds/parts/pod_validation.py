@@ -29,25 +29,33 @@ _DEADLINE_WRONG = "must be between 1 and 2147483647, inclusive"
 def pod_spec_errors(spec: Object, path: str, *, is_pod: bool = False) -> list[FieldError]:
     """Errors of a defaulted Pod spec at ``path``, in upstream's order; ``is_pod``: of a Pod, not of a template."""
     wrong, volumes = volumes_errors(spec.get("volumes") or (), f"{path}.volumes")
-    wrong += _claim_errors(spec.get("resourceClaims") or (), f"{path}.resourceClaims")
+    if spec.get("resourceClaims"):
+        wrong += _claim_errors(spec["resourceClaims"], f"{path}.resourceClaims")
     wrong += containers_errors(spec, path, volumes)
     if spec.get("resources") is not None:
         wrong += pod_resources_errors(spec, f"{path}.resources")
     wrong += _host_network_errors(spec, path, is_pod) if spec.get("hostNetwork") else []
     wrong += choice_errors(spec.get("restartPolicy", "Always"), f"{path}.restartPolicy", RESTART_POLICIES, is_required=True)
     wrong += choice_errors(spec.get("dnsPolicy", "ClusterFirst"), f"{path}.dnsPolicy", DNS_POLICIES, is_required=True)
-    wrong += names.label_errors(spec.get("nodeSelector"), f"{path}.nodeSelector")
+    if spec.get("nodeSelector"):
+        wrong += names.label_errors(spec["nodeSelector"], f"{path}.nodeSelector")
     wrong += _security_errors(spec, f"{path}.securityContext")
-    wrong += affinity_errors(spec.get("affinity"), f"{path}.affinity")
+    if spec.get("affinity") and not _is_sound(spec["affinity"]):
+        wrong += affinity_errors(spec["affinity"], f"{path}.affinity")
     wrong += _dns_errors(spec, f"{path}.dnsConfig")
-    wrong += _readiness_gate_errors(spec.get("readinessGates") or (), f"{path}.readinessGates")
-    wrong += gate_errors(spec.get("schedulingGates") or (), f"{path}.schedulingGates")
-    wrong += spread_errors(spec.get("topologySpreadConstraints") or (), f"{path}.topologySpreadConstraints")
+    if spec.get("readinessGates"):
+        wrong += _readiness_gate_errors(spec["readinessGates"], f"{path}.readinessGates")
+    if spec.get("schedulingGates"):
+        wrong += gate_errors(spec["schedulingGates"], f"{path}.schedulingGates")
+    if spec.get("topologySpreadConstraints"):
+        wrong += spread_errors(spec["topologySpreadConstraints"], f"{path}.topologySpreadConstraints")
     wrong += _own_users_errors(spec, path) if spec.get("hostUsers") is False else []
     wrong += _file_variable_errors(spec, path)
     wrong += _name_errors(spec, path)
-    wrong += toleration_errors(spec.get("tolerations") or (), f"{path}.tolerations")
-    wrong += _alias_errors(spec.get("hostAliases") or (), f"{path}.hostAliases")
+    if spec.get("tolerations") and not _are_tolerations_valid(spec["tolerations"]):
+        wrong += toleration_errors(spec["tolerations"], f"{path}.tolerations")
+    if spec.get("hostAliases"):
+        wrong += _alias_errors(spec["hostAliases"], f"{path}.hostAliases")
     if spec.get("priorityClassName"):
         wrong += text_errors(spec["priorityClassName"], f"{path}.priorityClassName", names.check_dns_subdomain)
     if spec.get("runtimeClassName") is not None:
@@ -198,7 +206,7 @@ def _readiness_gate_errors(gates: Sequence[Object], path: str) -> list[FieldErro
 
 def _name_errors(spec: Object, path: str) -> list[FieldError]:
     """Names of other things, the deadline, the host name."""
-    wrong = [error for name in ("serviceAccountName", "nodeName") for error in _subdomain_errors(spec, path, name)]
+    wrong = _subdomain_errors(spec, path, "serviceAccountName") + _subdomain_errors(spec, path, "nodeName")
     deadline = spec.get("activeDeadlineSeconds")
     if deadline is not None and not 1 <= deadline < 2**31:
         wrong.append(field.invalid(f"{path}.activeDeadlineSeconds", deadline, _DEADLINE_WRONG))
@@ -210,8 +218,11 @@ def _subdomain_errors(spec: Object, path: str, name: str) -> list[FieldError]:
 
 
 def _host_name_errors(spec: Object, path: str) -> list[FieldError]:
-    given = [name for name in ("hostname", "subdomain") if spec.get(name)]
-    return [error for name in given for error in text_errors(spec[name], f"{path}.{name}", names.check_dns_label)]
+    wrong: list[FieldError] = []
+    for name in ("hostname", "subdomain"):
+        if spec.get(name):
+            wrong += text_errors(spec[name], f"{path}.{name}", names.check_dns_label)
+    return wrong
 
 
 def own_field_errors(spec: Object, path: str) -> list[FieldError]:
@@ -221,6 +232,7 @@ def own_field_errors(spec: Object, path: str) -> list[FieldError]:
     return wrong + _subdomain_errors(spec, path, "nodeName") + _host_name_errors(spec, path)
 
 
+_are_tolerations_valid: IdentityMemo[bool] = IdentityMemo(lambda tolerations: not toleration_errors(tolerations, ""))
 _is_sound: IdentityMemo[bool] = IdentityMemo(lambda affinity: not affinity_errors(affinity, ""))  # the daemons of a node share theirs
 
 

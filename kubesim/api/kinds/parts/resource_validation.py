@@ -63,6 +63,8 @@ def resource_name_errors(name: str, path: str) -> list[FieldError]:
 
 def container_name_errors(name: str, path: str) -> list[FieldError]:
     """A name that is no resource of a container."""
+    if name in _CONTAINER:
+        return []
     wrong = resource_name_errors(name, path)
     if "/" not in name:
         if name not in _CONTAINER and not name.startswith("hugepages-"):
@@ -76,7 +78,7 @@ def amount_errors(name: str, amount: str, path: str) -> list[FieldError]:
     """An amount below zero, or a part of something that cannot be divided."""
     nanos = quantity.parse(amount).nanos
     wrong = [field.invalid(path, amount, names.NOT_NEGATIVE)] if nanos < 0 else []
-    if (name in _COUNTED or is_extended(name)) and nanos % quantity.NANO:
+    if nanos % quantity.NANO and (name in _COUNTED or is_extended(name)):
         wrong.append(field.invalid(path, amount, NOT_INTEGER))
     return wrong
 
@@ -99,7 +101,7 @@ def requirements_errors(
             if name.startswith("hugepages-"):
                 wrong += _page_errors(name, amounts[name], at)
     every = {**limits, **requests}
-    if any(name.startswith("hugepages-") for name in every) and "cpu" not in every and "memory" not in every:
+    if "cpu" not in every and "memory" not in every and any(name.startswith("hugepages-") for name in every):
         wrong.append(field.forbidden(path, "HugePages require cpu or memory"))
     return wrong + _claim_errors(resources.get("claims") or (), f"{path}.claims", claim_names)
 

@@ -4,6 +4,7 @@ That identity is what makes a default idempotent and free: ``fill(d, x) is d`` s
 """
 
 from collections.abc import Callable, Mapping
+from operator import is_
 from typing import Any
 
 from kubesim._core.support import revised
@@ -16,10 +17,13 @@ _NOT_THROUGH_STATUS = ("labels", "annotations", "finalizers", "ownerReferences")
 
 def fill(values: Object, defaults: Mapping[str, Any]) -> Object:
     """``values`` with defaults where a field is missing or null; the same dict when nothing is."""
+    filled = values
     for name in defaults:
         if values.get(name) is None:
-            return {**values, **{key: default for key, default in defaults.items() if values.get(key) is None}}
-    return values
+            if filled is values:
+                filled = {**values}
+            filled[name] = defaults[name]
+    return filled
 
 
 def put(values: Object, name: str, value: Any) -> Object:
@@ -52,9 +56,9 @@ def each(items: Any, transform: Transform) -> Any:
     """A list or a map with every item transformed; the same one when none changed."""
     if isinstance(items, dict):
         changed = {key: transform(item) for key, item in items.items()}
-        return items if all(changed[key] is items[key] for key in items) else changed
+        return items if all(map(is_, changed.values(), items.values())) else changed
     new = [transform(item) for item in items]
-    return items if all(after is before for after, before in zip(new, items)) else new
+    return items if all(map(is_, new, items)) else new
 
 
 def without(values: Object, name: str) -> Object:

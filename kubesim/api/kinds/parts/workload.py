@@ -8,8 +8,8 @@ from typing import Any
 
 from kubesim.api import field, names, selectors
 from kubesim.api.errors import FieldError
+from kubesim.api.kinds.parts.checks import not_negative
 from kubesim.api.kinds.parts.label_selector import label_selector_errors
-from kubesim.api.kinds.parts.metadata import not_negative_errors
 from kubesim.api.kinds.parts.pod_annotations import pod_annotation_errors
 from kubesim.api.kinds.parts.pod_validation import pod_spec_errors
 from kubesim.api.memo import IdentityMemo
@@ -113,11 +113,11 @@ def replica_status_errors(status: Object) -> list[FieldError]:
 
 def status_count_errors(status: Object, counts: Sequence[str], bounded: Sequence[str]) -> list[FieldError]:
     """Counts of a status below zero, and ``bounded`` ones above ``replicas``."""
-    wrong = [error for name in counts for error in not_negative_errors(status.get(name), f"status.{name}")]
-    given = [(name, status.get(name) or 0) for name in bounded]
-    return wrong + [
-        field.invalid(f"status.{name}", count, _NOT_MORE_THAN_REPLICAS) for name, count in given if count > (status.get("replicas") or 0)
-    ]
+    wrong, replicas = not_negative(status, "status", counts), status.get("replicas") or 0
+    for name in bounded:
+        if (count := status.get(name) or 0) > replicas:
+            wrong.append(field.invalid(f"status.{name}", count, _NOT_MORE_THAN_REPLICAS))
+    return wrong
 
 
 def available_errors(status: Object, ready: str) -> list[FieldError]:
@@ -130,5 +130,5 @@ def available_errors(status: Object, ready: str) -> list[FieldError]:
 
 def collision_errors(new: Object, old: Object) -> list[FieldError]:
     """A count of collisions that goes down: names of revisions are made with it."""
-    after, before = ((obj.get("status") or {}).get("collisionCount") for obj in (new, old))
+    after, before = (new.get("status") or {}).get("collisionCount"), (old.get("status") or {}).get("collisionCount")
     return [] if before is None or (after or 0) >= before else [field.invalid("status.collisionCount", after or 0, "cannot be decremented")]
