@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from tests.fidelity.controller_compare import differences
-from tests.fidelity.controller_replay import Replay
+from tests.fidelity.controller_replay import FIRST_HURRIED_SEED, Replay
 from tests.recordings import RECORDED
 
 FOLDER = Path(os.environ.get("KUBESIM_RECORDINGS") or RECORDED / "controllers")
@@ -24,9 +24,10 @@ FILES = sorted(FOLDER.glob("*.jsonl.gz"))
 RACES = {
     "dep_rolling_percent": "the number of scaling steps depends on which Pods become ready together",
     "dep_min_ready_seconds": "the recording ends within a second of a Pod becoming available",
+    "pdb_eviction": "the budget gets a NoPods Event only if it is created before the Deployment's first Pod",
     "rs_adopt_release": "of two Pods of equal rank, the one with the lower uid is deleted",
 }
-RACE_SEEDS = 12
+RACE_SEEDS = FIRST_HURRIED_SEED + 1
 Object = dict[str, Any]
 
 
