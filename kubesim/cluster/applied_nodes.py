@@ -1,12 +1,13 @@
 """Give the Nodes of a manifest their kubelets."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from kubesim.api.documents import value_at
 from kubesim.api.problems import Problem
 from kubesim.apiserver.requests import Request
 from kubesim.cluster.decode import Decoded
 from kubesim.cluster.front_door import Door
+from kubesim.cluster.workload_checks import TEMPLATES
 from kubesim.kubelet.kubelets import Kubelets
 from kubesim.kubelet.stages.definition import RESOURCE as STAGES
 from kubesim.types import Object
@@ -28,6 +29,14 @@ def completed(apiserver: Door, decoded: Decoded, warnings: list[Problem]) -> Dec
     warnings += nodes.not_ready_warnings([decoded.object])
     node = nodes.from_template(decoded.object, decoded.key[2])
     return decoded._replace(object={**node, "metadata": decoded.object["metadata"]})
+
+
+def unknown_node_warnings(apiserver: Door, objects: Sequence[Decoded]) -> Iterator[Problem]:
+    """Yield a warning for each workload whose Pods name a node that does not exist."""
+    for each in objects:
+        name = each.key[0] in TEMPLATES and value_at(each.object, f"{TEMPLATES[each.key[0]]}.spec.nodeName")
+        if name and apiserver.peek("nodes", "", name) is None:
+            yield each.item.warning(f'nodeName: there is no node "{name}"; Pods bound to it are garbage collected')
 
 
 def start(kubelets: Kubelets, node: Object) -> None:

@@ -4,11 +4,13 @@ Upstream: kubectl/pkg/cmd/apply (client-side apply); the order follows helm and 
 """
 
 from collections.abc import Sequence
-from typing import Any
 
 from kubesim.api.errors import ApiError
 from kubesim.api.kinds.parts.judgement import create_errors
 from kubesim.api.problems import ManifestError, Problem
+from kubesim.apiserver.dynamic.dispatcher import MUTATING_HOOKS, VALIDATING_HOOKS
+from kubesim.apiserver.dynamic.webhooks import posted
+from kubesim.apiserver.outside import Callables
 from kubesim.apiserver.requests import Request
 from kubesim.cluster import applied_nodes
 from kubesim.cluster.decode import Decoded, Decoder, Key
@@ -22,6 +24,7 @@ from kubesim.workload.manifests import PROBLEMS_MAX, Item, Manifest
 __all__ = ["LAST_APPLIED", "Applier", "apply"]
 
 USER = "kubectl"
+NO_DEFAULT_ACCOUNT = 'serviceaccount "default" not found'
 # What admission reads when other objects are created.
 FOUNDATIONS = (
     "namespaces", "priorityclasses.scheduling.k8s.io", "runtimeclasses.node.k8s.io", "storageclasses.storage.k8s.io",
@@ -60,11 +63,12 @@ class Applier:
         self._dry_run(objects, requests, warnings)
         stored: dict[int, Object] = {}
         written: dict[Key, Decoded] = {}
-        for each in _in_install_order([*definitions, *objects]):
+        for each in _in_install_order([*definitions, *objects], self._apiserver.outside.functions):
             if each.key[2] and each.key in written and written[each.key].object != each.object:
                 warnings.append(each.item.warning(f"also defined, differently, in {written[each.key].item.source}; the later one counts"))
             written[each.key] = each
             stored[each.position] = self._write(each, requests[each.position], kubelets)
+        warnings += applied_nodes.unknown_node_warnings(self._apiserver, objects)
         return [stored[position] for position in sorted(stored)]
 
     def _decode(self, items: Sequence[Item], warnings: list[Problem]) -> tuple[list[Decoded], list[Decoded]]:
@@ -95,7 +99,7 @@ class Applier:
                 if each.version.is_pending:
                     problems += _offline_problems(each) if request.verb == "create" else ()
                 else:
-                    results.append(self._send(each, request, {"dryRun": True}, warnings))
+                    results.append(self._try(each, request, warnings))
             except ApiError as error:
                 may_pass_later = request.verb == "create" and _depends_on(error, each, foundations)
                 problems += _offline_problems(each) if may_pass_later else _problems(each.item, error)
@@ -105,12 +109,24 @@ class Applier:
             raise ManifestError(problems)
         return results
 
-    def _send(self, decoded: Decoded, request: Request, options: dict[str, Any], warnings: list[Problem]) -> Object:
+    def _try(self, decoded: Decoded, request: Request, warnings: list[Problem]) -> Object:
         texts: list[str] = []
-        options = {**request.options, **options, "warnings": texts}
+        options = {**request.options, "dryRun": True, "warnings": texts}
         result: Object = self._apiserver.call(Request(request.verb, *decoded.key, request.obj, options=options, user=USER))
         warnings += map(decoded.item.warning, texts)
         return result
+
+    def _send(self, decoded: Decoded, request: Request) -> Object:
+        """Send a write, and once more after the two failures that are only a matter of timing."""
+        try:
+            return self._apiserver.call(request)
+        except ApiError as error:
+            if error.message.endswith(NO_DEFAULT_ACCOUNT):  # a new namespace, which its controller has not seen yet
+                account = {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default"}}
+                self._apiserver.call(Request("create", "serviceaccounts", decoded.key[1], "default", account, user=USER))
+            elif error.reason != "AlreadyExists":  # the response to a create was lost, or a controller was faster
+                raise
+        return self._apiserver.call(self._request(decoded))
 
     def _write(self, decoded: Decoded, request: Request, kubelets: Kubelets | None) -> Object:
         resource, _, name = decoded.key
@@ -119,7 +135,7 @@ class Applier:
             request = self._request(decoded)
         served = self._apiserver.registry.by_name.get(name)
         try:
-            stored: Object = self._apiserver.call(request)
+            stored = self._send(decoded, request)
             if resource == DEFINITIONS and (live is None or live["spec"] != stored["spec"]):
                 await_served(self._apiserver, name, served)
             elif resource == "nodes" and live is not None:
@@ -132,18 +148,25 @@ class Applier:
         return stored
 
 
-def _in_install_order(objects: Sequence[Decoded]) -> list[Decoded]:
-    """Sort by ``INSTALL_ORDER``; the Services of webhooks come next, since calls to a webhook fail without its Service."""
-    hooks = (hook for each in objects if "webhookconfigurations." in each.key[0] for hook in each.object.get("webhooks") or ())
-    services = {("services", found["namespace"], found["name"]) for hook in hooks if (found := hook["clientConfig"].get("service"))}
-    return sorted(objects, key=lambda each: (INSTALL_ORDER.get(each.key[0], len(INSTALL_ORDER)), each.key not in services))
+def _in_install_order(objects: Sequence[Decoded], functions: Callables) -> list[Decoded]:
+    """Sort by ``INSTALL_ORDER``. A webhook comes last if the manifest brings its backend, without which calls to it fail."""
+    services = {each.key[1:] for each in objects if each.key[0] == "services"}
+
+    def rank(decoded: Decoded) -> int:
+        for hook in decoded.object.get("webhooks", ()) if decoded.key[0] in (MUTATING_HOOKS, VALIDATING_HOOKS) else ():
+            call = posted(hook["clientConfig"], {}, 0)
+            if call.service is not None and call.service[:2] in services and not functions.knows(call):
+                return len(INSTALL_ORDER) + 1
+        return INSTALL_ORDER.get(decoded.key[0], len(INSTALL_ORDER))
+
+    return sorted(objects, key=rank)
 
 
 def _depends_on(error: ApiError, decoded: Decoded, foundations: set[Key]) -> bool:
     """Whether a refusal may go away once the manifest's namespaces, classes and accounts exist."""
     if error.code == 404:
         return ("namespaces", "", decoded.key[1]) in foundations
-    return error.code == 403 and bool(foundations)
+    return error.code == 403 and (bool(foundations) or error.message.endswith(NO_DEFAULT_ACCOUNT))
 
 
 def _offline_problems(decoded: Decoded) -> list[Problem]:
@@ -160,7 +183,7 @@ def _problems(item: Item, error: ApiError) -> list[Problem]:
     if error.reason == "Invalid" and causes:
         return [item.problem(cause.get("field", ""), cause.get("message", error.message)) for cause in causes]
     if error.code == 404 and error.details.get("kind") == "namespaces":
-        return [item.problem("", f"{error.message}; add the Namespace to the input, or run with --create-namespaces")]
+        return [item.problem("", f"{error.message}; add the Namespace to the input (`kubesim run` has --create-namespaces)")]
     if error.reason == "Conflict":
         return [item.problem("", f"{error.message}: get the object again, or remove metadata.resourceVersion")]
     return [item.problem("", error.message)]

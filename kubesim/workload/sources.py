@@ -8,6 +8,7 @@ from typing import Any
 from kubesim.api import files
 from kubesim.api.plain import Interner, is_object
 from kubesim.api.problems import Problem, refusal
+from kubesim.types import Object
 from kubesim.workload import manifests
 from kubesim.workload.manifests import Item, Manifest
 
@@ -42,6 +43,14 @@ def load(*sources: Any, render: Render, recursive: bool = False, intern: Interne
         raise refusal(reader.empty[0], manifests.NO_OBJECTS)
     warnings = (*reader.warnings, *(warning for part in parts for warning in part.warnings))
     return Manifest(parts[0].source if len(parts) == 1 else "<sources>", items, warnings)
+
+
+def missing_namespaces(manifest: Manifest, existing: Iterable[Object]) -> list[Object]:
+    """Return a Namespace for each one that a manifest uses, but that is neither in it nor among ``existing``."""
+    objects = [item.object for item in manifest.items]
+    known = {obj["metadata"].get("name") for obj in (*objects, *existing) if obj["kind"] == "Namespace"}
+    used = dict.fromkeys(obj["metadata"].get("namespace") for obj in objects)
+    return [{"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}} for name in used if name and name not in known]
 
 
 def _flattened(sources: Iterable[Any]) -> Iterator[Any]:

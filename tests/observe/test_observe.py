@@ -100,7 +100,7 @@ def test_a_driver_serves_its_volumes() -> None:
 
 def test_what_waits_for_what() -> None:
     objects = {
-        "statefulsets.apps": [{"metadata": {"namespace": "d", "name": "s"}}],
+        "statefulsets.apps": [{"metadata": {"namespace": "d", "name": "s"}, "spec": {}}],
         "persistentvolumeclaims": [
             {"metadata": {"namespace": "d", "name": "c"}, "spec": {"storageClassName": "fast"}, "status": {"phase": "Pending"}},
             {"metadata": {"namespace": "d", "name": "ok"}, "status": {"phase": "Bound"}},
@@ -112,9 +112,9 @@ def test_what_waits_for_what() -> None:
     }
     kinds = {"statefulsets.apps": "StatefulSet", "persistentvolumeclaims": "PersistentVolumeClaim", "deployments.apps": "Deployment"}
     assert [str(wait) for wait in waits(lambda resource: objects.get(resource, []), kinds, [])] == [
-        "StatefulSet d/s waits for the statefulset-controller, which this version does not have: it makes no Pods",
-        'PersistentVolumeClaim d/c waits for a PersistentVolume of class "fast" and for the persistentvolume-binder-controller, which this '
-        "version does not have",
+        "StatefulSet d/s waits for the statefulset-controller, which is switched off",
+        'PersistentVolumeClaim d/c waits for a PersistentVolume of class "fast" (there is no such StorageClass) and for the '
+        "persistentvolume-binder-controller, which is switched off",
         "2 Pods of Deployment d/w wait for the scheduler",
         "Deployment d/w waits for 2 more of its 2 Pods to be available",
         "Service d/x waits for a ready Pod that matches its selector a=b",

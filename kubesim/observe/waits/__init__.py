@@ -1,0 +1,113 @@
+"""List whatever does not run, with its cause: Pods, workloads, claims and Services.
+
+Pods of one owner that wait for the same thing are one entry with a count.
+"""
+
+from collections.abc import Collection, Iterable, Mapping
+
+from kubesim.observe.waits.pods import LOCAL_VOLUMES, pod_reason, pod_waits
+from kubesim.observe.waits.wait import Lister, Wait, name_of
+from kubesim.observe.waits.workloads import Workloads
+from kubesim.types import Object
+
+__all__ = ["LOCAL_VOLUMES", "Lister", "Wait", "endpoint_counts", "name_of", "pod_reason", "waits"]
+
+# Kinds that do nothing by themselves: upstream's controller that brings them to life.
+CONTROLLERS = {
+    "cronjobs.batch": "cronjob-controller",
+    "daemonsets.apps": "daemonset-controller",
+    "horizontalpodautoscalers.autoscaling": "horizontal-pod-autoscaler-controller",
+    "jobs.batch": "job-controller",
+    "replicationcontrollers": "replicationcontroller-controller",
+    "statefulsets.apps": "statefulset-controller",
+}
+CLAIM_CONTROLLER = "persistentvolume-binder-controller"
+
+
+def waits(
+    objects: Lister,
+    kinds: Mapping[str, str],
+    controllers: Collection[str],
+    drivers: Collection[str] = (),
+    schedulers: Collection[str] = (),
+    on_nodes: Iterable[tuple[str, str]] = (),
+) -> list[Wait]:
+    """Return everything that waits, in a fixed order: claims, Pods, workloads, Services. O(objects).
+
+    Args:
+        objects: Lists the objects of a resource.
+        kinds: The kind of each resource that the cluster stores.
+        controllers: The names of the controllers that run.
+        drivers: The volume types beyond ``LOCAL_VOLUMES`` that nodes can mount.
+        schedulers: The names of the scheduler's profiles; empty if they are not known.
+        on_nodes: What only the kubelets know, as (``namespace/name`` of a Pod, message).
+    """
+    result = list(_without_controller(objects, kinds, controllers))
+    if "persistentvolumeclaims" in kinds:
+        result.extend(_claims(objects, controllers))
+    idle = [resource for resource, controller in CONTROLLERS.items() if controller not in controllers]
+    messages: dict[str, str] = {}
+    for pod, message in on_nodes:
+        messages[pod] = f"{messages[pod]}; {message}" if pod in messages else f"its kubelet: {message}"
+    of_pods, failures = pod_waits(objects, drivers, schedulers, messages)
+    result.extend(of_pods)
+    result.extend(Workloads(objects, failures).waits({name: kind for name, kind in kinds.items() if name not in idle}))
+    result.extend(_services(objects))
+    return result
+
+
+def _without_controller(objects: Lister, kinds: Mapping[str, str], controllers: Collection[str]) -> Iterable[Wait]:
+    for resource, controller in CONTROLLERS.items():
+        if controller in controllers or resource not in kinds:
+            continue
+        for obj in objects(resource):
+            yield Wait(name_of(kinds[resource], obj), f"the {controller}, which is switched off")
+
+
+def _claims(objects: Lister, controllers: Collection[str]) -> Iterable[Wait]:
+    classes = {each["metadata"]["name"]: each for each in objects("storageclasses.storage.k8s.io")}
+    for claim in objects("persistentvolumeclaims"):
+        if (claim.get("status") or {}).get("phase") == "Bound":
+            continue
+        spec = claim.get("spec") or {}
+        class_name = spec.get("storageClassName")
+        volume = f'a PersistentVolume of class "{class_name}"' if class_name else "a PersistentVolume"
+        if class_name and class_name not in classes:
+            volume += " (there is no such StorageClass)"
+        elif class_name and classes[class_name].get("volumeBindingMode") == "WaitForFirstConsumer" and not _has_node(claim):
+            volume += ", which is bound when a Pod that uses the claim is scheduled"
+        elif class_name:
+            volume += f' from the provisioner "{classes[class_name]["provisioner"]}"'
+        missing = "" if CLAIM_CONTROLLER in controllers else f" and for the {CLAIM_CONTROLLER}, which is switched off"
+        yield Wait(name_of("PersistentVolumeClaim", claim), volume + missing)
+
+
+def _has_node(claim: Object) -> bool:
+    return "volume.kubernetes.io/selected-node" in (claim["metadata"].get("annotations") or ())
+
+
+def _services(objects: Lister) -> Iterable[Wait]:
+    endpoints = endpoint_counts(objects)
+    for service in objects("services"):
+        spec = service["spec"]
+        key = (service["metadata"]["namespace"], service["metadata"]["name"])
+        name = name_of("Service", service)
+        if spec.get("selector") and not endpoints.get(key):
+            selector = ",".join(f"{label}={value}" for label, value in spec["selector"].items())
+            yield Wait(name, f"a ready Pod that matches its selector {selector}")
+        if spec.get("type") == "LoadBalancer" and not ((service.get("status") or {}).get("loadBalancer") or {}).get("ingress"):
+            yield Wait(name, "an external address from the service-lb-controller")
+
+
+def endpoint_counts(objects: Lister) -> dict[tuple[str, str], int]:
+    """The number of ready addresses of each Service, by (namespace, name), from its EndpointSlices."""
+    addresses: dict[tuple[str, str], set[str]] = {}
+    for piece in objects("endpointslices.discovery.k8s.io"):
+        service = (piece["metadata"].get("labels") or {}).get("kubernetes.io/service-name")
+        if service is None:
+            continue
+        found = addresses.setdefault((piece["metadata"]["namespace"], service), set())
+        for endpoint in piece.get("endpoints") or ():
+            if (endpoint.get("conditions") or {}).get("ready", True):
+                found.update(endpoint.get("addresses") or ())
+    return {key: len(found) for key, found in addresses.items()}

@@ -1,0 +1,123 @@
+"""Why a Pod does not run."""
+
+from collections import Counter
+from collections.abc import Collection, Iterable, Mapping
+
+from kubesim.api.meta import controller_of
+from kubesim.observe.waits.wait import Lister, Wait, name_of
+from kubesim.types import Object
+
+# Volumes that the kubelet makes from what it has: everything else needs a driver on the node.
+LOCAL_VOLUMES = frozenset(("configMap", "downwardAPI", "emptyDir", "hostPath", "image", "projected", "secret"))
+
+
+def pod_waits(
+    objects: Lister, drivers: Collection[str], schedulers: Collection[str], on_nodes: Mapping[str, str]
+) -> tuple[list[Wait], dict[str, str]]:
+    """Return the waits of Pods, grouped by owner and cause, and by owner why a kubelet ended one of its Pods."""
+    counts: Counter[tuple[str, str]] = Counter()
+    failures: dict[str, str] = {}
+    owners = _Owners(objects)
+    for pod in objects("pods"):
+        if reason := pod_reason(pod, drivers):
+            metadata, scheduler = pod["metadata"], pod["spec"].get("schedulerName")
+            if schedulers and scheduler not in schedulers and not pod["spec"].get("nodeName"):
+                reason = f'the scheduler "{scheduler}", which does not run in this cluster; add a profile of that name'
+            counts[owners.of(pod), on_nodes.get(f"{metadata['namespace']}/{metadata['name']}", reason)] += 1
+        elif (status := pod["status"]).get("phase") == "Failed":
+            if controller_of(pod) is None:
+                counts[name_of("Pod", pod), f"nothing more, it has failed: {_failure(status)}"] += 1
+            else:
+                failures[owners.of(pod)] = _failure(status)
+    return [Wait(owner, reason, count) for (owner, reason), count in counts.items()], failures
+
+
+def _failure(status: Object) -> str:
+    if status.get("reason"):
+        return f"{status['reason']} ({status.get('message', '')})"
+    for container in (*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ())):
+        ended = (container.get("state") or {}).get("terminated") or {}
+        if ended.get("exitCode"):
+            return f'its container "{container["name"]}" exited with code {ended["exitCode"]} ({ended.get("reason", "Error")})'
+    return "no reason is given"
+
+
+class _Owners:
+    """Whose Pod it is: its Deployment, else its controller, else itself."""
+
+    def __init__(self, objects: Lister) -> None:
+        self._objects = objects
+        self._parents: dict[tuple[str, str], str] | None = None
+
+    def of(self, pod: Object) -> str:
+        reference = controller_of(pod)
+        if reference is None:
+            return name_of("Pod", pod)
+        namespace = pod["metadata"]["namespace"]
+        if reference["kind"] == "ReplicaSet":
+            if self._parents is None:
+                self._parents = dict(self._deployments())
+            found = self._parents.get((namespace, reference["name"]))
+            if found:
+                return found
+        return f"{reference['kind']} {namespace}/{reference['name']}"
+
+    def _deployments(self) -> Iterable[tuple[tuple[str, str], str]]:
+        for replica_set in self._objects("replicasets.apps"):
+            reference = controller_of(replica_set)
+            if reference is not None:
+                namespace = replica_set["metadata"]["namespace"]
+                yield (namespace, replica_set["metadata"]["name"]), f"{reference['kind']} {namespace}/{reference['name']}"
+
+
+def pod_reason(pod: Object, drivers: Collection[str] = ()) -> str:
+    """What a Pod waits for; empty when it runs, has ended, or is being deleted on a node."""
+    status = pod.get("status") or {}
+    phase = status.get("phase", "Pending")
+    if phase in ("Succeeded", "Failed"):
+        return ""
+    if not pod["spec"].get("nodeName"):
+        return _unscheduled(pod, status)
+    if phase == "Pending":
+        for volume in pod["spec"].get("volumes") or ():
+            source = next((key for key in volume if key != "name"), "")
+            if source and source not in LOCAL_VOLUMES and source not in drivers:
+                claim = f' "{volume[source].get("claimName")}"' if source == "persistentVolumeClaim" else ""
+                return f'its volume "{volume["name"]}": no node has a driver for {source}{claim}'
+    ready = _ready(status)
+    if phase == "Running" and ready is not None and ready["status"] == "True":
+        return ""  # by far the most
+    return _containers(status, phase, ready)
+
+
+def _unscheduled(pod: Object, status: Object) -> str:
+    if pod["spec"].get("schedulingGates"):
+        gates = ", ".join(gate["name"] for gate in pod["spec"]["schedulingGates"])
+        return f"its scheduling gates to be removed: {gates}"
+    for condition in status.get("conditions") or ():
+        if condition["type"] == "PodScheduled" and condition["status"] == "False":
+            message = condition.get("message") or condition.get("reason") or ""
+            keys = [each.get("topologyKey") for each in pod["spec"].get("topologySpreadConstraints") or ()]
+            lacks_zones = "missing required label" in message and "topology.kubernetes.io/zone" in keys
+            return f"a node: {message}" + (" Give the nodes zones with --zones N (zones=N)." if lacks_zones else "")
+    return "the scheduler"
+
+
+def _ready(status: Object) -> Object | None:
+    for condition in status.get("conditions") or ():
+        if condition["type"] == "Ready":
+            return condition
+    return None
+
+
+def _containers(status: Object, phase: str, ready: Object | None) -> str:
+    for container in (*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ())):
+        waiting = (container.get("state") or {}).get("waiting")
+        if waiting:
+            message = f" ({waiting['message']})" if waiting.get("message") else ""
+            return f'its container "{container["name"]}": {waiting.get("reason", "Waiting")}{message}'
+    if phase == "Pending":
+        return "its kubelet"
+    if ready is not None and ready["status"] != "True":
+        return f"its containers to be ready: {ready.get('message') or ready.get('reason') or 'not ready'}"
+    return ""

@@ -1,0 +1,33 @@
+"""One entry of the list of what does not run."""
+
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+
+from kubesim.types import Object
+
+Lister = Callable[[str], Iterable[Object]]  # resource -> its objects, in all namespaces
+
+
+@dataclass(frozen=True, slots=True)
+class Wait:
+    """``count`` Pods of (or simply) ``object`` wait for something."""
+
+    object: str  # 'Pod default/web' or 'Deployment default/web'
+    waits_for: str
+    count: int = 1
+
+    def __str__(self) -> str:
+        if self.count > 1:
+            return f"{self.count} Pods of {self.object} wait for {self.waits_for}"
+        return f"{self.object} waits for {self.waits_for}"
+
+    def as_dict(self) -> Object:
+        """For JSON."""
+        return {"object": self.object, "waits_for": self.waits_for, "count": self.count}
+
+
+def name_of(kind: str, obj: Object) -> str:
+    """``Pod default/web``."""
+    metadata = obj["metadata"]
+    namespace = metadata.get("namespace")
+    return f"{kind} {namespace}/{metadata['name']}" if namespace else f"{kind} {metadata['name']}"

@@ -1,0 +1,110 @@
+"""Why a workload lacks Pods, has failed, or never finishes."""
+
+import re
+from collections.abc import Iterator, Mapping
+from functools import cached_property
+
+from kubesim.api.conditions import get_condition, is_true
+from kubesim.api.meta import controller_of
+from kubesim.observe.waits.wait import Lister, Wait, name_of
+from kubesim.types import Object
+
+_POD_NAME = re.compile(r'^.*?\b(?:pods|Pod) "[^"]*" is (?:forbidden|invalid): |^Error creating: ')
+
+
+class Workloads:
+    """Explains the workloads among ``objects``. ``failures`` says, by workload, why a kubelet ended its latest failed Pod."""
+
+    def __init__(self, objects: Lister, failures: Mapping[str, str]) -> None:
+        self._objects = objects
+        self._failures = failures
+
+    def waits(self, kinds: Mapping[str, str]) -> Iterator[Wait]:
+        """Yield at most one wait for each workload of the resources in ``kinds``."""
+        explainers = (
+            ("deployments.apps", self._deployment),
+            ("replicasets.apps", self._replica_set),
+            ("replicationcontrollers", self._replicated),
+            ("statefulsets.apps", self._replicated),
+            ("daemonsets.apps", self._daemon_set),
+            ("jobs.batch", self._job),
+            ("cronjobs.batch", _cron_job),
+            ("horizontalpodautoscalers.autoscaling", _autoscaler),
+        )
+        for resource, explain in explainers:
+            for stored in self._objects(resource) if resource in kinds else ():
+                obj = {"kind": kinds[resource], **stored}
+                if cause := explain(obj, obj["spec"], obj.get("status") or {}):
+                    yield Wait(name_of(obj["kind"], obj), cause)
+
+    def _deployment(self, obj: Object, spec: Object, status: Object) -> str:
+        if status.get("updatedReplicas", 0) < spec.get("replicas", 1):
+            if spec.get("paused"):
+                return "being resumed: it is paused"
+            if status.get("availableReplicas", 0) >= spec.get("replicas", 1) and (cause := self._cause(obj, True)):
+                return f"its rollout to go on{cause}"
+        return self._replicated(obj, spec, status)
+
+    def _replica_set(self, obj: Object, spec: Object, status: Object) -> str:
+        return "" if (controller_of(obj) or {}).get("kind") == "Deployment" else self._replicated(obj, spec, status)
+
+    def _replicated(self, obj: Object, spec: Object, status: Object) -> str:
+        return self._shortfall(obj, spec.get("replicas", 1), status.get("replicas", 0), status.get("availableReplicas", 0))
+
+    def _daemon_set(self, obj: Object, spec: Object, status: Object) -> str:
+        wanted = status.get("desiredNumberScheduled", 0)
+        if not wanted:
+            return f"a node that matches its nodeSelector, affinity and tolerations{self._cause(obj, True)}"
+        return self._shortfall(obj, wanted, status.get("currentNumberScheduled", 0), status.get("numberAvailable", 0))
+
+    def _job(self, obj: Object, spec: Object, status: Object) -> str:
+        if is_true(obj, "Complete"):
+            return ""
+        if is_true(obj, "Failed"):
+            return f"nothing more, it has failed: {_message(obj, 'Failed')}{self._cause(obj, False)}"
+        if spec.get("suspend"):
+            return "being resumed: it is suspended"
+        if spec.get("managedBy") not in (None, "kubernetes.io/job-controller"):
+            return f'the controller "{spec["managedBy"]}", which does not run in this cluster'
+        cause = self._cause(obj, True) if status.get("active", 0) < spec.get("parallelism", 1) else ""
+        return cause and f"its Pods{cause}"
+
+    def _shortfall(self, obj: Object, wanted: int, created: int, available: int) -> str:
+        if available >= wanted:
+            return ""
+        return f"{wanted - available} more of its {wanted} Pods to be available{self._cause(obj, created < wanted)}"
+
+    def _cause(self, obj: Object, lacks_pods: bool) -> str:
+        """What the apiserver or a kubelet has against a workload's Pods, as the end of a sentence; empty if nothing."""
+        refusal = _message(obj, "ReplicaFailure")
+        if lacks_pods and obj["kind"] in ("StatefulSet", "DaemonSet", "Job"):  # these have no such condition
+            refusal = self._failed_creates.get(obj["metadata"].get("uid"), "")
+        if refusal:
+            return f"; creating a Pod fails: {_POD_NAME.sub('', refusal)}"
+        failure = self._failures.get(name_of(obj["kind"], obj))
+        return f"; a Pod has failed: {failure}" if failure else ""
+
+    @cached_property
+    def _failed_creates(self) -> dict[str, str]:
+        """The message of the latest FailedCreate Event by the uid of its object. O(Events), so read only when needed."""
+        events = [event for event in self._objects("events") if event.get("reason") == "FailedCreate"]
+        events.sort(key=lambda event: event.get("lastTimestamp") or "")
+        return {event["involvedObject"].get("uid", ""): event.get("message", "") for event in events}
+
+
+def _message(obj: Object, type_: str, status: str = "True") -> str:
+    condition = get_condition(obj, type_) or {}
+    return condition.get("message", "") if condition.get("status") == status else ""
+
+
+def _cron_job(obj: Object, spec: Object, status: Object) -> str:
+    if spec.get("suspend"):
+        return "being resumed: it is suspended"
+    return f'its next run ("{spec["schedule"]}"); a cluster with a CronJob never converges, so run it for a fixed time'
+
+
+def _autoscaler(obj: Object, spec: Object, status: Object) -> str:
+    if message := _message(obj, "AbleToScale", "False"):
+        return f"its target: {message}"
+    message = _message(obj, "ScalingActive", "False")
+    return message and f"metrics: {message}"
