@@ -21,6 +21,7 @@ _ESCAPES = {"n": "\n", "t": "\t", "r": "\r", "b": "\b", "f": "\f", '"': '"', "\\
 _COMPARISONS = ("==", "!=", "<", "<=", ">", ">=")
 _ORDER = {"null": 0, "false": 1, "true": 2, "number": 3, "string": 4, "array": 5, "object": 6}
 DEPTH_MAX = 100
+TOKENS_MAX = 400  # chained filters nest when they run
 
 
 class JqError(ValueError):
@@ -64,6 +65,8 @@ class _Parser:
                 raise JqError(f"{source!r}: not understood from character {at + 1} on")
             self.tokens.append((str(match.lastgroup), match[str(match.lastgroup)], match.start(str(match.lastgroup))))
             at = match.end()
+            if len(self.tokens) > TOKENS_MAX:
+                raise JqError(f"{source!r:.60} is too long or nested too deeply; expected at most {TOKENS_MAX} tokens")
 
     def error(self, message: str) -> JqError:
         at = self.tokens[self.position][2] if self.position < len(self.tokens) else len(self.source)
@@ -201,7 +204,7 @@ class _Parser:
         if kind != "number":
             raise self.error("expected a number")
         self.position += 1
-        return sign * (float(text) if "." in text else int(text))
+        return sign * (float(text) if "." in text or len(text) > 19 else int(text))
 
     def call(self, depth: int) -> Filter:
         name = self.peek()

@@ -96,6 +96,8 @@ def _type(value: Any) -> Type:
 def _timestamp(value: Any) -> Timestamp:
     if isinstance(value, Timestamp):
         return value
+    if type(value) not in (str, int):
+        raise CelError("no such overload")
     try:
         return Timestamp(parse_time(value) if isinstance(value, str) else value * SECOND)
     except ValueError as error:

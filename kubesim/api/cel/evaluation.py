@@ -183,7 +183,7 @@ class _Compiler:
             for item, is_optional in items:
                 value = item(scope)
                 if is_optional:
-                    found.extend(value.values)
+                    found.extend(_present(value))
                 else:
                     found.append(value)
             return found
@@ -204,7 +204,7 @@ class _Compiler:
                     raise CelError(f"insert failed: key {key} already exists")
                 if not is_optional:
                     found[key] = value
-                elif value.values:
+                elif _present(value):
                     found[key] = value.values[0]
             return found
 
@@ -223,7 +223,7 @@ class _Compiler:
                 value = get(scope)
                 if not is_optional:
                     found[field] = value
-                elif value.values:
+                elif _present(value):
                     found[field] = value.values[0]
             return found
 
@@ -257,8 +257,15 @@ class _Compiler:
             parts.insert(0, self.compile(receiver, names))
             if function in ("or", "orValue") and len(parts) == 2:
                 return _otherwise(function == "or", *parts)
-        is_free = function == "in" and _is_set(arguments[1])
+        is_free = function == "in" and len(arguments) == 2 and _is_set(arguments[1])
         return _application(known[function], parts, (lambda *_: 0) if is_free else CHARGES.get(function))
+
+
+def _present(value: Any) -> Sequence[Any]:
+    """The value of an optional entry, or none."""
+    if not isinstance(value, Optional):
+        raise CelError("cannot initialize optional entry from non-optional value")
+    return value.values
 
 
 def _optionally(get: Closure, cost: int, get_key: Closure) -> Closure:
@@ -285,8 +292,12 @@ def _application(apply: Callable[..., Any], parts: Sequence[Closure], charge: Ca
         try:
             scope[""][0] += 1 if charge is None else charge(*values)
             return apply(*values)
-        except (TypeError, AttributeError) as error:  # a number of arguments, or a type, that the function does not have
+        except (TypeError, AttributeError, LookupError) as error:  # a number of arguments, or a type, that the function does not have
             raise CelError("no such overload") from error
+        except CelError:
+            raise
+        except (ValueError, ArithmeticError) as error:
+            raise CelError(f"invalid argument: {error}") from error
 
     if len(parts) != 2:
         return lambda scope: applied(scope, *(part(scope) for part in parts))

@@ -18,7 +18,7 @@ _TOKEN = re.compile(
     r"|(?P<name>[A-Za-z_][A-Za-z0-9_]*)"
     r"|(?P<quoted>`[A-Za-z0-9_.\-/ ]+`)"
     r"|(?P<operator>==|!=|<=|>=|&&|\|\||\.\?|\[\?|[-+*/%!<>?:.,()\[\]{}])",
-    re.DOTALL,
+    re.DOTALL | re.ASCII,
 )
 _ESCAPES = {"a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v"}
 _ESCAPE = re.compile(r"\\(?:[xX]([0-9a-fA-F]{2})|u([0-9a-fA-F]{4})|U([0-9a-fA-F]{8})|([0-3][0-7]{2})|(.))", re.DOTALL)
@@ -58,7 +58,7 @@ def tokens(source: str) -> list[Token]:
 
 def _number(source: str, text: str, position: int) -> int:
     is_unsigned = text[-1] in "uU"
-    value = int(text.rstrip("uU"), 16 if text[:2] in ("0x", "0X") else 10)
+    value = int(text.rstrip("uU"), 16 if text[:2] in ("0x", "0X") else 10) if len(text) < 1000 else UINT_MAX + 1
     if value > (UINT_MAX if is_unsigned else INT_MAX + 1):  # one more, for the negative one
         raise CompileError(source, position, "invalid uint literal" if is_unsigned else "invalid int literal")
     return UInt(value) if is_unsigned else value

@@ -4,11 +4,13 @@ Precedence, lowest first: ``?:``, ``||``, ``&&``, relations, ``+ -``, ``* / %``,
 macros with two variables as in cel-go's ext.TwoVarComprehensions.
 """
 
+from contextlib import suppress
 from typing import Any, NamedTuple
 
 from kubesim.api.cel.errors import CompileError
 from kubesim.api.cel.lexer import END, INT, NAME, OPERATOR, RESERVED, STRING, Token, tokens
 
+HEIGHT_MAX = 200
 LENGTH_MAX, DEPTH_MAX = 100_000, 100  # cel-go nests 250 deep; Python's stack is shorter
 
 
@@ -45,7 +47,22 @@ def parse(source: str) -> Node:
     """The tree of an expression. Raises CompileError."""
     if len(source) > LENGTH_MAX:
         raise CompileError("", 0, f"expression code point size exceeds limit: size: {len(source)}, limit {LENGTH_MAX}")
-    return _Parser(source).whole()
+    with suppress(RecursionError):
+        root = _Parser(source).whole()
+        if _height(root) <= HEIGHT_MAX:
+            return root
+    raise CompileError(source, 0, f"expression recursion limit exceeded: {HEIGHT_MAX}")
+
+
+def _height(root: Node) -> int:
+    """The nodes on the longest path. Chains of operators and fields are parsed in a loop, but every later pass recurses into them."""
+    height = 0
+    stack: list[tuple[tuple[Any, ...], int]] = [(root, 1)]
+    while stack:
+        parts, depth = stack.pop()
+        height = max(height, depth)
+        stack += [(part, depth + isinstance(part, Node)) for part in parts if isinstance(part, tuple)]
+    return height
 
 
 def _qualified(node: Node) -> str:

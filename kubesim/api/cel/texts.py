@@ -143,7 +143,7 @@ def _format(template: str, values: list[Any]) -> str:
             return f"{float(value):.{match[1] or 6}{match[2]}}"
         return f"{int(value):{match[2]}}"
 
-    return re.sub(r"%(?:\.(\d+))?([sdfexXob%])", one, template)
+    return re.sub(r"%(?:\.(\d{1,3}))?([sdfexXob%])", one, template)
 
 
 def _shown(value: Any) -> str:

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from kubesim.api.go_template.errors import TemplateError
-from kubesim.api.go_template.functions import FUNCTIONS, is_true, shown
+from kubesim.api.go_template.functions import FUNCTIONS, SIZE_MAX, bounded, is_true, shown
 from kubesim.api.go_template.parser import (
     ASSIGN,
     BREAK,
@@ -52,17 +52,25 @@ class Template:
     """A template that was read. Raises TemplateError when there is something in it that is not understood."""
 
     def __init__(self, source: str, functions: Mapping[str, Callable[..., Any]] | None = None) -> None:
-        nodes, definitions = parse(source)
         self._functions = {**FUNCTIONS, **(functions or {})}
-        self._defined: dict[str, Step] = dict.fromkeys(definitions, _nothing)
-        for name, body in definitions.items():
-            self._defined[name] = self._block(body)
-        self._run = self._block(nodes)
+        try:
+            nodes, definitions = parse(source)
+            self._defined: dict[str, Step] = dict.fromkeys(definitions, _nothing)
+            for name, body in definitions.items():
+                self._defined[name] = self._block(body)
+            self._run = self._block(nodes)
+        except RecursionError:
+            raise TemplateError(1, "the template is nested too deeply") from None
 
     def render(self, data: Any) -> str:
         """The text for JSON-shaped data. Raises TemplateError."""
         out: list[str] = []
-        self._run(Frame(data, out, 0))
+        try:
+            self._run(Frame(data, out, 0))
+        except RecursionError:
+            raise TemplateError(1, "the template is nested too deeply") from None
+        if sum(map(len, out)) > SIZE_MAX:
+            raise TemplateError(1, f"the output exceeds the limit of {SIZE_MAX:,} characters")
         return "".join(out)
 
     # -- actions --
@@ -72,6 +80,9 @@ class Template:
         steps = [self._step(node) for node in nodes]
 
         def run(frame: Frame) -> str | None:
+            frame.out.append("")  # counts as a step, so that loops without output end too
+            if len(frame.out) > SIZE_MAX:
+                raise TemplateError(nodes[0].line if nodes else 1, f"the template exceeds the limit of {SIZE_MAX:,} steps")
             mark = len(frame.variables)
             try:
                 for step in steps:
@@ -151,10 +162,13 @@ class Template:
 
         def run(frame: Frame) -> Any:
             try:
-                return function(*[value(frame) for value in values])
+                result = function(*[value(frame) for value in values])
+                if isinstance(result, str):
+                    bounded(len(result))
+                return result
             except TemplateError:
                 raise
-            except (TypeError, ValueError, LookupError, ArithmeticError) as error:
+            except (TypeError, ValueError, AttributeError, LookupError, ArithmeticError) as error:
                 raise TemplateError(line, f'error calling "{name}": {error}') from None
 
         return run
@@ -245,7 +259,7 @@ def _pairs(line: int, value: Any) -> Iterator[tuple[Any, Any]]:
     if isinstance(value, list | tuple):
         return iter(enumerate(value))
     if isinstance(value, int) and not isinstance(value, bool):
-        return iter([(index, index) for index in range(value)])
+        return enumerate(range(min(value, SIZE_MAX + 1)))  # the limit on steps ends a longer loop
     raise TemplateError(line, f"range can't iterate over {shown(value)}")
 
 

@@ -9,6 +9,15 @@ import re
 from collections.abc import Callable
 from typing import Any
 
+SIZE_MAX = 1_000_000  # characters of a string, items of a list, steps of one rendering
+
+
+def bounded(size: int) -> int:
+    """The size of a value that is about to be built. Raises ValueError above the limit."""
+    if size > SIZE_MAX:
+        raise ValueError(f"the result exceeds the limit of {SIZE_MAX:,} characters or items")
+    return size
+
 
 def is_true(value: Any) -> bool:
     """Go's truth: not nil, not zero, not empty."""
@@ -72,6 +81,7 @@ def _format(pattern: str, *values: Any) -> str:
         if not left:
             return f"%!{verb}(MISSING)"
         value = left.pop(0)
+        bounded(sum(map(int, re.findall(r"\d+", flags))))
         if verb in "dfx" and isinstance(value, int | float):
             return f"%{flags}{verb}" % value
         text = json.dumps(value) if verb == "q" else "<nil>" if value is None else shown(value)
@@ -94,6 +104,15 @@ def _dictionary(*pairs: Any) -> dict[str, Any]:
 
 def _text(value: Any) -> str:
     return "" if value is None else shown(value)
+
+
+def _replace(old: str, new: str, text: str) -> str:
+    bounded(text.count(old) * len(new))
+    return text.replace(old, new)
+
+
+def _indent(count: int, text: str) -> str:
+    return " " * bounded(count) + _replace("\n", "\n" + " " * count, text)
 
 
 def _divide(value: Any, other: Any) -> int:
@@ -119,7 +138,7 @@ FUNCTIONS: dict[str, Callable[..., Any]] = {
     "add": lambda *values: sum(_integer(value) for value in values),
     "add1": lambda value: _integer(value) + 1,
     "sub": lambda value, other: _integer(value) - _integer(other),
-    "mul": lambda value, other: _integer(value) * _integer(other),
+    "mul": lambda value, other: (_integer(value) * _integer(other) + 2**63) % 2**64 - 2**63,
     "div": _divide,
     "mod": lambda value, other: _integer(value) - _divide(value, other) * _integer(other),
     "max": lambda *values: max(_integer(value) for value in values),
@@ -127,7 +146,7 @@ FUNCTIONS: dict[str, Callable[..., Any]] = {
     "int": _integer,
     "int64": _integer,
     "atoi": _integer,
-    "until": lambda count: list(range(_integer(count))),
+    "until": lambda count: list(range(bounded(_integer(count)))),
     # sprig: texts
     "toString": _text,
     "quote": lambda *values: " ".join(json.dumps(_text(value), ensure_ascii=False) for value in values if value is not None),
@@ -138,14 +157,14 @@ FUNCTIONS: dict[str, Callable[..., Any]] = {
     "trimPrefix": lambda prefix, text: text.removeprefix(prefix),
     "trimSuffix": lambda suffix, text: text.removesuffix(suffix),
     "trunc": lambda count, text: text[:count] if count >= 0 else text[count:],
-    "replace": lambda old, new, text: text.replace(old, new),
+    "replace": _replace,
     "contains": lambda part, text: part in text,
     "hasPrefix": lambda prefix, text: text.startswith(prefix),
     "hasSuffix": lambda suffix, text: text.endswith(suffix),
     "join": lambda separator, values: separator.join(_text(value) for value in values),
     "splitList": lambda separator, text: text.split(separator),
-    "indent": lambda count, text: " " * count + text.replace("\n", "\n" + " " * count),
-    "nindent": lambda count, text: "\n" + " " * count + text.replace("\n", "\n" + " " * count),
+    "indent": _indent,
+    "nindent": lambda count, text: "\n" + _indent(count, text),
     "toJson": lambda value: json.dumps(value, separators=(",", ":"), sort_keys=True, ensure_ascii=False),
     "fromJson": json.loads,
     # sprig: choices, lists and maps

@@ -281,7 +281,7 @@ def _literal(token: Token) -> Any:
         digits = text.lstrip("+-")
         if digits[:2] in ("0x", "0X"):
             return int(text, 16)
-        return int(text) if digits.isdigit() else float(text)
+        return int(text) if digits.isdigit() and len(digits) <= 20 else float(text)
     if text[0] == "`":
         return text[1:-1]
     plain = re.sub(
