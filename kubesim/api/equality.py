@@ -52,7 +52,7 @@ def _restore_struct(new: Object, old: Object, known: Definition) -> Object:
         if at is None or (known.is_custom and name != "metadata") or name == "managedFields":  # where [] and null have a meaning
             continue
         if value is not None and former is not None:
-            restored[name] = _restore(value, former, at)
+            restored[name] = value if value is former else _restore(value, former, at)
         elif _is_zero(former if value is None else value, known, name):
             if name in old:
                 restored[name] = former

@@ -15,6 +15,7 @@ TEXT_POINTERS: dict[str, tuple[str, ...]] = {
     "admissionregistration.v1.MutatingWebhook": (*_WEBHOOK, "reinvocationPolicy"),
     "admissionregistration.v1.NamedRuleWithOperations": ("scope",),
     "admissionregistration.v1.ParamRef": ("parameterNotFoundAction",),
+    "admissionregistration.v1.Rule": ("scope",),
     "admissionregistration.v1.RuleWithOperations": ("scope",),
     "admissionregistration.v1.ServiceReference": ("path",),
     "admissionregistration.v1.ValidatingAdmissionPolicySpec": ("failurePolicy",),

@@ -20,7 +20,7 @@ import orjson
 from kubesim._core.support.protobuf import DecodeError, Layout
 from kubesim.api.always import is_pointer
 from kubesim.api.json_text import JsonError, loads
-from kubesim.api.pointers import omitted_zeros
+from kubesim.api.pointers import omitted_zeros, text_pointers
 from kubesim.api.schema import definition
 from kubesim.kernel.time import SECOND, SECOND_MAX, SECOND_MIN, format_micro_time, format_time, parse_time
 from kubesim.types import Object
@@ -179,7 +179,7 @@ def _keeps_zero(owner: str, name: str, type_: str) -> bool:
     """Whether a zero on the wire becomes a field: a pointer's does, and a number or boolean that JSON always has."""
     if type_ in ("int32", "int64", "bool", "double"):
         return name not in omitted_zeros(owner)
-    return is_pointer(owner, name)
+    return name in text_pointers(owner) or is_pointer(owner, name)  # an inlined struct has no definition
 
 
 def _type_options(type_: str, built: dict[str, Layout]) -> dict[str, Any]:
@@ -193,7 +193,7 @@ def _map_options(value_type: str, built: dict[str, Layout]) -> dict[str, Any]:
     entry.add("value", 2, keeps_zero=True, **_type_options(value_type, built))
 
     def from_wire(pair: Object) -> tuple[str, Any]:
-        # An absent value is the type's zero: field 2 as an empty string or message, or else the number 0.
-        return pair.get("key", ""), (pair if "value" in pair else entry.decode(b"\x12\x00")).get("value", 0)
+        # An absent value is the type's zero: field 2 as an empty string or message.
+        return pair.get("key", ""), (pair if "value" in pair else entry.decode(b"\x12\x00")).get("value")
 
     return {"kind": "message", "message": entry, "is_map": True, "convert": (None, from_wire)}

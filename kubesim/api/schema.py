@@ -437,14 +437,18 @@ def _clean(value: Any, at: Field) -> Any:
 
 def _element(value: Any, at: Field) -> Any:
     """An element of a list or map: null is Go's zero value there, since the element itself does not go away."""
-    if value is not None:
-        return _clean(value, at)
-    if at.code == "@":
-        known = definition(at.ref)
-        if known is None or known.is_custom or not known.fields:
-            return None if known is None or known.code == "@" else _ZERO.get(known.code)
-        return {}
-    return _ZERO.get(at.code)
+    known = definition(at.ref) if at.code == "@" else None
+    if known is not None and known.fields and not known.is_custom:
+        return _with_required_strings(_clean(value or {}, at), known)
+    return _clean(value, at) if value is not None else _ZERO.get(at.code if known is None else known.code)
+
+
+def _with_required_strings(item: Object, known: Definition) -> Object:
+    """Validation lets some "required" strings be absent, such as a condition's type. Components read them, and in Go they are ""."""
+    for name in known.required:
+        if name not in item and known.fields[name].code == "s" and name not in text_pointers(known.name):
+            item = {**item, name: ""}
+    return item
 
 
 def _clean_custom(value: Any, known: Definition) -> Any:

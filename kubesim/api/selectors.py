@@ -301,10 +301,10 @@ def _selector_of_object(selector: Mapping[str, Any]) -> Selector:
         return EVERYTHING
     terms = [_requirement(key, EQUALS, [value]) for key, value in labels.items()]
     for expression in expressions:
-        operator = expression["operator"]
+        operator = expression.get("operator", "")
         if operator not in _OPERATORS or operator in ("Gt", "Lt"):
             raise ValueError(f"{field.quote(operator)} is not a valid label selector operator")
-        terms.append(_requirement(expression["key"], _OPERATORS[operator], expression.get("values") or ()))
+        terms.append(_requirement(expression.get("key", ""), _OPERATORS[operator], expression.get("values") or ()))
     return Selector(tuple(sorted(terms, key=lambda requirement: requirement.key)))
 
 

@@ -4,13 +4,14 @@ Upstream: pkg/controlplane/controller/{systemnamespaces,kubernetesservice} and p
 """
 
 from collections.abc import Iterator
+from ipaddress import ip_network
 
+from kubesim.apiserver.allocators import SERVICE_CIDR
 from kubesim.apiserver.requests import Request, create
 
 NAMESPACES = ("default", "kube-system", "kube-public", "kube-node-lease")
 USER = "system:apiserver"
 APISERVER_PORT = 6443
-FIRST_SERVICE_IP = "10.96.0.1"
 PRIORITY_CLASSES = (
     (
         "system-node-critical",
@@ -25,14 +26,14 @@ PRIORITY_CLASSES = (
 )
 
 
-def bootstrap_requests() -> Iterator[Request]:
+def bootstrap_requests(service_cidr: str = SERVICE_CIDR) -> Iterator[Request]:
     """The creates, in order."""
     for name in NAMESPACES:
         yield _create("namespaces", "", {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}})
     for name, value, description in PRIORITY_CLASSES:
         priority_class = {"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "metadata": {"name": name}}
         yield _create("priorityclasses.scheduling.k8s.io", "", {**priority_class, "value": value, "description": description})
-    yield _create("services", "default", _kubernetes_service())
+    yield _create("services", "default", _kubernetes_service(str(ip_network(service_cidr)[1])))
 
 
 def _create(resource: str, namespace: str, obj: dict[str, object]) -> Request:
@@ -41,13 +42,13 @@ def _create(resource: str, namespace: str, obj: dict[str, object]) -> Request:
     return request
 
 
-def _kubernetes_service() -> dict[str, object]:
+def _kubernetes_service(address: str) -> dict[str, object]:
     return {
         "apiVersion": "v1",
         "kind": "Service",
         "metadata": {"name": "kubernetes", "labels": {"component": "apiserver", "provider": "kubernetes"}},
         "spec": {
-            "clusterIP": FIRST_SERVICE_IP,
+            "clusterIP": address,
             "type": "ClusterIP",
             "sessionAffinity": "None",
             "ports": [{"name": "https", "protocol": "TCP", "port": 443, "targetPort": APISERVER_PORT}],

@@ -7,6 +7,7 @@ Upstream: apimachinery/pkg/util/managedfields/internal and apiserver/pkg/endpoin
 """
 
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from typing import Any
 
 import orjson
@@ -150,9 +151,7 @@ class FieldTracker:
         try:
             managed = self._updated(resource, request, obj, None, _managed(obj, None, ""))
         except (ApiError, ValueError):
-            if not resource.kind.is_custom:
-                raise
-            return obj  # a list without its keys: its validation says so
+            return obj  # a list item without its keys: as upstream, validation decides, and the object is not tracked
         return _with(obj, managed)
 
     def _first_entry(self, resource: Resource, request: Request, obj: Object) -> Object | None:
@@ -193,11 +192,8 @@ class FieldTracker:
             return new  # nobody tracks this object: upstream leaves it at that
         managed = _managed(new, old, request.subresource)
         if managed.claims:
-            try:
+            with suppress(ApiError, ValueError):  # as in ``created``
                 managed = self._updated(resource, request, new, old, managed)
-            except (ApiError, ValueError):
-                if not resource.kind.is_custom:
-                    raise
         return _with(new, managed)
 
     def settled(self, obj: Object, old: Object) -> Object:

@@ -10,6 +10,7 @@ from typing import Any
 from kubesim._core.support.revised import equal_except
 from kubesim.api import field
 from kubesim.api.errors import ApiError, bad_request, invalid
+from kubesim.api.fields.typed import equal
 from kubesim.api.kinds import KINDS
 from kubesim.api.kinds.contract import Kind
 from kubesim.apiserver.registry import Resource
@@ -106,6 +107,7 @@ def for_update(given: Object, old: Object) -> Object:
                 metadata[key] = old[key]
         if "deletionTimestamp" in old:
             metadata["deletionTimestamp"] = old["deletionTimestamp"]
+        _keep(metadata, old, "creationTimestamp")
         _keep(metadata, old, "generation")
         for key in ("labels", "annotations", "ownerReferences", "finalizers"):
             if key in metadata and not metadata[key]:
@@ -150,10 +152,15 @@ def is_next_generation(resource: Resource, new: Object, old: Object) -> bool:
     if counted is None:
         return False
     after, before = new["metadata"], old["metadata"]
-    if spec_changed(new, old) or any(after.get(key) != before.get(key) for key in counted):
+    if spec_changed(new, old) or is_retyped(resource, new, old) or any(after.get(key) != before.get(key) for key in counted):
         return True
     is_plain = resource.kind.is_custom and "status" not in resource.kind.subresources  # then the status is a field like others
     return is_plain and new.get("status") != old.get("status")
+
+
+def is_retyped(resource: Resource, new: Object, old: Object) -> bool:
+    """Whether a custom resource has a change that ``==`` misses: true for 1, or false for 0."""
+    return resource.kind.is_custom and any(value == old.get(key) and not equal(value, old.get(key)) for key, value in new.items())
 
 
 def spec_changed(new: Object, old: Object) -> bool:

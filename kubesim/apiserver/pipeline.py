@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 
 from kubesim.api.errors import ApiError, already_exists
 from kubesim.api.kinds.event import size_limits
+from kubesim.api.limits import check_size
 from kubesim.apiserver.admission.chain import AdmissionChain
 from kubesim.apiserver.admission.contract import CREATE, UPDATE, Attributes, Plugin
 from kubesim.apiserver.deletion import may_vanish
@@ -18,7 +19,7 @@ from kubesim.apiserver.dynamic.dispatcher import Dynamic, Versions
 from kubesim.apiserver.dynamic.operation import Operation
 from kubesim.apiserver.event_leases import EventLeases
 from kubesim.apiserver.managed_fields import FieldTracker
-from kubesim.apiserver.metadata import same_but_version
+from kubesim.apiserver.metadata import is_retyped, same_but_version
 from kubesim.apiserver.quota import RESOURCE as QUOTAS
 from kubesim.apiserver.quota import charge, is_charged_update
 from kubesim.apiserver.registry import CONFIGURED, EVENTS, Resource
@@ -124,6 +125,8 @@ class Pipeline:
             if "warnings" in write.request.options:
                 warn(write.resource, write.request, obj, write.old)
             self.admission.validate(write)
+        if "userInfo" in write.request.options:  # from an HTTP client
+            check_size(obj, write.old)
         if write.old and "managedFields" in obj["metadata"]:
             write.obj = self.fields.settled(obj, write.old)
 
@@ -145,7 +148,8 @@ class Pipeline:
     def _replace(self, write: Attributes, found: Any) -> Generator[Any, Any, Object | None]:
         """Commit an update, or remove an object that loses its last finalizer; None if ``found`` is stale."""
         resource, obj, old = write.resource, write.obj, write.old
-        if same_but_version(obj, old) and not (found.version == 1 and resource.name in FILLED_WHEN_READ):
+        is_same = same_but_version(obj, old) and not is_retyped(resource, obj, old)
+        if is_same and not (found.version == 1 and resource.name in FILLED_WHEN_READ):
             return old
         if write.request.options.get("dryRun"):
             return with_version_of(obj, old)

@@ -8,6 +8,7 @@ Upstream: plugin/pkg/admission/resourcequota (controller.go: checkQuotas, CheckR
 limitedResources; device classes.
 """
 
+from collections import Counter
 from collections.abc import Generator, Iterable, Mapping
 from typing import Any
 
@@ -28,6 +29,8 @@ PLAIN_COUNTS = frozenset((
 COMPUTE = ("cpu", "memory", "ephemeral-storage")
 REQUIRED = frozenset(("cpu", "memory", "requests.cpu", "requests.memory", "limits.cpu", "limits.memory"))
 CLASS_SUFFIX = ".storageclass.storage.k8s.io/"
+DEVICE_CLAIMS, DEVICES_SUFFIX = "resourceclaims.resource.k8s.io", ".deviceclass.resource.k8s.io/devices"
+ALL_DEVICES = 32  # the most that one claim can be allocated
 CHARGE_TRIES_MAX = 10
 CHARGED_UPDATES = frozenset(("services", "persistentvolumeclaims"))  # where an update may use more than before
 
@@ -49,6 +52,8 @@ def usage_of(resource: str, obj: Object, now_ns: int) -> Usage:
         usage |= _service_usage(obj)
     elif resource == "persistentvolumeclaims":
         usage |= _claim_usage(obj)
+    elif resource == DEVICE_CLAIMS:
+        usage |= _device_usage(obj)
     return usage
 
 
@@ -111,6 +116,17 @@ def _claim_usage(claim: Object) -> Usage:
         if asked is not None:
             usage[f"{class_name}{CLASS_SUFFIX}requests.storage"] = quantity.as_text(asked)
     return usage
+
+
+def _device_usage(claim: Object) -> Usage:
+    """Devices by class. A request with alternatives counts the largest one of each class."""
+    total: Counter[str] = Counter()
+    for request in ((claim.get("spec") or {}).get("devices") or {}).get("requests") or ():
+        largest: Counter[str] = Counter()
+        for each in request.get("firstAvailable") or [request["exactly"]]:
+            largest |= Counter({each["deviceClassName"]: ALL_DEVICES if each["allocationMode"] == "All" else each["count"]})
+        total += largest
+    return {f"{name}{DEVICES_SUFFIX}": str(count) for name, count in total.items()}
 
 
 def covers(quota: Object, resource: str, obj: Object) -> bool:

@@ -66,6 +66,7 @@ class ApiServer(Driver):
         self.watch_cache = WatchCache(kernel, self.store, self.registry, self._policy_changed, watch_history_events_max)
         self.custom_resources = CustomResources(self)
         self.api_services = ApiServices(self)
+        self._service_cidr = service_cidr
         api = self.pipeline = Pipeline(storage, choose_plugins(profile), self.custom_resources.versions_of, service_cidr, track_fields)
         self.admission, self.dynamic, self.fields, self.event_leases = api.admission, api.dynamic, api.fields, api.event_leases
         prefix, leases = self.registry.resource(EVENTS).prefix, etcd.leases if isinstance(etcd, LocalEtcd) else None
@@ -141,7 +142,7 @@ class ApiServer(Driver):
 
     def bootstrap(self) -> None:
         """Create what every cluster has from the start; what is there already stays."""
-        for request in bootstrap_requests():
+        for request in bootstrap_requests(self._service_cidr):
             if self.peek(request.resource, request.namespace, request.name) is not None:
                 continue  # from an earlier life of the store
             try:

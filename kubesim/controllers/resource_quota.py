@@ -13,7 +13,7 @@ from typing import Any
 
 from kubesim.api import quantity
 from kubesim.api.kinds import KINDS
-from kubesim.apiserver.quota import PLAIN_COUNTS, RESOURCE, count_name
+from kubesim.apiserver.quota import DEVICE_CLAIMS, DEVICES_SUFFIX, PLAIN_COUNTS, RESOURCE, count_name
 from kubesim.apiserver.requests import update
 from kubesim.client.informer import looks_at, only_while_any
 from kubesim.controllers.contract import DONE, Again, ControllerBase, Mapper, Result, View, own_key
@@ -114,6 +114,8 @@ def _is_about(name: str, resource: str) -> bool:
     """Whether a name in a quota may count objects of a resource."""
     if name == count_name(resource) or name == resource:
         return True
+    if name.endswith(DEVICES_SUFFIX):
+        return resource == DEVICE_CLAIMS
     if resource == "pods":
         return (
             not name.startswith("count/") and name not in PLAIN_COUNTS and not name.startswith("services.") and "storageclass" not in name

@@ -115,7 +115,7 @@ def test_null_in_a_list_or_map_is_a_zero_value() -> None:
     pod = {"metadata": {"labels": {"a": None}, "finalizers": ["x", None]}, "spec": {"containers": [None], "overhead": {"cpu": None}}}
     assert schema.clean(pod, POD) == {
         "metadata": {"labels": {"a": ""}, "finalizers": ["x", ""]},
-        "spec": {"containers": [{}], "overhead": {"cpu": "0"}},
+        "spec": {"containers": [{"name": ""}], "overhead": {"cpu": "0"}},
     }
 
 

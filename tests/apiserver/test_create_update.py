@@ -143,7 +143,6 @@ def test_an_update_that_changes_nothing_writes_nothing(api) -> None:
     ("field", "value", "message"),
     [
         ("uid", "11111111-2222-3333-4444-555555555555", "Precondition failed: UID in precondition: 11111111-2222-3333-4444-555555555555"),
-        ("creationTimestamp", "2020-01-01T00:00:00Z", f"metadata.creationTimestamp: {IMMUTABLE}"),
         ("deletionTimestamp", "2020-01-01T00:00:00Z", f"metadata.deletionTimestamp: {IMMUTABLE}"),
     ],
 )

@@ -47,7 +47,7 @@ def _default(definition: Object) -> Object:
 def _prepare_create(definition: Object) -> Object:
     """A new definition has accepted no names; it has stored its storage version."""
     status: Object = {"conditions": None, "acceptedNames": {"plural": "", "kind": ""}}
-    stored = [version["name"] for version in definition.get("spec", {}).get("versions") or () if version.get("storage")]
+    stored = [version.get("name", "") for version in definition.get("spec", {}).get("versions") or () if version.get("storage")]
     return {**definition, "status": {**status, "storedVersions": stored[:1] or None}}
 
 
@@ -55,7 +55,8 @@ def _prepare_update(new: Object, old: Object) -> Object:
     """The status stays; a new storage version is remembered as stored."""
     status = old.get("status") or {}
     stored = list(status.get("storedVersions") or ())
-    stored += [each["name"] for each in new["spec"].get("versions") or () if each.get("storage") and each["name"] not in stored]
+    current = [each.get("name", "") for each in new["spec"].get("versions") or () if each.get("storage")]
+    stored += [name for name in current if name not in stored]
     return {**new, "status": {**status, "storedVersions": stored}}
 
 

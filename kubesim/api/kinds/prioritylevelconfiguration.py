@@ -25,7 +25,12 @@ def _default(level: Object) -> Object:
 
 def _default_limited(limited: Object) -> Object:
     filled = fill(limited, {"nominalConcurrencyShares": 30, "lendablePercent": 0})
-    return change(filled, "limitResponse", lambda response: change(response, "queuing", lambda queuing: fill(queuing, _QUEUING)))
+    return change(filled, "limitResponse", lambda response: change(response, "queuing", _default_queuing))
+
+
+def _default_queuing(queuing: Object) -> Object:
+    missing = {name: value for name, value in _QUEUING.items() if not queuing.get(name)}  # Go clients send 0 for "not set"
+    return queuing | missing if missing else queuing
 
 
 def _default_exempt(exempt: Object) -> Object:

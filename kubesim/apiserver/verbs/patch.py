@@ -13,6 +13,7 @@ import orjson
 
 from kubesim.api import field, schema
 from kubesim.api.always import complete
+from kubesim.api.equality import unchanged_from
 from kubesim.api.errors import ApiError, bad_request, invalid
 from kubesim.api.go_order import in_go_order
 from kubesim.api.kinds import KINDS
@@ -66,7 +67,8 @@ def _report_lines(request: Request, lines: Sequence[str]) -> None:
 def patched(resource: Resource, request: Request, old: Object) -> Object:
     """The object that the patch makes of ``old``; shares what it does not touch."""
     kind = resource.kind
-    new = apply_patch(request, old, kind.schema)
+    is_by_path = request.options.get("patchType") == "json"  # its paths may lead through the zero values that responses have
+    new = apply_patch(request, complete(old, kind.schema) if is_by_path else old, kind.schema)
     if new is old and not request.options.get("duplicates"):
         return old
     if request.options.get("patchType") == "strategic":
@@ -92,7 +94,7 @@ def patched(resource: Resource, request: Request, old: Object) -> Object:
     cleaned = changed if is_less else _cleaned(changed, fresh, kind.schema)
     if cleaned is not changed and isinstance(request.options, dict):
         request.options["decoded"] = changed
-    return {**packed(kept, kind.verbatim_fields), **cleaned}
+    return unchanged_from({**packed(kept, kind.verbatim_fields), **cleaned}, old, kind.schema)
 
 
 def _difference(new: Any, old: Any) -> Any:

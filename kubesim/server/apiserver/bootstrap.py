@@ -96,7 +96,7 @@ def bootstrap(server: ApiServer, requests: Iterable[Request]) -> list[str]:
 def keep_service(server: ApiServer, service_cidr: str, address: str, port: int) -> None:
     """Every ten seconds from now on make again what somebody has deleted: the Service of the server itself and what is behind it."""
     server.kernel.after(KEEP_NS, keep_service, server, service_cidr, address, port, priority=PRIORITY_STANDING)
-    services = (request for request in common_requests() if request.resource == "services")
+    services = (request for request in common_requests(service_cidr) if request.resource == "services")
     for request in (*services, *network_requests(service_cidr, address, port)):
         if is_missing(server, request):
             server.submit(request, lambda outcome: None)

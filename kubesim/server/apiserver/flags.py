@@ -114,7 +114,8 @@ class Flags:
 
     def _check_addresses(self) -> None:
         try:
-            ipaddress.IPv4Network(self.service_cluster_ip_range)
+            if ipaddress.IPv4Network(self.service_cluster_ip_range).num_addresses < 8:
+                raise ValueError("it needs at least 8 addresses")
         except ValueError as error:
             text = f"--service-cluster-ip-range is {self.service_cluster_ip_range!r}; expected a network such as 10.96.0.0/16: {error}"
             raise BadFlags(text) from None

@@ -6,6 +6,7 @@ util/flowcontrol/apf_controller.go for their status.
 
 from collections.abc import Iterator
 
+from kubesim.apiserver.reflector import Loopback, Reflector
 from kubesim.apiserver.requests import Request
 from kubesim.types import Object
 
@@ -94,10 +95,37 @@ def flow_control_requests(user: str, now: str) -> Iterator[Request]:
         yield Request("create", SCHEMAS, "", name, schema, options=MANAGER, user=user)
     for name, schema in schemas:
         level = schema["spec"]["priorityLevelConfiguration"]["name"]
-        message = f'This FlowSchema references the PriorityLevelConfiguration object named "{level}" and it exists'
-        found = {"type": "Dangling", "status": "False", "lastTransitionTime": now, "reason": "Found", "message": message}
-        body = {"status": {"conditions": [found]}}
-        yield Request("patch", SCHEMAS, "", name, body, "status", {**STATUS_MANAGER, "patchType": "merge"}, user)
+        yield _dangling_patch(name, level, True, now, user)
+
+
+def _dangling_patch(name: str, level: str, exists: bool, now: str, user: str) -> Request:
+    status, reason, end = ("False", "Found", "and it exists") if exists else ("True", "NotFound", "but there is no such object")
+    message = f'This FlowSchema references the PriorityLevelConfiguration object named "{level}" {end}'
+    condition = {"type": "Dangling", "status": status, "lastTransitionTime": now, "reason": reason, "message": message}
+    options = {**STATUS_MANAGER, "patchType": "strategic"}
+    return Request("patch", SCHEMAS, "", name, {"status": {"conditions": [condition]}}, "status", options, user)
+
+
+class FlowSchemaStatus:
+    """Keeps the condition Dangling of every FlowSchema up to date."""
+
+    def __init__(self, server: Loopback, user: str) -> None:
+        self._server, self._user = server, user
+        self._levels = Reflector(server, LEVELS, self._update_all, self._update_all)
+        self._schemas = Reflector(server, SCHEMAS, self._update, lambda schema: None)
+        self._levels.start()
+        self._schemas.start()
+
+    def _update_all(self, level: Object) -> None:
+        for schema in self._schemas.objects.values():
+            self._update(schema)
+
+    def _update(self, schema: Object) -> None:
+        level, now = schema["spec"]["priorityLevelConfiguration"]["name"], self._server.storage.now_text()
+        request = _dangling_patch(schema["metadata"]["name"], level, level in self._levels.objects, now, self._user)
+        [wanted] = request.obj["status"]["conditions"]
+        if all(each.get("message") != wanted["message"] for each in (schema.get("status") or {}).get("conditions") or ()):
+            self._server.submit(request, lambda outcome: None)
 
 
 def _object(kind: str, name: str, spec: Object) -> Object:

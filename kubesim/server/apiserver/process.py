@@ -61,6 +61,7 @@ from kubesim.server.apiserver.exec.containers import Containers
 from kubesim.server.apiserver.exec.streams import Streams
 from kubesim.server.apiserver.faults import Faults
 from kubesim.server.apiserver.flags import BadFlags, Flags
+from kubesim.server.apiserver.flow_control import FlowSchemaStatus
 from kubesim.server.apiserver.identity import IdentityLease
 from kubesim.server.apiserver.listener import BACKLOG, Listener
 from kubesim.server.apiserver.outbound.dialer import Dialer
@@ -241,6 +242,9 @@ class Process:
         CustomRoutes(routes, server.custom_resources)
         Groups(routes, server)
         CustomServices(server, USER)
+        FlowSchemaStatus(server, USER)
+        if self._remote is not None and isinstance(authorizer, Rbac):
+            authorizer.watch_other_servers()
         keeps_keys = flags.data_dir or flags.cert_dir
         key_path = self._certificate_directory(Path(flags.data_dir)) / "sa.key" if keeps_keys else None
         issuer = Issuer(server, flags.service_account_issuer, key_path)
@@ -292,7 +296,7 @@ class Process:
         remote.wake = self.guest.wake
         remote.on_behind = self._fall_behind
         server = RemoteServer(kernel, remote, **options)
-        for request in (*bootstrap_requests(), *self._served_requests(server)):
+        for request in (*bootstrap_requests(self.flags.service_cluster_ip_range), *self._served_requests(server)):
             if is_missing(server, request):
                 outcome = await server.settled(request)
                 if isinstance(outcome, ApiError) and outcome.code not in (404, 409):

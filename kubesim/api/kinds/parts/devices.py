@@ -14,7 +14,7 @@ from kubesim.api.kinds.parts.device_rules import (
     toleration_errors,
 )
 from kubesim.api.kinds.parts.go_struct import Member
-from kubesim.api.kinds.parts.shape import change, change_each
+from kubesim.api.kinds.parts.shape import change, change_each, fill
 from kubesim.types import Object
 
 REQUESTS_MAX, ALTERNATIVES_MAX = 32, 8
@@ -38,6 +38,7 @@ def _default_request(request: Object) -> Object:
 
 
 def _default_count(request: Object) -> Object:
+    request = change_each(request, "tolerations", lambda toleration: fill(toleration, {"operator": "Equal"}))
     mode = request.get("allocationMode") or "ExactCount"
     filled = request if request.get("allocationMode") else {**request, "allocationMode": mode}
     return filled if mode != "ExactCount" or filled.get("count") else {**filled, "count": 1}

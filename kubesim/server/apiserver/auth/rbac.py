@@ -7,6 +7,7 @@ stops at the first that allows. Upstream: plugin/pkg/auth/authorizer/rbac and pk
 from collections.abc import Iterator, Sequence
 from typing import Any, NamedTuple
 
+from kubesim.apiserver.reflector import Reflector
 from kubesim.apiserver.server import ApiServer
 from kubesim.server.apiserver.auth.users import MASTERS, SERVICE_ACCOUNT_PREFIX, User
 from kubesim.types import Object
@@ -70,6 +71,11 @@ class Rbac:
         self._server = server
         self._grants: dict[tuple[str, tuple[str, ...]], list[Grant]] = {}
         server.audit.append(self._on_write)
+
+    def watch_other_servers(self) -> None:
+        """Also notice the roles and bindings that other servers on the same etcd write."""
+        for resource in sorted(RESOURCES):
+            Reflector(self._server, resource, lambda obj: self._grants.clear(), lambda obj: self._grants.clear()).start()
 
     def _on_write(self, time_ns: int, request: Any, obj: Object, revision: int) -> None:
         if request.resource in RESOURCES:

@@ -38,7 +38,7 @@ class Dialer:
 
     Args:
         objects: Lists the stored objects of a resource.
-        runs_kubelets: Every node is simulated. Otherwise only those are whose Lease a simulated kubelet holds.
+        runs_kubelets: Every node is simulated. Otherwise only those that a simulated kubelet has registered.
         loopback_only: Refuse everything but loopback, DNS lookups included.
         reserved: More simulated addresses or networks.
     """
@@ -90,9 +90,11 @@ class Dialer:
         leases = (lease["metadata"] for lease in self._objects("leases.coordination.k8s.io"))
         names = {metadata["name"] for metadata in leases if LAZY_RENEWAL in (metadata.get("annotations") or ())}
         for node in self._objects("nodes"):
-            if self._runs_kubelets or node["metadata"]["name"] in names:
+            status = node.get("status") or {}
+            if self._runs_kubelets or node["metadata"]["name"] in names or (status.get("nodeInfo") or {}).get("osImage") == "kubesim":
+                names.add(node["metadata"]["name"])
                 yield from (node.get("spec") or {}).get("podCIDRs") or ()
-                yield from (each.get("address", "") for each in (node.get("status") or {}).get("addresses") or ())
+                yield from (each.get("address", "") for each in status.get("addresses") or ())
         for pod in self._objects("pods"):
             if self._runs_kubelets or pod["spec"].get("nodeName") in names:
                 yield (pod.get("status") or {}).get("podIP", "")
