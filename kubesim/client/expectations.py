@@ -14,6 +14,7 @@ from kubesim.client.informer import Informer
 from kubesim.kernel.time import MINUTE
 
 EXPECTATIONS_TIMEOUT_NS = 5 * MINUTE
+SWEEP_SIZE_MIN = 64
 
 
 class _Expected:
@@ -33,12 +34,13 @@ class Expectations:
     ``written`` and ``deleted`` are O(1); ``waits_for`` is O(resources and deletions of the key).
     """
 
-    __slots__ = ("_expected", "_informer_of", "_patient")
+    __slots__ = ("_expected", "_informer_of", "_patient", "_sweep_size")
 
     def __init__(self, informer_of: Callable[[str], Informer | None], patient: bool = True) -> None:
         self._informer_of = informer_of
         self._patient = patient  # wait for one's own writes for ever
         self._expected: dict[str, _Expected] = {}
+        self._sweep_size = SWEEP_SIZE_MIN
 
     def __len__(self) -> int:
         return len(self._expected)
@@ -81,9 +83,17 @@ class Expectations:
     def _of(self, key: str, now_ns: int) -> _Expected:
         expected = self._expected.get(key)
         if expected is None:
+            if len(self._expected) >= self._sweep_size:
+                self._sweep(now_ns)
             expected = self._expected[key] = _Expected()
         expected.since_ns = now_ns
         return expected
+
+    def _sweep(self, now_ns: int) -> None:
+        """Drop fulfilled expectations, because a key may never be reconciled again. Amortised O(1) for each new key."""
+        for key in list(self._expected):
+            self.waits_for(key, now_ns)
+        self._sweep_size = max(SWEEP_SIZE_MIN, 2 * len(self._expected))
 
     def _revision_of(self, resource: str) -> int:
         informer = self._informer_of(resource)
