@@ -1,6 +1,6 @@
 """What nominated Pods mean for another Pod: on their nodes, the filters must pass with those of at least its priority added.
 
-Where only amounts decide, the nominated requests are arrays and all nodes are checked in one compiled pass. Otherwise each nominated
+Where only amounts decide, the nominated requests are arrays and all nodes are checked in one compiled pass. Any other nominated
 node gets a ``Trial``.
 
 Dimension key: N rows. Upstream: pkg/scheduler/framework/runtime/framework.go (RunFilterPluginsWithNominatedPods).
@@ -19,7 +19,7 @@ from kubesim.scheduler.diagnosis import OUTSIDE, Diagnosis
 from kubesim.scheduler.node_table import NodeTable
 from kubesim.scheduler.nominator import Nominator
 from kubesim.scheduler.pod_facts import PodInfo
-from kubesim.scheduler.trial import Trial
+from kubesim.scheduler.trial import Trial, entangled_rows
 
 PRIORITIES_MAX = 16
 
@@ -48,9 +48,7 @@ class Nominations:
             if not len(rows):
                 return
             state = state_of_pod()
-            if not state.reads_only_amounts:
-                totals_N[list(self._tried(state, pod, rows))] = -np.inf
-                return
+            totals_N[list(self._tried(state, pod, self._entangled(state, pod, rows)))] = -np.inf
             for _, _, kernel in state.kernels_of_filters:
                 totals_N[rows[kernel.codes(rows, load.rows) != 0]] = -np.inf
 
@@ -59,10 +57,16 @@ class Nominations:
         if not len(self.nominator) or state.pre_filter is not None:
             return state.diagnosis()
         with self._load_of_others(pod) as load:
+            in_amounts = state.diagnose(load.rows)
             if state.reads_only_amounts:
-                return state.diagnose(load.rows)
-            rows, without = np.flatnonzero(load.count_N), state.diagnosis()
-            return without.changed(self._tried(state, pod, rows[without.filter_N[rows] != OUTSIDE]))
+                return in_amounts
+            rows = self._entangled(state, pod, np.flatnonzero(load.count_N))
+            return in_amounts.changed(self._tried(state, pod, rows[in_amounts.filter_N[rows] != OUTSIDE]))
+
+    def _entangled(self, state: SignatureState, pod: PodInfo, rows: Any) -> Any:
+        """Those of the rows that need a trial."""
+        found = entangled_rows(state, pod, self.nominator)
+        return rows if found is None else rows[np.isin(rows, found)]
 
     def fits(self, state: SignatureState, pod: PodInfo, node_name: str) -> bool:
         """Whether one node takes the Pod."""

@@ -3,7 +3,7 @@
 Upstream: pkg/scheduler/framework/preemption/preemption.go, plugins/defaultpreemption/default_preemption.go.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from typing import NamedTuple
 
 from kubesim.scheduler.contract import Rejection
@@ -29,8 +29,8 @@ class Candidate(NamedTuple):
         """What candidates are compared by, each time the lowest is the best: violations, highest priority, sum, count, start backwards."""
         highest = self.victims[0].facts.priority
         priority_sum = sum(info.facts.priority + PRIORITY_OFFSET for info in self.victims)
-        start = min(start_time(info) for info in self.victims if info.facts.priority == highest)
-        return self.violation_count, highest, priority_sum, len(self.victims), -int("".join(filter(str.isdigit, start[:WHOLE_SECONDS])))
+        start = min(start_number(info) for info in self.victims if info.facts.priority == highest)
+        return self.violation_count, highest, priority_sum, len(self.victims), -start
 
 
 NO_VICTIMS = Rejection("UnschedulableAndUnresolvable", ("No preemption victims found for incoming pod",))
@@ -41,13 +41,19 @@ def start_time(info: PodInfo) -> str:
     return (info.obj.get("status") or {}).get("startTime") or NO_START
 
 
+def start_number(info: PodInfo) -> int:
+    """The digits of the start time, which compare as the times do."""
+    return int("".join(filter(str.isdigit, start_time(info)[:WHOLE_SECONDS])))
+
+
 def importance(info: PodInfo) -> tuple[int, str]:
     """Sorts the more important Pod first: higher priority, then earlier start."""
     return -info.facts.priority, start_time(info)
 
 
-def split_by_budgets(pods: Sequence[PodInfo], objects: Objects) -> tuple[list[PodInfo], list[PodInfo]]:
-    """(those whose eviction would violate a disruption budget, the others), each in the given order."""
+def reprieve_order(on_node: Iterable[PodInfo], priority: int, objects: Objects) -> tuple[list[PodInfo], int]:
+    """The Pods below a priority in the order in which they are spared, and how many of the first would violate a disruption budget."""
+    pods = sorted((info for info in on_node if info.facts.priority < priority), key=importance)
     budgets = objects.selectors[BUDGETS]
     left: dict[str, int] = {}  # by budget
     violating: list[PodInfo] = []
@@ -60,7 +66,7 @@ def split_by_budgets(pods: Sequence[PodInfo], objects: Objects) -> tuple[list[Po
                 left[key] = left.get(key, status.get("disruptionsAllowed") or 0) - 1
                 hurts |= left[key] < 0
         (violating if hurts else others).append(info)
-    return violating, others
+    return violating + others, len(violating)
 
 
 def nominated_node(pod: Object) -> str:

@@ -6,16 +6,19 @@ plugin answers from the one picture that it knows.
 Upstream: pkg/scheduler/framework/runtime/framework.go (RunFilterPluginsWithNominatedPods).
 """
 
-from collections.abc import Iterable
 from typing import Any
 
 import numpy as np
 
+from kubesim.scheduler.affinity_terms import REQUIRED_ANTI, WEIGHTED
 from kubesim.scheduler.contract import Scope
 from kubesim.scheduler.cycle import SignatureState
-from kubesim.scheduler.node_table import NodeTable
 from kubesim.scheduler.nominator import Nominator
 from kubesim.scheduler.pod_facts import PodInfo
+from kubesim.scheduler.pod_index import selector_of
+from kubesim.scheduler.spread_constraints import HARD, compiled
+
+VOLUME_FILTERS = ("VolumeRestrictions", "NodeVolumeLimits", "VolumeBinding", "VolumeZone")
 
 
 class Trial:
@@ -79,7 +82,25 @@ class Trial:
         self._table.rewind(self._log_end)
 
 
-def add_amounts(table: NodeTable, row: int, pods: Iterable[PodInfo], sign: int) -> None:
-    """Put Pods on a row, or take them off (-1), as far as kernels can tell. No log learns of it: it has to be taken back."""
-    for info in pods:
-        table.rows.add(row, table.demand(info.facts), sign)
+def entangled_rows(state: SignatureState, pod: PodInfo, nominator: Nominator) -> list[int] | None:
+    """The rows with a nominated Pod that may matter to this Pod's filters by more than its requests. O(nominated Pods).
+
+    None if a filter reads other Pods in a way that is not known here.
+    """
+    if state.reads_only_amounts:
+        return []
+    spread = compiled(pod.facts.spec.get("topologySpreadConstraints") or (), HARD, pod.labels)
+    known = ("NodeResourcesFit", "NodePorts", "InterPodAffinity", *VOLUME_FILTERS, *(("PodTopologySpread",) if spread else ()))
+    if any(plugin.filter_scope is not Scope.NODE and plugin.name not in known for plugin, _ in state.filters):
+        return None
+    selectors = [selector_of(constraint.requirements) for constraint in spread]
+    selectors += [selector_of(term.requirements) for term in pod.facts.terms(pod.namespace) if term.kind != WEIGHTED]
+
+    def matters(other: PodInfo) -> bool:
+        if (pod.facts.host_ports and other.facts.host_ports) or (pod.facts.volume_count and other.facts.volume_count):
+            return True
+        terms = other.facts.terms(other.namespace)
+        repels = any(term.kind == REQUIRED_ANTI and selector_of(term.requirements).matches(pod.labels) for term in terms)
+        return repels or any(selector.matches(other.labels) for selector in selectors)
+
+    return [state.table.find(name) for name in nominator.nodes() if any(map(matters, nominator.on(name)))]

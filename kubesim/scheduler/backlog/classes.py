@@ -14,12 +14,12 @@ import numpy as np
 from kubesim.api.selector_index import SelectorIndex
 from kubesim.scheduler.arrays import grown
 from kubesim.scheduler.backlog.filters import Filters, passes
-from kubesim.scheduler.backlog.room import AFTER_PREEMPTION, FREE, RowChanges
 from kubesim.scheduler.backlog.topology import Topology
 from kubesim.scheduler.contract import Plugin, Scope
 from kubesim.scheduler.node_table import NodeTable
 from kubesim.scheduler.pod_facts import PodInfo
 from kubesim.scheduler.pod_index import AffinityTerm
+from kubesim.scheduler.room import AFTER_PREEMPTION, FREE, RowChanges
 
 RETRY = 0  # the number of a class without a mask, whose Pods always pass the screen
 

@@ -17,12 +17,12 @@ from kubesim._core.scheduler.first_fit import first_fit
 from kubesim.scheduler.arrays import grown
 from kubesim.scheduler.backlog.classes import RETRY, PodClass, PodClasses
 from kubesim.scheduler.backlog.filters import Filters
-from kubesim.scheduler.backlog.room import Room, RowChanges
 from kubesim.scheduler.backlog.topology import Topology
 from kubesim.scheduler.contract import ASSIGNED_POD_DELETE, ASSIGNED_POD_SCALE_DOWN, NODE_CONDITION, ClusterEvent, Handle
 from kubesim.scheduler.engine import SchedulingEngine
 from kubesim.scheduler.pod_facts import PodInfo
 from kubesim.scheduler.preemption import awaits_victims, nominated_node
+from kubesim.scheduler.room import Room, RowChanges
 
 CLASS, NOMINATED_ROW, REQUESTS = 0, 1, 2  # the fields of a record
 SLOTS_FIRST = 64
@@ -36,7 +36,7 @@ class Screen:
         self._table, self._nominator, self._memo = engine.table, engine.nominator, engine.memo
         self._handle = Handle(engine.table, engine.objects, engine.nominator)
         self._filters = {name: Filters(framework) for name, framework in engine.frameworks.items()}
-        self._changes = RowChanges(engine.table)
+        self._changes = RowChanges(engine.table, engine.nominator)
         self._classes = PodClasses(engine.table, self._changes)
         self._rooms: dict[int, Room] = {}  # by priority
         self._shape = (0, 0)  # of the table when the rooms were made
@@ -173,9 +173,5 @@ class Screen:
         if self._classes.follows_pods:
             self._classes.pod_changed(pod)
 
-    def _on_nomination(self, pod: PodInfo, node_name: str) -> None:
-        self._table.demand(pod.facts)  # gives each of its resources a column before a room is computed
-        row = self._table.find(node_name)
-        if row >= 0:
-            self._changes.mark(row)
-            self.pod_changed(pod)
+    def _on_nomination(self, pod: PodInfo, _node_name: str) -> None:
+        self.pod_changed(pod)

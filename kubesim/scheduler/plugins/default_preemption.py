@@ -22,6 +22,7 @@ from kubesim.scheduler.contract import (
 )
 from kubesim.scheduler.diagnosis import Diagnosis, fit_message, histogram_of
 from kubesim.scheduler.dry_runs import DryRuns, Preemption
+from kubesim.scheduler.evictable import Evictable
 from kubesim.scheduler.extender_preemption import ExtenderFailed, asked, through_extenders
 from kubesim.scheduler.nominator import Nominator
 from kubesim.scheduler.pod_facts import PodInfo
@@ -44,6 +45,7 @@ class DefaultPreemption(Plugin):
         self._percentage = PERCENTAGE_DEFAULT if percentage is None else percentage
         self._absolute = ABSOLUTE_DEFAULT if absolute is None else absolute
         self._nominated = Nominator() if handle.nominated is None else handle.nominated
+        self._evictable = Evictable(self.table, self._nominated, self.objects)
 
     def post_filter(self, pod: PodInfo, diagnosis: Diagnosis, state: Any) -> PostFilterResult:
         reason = self._ineligible(pod, diagnosis)
@@ -64,8 +66,9 @@ class DefaultPreemption(Plugin):
     def _outcome(self, pod: PodInfo, diagnosis: Diagnosis, state: Any, has_victims: bool) -> PostFilterResult:
         if not has_victims:
             return PostFilterResult(f"preemption: {self._message(diagnosis, None)}", clears_nomination=True)
-        runs, rows = self._dry_runs(pod, state), diagnosis.resolvable_rows()
-        found = runs.search(pod, *self._order(rows))
+        rows, wanted = self._order(diagnosis.resolvable_rows())
+        runs = DryRuns(state, pod, self._evictable, rows)
+        found = runs.search(wanted)
         extenders = asked(pod, self.handle.extenders)
         if found is not None and extenders:
             try:
@@ -77,7 +80,7 @@ class DefaultPreemption(Plugin):
             best = [candidate for candidate in left if candidate.measures() == min(other.measures() for other in left)]
             found = Preemption(left, best, best[0])
         if found is None:
-            tried = runs.rejections(rows)
+            tried = runs.rejections()
             failures = [reason for rejection, _ in tried if rejection.code == ERROR for reason in rejection.reasons]
             if failures:
                 return PostFilterResult(f"preemption: {', '.join(failures)}", code=ERROR)
@@ -97,15 +100,6 @@ class DefaultPreemption(Plugin):
         if awaits_victims(pod, self.table.pods[row].values()):
             return "not eligible due to a terminating pod on the nominated node."
         return ""
-
-    def _dry_runs(self, pod: PodInfo, state: Any) -> DryRuns:
-        """The signature's outcomes for this priority, up to date."""
-        key = (self.name, pod.facts.priority)
-        runs: DryRuns | None = state.memo.get(key)
-        if runs is None:
-            runs = state.memo[key] = DryRuns(state, self._nominated, self.objects)
-        runs.refresh()
-        return runs
 
     def _order(self, rows: Any) -> tuple[Any, int]:
         """The nodes that it may help in the order of trying, and how many candidates are enough: all, or a tenth from a drawn one on."""

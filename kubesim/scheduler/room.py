@@ -9,6 +9,7 @@ from typing import Any
 import numpy as np
 
 from kubesim.scheduler.arrays import grown
+from kubesim.scheduler.change_log import ChangeLog
 from kubesim.scheduler.node_table import NodeTable
 from kubesim.scheduler.nominator import Nominator
 from kubesim.scheduler.pod_facts import PodInfo
@@ -17,22 +18,26 @@ FREE, AFTER_PREEMPTION = 0, 1  # the planes of a room
 
 
 class RowChanges:
-    """A logical clock, and its value at the last change of each row."""
+    """A logical clock, and its value when each row's node, Pods or nominations last changed, or one of ``more`` logs named it."""
 
-    def __init__(self, table: NodeTable) -> None:
+    def __init__(self, table: NodeTable, nominator: Nominator, *more: ChangeLog) -> None:
         self._table = table
-        self._positions = (-1, -1)  # in the table's logs of nodes and Pods
+        self._positions = dict.fromkeys((table.node_log, table.pod_log, *more), -1)
         self.clock = 0
         self.changed_at_N = np.zeros(table.capacity, np.int64)
+        nominator.listeners.append(self._on_nomination)
 
     def follow(self) -> None:
-        """Read the table's logs. O(changes since the last call)."""
-        table = self._table
-        positions = (table.node_log.end, table.pod_log.end)
-        if positions != self._positions:
-            nodes, pods = table.node_log.since(self._positions[0]), table.pod_log.since(self._positions[1])
-            self._positions = positions
-            self.mark(slice(table.row_count) if nodes is None or pods is None else nodes + pods)
+        """Read the logs. O(changes since the last call)."""
+        for log, position in self._positions.items():
+            if position != log.end:
+                self._positions[log], rows = log.end, log.since(position)
+                self.mark(slice(self._table.row_count) if rows is None else rows)
+
+    def _on_nomination(self, pod: PodInfo, node_name: str) -> None:
+        self._table.demand(pod.facts)  # gives each of its resources a column before a room is computed
+        if (row := self._table.find(node_name)) >= 0:
+            self.mark(row)
 
     def mark(self, rows: Any) -> None:
         """Record a change of ``rows``, which is any numpy index."""

@@ -1,0 +1,71 @@
+"""The Pods of lower priority on each node, packed for ``Reprieve``. One cache serves all preemptors of a priority.
+
+Dimension key: N rows of the node table (its capacity), W resources (see room.py).
+"""
+
+from array import array
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from kubesim.api.memo import make_room
+from kubesim.scheduler.node_table import NodeTable
+from kubesim.scheduler.nominator import Nominator
+from kubesim.scheduler.objects import Objects
+from kubesim.scheduler.pod_facts import PodInfo
+from kubesim.scheduler.preemption import BUDGETS, reprieve_order, start_number
+from kubesim.scheduler.room import AFTER_PREEMPTION, Room, RowChanges
+
+PRIORITIES_MAX = 16
+
+
+class Level(NamedTuple):
+    """The cache of one priority."""
+
+    room: Room
+    packed_N: Any  # bytes
+    pods_N: Any  # (node name, its Pods in the packed order)
+    packed_at_N: Any
+
+
+class Evictable:
+    """Packs a row when it is read after a change of its node, Pods or nominations, or of any disruption budget."""
+
+    def __init__(self, table: NodeTable, nominator: Nominator, objects: Objects) -> None:
+        self.table, self.nominator, self.objects = table, nominator, objects
+        self._changes = RowChanges(table, nominator, table.start_log)
+        self._levels: dict[int, Level] = {}
+        self._version: object = None
+
+    def below(self, priority: int, rows: Any) -> Level:
+        """The cache of a priority, current for ``rows``."""
+        self._changes.follow()
+        level = self._level(priority)
+        stale = rows[level.packed_at_N[rows] < self._changes.changed_at_N[rows]]
+        if len(stale):
+            level.packed_at_N[stale] = self._changes.clock
+            for row, room in zip(stale.tolist(), level.room.of(stale)[stale, AFTER_PREEMPTION].tolist()):
+                pods, violating_count = reprieve_order(self.table.pods[row].values(), priority, self.objects)
+                level.packed_N[row], level.pods_N[row] = self._packed(room, pods, violating_count), (self.table.names[row], pods)
+        return level
+
+    def _level(self, priority: int) -> Level:
+        size = self.table.capacity
+        version = (size, len(self.table.columns), self.objects.version(BUDGETS))
+        if version != self._version:
+            self._version = version
+            self._levels.clear()
+        if priority not in self._levels:
+            make_room(self._levels, PRIORITIES_MAX)
+            room = Room(self.table, self.nominator, self._changes, priority)
+            self._levels[priority] = Level(room, np.empty(size, object), np.empty(size, object), np.zeros(size, np.int64))
+        return self._levels[priority]
+
+    def _packed(self, room: list[int], pods: list[PodInfo], violating_count: int) -> bytes:
+        numbers = array("q", room)
+        for position, pod in enumerate(pods):
+            requests = [0] * (len(room) - 1)
+            for column, amount in self.table.demand(pod.facts).items():
+                requests[column] = amount
+            numbers.extend((pod.facts.priority, start_number(pod), position < violating_count, *requests, 1))
+        return numbers.tobytes()

@@ -1,0 +1,43 @@
+"""Preemption decides the same with the compiled victim selection as with a trial on every node."""
+
+from random import Random
+
+import pytest
+
+from bench import shapes
+from kubesim.scheduler import SchedulingEngine
+from tests.scheduler.test_backlog import random_pod
+
+
+def decisions(seed):
+    rng, engine = Random(seed), SchedulingEngine()
+    for node in shapes.nodes(8, rng):
+        engine.add_node(node)
+    budget = {"metadata": {"name": "c", "namespace": "default"}, "spec": {"selector": {"matchLabels": {"team": "c"}}}}
+    found = []
+    for number in range(150):
+        if number % 40 == 0:
+            engine.set_object("poddisruptionbudgets", budget | {"status": {"disruptionsAllowed": rng.randrange(2)}})
+        pod = random_pod(f"pod-{number}", rng) | {"status": {"startTime": f"2025-12-{rng.randrange(10, 14)}T00:00:00Z"}}
+        pod["spec"]["priority"] = rng.randrange(-1, 1 + number // 30)
+        found.append(decision := engine.schedule(pod))
+        if decision.post_filter and decision.post_filter.preemption:
+            engine.nominate(pod, decision.post_filter.node_name)
+            if rng.random() < 0.5:
+                engine.remove_pod(decision.post_filter.preemption.chosen.victims[0].obj)
+            found.append(engine.decide(decision.pod))
+    return [(each.node_name, each.message, described(each.post_filter and each.post_filter.preemption)) for each in found]
+
+
+def described(found):
+    candidates = [*found.candidates, *found.best, found.chosen] if found else []
+    return [(each.node_name, each.violation_count, [victim.key for victim in each.victims]) for each in candidates]
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_candidates_victims_and_messages_equal_the_reference(seed, monkeypatch):
+    compiled = decisions(seed)
+    for module in ("dry_runs", "nominations"):
+        monkeypatch.setattr(f"kubesim.scheduler.{module}.entangled_rows", lambda *_: None)
+    assert compiled == decisions(seed)
+    assert sum(bool(candidates) for *_, candidates in compiled) > 20
