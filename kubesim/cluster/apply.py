@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 from kubesim.api.errors import ApiError
 from kubesim.api.kinds.parts.judgement import create_errors
+from kubesim.api.memo import retained
 from kubesim.api.problems import ManifestError, Problem
 from kubesim.apiserver.dynamic.dispatcher import MUTATING_HOOKS, VALIDATING_HOOKS
 from kubesim.apiserver.dynamic.webhooks import posted
@@ -47,6 +48,7 @@ class Applier:
         self._kubelets = kubelets
         self._last_applied = LastApplied()
 
+    @retained()  # the writes reuse the defaulting, admission and validation of their dry runs
     def apply(self, manifest: Manifest, warnings: list[Problem]) -> list[Object]:
         """Apply a manifest, adding to ``warnings``; return its objects as stored (read-only), in its order.
 

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from types import FrameType
 
+from kubesim.drive.collector import POSTPONEMENT
 from kubesim.kernel.loop import Kernel
 
 QUIET = "quiet"  # nothing is left to do
@@ -21,7 +22,9 @@ GC_THRESHOLDS = (100_000, 50, 10)
 @contextmanager
 def session(kernel: Kernel) -> Iterator[None]:
     """Run a kernel inside: Ctrl-C held back to the end of the present event and raised then."""
-    with interruptible(kernel) as interrupted:
+    if not kernel.dispatched_count:  # a new simulation, so an earlier one may be garbage by now
+        POSTPONEMENT.catch_up()
+    with POSTPONEMENT.during_call(), interruptible(kernel) as interrupted:
         kernel.stopped()  # a stop() from before this run has stopped nothing
         yield
         if interrupted():

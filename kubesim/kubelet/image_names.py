@@ -4,6 +4,7 @@ Upstream: pkg/util/parsers (ParseImageName), github.com/distribution/reference (
 """
 
 import re
+from functools import lru_cache
 
 _LABEL = "[a-zA-Z0-9](?:[a-zA-Z0-9-]*[a-zA-Z0-9])?"
 _HOST = rf"(?:{_LABEL}(?:\.{_LABEL})*|\[[a-fA-F0-9:]+\])(?::[0-9]+)?"
@@ -12,6 +13,7 @@ _DIGEST = r"[A-Za-z][A-Za-z0-9]*(?:[-_+.][A-Za-z][A-Za-z0-9]*)*:[0-9a-fA-F]{32,}
 _REFERENCE = re.compile(rf"(?:{_HOST}/)?{_PART}(?:/{_PART})*(?::\w[\w.-]{{0,127}})?(?:@{_DIGEST})?", re.ASCII)
 
 
+@lru_cache(4096)
 def why_invalid(image: str) -> str:
     """What is wrong with the name, in upstream's words; "" when it may be an image's."""
     domain, slash, rest = image.partition("/")

@@ -84,9 +84,6 @@ class Recorder(WriteObserver):
         elif resource == "nodes":
             self._node_written(time_ns, obj)
 
-    def event_created(self, time_ns: int, what: Any, event: Any, revision: int) -> None:
-        """Ignore Events."""
-
     def _pod_written(self, time_ns: int, pod: Object, removed: bool = False, resized: bool = False) -> None:
         uid, status = pod["metadata"]["uid"], pod.get("status") or {}
         record = self.pods.get(uid)

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kubesim.api.memo import IdentityMemo
+from kubesim.api.memo import IdentityMemo, retained
 from tests.api.memo_twin import IdentityMemo as Twin
 
 KEYS = tuple({"n": number} for number in range(20))
@@ -38,3 +38,11 @@ def test_equal_objects_are_two() -> None:
 def test_it_remembers_at_least_one() -> None:
     with pytest.raises(ValueError, match="size_max: 0: expected at least 1"):
         IdentityMemo(len, 0)
+
+
+def test_nothing_is_evicted_while_retained_and_the_bound_returns_afterwards():
+    memo, keys = IdentityMemo(len, 8), [[] for _ in range(100)]
+    with retained():
+        assert [memo(key) for key in keys] == [0] * len(memo)
+    memo([])
+    assert len(memo) <= 8

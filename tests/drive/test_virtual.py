@@ -2,6 +2,7 @@
 
 import gc
 import signal
+import weakref
 from collections.abc import Iterator
 
 import pytest
@@ -119,12 +120,48 @@ def collector() -> tuple[tuple[int, int, int], bool, bool]:
     return gc.get_threshold(), gc.isenabled(), gc.get_freeze_count() > 0
 
 
-def test_a_run_leaves_the_garbage_collector_alone() -> None:
-    before, inside = collector(), []
-    kernel = Kernel()
-    kernel.soon(lambda: inside.append(collector()))
-    virtual.run(kernel)
-    assert inside == [before]
+@pytest.fixture
+def default_collector():
+    before = gc.get_threshold()
+    gc.set_threshold(700, 10, 10)
+    yield
+    gc.set_threshold(*before)
+    gc.enable()
+
+
+def test_older_collections_are_postponed_until_the_last_overlapping_run_ends(default_collector):
+    before, first, second = collector(), virtual.session(Kernel()), virtual.session(Kernel())
+    first.__enter__()
+    with second:
+        first.__exit__(None, None, None)
+        assert gc.get_threshold()[1] > 10
+        assert (gc.get_threshold()[0], collector()[1:]) == (700, before[1:])
+    assert collector() == before
+
+
+@pytest.mark.parametrize("tune", [gc.disable, lambda: gc.set_threshold(5000)])
+def test_a_collector_that_the_host_has_set_up_is_left_alone(default_collector, tune):
+    tune()
+    before = collector()
+    with virtual.session(Kernel()):
+        assert collector() == before
+
+
+def test_thresholds_that_the_host_sets_during_a_run_stay(default_collector):
+    with virtual.session(Kernel()):
+        gc.set_threshold(900, 9, 9)
+    assert gc.get_threshold() == (900, 9, 9)
+
+
+def test_garbage_that_survived_a_young_collection_is_freed_within_a_long_run(default_collector, monkeypatch):
+    monkeypatch.setattr("kubesim.drive.collector.POSTPONED_OBJECTS_MAX", 20_000)
+    with virtual.session(Kernel()):
+        cycle = type("Cycle", (), {})  # a class refers to itself
+        reference = weakref.ref(cycle)
+        gc.collect(0)
+        del cycle
+        _ = [[] for _ in range(50_000)]
+        assert reference() is None
 
 
 def test_opting_in_to_rare_collections_ends_with_the_block() -> None:

@@ -1,5 +1,4 @@
 # The digest of what happened.
-from libc.stdint cimport uint64_t
 
 from kubesim._core.kernel.fingerprint cimport Fingerprint
 
@@ -9,4 +8,3 @@ cdef class Trace:
     cdef tuple listeners
 
     cdef int append(self, tuple fields) except -1
-    cdef void note(self, uint64_t record, uint64_t value) noexcept

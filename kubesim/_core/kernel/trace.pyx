@@ -26,12 +26,6 @@ cdef class Trace:
         """Add what the last record is about to the digest: a value as JSON has them, which never changes from now on."""
         self.fingerprint.add(value)
 
-    cdef void note(self, uint64_t record, uint64_t value) noexcept:
-        """What ``record`` and then ``add`` do while nobody listens, by the words of both."""
-        self.fingerprint.note(record)
-        self.fingerprint.note(value)
-        self.count += 1
-
     cdef int append(self, tuple fields) except -1:
         self.fingerprint.note(self.fingerprint.word_of(fields))
         self.count += 1

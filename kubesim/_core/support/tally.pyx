@@ -21,8 +21,7 @@ cdef class WriteObserver:
         raise NotImplementedError
 
     cpdef object event_created(self, int64_t time_ns, tuple what, object event, int64_t revision):
-        """Hear that an object was created, by whom and of which kind; ``event`` (``events.LazyEvent``) knows its name."""
-        raise NotImplementedError
+        """Observe a new ``LazyEvent``; ignored by default."""
 
 
 @cython.final
