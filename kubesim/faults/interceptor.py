@@ -65,6 +65,7 @@ class Faults:
         self._now_ns = now_ns
         self._added_count = 0
         self._lagging: dict[str, tuple[int, int]] = {}  # user -> the revision of its apiserver, and when that catches up
+        self.held_until_ns = 0  # when the last watch that a fault holds back is released
         self.effects: Effects | None = None
         self.observers: list[Callable[[Attempt, str], object]] = []
         self.faults: list[Fault] = []
@@ -99,6 +100,7 @@ class Faults:
         self._lagging.pop(user, None)
         if lag is not None:
             self._lagging[user] = self._store.revision - lag, self._now_ns() + down_ns + CATCH_UP_NS
+            self.held_until_ns = max(self.held_until_ns, self._lagging[user][1])
         if self.effects is not None:
             self.effects.restart(user, down_ns)
 
@@ -157,6 +159,8 @@ class Faults:
             return Fault(api.DELAY_EVENT, delay_ns=lag_ns)
         event = watch._replace(namespace=metadata.get("namespace", ""), name=metadata.get("name", ""))
         found = next((fault for fault in self.faults if fault.kind in api.ON_EVENTS and self._strikes(fault, event)), None)
+        if found is not None and found.kind in (api.DELAY_EVENT, api.COALESCE):
+            self.held_until_ns = max(self.held_until_ns, self._now_ns() + found.delay_ns)
         for observer in self.observers:
             observer(event._replace(verb="event"), found.kind if found else "")
         return found

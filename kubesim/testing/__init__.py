@@ -1,1 +1,30 @@
-"""A public kit for tests of and with kubesim: builders of objects, invariants of a cluster, hypothesis strategies, text scripts."""
+"""Tools for testing controllers, operators and scheduler plugins.
+
+pytest imports this package at every start, so a public name is imported when it is first used. Only ``ClusterMachine`` needs hypothesis.
+"""
+
+from importlib import import_module
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from kubesim.cluster.custom.client import Client as Client
+    from kubesim.cluster.custom.contract import OperatorError as OperatorError
+    from kubesim.testing.exploration.explorer import explore as explore
+    from kubesim.testing.exploration.report import Coverage as Coverage
+    from kubesim.testing.exploration.report import Violation as Violation
+
+_HOMES = {
+    "Client": "kubesim.cluster.custom.client",
+    "Coverage": "kubesim.testing.exploration.report",
+    "OperatorError": "kubesim.cluster.custom.contract",
+    "Violation": "kubesim.testing.exploration.report",
+    "explore": "kubesim.testing.exploration.explorer",
+}
+__all__ = ["Client", "Coverage", "OperatorError", "Violation", "explore"]
+
+
+def __getattr__(name: str) -> Any:
+    """Import a public name at its first use."""
+    if name not in _HOMES:
+        raise AttributeError(f"module 'kubesim.testing' has no attribute {name!r}")
+    return getattr(import_module(_HOMES[name]), name)

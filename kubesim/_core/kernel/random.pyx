@@ -97,6 +97,10 @@ cdef class Stream:
     """
 
     def __cinit__(self, seed, str name not None):
+        self.reseed(seed, name)
+
+    def reseed(self, seed, str name not None):
+        """Continue as a new stream of this seed and name would begin."""
         cdef bytes digest
         cdef int word
         if not isinstance(seed, int):

@@ -1,7 +1,7 @@
 """The informer cache of a reconcile function, behind a watch that API faults can stall."""
 
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from kubesim.apiserver.requests import WatchEvent
 from kubesim.client.informer import Informer
@@ -15,12 +15,13 @@ RECONNECT_NS = SECOND  # a reflector's back-off after its watch has ended
 
 
 class Cache:
-    """Subscribes to one resource and feeds ``informer``. What is held back keeps its order."""
+    """Subscribes to one resource and feeds ``informer``. What is held back keeps its order; ``on_release`` gets its time."""
 
-    def __init__(self, kernel: Kernel, resource: str, faults: WatchFaults) -> None:
+    def __init__(self, kernel: Kernel, resource: str, faults: WatchFaults, on_release: Callable[[int], object]) -> None:
         self.informer = Informer(None, resource)
         self._kernel = kernel
         self._faults = faults
+        self._on_release = on_release
         self._backlog: deque[WatchEvent | tuple[Sequence[Object], int]] = deque()
         self._timer: int | None = None
 
@@ -50,6 +51,7 @@ class Cache:
 
     def _release(self, pace_ns: int) -> None:
         self._timer = None
+        self._on_release(self._kernel.now_ns)
         while self._backlog and self._timer is None:
             item = self._backlog.popleft()
             if isinstance(item, tuple):

@@ -23,6 +23,7 @@ class Connection:
         self.is_closed = False
         self.user = user
         self._faults = supervisor.faults
+        self._progress = supervisor.progress
         self._link: Any = self.plane.link(f"{user}/{life}" if self.is_remote else user)
         self._caches: dict[str, Cache] = {}
 
@@ -35,7 +36,8 @@ class Connection:
         return self._caches[resource].informer
 
     def _subscribe(self, resource: str) -> Cache:
-        cache = Cache(self.plane.kernel, resource, self._faults.on_watch(Attempt("watch", resource, "", "", self.user)))
+        faults = self._faults.on_watch(Attempt("watch", resource, "", "", self.user))
+        cache = Cache(self.plane.kernel, resource, faults, self._progress.note)
         listed = self.call(Request("list", resource), version="0")
         cache.on_list(listed["items"], int(listed["metadata"]["resourceVersion"]))
         if lag_ns := self._faults.lag_of(self.user)[1]:

@@ -24,7 +24,7 @@ class Controller:
     """
 
     is_deterministic = True
-    combinations = 100  # how many combinations of faults ``explore`` tries by default
+    combinations = 50  # how many combinations of faults ``explore`` tries by default
 
     def __init__(self, name: str) -> None:
         self.name = name

@@ -20,13 +20,15 @@ class Progress:
     Attributes:
         count: The number of changes so far.
         time_ns: The time of the last one.
+        collected_count: How many objects the garbage collector has deleted.
         relevant: Strips further fields that do not count.
     """
 
     def __init__(self, users: Container[str], time_ns: int) -> None:
         self.count = 0
+        self.collected_count = 0
         self.time_ns = time_ns
-        self.relevant: Callable[[Object], Object] = lambda obj: obj
+        self.relevant: Callable[[Object], object] = lambda obj: obj
         self._users = users
         self._contents: dict[str, int] = {}  # uid -> hash of what one of the users wrote last
 
@@ -34,6 +36,7 @@ class Progress:
         """Observe one write."""
         if request.resource in NOISE:
             return
+        self.collected_count += request.user == "garbage-collector-controller"
         uid = obj["metadata"].get("uid", "")
         before = self._contents.pop(uid, None)
         if request.user in self._users and request.verb in ("update", "patch"):

@@ -48,6 +48,7 @@ class Reconciler(Controller):
         self._connection: Connection | None = None
         self._timers: dict[str, tuple[int, int]] = {}  # key -> when it is requeued; the progress count at its last idle poll
         self._life = self._pause_count = 0
+        self.had_choice = False  # whether several objects were ever queued together
 
     def start(self) -> None:
         self._reconcile = _function_of(self._source)
@@ -92,7 +93,9 @@ class Reconciler(Controller):
         self._wakeup.set()
 
     def _on_wakeup(self) -> None:
-        if self._connection is not None and self._connection.is_remote:
+        if delay_ns := self._supervisor.throttle_ns():
+            self._kernel.after(delay_ns, self._wakeup.set)
+        elif self._connection is not None and self._connection.is_remote:
             self._supervisor.blocking.append(self._work)
         else:
             self._work()
@@ -120,6 +123,7 @@ class Reconciler(Controller):
             return
         try:
             if self._prepare(self._connection) and self._queue:
+                self.had_choice |= len(self._queue) > 1
                 if self._supervisor.shuffles_work:
                     self._queue.keys.rotate(self._kernel.rng(f"{self.name}/order").below(len(self._queue)))
                 self._process(self._connection, self._queue)

@@ -12,6 +12,7 @@ from kubesim.faults.contract import CONTROL_PLANE, End
 from kubesim.faults.interceptor import Attempt, Faults
 
 TOUCHED = "kubesim.dev/concurrent-write"
+COLLECTED_MAX = 20
 
 
 class Supervisor:
@@ -32,12 +33,13 @@ class Supervisor:
         self.shuffles_work = False  # reconcile queued objects in random order, as several workers would
         self._down: Counter[Controller] = Counter()  # how many faults keep it from running
         self._waived_count = -1
+        self._collected_count = 0  # when no watch lagged last
 
     def free_name(self, wanted: str | None, default: str) -> str:
         """The name for a new controller. Raises ValueError if ``wanted`` is taken."""
         taken = {*self.controllers, *CONTROL_PLANE, *self.plane.controller_names, "kubelet", "kubectl"}
-        if wanted in taken:
-            raise ValueError(f"name is {wanted!r}; expected a name that no other component has")
+        if wanted is not None and (wanted in taken or not wanted or {*wanted} & {*"+,"}):
+            raise ValueError(f"name is {wanted!r}; expected a name without + and , that no other component has")
         names = (default, *(f"{default}-{number}" for number in range(2, len(taken) + 2)))
         return wanted or next(name for name in names if name not in taken)
 
@@ -91,12 +93,23 @@ class Supervisor:
             self.kernel.after(down_ns, self.crash(user))
 
     def touch(self, attempt: Attempt) -> None:
-        """Add an annotation to an object and remove it again."""
+        """Add a label to an object and remove it again."""
         resource = self.plane.apiserver.registry.by_name.get(attempt.resource)
         namespace = attempt.namespace if resource is not None and resource.namespaced else ""
         for value in ("true", None):
-            body = {"metadata": {"annotations": {TOUCHED: value}}}
+            body = {"metadata": {"labels": {TOUCHED: value}}}
             self.plane.send(Request("patch", attempt.resource, namespace, attempt.name, body, "", {"patchType": "merge"}, "fault"))
+
+    def throttle_ns(self) -> int:
+        """How long a controller waits before it acts, which stands in for its client's rate limit.
+
+        While its cache hides that an owner is gone, a correct controller recreates what the garbage collector deletes. Without a limit
+        that would look like a hot loop.
+        """
+        lag_ns = self.faults.held_until_ns - self.kernel.now_ns
+        if lag_ns <= 0:
+            self._collected_count = self.progress.collected_count
+        return lag_ns if self.progress.collected_count - self._collected_count > COLLECTED_MAX else 0
 
     def errors(self) -> str:
         """The last error of each controller that had one, as lines to append to a message."""

@@ -1,0 +1,1 @@
+"""Systematic fault injection for the user's controllers; ``explorer.explore`` is the entry point."""

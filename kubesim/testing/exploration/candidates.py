@@ -1,0 +1,83 @@
+"""The faults that are worth trying, read off the trace of a run. Each is something that a real cluster can do."""
+
+from collections.abc import Iterator, Mapping
+from itertools import pairwise
+
+from kubesim.api import meta
+from kubesim.cluster.custom.contract import Controller
+from kubesim.cluster.custom.reconciler import Reconciler
+from kubesim.faults import api
+from kubesim.testing.exploration.plan import Injection, Plan
+from kubesim.testing.exploration.trace import Point, Trace, Write
+
+SHORT_SECONDS = 2
+LONG_SECONDS = 60  # outlasts the start of a Pod, a short Job and the default grace period
+
+
+def candidates(trace: Trace, controllers: Mapping[str, Controller]) -> list[Plan]:
+    """The plans for the part of a run after its last fault, those that are easiest to understand first."""
+    writes = [point for point in trace.points if point.attempt.verb != "event"]
+    steps: dict[int, list[Write]] = {}
+    for action in trace.actions:
+        steps.setdefault(action.step, []).append(action)
+    plans = [plan for point in writes for plan in _at_write(point)]
+    plans += [plan for point in trace.points if point.attempt.verb == "event" for plan in _at_event(point)]
+    plans += [plan for point in writes for plan in _behind_own_write(trace, point)]
+    for name, controller in controllers.items():
+        own = [point for point in writes if point.attempt.user == name]
+        later = [step for step in steps if step > trace.hit_step and step >= trace.first_steps.get(name, trace.step)]
+        plans += [(Injection("crash", name, after=step, seconds=LONG_SECONDS),) for step in later]
+        if name in trace.stale_readers:
+            plans += [plan for step in later for plan in _time_travel(trace, own, step)]
+        if isinstance(controller, Reconciler) and not trace.hit_count:
+            plans += _across_steps(name, own, {step: steps[step] for step in later})
+    return list(dict.fromkeys(plans))
+
+
+def _at(point: Point, kind: str, seconds: int = 0) -> Injection:
+    attempt = point.attempt
+    return Injection(kind, attempt.user, "watch" if attempt.verb == "event" else attempt.verb, attempt.resource, point.after, seconds)
+
+
+def _at_write(point: Point) -> Iterator[Plan]:
+    yield (_at(point, api.INTERNAL),)
+    yield (_at(point, api.LOST_ANSWER),)
+    yield (_at(point, api.CRASH_BEFORE, SHORT_SECONDS),)
+    yield (_at(point, api.CRASH_AFTER, SHORT_SECONDS),)
+    if point.attempt.verb == "update":  # not ``conflict``: a real 409 comes with a change, and so with a watch event
+        yield (_at(point, api.CONCURRENT),)
+
+
+def _at_event(point: Point) -> Iterator[Plan]:
+    yield (_at(point, api.DELAY_EVENT, SHORT_SECONDS),)
+    yield (_at(point, api.COALESCE, LONG_SECONDS),)
+
+
+def _behind_own_write(trace: Trace, point: Point) -> Iterator[Plan]:
+    """A retry, and a restart, with a cache that does not show the write yet."""
+    user, resource = point.attempt.user, point.attempt.resource
+    if trace.counts[user, "event", resource] > point.events:
+        yield _at(point, api.LOST_ANSWER), Injection(api.DELAY_EVENT, user, "watch", resource, point.events, SHORT_SECONDS)
+    if user in trace.stale_readers:
+        yield (_at(point, api.CRASH_AFTER)._replace(lag=1),)
+
+
+def _time_travel(trace: Trace, writes: list[Point], step: int) -> Iterator[Plan]:
+    """After a step, a restart in each earlier state that made the controller write.
+
+    It never goes back before a deletion that ran a finalizer: any controller would provision again for an object that is gone.
+    """
+    finalized = [each.revision for each in trace.actions if each.step <= step and meta.is_terminating(each.obj)]
+    for point in writes:
+        if max(finalized, default=0) <= point.revision < trace.step_revisions[step]:
+            yield (Injection("stale-restart", point.attempt.user, after=step, lag=trace.step_revisions[step] - point.revision),)
+
+
+def _across_steps(name: str, writes: list[Point], steps: dict[int, list[Write]]) -> Iterator[Plan]:
+    """A scenario that does not wait for the controller: two edits of an object coalesce, or a deletion meets unfinished work."""
+    for step, following in pairwise(steps):
+        if {each.place for each in steps[step] if each.verb != "create"} & {each.place for each in steps[following]}:
+            yield (Injection("pause", name, after=step, through=following),)
+        if all(each.verb == "delete" for each in steps[following]):
+            creates = (point for point in writes if step <= point.step < following and point.attempt.verb == "create")
+            yield from ((_at(point, api.CRASH_AFTER)._replace(through=following),) for point in creates)

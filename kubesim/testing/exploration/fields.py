@@ -1,0 +1,53 @@
+"""Objects as flat lists of fields, and the patterns that leave fields out of a comparison."""
+
+import re
+from collections.abc import Iterable, Iterator
+from fnmatch import fnmatchcase
+from typing import Any
+
+from kubesim.types import Object
+
+ORDERED = ("args", "command")  # other lists of plain values are compared as multisets
+_PATTERN = re.compile(r"(?:(?P<kind>[A-Z]\w*)(?:/(?P<name>[^:]+))?(?:[:.]|$))?\.?(?P<path>.*)")
+
+
+def flatten(value: Any, path: str = "") -> Iterator[tuple[str, Any]]:
+    """The path and value of each leaf. List entries go by their name or type; empty and absent fields are alike."""
+    if isinstance(value, dict):
+        for key, item in value.items():
+            yield from flatten(item, f"{path}.{key}" if path else key)
+    elif isinstance(value, list):
+        for index, item in enumerate(value):
+            if isinstance(item, dict):
+                yield from flatten(item, f"{path}[{item.get('name') or item.get('type') or index}]")
+            else:
+                yield from flatten(item, f"{path}[{index}]" if path.endswith(ORDERED) else path)
+    elif value is not None:
+        yield path, value
+
+
+class Ignore:
+    """Patterns of the form ``path``, ``Kind:path``, ``Kind/name:path``, ``Kind`` or ``Kind/name``, with ``*`` as a wildcard."""
+
+    def __init__(self, patterns: Iterable[str]) -> None:
+        self._rules: list[tuple[str | None, str, str]] = []
+        for pattern in patterns:
+            found = _PATTERN.fullmatch(pattern) if pattern and isinstance(pattern, str) else None
+            if found is None:
+                raise ValueError(f'ignore has {pattern!r}; expected a field such as "status.attempts" or "Secret:data", or a kind')
+            path = re.escape(found["path"].replace("[]", "[*]")).replace(r"\*", ".*").replace(r"\.", r"(?:\[[^]]*\])?\.")
+            self._rules.append((found["kind"], found["name"] or "*", path))
+
+    def _paths(self, obj: Object) -> list[str]:
+        own_kind, own_name = obj.get("kind"), obj["metadata"]["name"]
+        return [path for kind, name, path in self._rules if kind in (None, own_kind) and (name == "*" or fnmatchcase(own_name, name))]
+
+    def covers(self, obj: Object) -> bool:
+        """Whether the whole object is ignored."""
+        return "" in self._paths(obj)
+
+    def fields(self, obj: Object) -> list[tuple[str, Any]]:
+        """The fields of an object that are not ignored."""
+        paths = self._paths(obj)
+        is_ignored = re.compile(rf"(?:{'|'.join(paths)})(?:$|[.\[])").match
+        return [] if "" in paths else [field for field in flatten(obj) if not is_ignored(field[0])]

@@ -1,0 +1,67 @@
+"""The faults of one run, and their form as a replay string."""
+
+import re
+from typing import NamedTuple
+
+from kubesim.faults.registry import all_kinds
+
+VERSION = "v1"
+STEP_KINDS = ("crash", "pause", "stale-restart")
+
+
+class Injection(NamedTuple):
+    """One fault of ``kubesim.faults``, placed at a request, an event or a step. A step is one ``run_*`` call of the scenario.
+
+    Attributes:
+        kind: The kind of fault.
+        user: The controller that it hits.
+        verb: With ``resource``, the requests to count; "watch" counts events. Empty for a fault at a step.
+        resource: See ``verb``.
+        after: How many of these requests, events or steps come before the fault.
+        seconds: How long the controller is down, or its watch is held.
+        lag: How many revisions the apiserver is behind when the controller restarts.
+        through: If not 0, the controller stays away until so many steps are over.
+    """
+
+    kind: str
+    user: str
+    verb: str = ""
+    resource: str = ""
+    after: int = 0
+    seconds: int = 0
+    lag: int = 0
+    through: int = 0
+
+    def __str__(self) -> str:
+        what = "event" if self.verb == "watch" else self.verb
+        place = f"{what} {self.after + 1} of {self.resource}" if self.verb else f"step {self.after + 1}"
+        span = f", until step {self.through + 1}" if self.through else f", for {self.seconds}s" if self.seconds else ""
+        lag = f", restarting on an apiserver {self.lag} revision(s) behind" if self.lag else ""
+        return f"{self.kind} at {place} ({self.user}{span}{lag})"
+
+
+Plan = tuple[Injection, ...]
+
+
+def encode(seed: int, plan: Plan) -> str:
+    """The replay string of a run. It needs no quoting in a shell."""
+    return "+".join([f"{VERSION}:{seed}", *(",".join(str(field or "") for field in each).rstrip(",") for each in plan)])
+
+
+def decode(text: str) -> tuple[int, Plan]:
+    """The seed and the plan of a replay string. Raises ValueError."""
+    head, *entries = str(text).strip().split("+")
+    try:
+        if not re.fullmatch(rf"{VERSION}:\d+", head):
+            raise ValueError(head)
+        return int(head.partition(":")[2]), tuple(map(_injection, entries))
+    except (ValueError, TypeError):
+        raise ValueError(f"replay is {text!r:.200}; expected the replay string of a Violation, which starts with {VERSION}:") from None
+
+
+def _injection(text: str) -> Injection:
+    fields = text.split(",")
+    injection = Injection(*fields[:4], *(int(each or 0) for each in fields[4:]))  # type: ignore[arg-type]
+    if injection.kind not in (all_kinds() if injection.verb else STEP_KINDS):
+        raise ValueError(injection.kind)
+    return injection

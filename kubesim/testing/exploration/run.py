@@ -1,0 +1,271 @@
+"""One run of a scenario under a plan of faults."""
+
+import traceback
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from typing import Any, Self
+
+from kubesim.api.errors import ApiError
+from kubesim.apiserver.requests import Request
+from kubesim.cluster.cluster import Cluster, NotConverged
+from kubesim.cluster.config import ClusterConfig, Duration, duration_ns
+from kubesim.cluster.custom.contract import OperatorError
+from kubesim.cluster.custom.progress import NOISE
+from kubesim.faults.api import Fault
+from kubesim.faults.contract import End
+from kubesim.faults.interceptor import CATCH_UP_NS, Attempt
+from kubesim.kernel.time import HOUR, MINUTE, SECOND
+from kubesim.testing.exploration.fields import Ignore
+from kubesim.testing.exploration.plan import Injection, Plan
+from kubesim.testing.exploration.report import Finding
+from kubesim.testing.exploration.state import State
+from kubesim.testing.exploration.trace import Trace, title
+from kubesim.types import Object
+
+Scenario = Callable[[Cluster], object]
+Invariant = Callable[[Cluster], object]
+RECOVERY_NS = 20 * MINUTE  # added to the scenario's timeouts in a run with faults: more than the longest back-off
+
+
+@dataclass(frozen=True, slots=True)
+class Setup:
+    """What a run is made of, besides its faults."""
+
+    scenario: Scenario
+    invariants: Sequence[Invariant]
+    config: ClusterConfig
+    ignore: Ignore
+    max_writes: int
+    variation: int = 0  # if not 0: other generated values, times and revisions
+    shuffles_work: bool = False
+    is_patient: bool = False  # each step also waits for convergence
+
+
+class _Stop(BaseException):
+    """Ends a run that has failed, past any ``except Exception`` of the scenario."""
+
+
+class ExploredCluster(Cluster):
+    """The cluster that a scenario gets: it tells its run where each step begins and ends."""
+
+    _run: "Run"
+
+    def run_for(self, duration: Duration, progress: Callable[[], object] | None = None) -> Self:
+        """See ``Cluster.run_for``."""
+        with self._run.step():
+            return super().run_for(duration, progress)
+
+    def run_until(self, condition: Any, timeout: Duration = "1h", progress: Callable[[], object] | None = None) -> Self:
+        """See ``Cluster.run_until``."""
+        with self._run.step():
+            return super().run_until(condition, self._extended(timeout), progress)
+
+    def run_until_converged(self, timeout: Duration = "1h", progress: Callable[[], object] | None = None) -> Self:
+        """See ``Cluster.run_until_converged``."""
+        with self._run.step():
+            return super().run_until_converged(self._extended(timeout), progress)
+
+    def _extended(self, timeout: Duration) -> int:
+        return duration_ns("timeout", timeout) + (RECOVERY_NS if self._run.plan else 0)
+
+
+class Run:
+    """A scenario on a new cluster. ``with run.cluster:`` closes it.
+
+    Attributes:
+        finding: What went wrong while it ran.
+        is_overtaken: Whether the scenario went on while the controller was still recovering from a fault.
+        is_interrupted: Whether the scenario raised at such a moment, which is no verdict on the controller.
+        unseen_steps: The steps that the controller missed.
+    """
+
+    def __init__(self, setup: Setup, plan: Plan = ()) -> None:
+        self.setup = setup
+        self.plan = plan
+        self.finding: Finding | None = None
+        self.is_overtaken = self.is_interrupted = False
+        self.unseen_steps = range(0)
+        self.unchecked: dict[int, Exception | None] = dict.fromkeys(range(len(setup.invariants)))  # that never found their objects
+        cluster = self.cluster = ExploredCluster(config=replace(setup.config, seed=setup.config.seed ^ setup.variation))
+        cluster._run = self
+        self._supervisor = cluster.supervisor
+        self._supervisor.shuffles_work = setup.shuffles_work
+        self._supervisor.progress.relevant = setup.ignore.fields
+        self._return: End | None = None
+        self._prepare()
+        self.trace = Trace(cluster)
+        cluster.apiserver.audit.append(self._on_write)
+        self._supervisor.faults.observers += [self.trace.on_attempt, self._on_attempt]
+
+    def _prepare(self) -> None:
+        for _ in range(self.setup.variation):
+            self._supervisor.touch(Attempt("patch", "namespaces", "", "kube-public", ""))
+            Cluster.run_for(self.cluster, "17s")
+        self._reseed_uids(self.setup.config.seed, "start")
+        self._supervisor.faults.add(  # the later first, so that it also counts the request that the earlier one refuses
+            Fault(
+                each.kind, (each.verb,), (each.resource,), users=(each.user,), after=each.after, times=1, delay_ns=each.seconds * SECOND,
+                lag=each.lag,
+            )
+            for each in reversed(self.plan)
+            if each.verb
+        )  # fmt: skip
+
+    def _reseed_uids(self, seed: int, phase: str) -> None:
+        """Give the scenario's objects the same uids in every run: controllers derive names from them."""
+        self.cluster.kernel.rng("kube-apiserver/uid").reseed(seed, f"explore/{phase}")
+
+    def play(self) -> None:
+        """Run the scenario, and then until the cluster has converged."""
+        with self._judged():
+            self.setup.scenario(self.cluster)
+        if self.finding is None:
+            self._come_back()
+            with self._judged(), self.step():
+                self._settle()
+
+    def linger(self) -> None:
+        """Let another hour pass, for controllers that repair by a periodic resync."""
+        with self._judged():
+            for controller in self._supervisor.controllers.values():
+                controller.linger()
+            Cluster.run_for(self.cluster, HOUR)
+            self._settle()
+
+    def state(self) -> State:
+        """The objects as they are now."""
+        return State(self.cluster, self.trace, self.setup.ignore)
+
+    def _settle(self) -> None:
+        try:
+            Cluster.run_until_converged(self.cluster)
+        except NotConverged as error:
+            if _is_hot(error) or not any(self.cluster.objects("cronjobs.batch")):  # a cluster with a CronJob is never idle
+                raise
+
+    @contextmanager
+    def _judged(self) -> Iterator[None]:
+        try:
+            yield
+        except _Stop:
+            pass
+        except OperatorError as error:
+            if not self.trace.hit_count:
+                raise
+            self._fail(Finding("operator", str(error)))
+        except BaseException as error:
+            if not _is_failure(error):
+                raise
+            self._on_error(error)
+
+    def _on_error(self, error: BaseException) -> None:
+        if isinstance(error, NotConverged) and self._return is None:
+            self.finding = self.finding or Finding("hot-loop" if _is_hot(error) else "convergence", str(error))
+        elif self.is_overtaken and not self.setup.is_patient:
+            self.is_interrupted = True
+        else:
+            self.finding = self.finding or Finding("scenario", f"the scenario raised {_described(error)}", cause=error)
+
+    @contextmanager
+    def step(self) -> Iterator[None]:
+        """Place the faults of one step around it."""
+        trace, controllers = self.trace, self._supervisor.controllers
+        trace.first_steps = dict.fromkeys(controllers, trace.step) | trace.first_steps
+        own = [each for each in self.plan if not each.verb and each.after == trace.step and each.user in controllers]
+        self._reseed_uids(self.cluster.config.seed, f"during/{trace.step}")
+        if trace.step == self.unseen_steps.stop:
+            self._come_back()
+        for each in own:
+            if not each.lag:
+                self._inject(each)
+        try:
+            yield
+            for each in own:
+                if each.lag:
+                    self._inject(each)
+            if self.setup.is_patient and (trace.hit_count or not self.plan):
+                self._settle()
+        finally:
+            self.is_overtaken |= bool(trace.hit_count) and not self.cluster.converged
+            self._reseed_uids(self.setup.config.seed, f"after/{trace.step}")
+            trace.step_revisions.append(self.cluster.parts.store.revision)
+
+    def _inject(self, fault: Injection) -> None:
+        self.trace.on_fault(f"{fault.kind} of {fault.user}")
+        if fault.through:
+            self._stay_away(fault)
+        elif fault.lag:
+            was_converged = self.cluster.converged
+            self.cluster.inject(fault.kind, component=fault.user, lag=fault.lag)
+            Cluster.run_for(self.cluster, 2 * CATCH_UP_NS)
+            if was_converged:
+                self._settle()
+        else:
+            self.cluster.faults.start({"fault": fault.kind, "component": fault.user, "duration": fault.seconds})
+
+    def _on_attempt(self, attempt: Attempt, kind: str) -> None:
+        for each in self.plan:
+            if each.through and each.kind == kind:
+                self._stay_away(each)
+
+    def _stay_away(self, fault: Injection) -> None:
+        [number] = self.cluster.faults.start({"fault": "pause" if fault.kind == "pause" else "crash", "component": fault.user})
+        self._return = lambda: self.cluster.faults.end(number)
+        self.unseen_steps = range(self.trace.step, fault.through)
+        self.is_overtaken = True
+
+    def _come_back(self) -> None:
+        if self._return is not None:
+            self.cluster.kernel.after(SECOND, self._return)
+            self._return = None
+
+    def _on_write(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
+        if request.resource in NOISE or self.finding is not None:
+            return
+        self.trace.on_write(request, obj, revision)
+        if self.trace.burst_count > self.setup.max_writes:
+            summary = f"{request.user} does not converge: {self.setup.max_writes} writes (max_writes) without a pause"
+            self._fail(Finding("hot-loop", f"hot loop: {summary}, the last to {title(obj)}"))
+        if self._supervisor.controllers:
+            for index, invariant in enumerate(self.setup.invariants):
+                self._check(index, invariant, f"{request.verb} {title(obj)} by {request.user}")
+
+    def _check(self, index: int, invariant: Invariant, write: str) -> None:
+        summary = f"the invariant {getattr(invariant, '__name__', invariant)} does not hold after {write}"
+        try:
+            result = invariant(self.cluster)
+            if result is not None and result in (False,):  # numpy's False too
+                self._fail(Finding("invariant", summary))
+            self.unchecked.pop(index, None)
+        except BaseException as error:
+            if not _is_failure(error):
+                raise
+            if not (isinstance(error, ApiError) and error.code == 404):
+                self._fail(Finding("invariant", f"{summary}: {_described(error)}", cause=error))
+            elif index in self.unchecked:
+                self.unchecked[index] = error
+
+    def _fail(self, finding: Finding) -> None:
+        """End the run after the present event: raising here would tear a write."""
+        if self.finding is None:
+            self.finding = finding
+            self.cluster.kernel.soon(_stop)
+
+
+def _stop() -> None:
+    raise _Stop
+
+
+def _is_hot(error: NotConverged) -> bool:
+    return str(error).startswith("hot loop")
+
+
+def _is_failure(error: BaseException) -> bool:
+    """Whether it is a failed check; ``pytest.fail`` raises no Exception, and hypothesis' ``assume`` has to pass through."""
+    return type(error).__name__ == "Failed" or (isinstance(error, Exception) and not type(error).__module__.startswith("hypothesis."))
+
+
+def _described(error: BaseException) -> str:
+    text = str(error) or traceback.extract_tb(error.__traceback__)[-1].line
+    return f"{type(error).__name__}: {text}"

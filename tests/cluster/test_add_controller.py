@@ -1,0 +1,91 @@
+"""A reconcile function runs with controller-runtime's semantics."""
+
+from datetime import timedelta
+
+import pytest
+
+from kubesim import ApiError, Cluster, NotConverged
+from tests.testing.controllers.kit import definition, ensure, for_site, make, site
+
+
+def started(reconcile, owns=(), **options):
+    cluster = Cluster(nodes=1, **options)
+    cluster.apply(definition())
+    cluster.add_controller("Site", reconcile, owns)
+    cluster.apply(site())
+    return cluster
+
+
+def test_reads_are_copies_from_a_cache_that_lags_behind_own_writes():
+    seen = []
+
+    @for_site
+    def reconcile(client, obj):
+        obj["spec"]["edited"] = True
+        ensure(client, make("Secret", "key", obj))["metadata"]["labels"].clear()
+        seen.append((len(client.list("Secret", "default", "site=blog")), client.get("Site", "blog")["spec"]))
+
+    started(reconcile, ["Secret"], debug=True).run_until_converged()
+    assert seen == [(0, {}), (1, {})]
+
+
+def test_an_exception_backs_off_and_is_shown_when_nothing_converges():
+    times = []
+    cluster = started(lambda *_: times.append(cluster.virtual_seconds) or 1 / 0)
+    with pytest.raises(NotConverged, match="ZeroDivisionError"):
+        cluster.run_until_converged()
+    assert [round(times[index + 1] - times[index], 3) for index in range(3)] == [0.005, 0.01, 0.02]
+
+
+@pytest.mark.parametrize("period", ["1m", timedelta(minutes=1), 60 * 10**9])
+def test_a_periodic_controller_ticks_and_converges(period):
+    calls = []
+    cluster = started(lambda *_: calls.append(1) or period).run_for("1h")
+    assert len(calls) == 60
+    assert cluster.run_until_converged().converged
+
+
+def test_a_timer_beyond_the_timeout_does_not_prevent_convergence():
+    assert started(lambda *_: "5m").run_until_converged("1m").converged
+
+
+def test_a_class_is_instantiated_anew_after_a_crash():
+    instances = []
+
+    class Reconciler:
+        def reconcile(self, client, namespace, name):
+            instances.append(self)
+
+    cluster = started(Reconciler)
+    cluster.inject("crash", component="site-controller", at="1s", duration="1s")
+    cluster.run_until_converged()
+    assert len(set(instances)) == len(instances) == 2
+
+
+@pytest.mark.parametrize("control_planes", [1, 3])
+def test_writes_fail_and_are_retried_while_etcd_has_no_quorum(control_planes):
+    codes = []
+
+    @for_site
+    def reconcile(client, obj):
+        try:
+            client.update_status({**obj, "status": {"at": client.now}})
+            codes.append(200)
+        except ApiError as error:
+            codes.append(error.code)
+            raise
+        return "10s"
+
+    cluster = started(reconcile, control_planes=control_planes)
+    cluster.inject("lose-quorum", at="5s", duration="30s")
+    cluster.run_until_converged()
+    assert codes[0] == codes[-1] == 200 and max(codes) >= 500
+
+
+def test_mistakes_are_named():
+    with pytest.raises(TypeError, match="client, namespace, name"):
+        started(lambda client, request: None)
+    with pytest.raises(ValueError, match='"30s"'):
+        started(lambda *_: 30).run_for("1s")
+    with pytest.raises(NotConverged, match="hot loop"):
+        started(lambda *_: "1ms").run_for("1h")
