@@ -29,7 +29,7 @@ def _tls(prefix: str) -> Callable[[Command], Command]:
         who = "other members" if prefix else "clients"
         for name, text in (
             ("client-cert-auth", f"Require certificates of {who}."),
-            ("trusted-ca-file", f"Whom to trust for certificates of {who}."),
+            ("trusted-ca-file", f"The CA that verifies certificates of {who}."),
             ("key-file", f"The key for {who}."),
             ("cert-file", f"The certificate for {who}."),
         ):
@@ -46,10 +46,10 @@ def _tls(prefix: str) -> Callable[[Command], Command]:
 def _identity(command: Command) -> Command:
     """The flags that say which member of which cluster it is."""
     for option in (
-        _flag("initial-cluster-token", "Sets clusters of the same addresses apart."),
-        _flag("initial-cluster", "All first members: name=URL, with commas."),
-        _flag("initial-advertise-peer-urls", "Where other members find it."),
-        _flag("data-dir", "Where its data is; <name>.etcd if not given."),
+        _flag("initial-cluster-token", "Distinguishes clusters that reuse the same addresses."),
+        _flag("initial-cluster", "The initial members, as comma-separated name=URL pairs."),
+        _flag("initial-advertise-peer-urls", "The peer URLs advertised to other members."),
+        _flag("data-dir", "The data directory; <name>.etcd if not given."),
         _flag("name", "This member's name."),
     ):
         command = option(command)
@@ -86,27 +86,27 @@ def _print_version(context: click.Context, parameter: click.Parameter, is_wanted
 @click.group("etcd", context_settings={"help_option_names": ["-h", "--help"]}, invoke_without_command=True)
 @_identity
 @_flag("listen-client-urls", "Where to serve clients.")
-@_flag("advertise-client-urls", "Where clients find it; the addresses it listens on if not given.")
+@_flag("advertise-client-urls", "The URLs advertised to clients; the listen URLs if not given.")
 @_flag("listen-peer-urls", "Where to listen for other members.")
 @_flag("initial-cluster-state", "new, or existing to join a cluster that runs.")
 @_flag("quota-backend-bytes", "The size at which writes are refused; 0 is 2 GiB, a negative number no limit.")
-@_flag("max-txn-ops", "The operations that a transaction may have.")
-@_flag("max-request-bytes", "The size that a request may have.")
+@_flag("max-txn-ops", "Maximum number of operations in a transaction.")
+@_flag("max-request-bytes", "Maximum size of a request.")
 @_flag("auto-compaction-mode", "periodic or revision.")
 @_flag("auto-compaction-retention", "Hours, a duration, or revisions to keep; 0 compacts nothing by itself.")
 @_flag("unsafe-no-fsync", "Answer before data is on the disk: a crash of the machine may lose it.")
-@_flag("auth-token-ttl", "Seconds that a login is good for when it is not used.")
-@_flag("bcrypt-cost", "How hard passwords are to guess, 4 to 31.")
+@_flag("auth-token-ttl", "Lifetime of an unused token, in seconds.")
+@_flag("bcrypt-cost", "Cost of password hashing, 4 to 31.")
 @_flag("heartbeat-interval", "Milliseconds between heartbeats.")
 @_flag("election-timeout", "Milliseconds without a heartbeat before an election.")
 @_flag("snapshot-count", "Entries of the log between snapshots.")
-@_flag("watch-progress-notify-interval", "How often quiet watches are told how far they are.")
+@_flag("watch-progress-notify-interval", "Interval of progress notifications on idle watches.")
 @_tls("")
 @_tls("peer-")
 @click.option("--version", is_flag=True, is_eager=True, expose_value=False, callback=_print_version, help="Print etcd's version.")
 @click.pass_context
 def etcd(context: click.Context, **given: object) -> None:
-    """Serve etcd's v3 API, as one member or as one of several; or look after a snapshot's file.
+    """Serve etcd's v3 API, alone or as a member of a cluster.
 
     \b
     Example:
@@ -132,7 +132,7 @@ def etcd(context: click.Context, **given: object) -> None:
 
 @etcd.group("snapshot")
 def snapshot() -> None:
-    """Look after the files that ``etcdctl snapshot save`` has made."""
+    """Inspect or restore a file written by etcdctl snapshot save."""
 
 
 FILE = click.argument("file", type=click.Path(path_type=Path))
