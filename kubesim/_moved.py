@@ -8,6 +8,7 @@ from types import ModuleType
 from typing import Any
 
 MOVED = {
+    "kubesim.apiserver.follower": "kubesim.apiserver.reflector",
     "kubesim.cluster.masters": "kubesim.cluster.ha",
     "kubesim.server.etcd.door": "kubesim.server.datadir.filesystem",
     "kubesim.server.apiserver.access_checks": "kubesim.server.apiserver.auth.access_checks",

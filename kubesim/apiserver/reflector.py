@@ -79,3 +79,6 @@ class Reflector:
     def _forget(self, obj: Object) -> None:
         if self.objects.pop(key_of(obj), None) is not None:
             self._gone(obj)
+
+
+Follower = Reflector  # the name in 0.1.0

@@ -57,7 +57,7 @@ class ApiServer(Driver):
     ) -> None:
         super().__init__(etcd, Callables(kernel))
         self.kernel, self.name, self.debug = kernel, name, debug
-        self.audit = [] if audit is None else audit  # several servers may share it
+        self._audit = [] if audit is None else audit  # several servers may share it
         self.registry = Registry(kinds)
         self.compactor = Compactor(kernel, etcd, compaction_ns)
         log = CommitLog(kernel, kernel.trace, self.compactor, self._policy_changed, self.audit)
@@ -77,6 +77,15 @@ class ApiServer(Driver):
             self.bootstrap()
             self.custom_resources.start()
         self.dynamic.changed()  # perhaps the store knows of some
+
+    @property
+    def audit(self) -> list[Audit]:
+        """The functions that are called after every write."""
+        return self._audit
+
+    @audit.setter
+    def audit(self, hooks: list[Audit]) -> None:
+        self._audit[:] = hooks  # the commit log holds this list
 
     # -- requests --
 

@@ -17,10 +17,7 @@ from cpython.long cimport PyLong_CheckExact
 from cpython.mem cimport PyMem_Free, PyMem_Realloc
 from cpython.number cimport PyNumber_Index
 from cpython.object cimport PyCallable_Check, PyObject
-from cpython.sequence cimport PySequence_Fast_ITEMS
 from libc.stdint cimport INT64_MAX, UINT64_MAX, int32_t, int64_t, uint32_t, uint64_t
-
-from kubesim._core.support.lines cimport LINE_BYTES, prefetch, prefetch_block
 
 cdef extern from *:
     """
@@ -81,7 +78,6 @@ cdef inline void sift_down(Entry* heap, size_t count, size_t index) noexcept nog
         child = (index << ARITY_SHIFT) + 1
         if child >= count:
             break
-        prefetch_block(heap + (child << ARITY_SHIFT) + 1, sizeof(Entry) << 2 * ARITY_SHIFT)  # the children of all four
         last = child + 4 if child + 4 < count else count
         best = child
         child += 1
@@ -110,19 +106,6 @@ cdef inline void pop(Agenda agenda) noexcept:
     if agenda.heap_count:
         agenda.heap[0] = agenda.heap[agenda.heap_count]
         sift_down(agenda.heap, agenda.heap_count, 0)
-
-
-cdef inline void fetch_next(Agenda agenda) noexcept:
-    # What was scheduled long ago has left the processor's caches: it comes back while the present call runs.
-    cdef PyObject** calls = PySequence_Fast_ITEMS(agenda.calls)
-    cdef size_t index, slot
-    for index in range(min(agenda.heap_count, <size_t>1 + (1 << ARITY_SHIFT))):
-        slot = agenda.heap[index].slot
-        prefetch(&agenda.slots[slot])
-        prefetch(&calls[2 * slot])
-        if index == 0:  # one of the others is first next time
-            prefetch(calls[2 * slot])
-            prefetch_block(calls[2 * slot + 1], LINE_BYTES)
 
 
 cdef inline bint drop_cancelled(Agenda agenda) noexcept:
@@ -349,7 +332,6 @@ cdef class Agenda:
                 arguments = self.calls[2 * index + 1]
                 pop(self)
                 release(self, index)
-                fetch_next(self)
                 self.dispatched_count += 1
                 count += 1
                 function(*arguments)

@@ -50,7 +50,6 @@ cdef class KeyIndex:
     cdef Py_ssize_t leaf_hint
 
     cdef Entry* find(self, object key) noexcept
-    cdef void expect(self, object key) noexcept
     cdef Py_ssize_t add(self, object key, object newest, bint is_loose) except -1
     cdef int settle(self, bytes start, bytes stop) except -1
     cdef void set_live(self, Py_ssize_t slot, bint live) noexcept

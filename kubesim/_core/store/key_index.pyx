@@ -22,7 +22,6 @@ from libc.stdint cimport int32_t, uint8_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy, memmove, memset
 
 from kubesim._core.support.arenas cimport prefer_large_pages
-from kubesim._core.support.lines cimport prefetch
 
 
 cdef extern from "Python.h":
@@ -165,10 +164,6 @@ cdef class KeyIndex:
             at = (at + 1) & mask
             entry = &self.table[at]
         return NULL
-
-    cdef void expect(self, object key) noexcept:
-        """Fetch from memory what a ``find`` of the key is going to look at first."""
-        prefetch(&self.table[<uint32_t> hash_of(key) & (self.table_size - 1)])
 
     cdef Py_ssize_t add(self, object key, object newest, bint is_loose) except -1:
         """Give ``key``, which must be absent, a slot, live, and note its newest record. O(log n), O(1) for a loose one."""

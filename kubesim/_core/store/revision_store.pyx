@@ -23,7 +23,6 @@ from cpython.ref cimport PyObject
 from libc.stdint cimport int64_t
 
 from kubesim._core.store.key_index cimport Cursor, Entry, KeyIndex, Leaf
-from kubesim._core.support.lines cimport LINE_BYTES, prefetch_block
 from kubesim._core.store.records cimport DeleteResult, Draft, KeyValue, RangeResult
 
 
@@ -150,19 +149,8 @@ cdef class RevisionStore:
         return result
 
     def leased(self, list keys not None, int64_t lease):
-        """Return those of ``keys`` that exist now with a lease, in their order. O(keys).
-
-        They were written long ago; so each pass asks the memory for all that the next one looks at.
-        """
-        cdef bytes key
-        cdef Entry* entry
+        """Return those of ``keys`` that exist now with a lease, in their order. O(keys)."""
         cdef KeyValue record
-        for key in keys:
-            self.index.expect(key)
-        for key in keys:
-            entry = self.index.find(key)
-            if entry is not NULL:
-                prefetch_block(entry.newest, 2 * LINE_BYTES)
         return [key for key in keys if (record := self.head(key)) is not None and record.version and record.lease == lease]
 
     def changes(self, int64_t after_revision, Py_ssize_t limit=0):

@@ -191,7 +191,7 @@ cdef class ServerSink(EventSink):
         cdef int64_t lease = self.stamp(event)
         cdef int64_t revision = lease and self.store.replace(event.key, event, 0, lease)
         if revision:
-            self.leases.attach(self.leases.by_id[lease], event.key)
+            self.leases.by_id[lease].keys.append(event.key)  # a shared lease gets too few keys to need a sweep
             self.committed(event, revision)
         return lease != 0
 
