@@ -21,6 +21,8 @@ if TYPE_CHECKING:
     from kubesim.cluster.cluster import Cluster as Cluster
     from kubesim.cluster.cluster import NotConverged as NotConverged
     from kubesim.cluster.config import ClusterConfig as ClusterConfig
+    from kubesim.cluster.journal import ForkError as ForkError
+    from kubesim.snapshot.model import SnapshotError as SnapshotError
     from kubesim.workload.manifests import ManifestError as ManifestError
 
 sys.meta_path.append(MovedModules())
@@ -29,10 +31,12 @@ _HOMES = {
     "ApiError": "kubesim.api.errors",
     "Cluster": "kubesim.cluster.cluster",
     "ClusterConfig": "kubesim.cluster.config",
+    "ForkError": "kubesim.cluster.journal",
     "ManifestError": "kubesim.workload.manifests",
     "NotConverged": "kubesim.cluster.cluster",
+    "SnapshotError": "kubesim.snapshot.model",
 }
-__all__ = ["ApiError", "Cluster", "ClusterConfig", "ManifestError", "NotConverged", "__version__"]
+__all__ = ["ApiError", "Cluster", "ClusterConfig", "ForkError", "ManifestError", "NotConverged", "SnapshotError", "__version__"]
 
 
 def __getattr__(name: str) -> Any:

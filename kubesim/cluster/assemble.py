@@ -8,6 +8,7 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field
 
 from kubesim._core.store.revision_store import RevisionStore
+from kubesim.apiserver.allocators import SERVICE_CIDR
 from kubesim.apiserver.requests import Request, create
 from kubesim.apiserver.server import ApiServer, Audit
 from kubesim.client.link import DirectLink
@@ -23,6 +24,7 @@ from kubesim.faults.scenario import ScenarioError
 from kubesim.kernel.loop import Kernel
 from kubesim.kubelet.kubelets import Kubelets
 from kubesim.scheduler.scheduler import Scheduler
+from kubesim.snapshot import restore
 
 CONTROLLER_MANAGER = "kube-controller-manager"
 SERVERS = ("kube-apiserver", "etcd")
@@ -46,6 +48,7 @@ class LocalControlPlane:
     links: list[DirectLink] = field(default_factory=list)
     config: ClusterConfig = field(default_factory=lambda: configure(0, 0))  # for restarted components
     hosts: None = None
+    is_serving: bool = True
     _crashes: Counter[str] = field(default_factory=Counter)  # active faults per component
     _pauses: Counter[DirectLink] = field(default_factory=Counter)  # active faults per client
 
@@ -126,13 +129,18 @@ def assemble(config: ClusterConfig, audit: Sequence[Audit] = ()) -> ControlPlane
         from kubesim.cluster.ha import HAControlPlane  # imports Raft, which most clusters do not need
 
         return HAControlPlane(config, list(audit))
-    kernel = Kernel(seed=config.seed, shuffle_ties=config.shuffle_ties)
+    snapshot = config.snapshot
+    kernel = Kernel(restore.kernel_seed(snapshot, config.seed) if snapshot else config.seed, config.start_ns, config.shuffle_ties)
     etcd = LocalEtcd(kernel)
-    apiserver = ApiServer(kernel, etcd, kinds=config.kinds, debug=config.debug)
+    if snapshot:
+        restore.fill_store(snapshot, etcd.store, config.kinds, config.debug)
+    service_cidr = snapshot.service_cidr if snapshot else SERVICE_CIDR
+    apiserver = ApiServer(kernel, etcd, kinds=config.kinds, debug=config.debug, service_cidr=service_cidr)
     apiserver.audit.extend(audit)
     apiserver.outside.functions.register(metrics_api.PATH, metrics_api.MetricsApi(apiserver))
     apiserver.api_services.start()
-    add_storage(config, kernel, apiserver)
+    if snapshot is None or snapshot.lacks("StorageClass"):
+        add_storage(config, kernel, apiserver)
     links: list[DirectLink] = []
     controllers = start_controllers(config, kernel, apiserver, links=links)
     scheduler = start_scheduler(config, kernel, apiserver, links)
@@ -173,9 +181,13 @@ def start_controllers(
 ) -> ControllerManager:
     """Start the controllers whose names are ``chosen``; those of a cluster without clients outside by default."""
     controllers = [each for each in all_controllers(chosen is not None, for_cloud=True) if chosen is None or chosen(each.name)]
+    if config.snapshot:
+        controllers = restore.adapt_controllers(config.snapshot, controllers)
     manager = ControllerManager(kernel, link_of(config, kernel, apiserver, CONTROLLER_MANAGER, links), controllers)
     apiserver.fields.managers.update(dict.fromkeys((controller.name for controller in controllers), CONTROLLER_MANAGER))
     manager.start()
+    if config.snapshot and not kernel.dispatched_count:  # after a crash it may have missed changes
+        restore.hold(config.snapshot, manager)
     return manager
 
 
@@ -191,6 +203,8 @@ def start_kubelets(config: ClusterConfig, kernel: Kernel, apiserver: ApiServer, 
     """Start the kubelets; their nodes register."""
     kubelets = make_kubelets(config, kernel, link_of(config, kernel, apiserver, "kubelet", links))
     kubelets.start()
+    if config.snapshot:
+        kubelets.adopt_nodes(config.snapshot.held, config.snapshot.down_nodes)
     for node in config.nodes:
         kubelets.add_node(node)
     return kubelets

@@ -7,6 +7,7 @@ the store's. Nothing moves between calls: time passes in ``run_for``, ``run_unti
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cache, cached_property, partial
 from itertools import chain
+from operator import attrgetter
 from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self
@@ -19,19 +20,24 @@ from kubesim.apiserver.requests import Request
 from kubesim.apiserver.server import Audit
 from kubesim.cluster.apply import Applier
 from kubesim.cluster.assemble import assemble
+from kubesim.cluster.callbacks import Callbacks
 from kubesim.cluster.conditions import holds, parse_condition
 from kubesim.cluster.config import ClusterConfig, Duration, Nodes, configure, duration_ns
 from kubesim.cluster.control_plane import ControlPlane
+from kubesim.cluster.copies import Copies
 from kubesim.cluster.custom.contract import HotLoop
 from kubesim.cluster.custom.hosting import Hosting
 from kubesim.cluster.custom.supervisor import Supervisor
 from kubesim.cluster.failing import Failing
+from kubesim.cluster.journal import Journal, recorded
 from kubesim.cluster.names import resource_of
+from kubesim.cluster.operations import Operations
+from kubesim.cluster.selecting import select_nodes, stored_object, stored_objects
 from kubesim.cluster.workload_checks import size_errors
 from kubesim.drive import virtual
 from kubesim.drive.render import render
 from kubesim.errors import PicklableError
-from kubesim.kernel.time import MINUTE, SECOND, format_duration, format_time
+from kubesim.kernel.time import MILLISECOND, MINUTE, SECOND, format_duration, format_time
 from kubesim.observe.flow import Flow
 from kubesim.observe.metrics import Metrics
 from kubesim.observe.recorder import Recorder
@@ -51,6 +57,8 @@ if TYPE_CHECKING:
 
 USER = "kubectl"
 BOOT_NS_MAX = MINUTE  # far more than the nodes need to register and lose their first taint
+RESTORE_NS_MAX = 100 * MILLISECOND  # for the components to read a dump; a saved cluster is left exactly as it was
+HOST_FAULTS = ("kill", "restart", "pause", "resume", "isolate", "rejoin", "slow", "slow_link", "cut", "mend")
 Source = str | Path | Mapping[str, Any] | Manifest | Iterable[Any]
 Predicate = Callable[["Cluster"], bool]
 Waits = list[Wait]
@@ -65,7 +73,7 @@ class NotConverged(PicklableError, TimeoutError):
         self.waits = tuple(waiting)
 
 
-class Cluster(Hosting, Failing):
+class Cluster(Operations, Copies, Hosting, Failing):
     """A control plane with nodes, up: the nodes are registered and ready, nothing else has happened.
 
     ``nodes`` is a number, ``{"count": 3, "template": Node}``, a list of these and of Node objects, or a file of them. ``seed`` decides
@@ -98,16 +106,23 @@ class Cluster(Hosting, Failing):
         self._intern = Interner()
         self._applier = Applier(self.apiserver, self.parts.kubelets)
         self.supervisor = Supervisor(self.parts)
+        self._is_served = parts is not None
+        self.journal = Journal(self.kernel)
+        self.callbacks = Callbacks(self.kernel, self.apiserver.audit, self if self._is_served else None)
         if parts is not None:  # those of a cluster that runs already, behind a server: from now on it is looked at
             self.apiserver.audit.extend(audit)
-        else:
+            self.journal.abandon("a server runs it")
+        elif self.config.snapshot is None:
             self._settle(BOOT_NS_MAX + self.kernel.now_ns, None)
+        elif not self.config.snapshot.revision:
+            self._settle(RESTORE_NS_MAX + self.kernel.now_ns, None)
         self.start_ns = self.kernel.now_ns
         self.recorder = Recorder(self.start_ns, self.apiserver.peek_all) if self.config.record else None
         if self.recorder is not None:
             self.apiserver.audit.append(self.recorder)
 
     def __enter__(self) -> Self:
+        self._closed = False
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
@@ -131,8 +146,12 @@ class Cluster(Hosting, Failing):
             ManifestError: With every problem found.
         """
         manifest = load(*sources, render=render, recursive=recursive, intern=self._intern)
+        return copy(self._apply(manifest))
+
+    @recorded
+    def _apply(self, manifest: Manifest) -> list[Object]:
         with virtual.session(self.kernel):  # on several hosts, requests take virtual time
-            return copy(self._applier.apply(manifest, self.warnings))
+            return self._applier.apply(manifest, self.warnings)
 
     def apply_manifest(self, manifest: Manifest) -> list[Object]:
         """Apply a manifest that was parsed before; see ``apply``."""
@@ -140,13 +159,23 @@ class Cluster(Hosting, Failing):
 
     def get(self, kind: str, name: str, namespace: str = "default") -> Object:
         """Return a copy of an object. Raises ApiError 404."""
+        resource = resource_of(self.apiserver, kind)
+        if self._is_stored(resource.name):
+            return copy(stored_object(self.apiserver, resource, *self._intern([namespace, name])))
         return self._call("get", kind, namespace, name)
 
     def list(self, kind: str, namespace: str = "", label_selector: str = "") -> list[Object]:
         """Copies of the objects of a kind, in all namespaces when ``namespace`` is empty, in the order of their names."""
+        resource = resource_of(self.apiserver, kind)
+        if self._is_stored(resource.name):
+            return copy(stored_objects(self.apiserver, resource, *self._intern([namespace, label_selector])))
         options = {"labelSelector": label_selector} if label_selector else {}
         items: list[Object] = self._call("list", kind, namespace, options=options)["items"]
         return items
+
+    def _is_stored(self, resource: str) -> bool:
+        """Whether a read can go to the store. One of an aggregated API, or while the control plane is down, is a request."""
+        return resource in self.apiserver.registry.by_name and self.parts.is_serving
 
     def delete(self, kind: str, name: str, namespace: str = "default", **options: Any) -> None:
         """Delete an object as kubectl does: in the background, with its own grace period. Options are those of a delete request.
@@ -165,6 +194,7 @@ class Cluster(Hosting, Failing):
         """Patch an object: ``strategic`` as kubectl does, ``merge`` or ``json``; returns it as stored. Raises ApiError 404, 409 or 422."""
         return self._call("patch", kind, namespace, name, obj=body, options={"patchType": patch_type})
 
+    @recorded
     def _call(self, verb: str, kind: str, namespace: str, name: str = "", **rest: Any) -> Any:
         resource = resource_of(self.apiserver, kind)
         namespace, name, rest = self._intern([namespace if resource.namespaced else "", name, rest])
@@ -175,7 +205,7 @@ class Cluster(Hosting, Failing):
     @property
     def webhooks(self) -> Callables:
         """Python functions as webhooks and aggregated APIs: ``cluster.webhooks.register("https://hook/", function)``."""
-        return self.apiserver.outside.functions
+        return self.journal.track(self.apiserver.outside.functions, attrgetter("webhooks"), "register", "forget")
 
     # -- nodes --
 
@@ -191,31 +221,36 @@ class Cluster(Hosting, Failing):
         """The machines of the control plane: ``cluster.hosts["master-1"].kill()``. Raises RuntimeError for one in this process."""
         if self.parts.hosts is None:
             raise RuntimeError("Cluster.hosts requires a multi-host control plane; create one with Cluster(control_planes=3)")
-        return self.parts.hosts
+        for name, host in self.parts.hosts.items():
+            self.journal.track(host, partial(lambda name, cluster: cluster.hosts[name], name), *HOST_FAULTS)
+        return self.journal.track(self.parts.hosts, attrgetter("hosts"), "partition", "heal")
 
+    @recorded
     def fail_node(self, name: str) -> None:
         """Cut the power of a node: its kubelet and its containers stop, nobody is told. Raises ValueError for an unknown node."""
         self._known_node(name)
         self.parts.kubelets.fail(name)
 
+    @recorded
     def restore_node(self, name: str) -> None:
         """Boot a failed node: its kubelet starts, reports, and starts its Pods again. Raises ValueError for an unknown node."""
         self._known_node(name)
         self.parts.kubelets.restore(name)
 
+    @recorded
     def shutdown_node(self, name: str) -> None:
         """Shut a node down, gracefully if its kubelet is configured so (``KubeletConfig.shutdown_grace_ns``). Raises ValueError."""
         self._known_node(name)
         self.parts.kubelets.shut_down(name)
 
+    @recorded
     def add_static_pod(self, node: str, pod: Object) -> None:
         """Give a node a Pod to run by itself, as from a file; its mirror appears in the API. Raises ValueError."""
         self._known_node(node)
         self.parts.kubelets.add_static_pod(node, self._intern(pod))
 
     def _known_node(self, name: str) -> None:
-        if self.apiserver.peek("nodes", "", name) is None:
-            raise ValueError(f"there is no node called {name!r}; expected one of the {len(self.config.nodes)} nodes of this cluster")
+        select_nodes(self.apiserver, [name])
 
     # -- the network --
 
@@ -224,7 +259,9 @@ class Cluster(Hosting, Failing):
         """The Pod network: links between nodes, kube-proxies, DNS. Watches what it needs from the first use on."""
         from kubesim.cluster.networking import Networking  # most runs never ask
 
-        return Networking(self.parts, self.config.proxy_mode)
+        network: Networking = self.journal.record(attrgetter("network"), partial(Networking, self.parts, self.config.proxy_mode))
+        self.journal.track(network.links, attrgetter("network.links"), "cut", "mend", "partition", "heal", "set_latency")
+        return self.journal.track(network, attrgetter("network"), "connect", "can_connect", "resolve")
 
     def connect(self, pod: str | None, url: str) -> "Connection":
         """Try to connect from a Pod (``None``: from outside) to ``http://service:port``; says who answered, or what stopped it.
@@ -304,9 +341,13 @@ class Cluster(Hosting, Failing):
         if self._closed:
             raise RuntimeError("the cluster is closed; expected it to be run inside its with block")
         try:
-            return self.supervisor.drive(partial(virtual.run, self.kernel, progress=progress), until_ns, **how)
+            return self.supervisor.drive(partial(self._run, progress=progress), until_ns, **how)
         except HotLoop as error:
             raise NotConverged(f"{error}{self.supervisor.errors()}", ()) from None
+
+    def _run(self, until_ns: int, predicate: Callable[[], bool] | None, **how: Any) -> str:
+        kernel = self.kernel  # a callback may take the clock past until_ns
+        return self.callbacks.drive(self, lambda: virtual.run(kernel, max(until_ns, kernel.now_ns), predicate, **how))
 
     def _not_reached(self, what: str, timeout: Duration) -> NotConverged:
         span = format_duration(duration_ns("timeout", timeout))

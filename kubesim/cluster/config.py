@@ -1,7 +1,9 @@
 """What a cluster is made of, checked: nodes, seed, latencies. Every error names the field, the value and what was expected."""
 
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -11,13 +13,14 @@ from kubesim.client.leader_election import ElectionSettings
 from kubesim.cloud.balancing import ALGORITHMS, ROUND_ROBIN
 from kubesim.cluster import scheduling
 from kubesim.cluster.scheduling import SchedulerSource
-from kubesim.kernel.time import MILLISECOND, SECOND, format_duration, parse_duration
+from kubesim.kernel.time import EPOCH_NS, MILLISECOND, SECOND, format_duration, parse_duration, parse_time
 from kubesim.kubelet.config import KubeletConfig
 from kubesim.kubelet.models.contract import Model
 from kubesim.proxy.modes import all_modes
 from kubesim.scheduler import Plugin, SchedulerConfig
 from kubesim.scheduler.extender import Door, nobody
 from kubesim.scheduler.profile import default_profile
+from kubesim.snapshot.model import Snapshot
 from kubesim.types import Object
 from kubesim.workload import nodes as node_maker
 
@@ -25,6 +28,7 @@ Nodes = int | str | Path | Mapping[str, Any] | Sequence[Mapping[str, Any]]
 Duration = int | str
 CONTROL_PLANES_MAX = 9
 ETCD_MEMBERS_MAX = 7
+YEARS = range(1971, 2100)
 SEED_MAX = 2**64 - 1
 LATENCY_NS_MAX = 60 * SECOND
 
@@ -50,6 +54,8 @@ class ClusterConfig:
     scheduler_plugins: tuple[type[Plugin], ...] = ()  # the user's own
     scheduler_door: Door = nobody  # to the scheduler's HTTP extenders (scheduler/extender.py)
     record: bool = True  # keep what Cluster.results() needs
+    start_ns: int = EPOCH_NS  # when the clock starts
+    snapshot: Snapshot | None = None  # the objects that the store starts with
 
     def __post_init__(self) -> None:
         _number("seed", self.seed, 0, SEED_MAX)
@@ -64,7 +70,9 @@ class ClusterConfig:
                 raise ValueError(f"{field} is {getattr(self, field)!r}; expected True or False")
         if self.proxy_mode not in all_modes():
             raise ValueError(f"proxy_mode is {self.proxy_mode!r}; expected one of {', '.join(all_modes())}")
-        names = set()
+        if self.snapshot is not None and self.is_spread:
+            raise ValueError("a dump or saved cluster runs on a control plane in one process; expected no control_planes or etcd_members")
+        names = set(self.snapshot.objects.get("nodes", ()) if self.snapshot else ())
         for node in self.nodes:
             name = node["metadata"]["name"]
             if name in names:
@@ -91,6 +99,7 @@ def configure(
     scheduler_config: SchedulerSource | None = None,
     scheduler_plugins: Iterable[type[Plugin]] = (),
     backlog: str | None = None,
+    start_time: str | datetime | None = None,
     **rest: Any,
 ) -> ClusterConfig:
     """A ClusterConfig from a number of nodes, ``{"count": 3, "template": …}``, Node objects, or a file of these.
@@ -98,8 +107,11 @@ def configure(
     ``scheduler_config`` is a KubeSchedulerConfiguration or a file of one. ``scheduler_plugins`` are plugin classes of one's own: without a
     configuration they join the default profile, with one they do what it says. ``backlog`` is "screened" (the default: retries that
     are certain to fail are skipped) or "upstream" (all are made and reported).
+    ``start_time`` is when the clock starts, such as "2026-03-01T08:00:00Z"; a datetime without a zone is UTC.
     Durations are nanoseconds or texts such as ``"1ms"``. Raises ValueError (a ManifestError for a file) that names the field.
     """
+    if start_time is not None:
+        rest["start_ns"] = time_ns("start_time", start_time)
     plugins = tuple(scheduler_plugins)
     scheduler = scheduling.scheduler_config(scheduler_config, plugins)
     if backlog is not None:
@@ -131,6 +143,15 @@ def duration_ns(field: str, value: Duration) -> int:
         except ValueError:
             pass
     raise ValueError(f'{field} is {value!r}; expected a duration such as "30s" or "1m30s", or a number of nanoseconds')
+
+
+def time_ns(field: str, value: str | datetime) -> int:
+    """Nanoseconds since 1970 of an ISO 8601 text or a datetime, in UTC by default; raises ValueError that names ``field``."""
+    with suppress(TypeError, ValueError):
+        moment = value if isinstance(value, datetime) else datetime.fromisoformat(value)
+        if moment.year in YEARS:
+            return parse_time((moment if moment.tzinfo else moment.replace(tzinfo=UTC)).isoformat())
+    raise ValueError(f'{field} is {value!r}; expected a time such as "2026-03-01T08:00:00Z", from {YEARS[0]} to {YEARS[-1]}')
 
 
 def _number(field: str, value: Any, low: int, high: int) -> None:

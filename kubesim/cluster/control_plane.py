@@ -46,6 +46,10 @@ class ControlPlane(Protocol):
         """The control plane's machines, or None without a simulated network."""
 
     @property
+    def is_serving(self) -> bool:
+        """Whether the API is up."""
+
+    @property
     def is_settled(self) -> bool:
         """Whether the cluster is idle."""
 

@@ -1,11 +1,13 @@
 """How a cluster is made to fail: the faults of ``kubesim.faults`` as methods of ``Cluster``."""
 
 from functools import cached_property
+from operator import attrgetter
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, cast
 
 from kubesim.cluster.config import Duration
 from kubesim.cluster.fault_target import ClusterTarget
+from kubesim.cluster.journal import Journal
 from kubesim.faults.injector import Injector
 from kubesim.faults.scenario import make_fault, read_scenario
 
@@ -16,6 +18,8 @@ if TYPE_CHECKING:
 class Failing:
     """The part of ``Cluster`` that breaks things."""
 
+    journal: Journal
+
     @cached_property
     def _target(self) -> ClusterTarget:
         return ClusterTarget(cast("Cluster", self))
@@ -23,7 +27,7 @@ class Failing:
     @cached_property
     def faults(self) -> Injector:
         """What has been made to fail; ``cluster.faults.log`` has every beginning and end."""
-        return Injector(self._target)
+        return self.journal.track(Injector(self._target), attrgetter("faults"), "schedule", "begin", "end", "end_all")
 
     def inject(self, kind: str, *, at: Duration = 0, duration: Duration | None = None, seed: int = 0, **parameters: Any) -> int:
         """Have a fault (``kubesim.faults``) happen ``at`` this time from now on and end after ``duration``; returns its number.

@@ -129,7 +129,7 @@ class HAControlPlane:
 
     def __init__(self, config: ClusterConfig, audit: list[Audit]) -> None:
         self.config = config
-        self.kernel = Kernel(seed=config.seed, shuffle_ties=config.shuffle_ties)
+        self.kernel = Kernel(config.seed, config.start_ns, config.shuffle_ties)
         self.link_profile = LinkProfile(latency_ns=config.watch_latency_ns // 2, quantum_ns=2 * config.watch_latency_ns)
         self.network = Network(self.kernel, self.link_profile)
         self.audit = audit
@@ -324,6 +324,12 @@ class HAControlPlane:
         return found
 
     # -- idle detection
+
+    @property
+    def is_serving(self) -> bool:
+        """Whether etcd has a leader, and a load balancer and an apiserver run."""
+        running = (any(each.is_running for each in group) for group in (self.balancers, self.apiservers.values()))
+        return self.etcd_cluster.leader is not None and all(running)
 
     @property
     def is_settled(self) -> bool:

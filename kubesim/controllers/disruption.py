@@ -55,6 +55,9 @@ class DisruptionController(ControllerBase):
     derives: Sequence[Callable[[Any], Any]] = (BudgetMembers,)
     rationed = frozenset((BUDGETS,))
 
+    def __init__(self, dumped_counts: Mapping[str, int] | None = None) -> None:
+        self._dumped_counts = dumped_counts or {}  # expected Pods by a budget's uid, for owners that are absent or not simulated
+
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Count the Pods of a budget. O(their owners + those that are being evicted)."""
         if key.startswith(SHARED):
@@ -66,7 +69,7 @@ class DisruptionController(ControllerBase):
         events: list[Intent] = []
         if not members.owners:
             events.append(EventIntent(budget, "Normal", "NoPods", "No matching pods found"))
-        expected, desired, unmanaged, error = expectation(budget, members, view)
+        expected, desired, unmanaged, error = expectation(budget, members, view, self._dumped_counts.get(budget["metadata"]["uid"], 0))
         if error:
             message = f"Failed to calculate the number of expected pods: {error}"
             events.append(EventIntent(budget, "Warning", "CalculateExpectedPodCountFailed", message))
@@ -100,7 +103,7 @@ def _pods(keys: Iterable[str], view: View) -> list[Object]:
     return [pod for key in keys if (pod := view.get("pods", key)) is not None]
 
 
-def expectation(budget: Object, members: Members, view: View) -> tuple[int, int, list[str], str]:
+def expectation(budget: Object, members: Members, view: View, fallback: int = 0) -> tuple[int, int, list[str], str]:
     """(expected Pods, desired healthy Pods, the name of a Pod that nobody controls if there is one, what is wrong)."""
     spec = budget["spec"]
     unavailable, available = spec.get("maxUnavailable"), spec.get("minAvailable")
@@ -109,8 +112,9 @@ def expectation(budget: Object, members: Members, view: View) -> tuple[int, int,
     if unavailable is None and available is None:
         return 0, 0, [], ""
     expected, unmanaged, error = expected_scale(_pods((next(iter(keys)) for keys in members.by_owner.values()), view), view)
-    if error:
+    if error and not fallback:
         return 0, 0, [], error
+    expected = fallback if error else expected
     if unavailable is not None:
         return expected, max(expected - _scaled(unavailable, expected), 0), unmanaged, ""
     return expected, _scaled(available, expected), unmanaged, ""

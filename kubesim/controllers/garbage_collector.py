@@ -7,7 +7,7 @@ is gone is asked of the apiserver, never believed of a cache; answers are rememb
 Upstream: pkg/controller/garbagecollector/garbagecollector.go (attemptToDeleteItem, processDeletingDependentsItem, attemptToOrphanWorker).
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from typing import Any
 
 from kubesim.api.errors import ApiError
@@ -44,7 +44,8 @@ class GarbageCollector(ControllerBase):
     watches: Mapping[str, Mapper] = dict.fromkeys(watched_resources(), touched)
     derives: Sequence[Callable[[Any], Any]] = (OwnerGraph,)
 
-    def __init__(self) -> None:
+    def __init__(self, presumed: Container[str] = ()) -> None:
+        self._presumed = presumed  # uids of owners that a dump left out
         self._absent: dict[str, None] = {}  # uids of owners that the apiserver said are gone
 
     def custom(self, resource: str) -> Mapper:
@@ -80,6 +81,8 @@ class GarbageCollector(ControllerBase):
             owner = view.get(*place)
             if owner is not None and owner["metadata"]["uid"] == reference["uid"]:
                 (waiting if is_waiting_for_dependents(owner) else solid).append(reference)
+            elif reference["uid"] in self._presumed:
+                solid.append(reference)
             elif reference["uid"] in self._absent:
                 gone.append(reference)
             else:

@@ -12,7 +12,7 @@ Upstream: cmd/kube-controller-manager, the processNextWorkItem of every controll
 """
 
 from collections import deque
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Container, Iterable, Sequence
 from functools import partial, wraps
 
 from kubesim.api import meta
@@ -193,6 +193,15 @@ class _Worker:
         self._going = True
         if len(self.queue):
             self.wakeup.set()
+
+    def keep_only(self, keys: Container[str]) -> None:
+        """Drop all other keys that wait for their first reconcile."""
+        for key in [key for key in self._gathered if key not in keys]:
+            self.kernel.cancel(self._gathered.pop(key))
+        for _ in range(len(self.queue)):
+            self.queue.done(key := self.queue.get())
+            if key in keys:
+                self.queue.add(key)
 
     def stop(self) -> None:
         """Work no more."""

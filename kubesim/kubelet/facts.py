@@ -147,6 +147,12 @@ def default_pull_policy(image: str) -> str:
     return "IfNotPresent" if digest or (tag and tag != "latest") else "Always"
 
 
+def needs_of(spec: Object) -> list[Need]:
+    """The ConfigMaps and Secrets without which a Pod cannot start."""
+    needs = [need for volume in spec.get("volumes") or () for need in _volume_needs(volume)]
+    return needs + [need for each in (*(spec.get("initContainers") or ()), *spec["containers"]) for need in _environment_needs(each)]
+
+
 def _environment_needs(spec: Object) -> list[Need]:
     needs = []
     for source in spec.get("envFrom") or ():

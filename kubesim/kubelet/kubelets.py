@@ -6,7 +6,7 @@ the first Pod that refers to one. Status writes of one instant go out together a
 Upstream: pkg/kubelet (one process per node there).
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from typing import Any
 
 from kubesim.api.conditions import is_down, is_true
@@ -14,7 +14,9 @@ from kubesim.apiserver.requests import delete
 from kubesim.client.contract import Link
 from kubesim.client.informer import InformerFactory, only_for
 from kubesim.kernel.loop import Kernel
+from kubesim.kubelet.adoption import AdoptingAgent
 from kubesim.kubelet.config import KubeletConfig
+from kubesim.kubelet.doors.cni import pod_cidr
 from kubesim.kubelet.doors.volumes import File, Line
 from kubesim.kubelet.models.behaviors import RESOURCE as BEHAVIORS
 from kubesim.kubelet.models.behaviors import Behaviors
@@ -42,6 +44,7 @@ class Kubelets(Shared):
         self.shutdown_periods = periods_of(self.config.shutdown_grace_ns, self.config.shutdown_critical_grace_ns)
         self.nodes: dict[str, NodeAgent] = {}
         self._node_count = 0  # ever added: addresses are not given out again
+        self._taken_ranges: set[str | None] = set()  # by adopted nodes
         self._orphans: dict[str, dict[str, Object]] = {}  # Pods bound to nodes that are not here, by node and uid
         self.stages: Stages | None = None  # once the kind is served
         self._pods = self.factory.informer("pods")
@@ -61,19 +64,40 @@ class Kubelets(Shared):
         A node given as not ready stays down until ``restore``.
         Raises ValueError for a name that is here already or a podCIDR that is none.
         """
-        full = complete_node(node, self._node_count, self.config.node_capacity, self.config.version, self.kernel.now_ns)
+        full = self._completed(node)
         name = full["metadata"]["name"]
         if name in self.nodes:
             raise ValueError(f"node: metadata.name: {name!r}: this node is here already")
         if is_down(node):
             full["status"]["conditions"] = node["status"]["conditions"]
-        agent = self.nodes[name] = NodeAgent(self, full)
+        agent = self.nodes[name] = (AdoptingAgent if name in self._orphans else NodeAgent)(self, full)
         agent.alive = not is_down(node)
         self._node_count += 1
         agent.register()
-        for uid, pod in self._orphans.pop(name, {}).items():
-            agent.observe(uid, pod)
+        if isinstance(agent, AdoptingAgent):
+            agent.adopt(self._orphans.pop(name).values())
         return agent
+
+    def adopt_nodes(self, held: Container[str], down: Container[str]) -> None:
+        """Run a kubelet for each stored Node, without registering it again. ``held`` are uids of Pods; ``down`` nodes have no power."""
+        stored = self.factory.informer("nodes").objects
+        self._taken_ranges = {node["spec"].get("podCIDR") for node in stored.values()}
+        for name, node in stored.items():
+            spec = {} if ":" in node["spec"].get("podCIDR", "") else node["spec"]  # the Pod network is IPv4
+            agent = self.nodes[name] = AdoptingAgent(self, self._completed({**node, "spec": spec}))
+            self._node_count += 1
+            agent.alive = name not in down
+            agent.adopt(self._orphans.pop(name, {}).values(), held)
+            if node["status"].get("conditions"):
+                agent.node = {**node, "status": {**node["status"], "nodeInfo": agent.node["status"]["nodeInfo"]}}
+                agent.resume_lease()
+            elif agent.alive:
+                agent.register()
+
+    def _completed(self, node: Object) -> Object:
+        while self._taken_ranges and pod_cidr(self._node_count) in self._taken_ranges:
+            self._node_count += 1
+        return complete_node(node, self._node_count, self.config.node_capacity, self.config.version, self.kernel.now_ns)
 
     def next_index(self) -> int:
         """The number of one more node, which its addresses are made of."""

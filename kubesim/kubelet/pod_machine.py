@@ -485,6 +485,23 @@ def _retry(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> Non
         _sync(state, now_ns, calls)
 
 
+def _resume(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
+    for container, delay_ns in zip(state.containers, event[1]):
+        if container.status != RUNNING or container.facts.kind not in (SIDECAR, APP):
+            continue
+        if container.facts.has_probes:
+            probing.resume(container, now_ns, calls)
+        elif not container.ready and delay_ns is not None:
+            calls.append((BECOME_READY, container.facts.index, container.attempt, max(container.started_ns + delay_ns, now_ns)))
+    if state.facts.active_deadline_ns is not None:
+        state.deadline_ns = state.started_ns + state.facts.active_deadline_ns
+        calls.append((TIMER, max(state.deadline_ns, now_ns), True))
+    if state.mounted:
+        _sync(state, now_ns, calls)
+    else:
+        calls.append((MOUNT,))
+
+
 def terminated(container: Container) -> Object:
     """The ``terminated`` state of a container that ended, upstream's field order."""
     history = container.history
@@ -501,5 +518,5 @@ def terminated(container: Container) -> Object:
 
 
 _HANDLERS: tuple[Callable[[PodState, Event, int, list[Call]], None], ...] = (
-    _start, _reject, _update, _volumes, _synced, _exited, _probed, _became_ready, _wake, _gone, _reboot, _kill, _poke, _retry,
+    _start, _reject, _update, _volumes, _synced, _exited, _probed, _became_ready, _wake, _gone, _reboot, _kill, _poke, _retry, _resume,
 )  # fmt: skip

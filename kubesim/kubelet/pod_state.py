@@ -28,6 +28,7 @@ REBOOT = 10  # the node came back: no container and no sandbox has survived
 KILL = 11  # reason, message, grace_ns, disruption: the Pod must end (eviction); ``disruption``: the message of its DisruptionTarget, or ""
 POKE = 12  # a behaviour changed: probes that slept must look again
 RETRY = 13  # index, time_ns: what a container was waiting for is there; try again at that time
+RESUME = 14  # ready_delay_ns or None of each container: the state was recovered from a status, and needs its timers
 
 # Calls.
 MOUNT = 0  # set up the volumes

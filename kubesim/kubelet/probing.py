@@ -21,6 +21,16 @@ def begin(container: Container, now_ns: int, calls: list[Call]) -> None:
         _after_startup(container, now_ns, calls)
 
 
+def resume(container: Container, now_ns: int, calls: list[Call]) -> None:
+    """Probe a container that was running already; it keeps its readiness until a probe decides otherwise."""
+    if not container.started:
+        begin(container, now_ns, calls)
+        return
+    container.probes, was_ready = [None, None, None], container.ready
+    _after_startup(container, now_ns, calls)
+    container.ready = was_ready
+
+
 def _after_startup(container: Container, now_ns: int, calls: list[Call]) -> None:
     container.started = True
     container.ready = container.facts.probes[READINESS] is None

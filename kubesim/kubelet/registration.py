@@ -97,8 +97,9 @@ def registered(existing: Object, wanted: Object) -> Object:
     """An existing Node taken over by a kubelet: its own labels are set again, the rest stays as it is."""
     labels = {**(existing["metadata"].get("labels") or {}), **wanted["metadata"]["labels"]}
     spec: dict[str, Any] = {**(existing.get("spec") or {})}
-    spec.setdefault("podCIDR", wanted["spec"]["podCIDR"])
-    spec.setdefault("podCIDRs", [spec["podCIDR"]])
+    if "podCIDR" in wanted["spec"]:  # a restored node may have none
+        spec.setdefault("podCIDR", wanted["spec"]["podCIDR"])
+        spec.setdefault("podCIDRs", [spec["podCIDR"]])
     return {**existing, "metadata": {**existing["metadata"], "labels": labels}, "spec": spec}
 
 

@@ -6,6 +6,7 @@ from typing import Any
 from kubesim.cluster.custom.contract import Controller
 from kubesim.cluster.custom.reconciler import Mapper, Reconciler
 from kubesim.cluster.custom.supervisor import Supervisor
+from kubesim.cluster.journal import recorded
 
 
 class Hosting:
@@ -13,6 +14,7 @@ class Hosting:
 
     supervisor: Supervisor
 
+    @recorded
     def add_controller(
         self,
         kind: str,

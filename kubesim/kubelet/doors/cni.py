@@ -73,6 +73,15 @@ class CniPlugin:
         self._by_owner[owner] = offset
         return (f"{self._prefix}{offset + FIRST_HOST}" if self._prefix else self._text(offset)), ""
 
+    def reserve(self, owner: str, address: str) -> None:
+        """Note the address of a sandbox that exists already, if it is in this range."""
+        if is_plain_ipv4(address):
+            number = int.from_bytes(bytes(map(int, address.split("."))))
+            offset = (number & 255 if self._prefix else number - self._base) - FIRST_HOST
+            if 0 <= offset < self._count and offset not in self._used and self._text(offset) == address:
+                self._used.add(offset)
+                self._by_owner[owner] = offset
+
     def delete(self, owner: str) -> None:
         """Take the address back; an owner without one is not an error, as the specification demands."""
         offset = self._by_owner.pop(owner, None)

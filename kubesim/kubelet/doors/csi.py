@@ -50,7 +50,16 @@ class CsiDoor:
             return found
         return self._mount(pod, volume, node_name, found, done)
 
-    def _find(self, pod: Object, volume: Object, node_name: str, done: Callable[[], None]) -> CsiVolume | str | None:
+    def adopt(self, pod: Object, volume: Object, node_name: str) -> None:
+        """Note a volume that a running Pod has mounted already, so that it is released when the Pod ends."""
+        self._start()
+        found, uid = self._source(pod, volume, lambda: None), pod["metadata"]["uid"]
+        if isinstance(found, CsiVolume):
+            self._in_use.take(node_name, unique_name(found), uid, is_reported=True)
+            self._staged[node_name, found.handle] = self._published[uid, volume["name"]] = self._kernel.now_ns
+            self._file_systems.use(pod, volume, node_name)
+
+    def _source(self, pod: Object, volume: Object, done: Callable[[], None]) -> CsiVolume | str | None:
         """The driver's volume, None for one without a driver, or what is still missing."""
         name = volume["name"]
         spec: Object = volume
@@ -65,9 +74,13 @@ class CsiDoor:
             if persistent is None:
                 return self._wait(VOLUMES, volume_name, done, f'its volume "{name}": the volume {volume_name} does not exist')
             spec = persistent["spec"]
-        found = csi_volume(spec)
-        if found is None:
-            return None
+        return csi_volume(spec)
+
+    def _find(self, pod: Object, volume: Object, node_name: str, done: Callable[[], None]) -> CsiVolume | str | None:
+        """The same, once the volume is attached to the node."""
+        found, name = self._source(pod, volume, done), volume["name"]
+        if not isinstance(found, CsiVolume):
+            return found
         attachment_key = attachment_name(found, node_name)
         attachment = self._factory.informer(ATTACHMENTS).objects.get(attachment_key)
         if attachment is None or not (attachment.get("status") or {}).get("attached"):

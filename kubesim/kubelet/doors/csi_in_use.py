@@ -28,12 +28,12 @@ class VolumesInUse:
         self._unsaid: dict[str, None] = {}  # nodes that could not say it
         self._is_watched = False
 
-    def take(self, node: str, volume: str, uid: str) -> None:
-        """A Pod begins to use a volume on its node."""
+    def take(self, node: str, volume: str, uid: str, is_reported: bool = False) -> None:
+        """A Pod begins to use a volume on its node; ``is_reported``: the node's status says so already."""
         volumes = self._users.setdefault(node, {})
         is_new = volume not in volumes
         volumes.setdefault(volume, {})[uid] = None
-        if is_new:
+        if is_new and not is_reported:
             self._say(node)
 
     def leave(self, node: str, uid: str) -> None:

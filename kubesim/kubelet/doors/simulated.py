@@ -86,6 +86,13 @@ class SimulatedImages:
             self.changed = True
         return found.error, found.size_bytes, start_ns - now_ns, end_ns - start_ns
 
+    def preload(self, image: str, size_bytes: int) -> None:
+        """Note an image that the node has already."""
+        if image not in self._ready_ns:
+            self._ready_ns[image] = 0
+            self._records[image] = _record(image, size_bytes)
+            self.total_bytes += size_bytes
+
     def remove_image(self, image: str) -> None:
         """Remove an image; one that is not there is not an error."""
         if self._ready_ns.pop(image, None) is not None:

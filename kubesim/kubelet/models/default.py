@@ -15,6 +15,7 @@ from kubesim.kubelet.facts import INIT, LIVENESS, ContainerFacts
 from kubesim.kubelet.models.annotations import PLAIN, behaviour_of
 from kubesim.kubelet.models.contract import Answer, ContainerBehaviour, Image, PodBehaviour
 from kubesim.kubelet.models.distribution import Distribution, drawn
+from kubesim.kubelet.pod_state import NEVER_NS
 from kubesim.types import Object
 
 MEBIBYTE = 1 << 20
@@ -105,6 +106,8 @@ class DefaultModel:
         if crashes is not None and restarts < crashes.starts:
             return crashes.after_ns, crashes.code
         code = codes.draw(stream) if isinstance(codes, Distribution) else codes[min(restarts, len(codes) - 1)]
+        if behaviour.run_for_ns == NEVER_NS:
+            return (stream.between(*self.latencies.init_run_ns), code) if container.kind == INIT else None
         if behaviour.run_for_ns is not None:
             return drawn(behaviour.run_for_ns, stream), code
         if container.kind == INIT:

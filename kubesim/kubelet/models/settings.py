@@ -3,7 +3,7 @@
 ======================  ==============================================================================================
 setting                 meaning (a duration is Go's notation: 90s, 5m, 1h30m; a plain number is seconds)
 ======================  ==============================================================================================
-run-for                 the container ends by itself after this time; drawn anew at each start
+run-for                 the container ends by itself after this time, drawn anew at each start; or "never"
 exit-code               its exit code; "1,1,0" by restart, the last one stays; or a choice, drawn at each end
 crash-loop              "COUNT AFTER [CODE]": the first COUNT starts ("always": all) end AFTER that time with CODE (1)
 ready-after             it becomes ready this long after its start, or "never"
@@ -104,7 +104,7 @@ def _usage(resource: str) -> Callable[[str], dict[str, Any]]:
 
 
 SETTINGS: dict[str, tuple[str, Callable[[str], Any]]] = {
-    "run-for": ("run_for_ns", _span),
+    "run-for": ("run_for_ns", _never_or_span(NEVER_NS)),
     "exit-code": ("exit_codes", _codes),
     "crash-loop": ("crashes", _crashes),
     "ready-after": ("ready_after_ns", _never_or_span(None)),

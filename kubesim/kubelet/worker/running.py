@@ -22,7 +22,7 @@ def run_container(worker: PodContext, index: int, attempt: int, started_ns: int,
     behaviour = worker.behaviour.of(container.facts.name)
     run = node.model.run(node.stream, behaviour, container.facts, container.restarts, stays)
     if run is not None:
-        end_ns = started_ns + run[0]
+        end_ns = max(started_ns + run[0], node.kernel.now_ns)
         reason = "Completed" if run[1] == 0 else "Error"
         node.kernel.at(end_ns, exit_container, worker, index, attempt, run[1], reason, end_ns)
     if behaviour.usage or behaviour.volumes:

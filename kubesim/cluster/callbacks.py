@@ -1,0 +1,151 @@
+"""User callbacks: timed actions and watches.
+
+A callback runs between two instants of the simulation, outside the kernel's dispatch loop, so it may use the whole ``Cluster`` API,
+including calls that let time pass. A watch listens to the audit hook and schedules nothing, so it does not change the history.
+"""
+
+from collections import deque
+from collections.abc import Callable
+from contextvars import ContextVar
+from dataclasses import dataclass
+from typing import Any, Generic, Literal, TypeVar
+
+from kubesim.api.meta import key_of
+from kubesim.api.plain import copy
+from kubesim.apiserver.requests import Request
+from kubesim.kernel.loop import PRIORITY_NORMAL, PRIORITY_STANDING, Kernel
+from kubesim.types import Object
+
+Owner = TypeVar("Owner")
+EventType = Literal["ADDED", "MODIFIED", "DELETED"]
+CALLER: ContextVar[Any] = ContextVar("caller", default=None)  # the cluster whose callback is running
+
+
+@dataclass(frozen=True, slots=True)
+class Change(Generic[Owner]):
+    """What a watch callback receives: the event type, a copy of the object, and the cluster in which it changed."""
+
+    type: EventType
+    object: Object
+    cluster: Owner
+
+
+@dataclass(frozen=True, slots=True)
+class Handle:
+    """A timed action or a watch. ``cancel()`` ends it; a second call does nothing."""
+
+    cancel: Callable[[], None]
+
+
+class Callbacks:
+    """The callbacks of one cluster, by number. ``inline`` runs them inside the kernel's event, for a kernel that a server drives."""
+
+    def __init__(self, kernel: Kernel, audit: list[Any], inline: Any = None) -> None:
+        self._kernel = kernel
+        self._audit = audit
+        self._inline = inline
+        self._count = 0
+        self._timers: dict[int, int] = {}
+        self._watches: dict[int, Callable[..., None]] = {}
+        self._running: set[int] = set()
+        self._interrupts = False
+        self.functions: dict[int, Callable[[Any], object]] = {}
+        self.due: deque[tuple[int, tuple[EventType, Object] | None]] = deque()
+
+    def _register(self, function: Callable[[Any], object]) -> int:
+        if not callable(function):
+            raise ValueError(f"the callback is {function!r}; expected a function of one argument")
+        self._count += 1
+        self.functions[self._count] = function
+        return self._count
+
+    def add_timer(self, time_ns: int, period_ns: int, action: Callable[[Any], object]) -> int:
+        """Run ``action`` at a time, and then every ``period_ns`` unless that is 0."""
+        number = self._register(action)
+        self._arm(number, time_ns, period_ns)
+        return number
+
+    def _arm(self, number: int, time_ns: int, period_ns: int) -> None:
+        priority = PRIORITY_STANDING if period_ns else PRIORITY_NORMAL
+        self._timers[number] = self._kernel.at(time_ns, self._fire, number, period_ns, priority=priority)
+
+    def _fire(self, number: int, period_ns: int) -> None:
+        del self._timers[number]
+        if period_ns:
+            self._arm(number, self._kernel.now_ns + period_ns, period_ns)
+        if number not in self._running:  # an action that outlasts its period skips ticks
+            self._enqueue(number, None)
+
+    def add_watch(self, resource: str, matches: Callable[[Object], bool], present: list[Object], function: Callable[[Any], object]) -> int:
+        """Call ``function`` for each later change of the matching objects; ``present`` are the resource's objects now."""
+        number = self._register(function)
+        known = {key_of(obj) for obj in present if matches(obj)}
+
+        def on_write(time_ns: int, request: Request, obj: Object, revision: int) -> None:
+            if request.resource != resource:
+                return
+            key = key_of(obj)
+            if not is_removal(obj, revision) and matches(obj):
+                self._enqueue(number, ("MODIFIED" if key in known else "ADDED", obj))
+                known.add(key)
+            elif key in known:
+                known.remove(key)
+                self._enqueue(number, ("DELETED", obj))
+
+        self._watches[number] = on_write
+        self._audit.append(on_write)
+        return number
+
+    def cancel(self, number: int) -> None:
+        """End a timer or a watch."""
+        self.functions.pop(number, None)
+        if number in self._timers:
+            self._kernel.cancel(self._timers.pop(number))
+        if number in self._watches:
+            self._audit.remove(self._watches.pop(number))
+
+    def clear(self) -> None:
+        """End all timers and watches."""
+        for number in list(self.functions):
+            self.cancel(number)
+
+    def _enqueue(self, number: int, event: tuple[EventType, Object] | None) -> None:
+        self.due.append((number, event))
+        if self._interrupts:
+            self._kernel.stop()
+        elif self._inline is not None:
+            self._kernel.soon(self._deliver, self._inline)
+
+    def drive(self, cluster: Any, run: Callable[[], str]) -> str:
+        """Call ``run``, which drives the kernel, again after each batch of callbacks; return its last result."""
+        while True:
+            self._deliver(cluster)
+            self._interrupts = True
+            try:
+                reason = run()
+            finally:
+                self._interrupts = False
+            if not self.due:
+                return reason
+            self._kernel.drain(self._kernel.now_ns)  # finish the instant, as a run without callbacks would
+
+    def _deliver(self, cluster: Any) -> None:
+        while self.due:
+            number, event = self.due.popleft()
+            function = self.functions.get(number)
+            if function is None:
+                continue
+            if event is None and number not in self._timers:
+                del self.functions[number]
+            token = CALLER.set(cluster)
+            self._running.add(number)
+            try:
+                function(cluster if event is None else Change(event[0], copy(event[1]), cluster))
+            finally:
+                self._running.discard(number)
+                CALLER.reset(token)
+
+
+def is_removal(obj: Object, revision: int) -> bool:
+    """Whether an audited write removed the object: it then keeps the resourceVersion of an earlier write."""
+    return bool(obj["metadata"].get("resourceVersion") != str(revision))

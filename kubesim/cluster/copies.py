@@ -1,0 +1,157 @@
+"""The methods of ``Cluster`` that start from a dump, fork, save and load."""
+
+from collections import deque
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any, Self
+
+from kubesim.api.meta import key_of, uid_of
+from kubesim.api.problems import Problem
+from kubesim.cluster.callbacks import Callbacks
+from kubesim.cluster.config import ClusterConfig, configure
+from kubesim.cluster.control_plane import ControlPlane
+from kubesim.cluster.custom.reconciler import Reconciler
+from kubesim.cluster.custom.supervisor import Supervisor
+from kubesim.cluster.journal import ForkError, Journal
+from kubesim.snapshot.archives import BYTES_MAX
+from kubesim.snapshot.model import Snapshot, SnapshotError
+from kubesim.snapshot.read import DumpSource, malformed_as_error, read_snapshot
+from kubesim.snapshot.saved import write_cluster
+
+SAVED_OPTIONS = ("seed", "timeline_entries_max", "proxy_mode", "shuffle_ties", "debug", "record")
+# Fields of the configuration that may hold code, with the options that set them.
+CODE_OPTIONS = {"scheduler": "scheduler_config", "scheduler_plugins": "scheduler_plugins", "model": "model", "kubelet": "kubelet"}
+
+
+class Copies:
+    """The part of ``Cluster`` that makes one cluster from another."""
+
+    config: ClusterConfig
+    parts: ControlPlane
+    journal: Journal
+    callbacks: Callbacks
+    supervisor: Supervisor
+    warnings: list[Problem]
+    _is_served: bool
+
+    @classmethod
+    def _of(cls, config: ClusterConfig) -> Self:
+        make: Callable[..., Self] = cls
+        return make(config=config)
+
+    @classmethod
+    def from_snapshot(
+        cls,
+        *paths: DumpSource | Snapshot,
+        hold: bool = True,
+        replace_pods: bool = True,
+        bytes_max: int = BYTES_MAX,
+        progress: Callable[[str], object] | None = None,
+        **options: Any,
+    ) -> Self:
+        """Load a dump of a real cluster. Left alone, it stays as it was; ``cluster.warnings`` lists what had to be assumed.
+
+        Args:
+            paths: Output of ``kubectl get -o yaml|json``, ``kubectl cluster-info dump`` or ``kubesim snapshot``, as files, folders,
+                .gz or .tar.gz; lists of objects; or one ``kubesim.snapshot.Snapshot``.
+            hold: With False, rollouts, Jobs, CronJobs and terminating Pods go on.
+            replace_pods: With False, deleted Pods of absent and custom controllers are not replaced; use it to run your own controller.
+            bytes_max: The limit on the uncompressed size.
+            progress: Called with a line of text from time to time.
+            options: Those of ``Cluster``, such as ``seed`` and ``scheduler_config``; ``nodes`` are added to the dump's.
+
+        Raises:
+            SnapshotError: A ValueError: the dump is unreadable, too large or has no Nodes.
+        """
+        sources: Any = paths
+        if len(paths) == 1 and isinstance(paths[0], Snapshot):
+            snapshot = paths[0]
+        else:
+            snapshot = read_snapshot(*sources, hold=hold, replace_pods=replace_pods, bytes_max=bytes_max, progress=progress)
+        config = configure(**{"nodes": 0, "start_ns": snapshot.now_ns, **snapshot.options, **options}, snapshot=snapshot)
+        if progress is not None:
+            progress(f"starting {len(snapshot.all('nodes')):,} nodes with {len(snapshot.all('pods')):,} Pods")
+        with malformed_as_error(snapshot):
+            cluster = cls._of(config)
+        defaulted = [f"the cluster was saved with its own {name}, and now has the default" for name in _missing(snapshot, options)]
+        cluster.warnings += [Problem(snapshot.source, text) for text in (*snapshot.warnings, *defaulted)]
+        return cluster
+
+    @property
+    def copy_obstacle(self) -> str:
+        """Why neither a fork nor a what-if question can copy the cluster now; empty if they can."""
+        if self._is_served or not all(isinstance(each, Reconciler) for each in self.supervisor.controllers.values()):
+            return "a server or an operator is connected to it"
+        return "it is in the middle of an event" if self.parts.kernel.is_running else ""
+
+    def fork(self) -> Self:
+        """Return an independent cluster that continues exactly as this one would, with its timed actions and watches.
+
+        The calls made so far are replayed on a new cluster, so a fork costs as much as this cluster's history. Past callbacks are
+        not called again, but your controllers, webhooks, scheduler plugins and models are.
+
+        Raises:
+            ForkError: The history cannot be replayed; the message says why.
+        """
+        obstacle = self.copy_obstacle or self.journal.obstacle
+        if self.supervisor.controllers and self.parts.hosts is not None:
+            obstacle = "it has added controllers and several control plane hosts"
+        if obstacle:
+            raise ForkError(f"the cluster cannot be forked: {obstacle}. Use save() and Cluster.load() instead")
+        fork = self._of(self.config)
+        self.journal.replay(fork)
+        fork.callbacks.functions, fork.callbacks.due = dict(self.callbacks.functions), deque(self.callbacks.due)
+        fork.warnings = list(self.warnings)
+        return fork
+
+    def save(self, path: str | Path) -> None:
+        """Write the objects, the time and the nodes that are down to a versioned JSON file, with gzip if the name ends in .gz.
+
+        Code is not saved: callbacks, controllers, webhook functions and scheduled faults. Raises SnapshotError if it cannot be written.
+        """
+        write_cluster(path, _capture(self.parts, self.config))
+
+    @classmethod
+    def load(cls, path: str | Path, **options: Any) -> Self:
+        """Open a saved cluster. It has the same objects and goes on as after a restart of its components, with a new digest.
+
+        Args:
+            path: A file that ``save`` of this or an earlier release wrote.
+            options: Those of ``Cluster``. ``scheduler_config``, ``scheduler_plugins``, ``model`` and ``kubelet`` must be given again.
+
+        Raises:
+            SnapshotError: The file is damaged, is no saved cluster, is from a later release, or needs an option.
+        """
+        snapshot = read_snapshot(path)
+        if not snapshot.revision:
+            raise SnapshotError(f"{path}: not a saved cluster; open a dump with Cluster.from_snapshot")
+        if missing := _missing(snapshot, options):
+            raise SnapshotError(f"{path}: the file cannot hold the cluster's {' and '.join(missing)}; pass that to Cluster.load again")
+        return cls.from_snapshot(snapshot, **options)
+
+
+def _missing(snapshot: Snapshot, options: dict[str, Any]) -> list[str]:
+    return [name for name in snapshot.unsaved_options if name not in options]
+
+
+def _capture(parts: ControlPlane, config: ClusterConfig) -> Snapshot:
+    origin = config.snapshot or Snapshot("")
+    objects = {name: {key_of(obj): obj for obj in parts.apiserver.peek_all(name)} for name in parts.apiserver.registry.by_name}
+    snapshot = Snapshot(**{**vars(origin), "objects": objects, "now_ns": parts.kernel.now_ns, "revision": parts.store.revision})
+    snapshot.held = {  # those that nothing has affected
+        uid_of(obj)
+        for name, before in origin.objects.items()
+        for key, obj in objects.get(name, {}).items()
+        if uid_of(obj) in origin.held and key in before and _progress_of(obj) == _progress_of(before[key])
+    }
+    agents = parts.kubelets.nodes
+    snapshot.down_nodes = {name for name in objects["nodes"] if name not in agents or not (agents[name].alive and agents[name].connected)}
+    snapshot.options = {name: getattr(config, name) for name in SAVED_OPTIONS} | {"watch_latency": config.watch_latency_ns}
+    snapshot.unsaved_options = [option for field, option in CODE_OPTIONS.items() if getattr(config, field)]
+    if config.is_spread:
+        snapshot.warnings = ["the cluster was saved with several control plane hosts, and now has a control plane in one process"]
+    return snapshot
+
+
+def _progress_of(obj: dict[str, Any]) -> tuple[object, ...]:
+    return obj.get("spec"), obj.get("status"), obj["metadata"].get("deletionTimestamp")

@@ -1,0 +1,105 @@
+"""Drain nodes as ``kubectl drain --ignore-daemonsets --delete-emptydir-data --force`` does.
+
+All nodes are cordoned first and then emptied one after another. Refused evictions are retried every five seconds.
+
+Upstream: kubectl/pkg/drain.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import Protocol
+
+from kubesim.api import selectors
+from kubesim.api.errors import ApiError
+from kubesim.api.meta import controller_of, is_terminating, key_of, labels_of, name_of, namespace_of, uid_of
+from kubesim.cluster.control_plane import ControlPlane
+from kubesim.kernel.time import SECOND
+from kubesim.kubelet.static_pods import is_mirror
+from kubesim.types import Object
+
+RETRY_NS = 5 * SECOND
+BUDGETS = "poddisruptionbudgets.policy"
+
+
+@dataclass(slots=True)
+class Drained:
+    """The outcome of ``Cluster.drain``. Pods and budgets are ``namespace/name``.
+
+    Attributes:
+        evicted: Pods whose eviction was accepted.
+        blocked: Pods that stay, each with the PodDisruptionBudgets that cover it.
+        terminating: Pods that are being deleted but have not gone, for example on a node that is down.
+    """
+
+    evicted: list[str] = field(default_factory=list)
+    blocked: dict[str, list[str]] = field(default_factory=dict)
+    terminating: list[str] = field(default_factory=list)
+
+    @property
+    def blocked_by(self) -> list[str]:
+        """The budgets that still refuse an eviction."""
+        return sorted({budget for budgets in self.blocked.values() for budget in budgets})
+
+
+class Evictor(Protocol):
+    """What a drain needs of a cluster."""
+
+    parts: ControlPlane
+
+    def evict(self, name: str, namespace: str) -> None:
+        """Evict a Pod."""
+
+    def run_for(self, duration: int) -> object:
+        """Let time pass."""
+
+
+def stays_with_node(pod: Object) -> bool:
+    """Whether a Pod belongs to its node: a DaemonSet's Pod or a mirror Pod."""
+    return (controller_of(pod) or {}).get("kind") == "DaemonSet" or is_mirror(pod)
+
+
+def empty_nodes(cluster: Evictor, names: Sequence[str], timeout_ns: int) -> Drained:
+    """Evict the Pods of cordoned nodes. A node is given up after ``timeout_ns``, or as soon as the cluster is idle."""
+    pods: dict[str, list[Object]] = {name: [] for name in names}
+    for pod in cluster.parts.apiserver.peek_all("pods"):
+        if pod["spec"].get("nodeName") in pods and not stays_with_node(pod):
+            pods[pod["spec"]["nodeName"]].append(pod)
+    outcome = Drained()
+    left = [pod for name in pods for pod in _evict_all(cluster, pods[name], timeout_ns, outcome.evicted)]
+    for pod in _current(cluster.parts, left):
+        if is_terminating(pod):
+            outcome.terminating.append(key_of(pod))
+        else:
+            budgets = cluster.parts.apiserver.peek_all(BUDGETS, namespace_of(pod))
+            covering = [each for each in budgets if selectors.from_object(each["spec"].get("selector")).matches(labels_of(pod))]
+            outcome.blocked[key_of(pod)] = [key_of(each) for each in covering]
+    return outcome
+
+
+def _evict_all(cluster: Evictor, pods: list[Object], timeout_ns: int, evicted: list[str]) -> list[Object]:
+    """Evict Pods and wait until they are gone; return those that are not."""
+    parts = cluster.parts
+    deadline_ns = parts.kernel.now_ns + timeout_ns
+    while pods := _current(parts, pods):
+        was_idle = parts.is_settled
+        accepted = [key_of(pod) for pod in pods if not is_terminating(pod) and _try_evict(cluster, pod)]
+        evicted += accepted
+        if (was_idle and not accepted) or parts.kernel.now_ns >= deadline_ns:
+            break
+        cluster.run_for(min(RETRY_NS, deadline_ns - parts.kernel.now_ns))
+    return pods
+
+
+def _try_evict(cluster: Evictor, pod: Object) -> bool:
+    try:
+        cluster.evict(name_of(pod), namespace_of(pod))
+    except ApiError as error:
+        if error.code not in (404, 429, 500):  # 500: several budgets cover the Pod
+            raise
+        return False
+    return True
+
+
+def _current(parts: ControlPlane, pods: list[Object]) -> list[Object]:
+    found = ((pod, parts.apiserver.peek("pods", namespace_of(pod), name_of(pod))) for pod in pods)
+    return [now for pod, now in found if now is not None and uid_of(now) == uid_of(pod)]

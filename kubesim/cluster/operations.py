@@ -1,0 +1,184 @@
+"""The methods of ``Cluster`` for operating nodes, timed actions, watches, Events and logs."""
+
+import re
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from datetime import datetime
+from functools import partial
+from itertools import count
+from typing import Any, Self
+
+from kubesim.api.errors import not_found
+from kubesim.api.meta import name_of, with_labels, with_metadata
+from kubesim.api.plain import copy
+from kubesim.apiserver.selection import compile_selection
+from kubesim.cluster.callbacks import Callbacks, Change, Handle
+from kubesim.cluster.config import Duration, Nodes, duration_ns, make_nodes, time_ns
+from kubesim.cluster.control_plane import ControlPlane
+from kubesim.cluster.draining import Drained, empty_nodes
+from kubesim.cluster.journal import recorded
+from kubesim.cluster.names import resource_of
+from kubesim.cluster.selecting import select_nodes
+from kubesim.kernel.time import format_time
+from kubesim.types import Object
+from kubesim.workload.nodes import HOSTNAME
+
+
+class Operations:
+    """The part of ``Cluster`` that an administrator or an embedding program uses."""
+
+    parts: ControlPlane
+    callbacks: Callbacks
+    apply: Callable[..., list[Object]]
+    run_for: Callable[..., Any]
+    _call: Callable[..., Any]
+
+    def add_nodes(self, nodes: Nodes = 1) -> list[str]:
+        """Add nodes with kubelets, and return their names. They take Pods once the cluster runs.
+
+        Args:
+            nodes: As for ``Cluster``: a number, ``{"count": 3, "template": Node, "prefix": "gpu-"}``, Node objects, or a file.
+                Numbered names go on after the highest in use.
+
+        Raises:
+            ValueError: A node is invalid, or its name is taken.
+        """
+        taken = set(map(name_of, self.parts.apiserver.peek_all("nodes")))
+        added: list[Object] = []
+        for entry in nodes if isinstance(nodes, Sequence) and not isinstance(nodes, str) else [nodes]:
+            made = make_nodes(entry)
+            is_numbered = isinstance(entry, int) or (isinstance(entry, Mapping) and "count" in entry)
+            for node in _renumbered(made, taken) if is_numbered and made else made:
+                if name_of(node) in taken:
+                    raise ValueError(f"there is a node called {name_of(node)!r} already; expected a new name")
+                taken.add(name_of(node))
+                added.append(node)
+        return [name_of(node) for node in self.apply(added)]
+
+    @recorded
+    def remove_node(self, name: str) -> None:
+        """Switch a node off and delete its Node. Pods left on it are deleted about a minute later; ``drain`` moves them first.
+
+        Raises:
+            ValueError: The node is unknown.
+        """
+        select_nodes(self.parts.apiserver, [name])
+        if name in self.parts.kubelets.nodes:
+            self.parts.kubelets.remove(name, delete_object=False)
+        self._call("delete", "nodes", "", name)
+
+    def cordon(self, *nodes: str, selector: str = "") -> None:
+        """Mark nodes unschedulable, by name or label selector. Raises ValueError for an unknown name, or if none is selected."""
+        self._set_unschedulable(select_nodes(self.parts.apiserver, nodes, selector), True)
+
+    def uncordon(self, *nodes: str, selector: str = "") -> None:
+        """Undo ``cordon``."""
+        self._set_unschedulable(select_nodes(self.parts.apiserver, nodes, selector), None)
+
+    def _set_unschedulable(self, names: Iterable[str], value: bool | None) -> None:
+        for name in names:
+            self._call("patch", "nodes", "", name, obj={"spec": {"unschedulable": value}}, options={"patchType": "merge"})
+
+    def evict(self, name: str, namespace: str = "default") -> None:
+        """Evict a Pod through the Eviction API. Raises ApiError: 429 if a PodDisruptionBudget refuses, 404 for an unknown Pod."""
+        eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name, "namespace": namespace}}
+        self._call("create", "pods", namespace, name, obj=eviction, subresource="eviction")
+
+    def drain(self, *nodes: str, selector: str = "", timeout: Duration = "10m") -> Drained:
+        """Cordon nodes and evict their Pods, except those of DaemonSets and mirror Pods. Time passes until the Pods are gone.
+
+        Args:
+            nodes: Node names.
+            selector: A label selector, in place of names.
+            timeout: The virtual time after which one node is given up. It is given up earlier once the cluster is idle.
+
+        Raises:
+            ValueError: A node is unknown, or none is selected.
+        """
+        names, timeout_ns = select_nodes(self.parts.apiserver, nodes, selector), duration_ns("timeout", timeout)
+        self._set_unschedulable(names, True)
+        return empty_nodes(self, names, timeout_ns)
+
+    @recorded
+    def at(self, when: Duration | datetime, action: Callable[[Self], object]) -> Handle:
+        """Call ``action(cluster)`` once. The cluster is not converged before that.
+
+        Args:
+            when: A duration from now (``"5m"``), or a time (``"2026-01-01T12:00:00Z"`` or a datetime).
+            action: May call any method of the cluster. An exception in it ends the run and reaches the run's caller.
+
+        Raises:
+            ValueError: The time has passed.
+        """
+        now_ns = self.parts.kernel.now_ns
+        if isinstance(when, datetime) or (isinstance(when, str) and ":" in when):
+            due_ns = time_ns("when", when)
+        else:
+            due_ns = now_ns + duration_ns("when", when)
+        if due_ns < now_ns:
+            raise ValueError(f"when is {format_time(due_ns)}, which has passed; the time is {format_time(now_ns)}")
+        return self._handle(self.callbacks.add_timer(due_ns, 0, action))
+
+    @recorded
+    def every(self, period: Duration, action: Callable[[Self], object]) -> Handle:
+        """Call ``action(cluster)`` after each period from now on. The timer alone does not keep the cluster from converging."""
+        period_ns = duration_ns("period", period)
+        if not period_ns:
+            raise ValueError(f'period is {period!r}; expected a positive duration such as "30s"')
+        return self._handle(self.callbacks.add_timer(self.parts.kernel.now_ns + period_ns, period_ns, action))
+
+    @recorded
+    def watch(self, kind: str, callback: Callable[[Change[Self]], object], namespace: str = "", label_selector: str = "") -> Handle:
+        """Call ``callback(change)`` for every later change of a kind, in order, while the cluster runs.
+
+        ``change.type`` is ADDED, MODIFIED or DELETED, ``change.object`` a copy, and ``change.cluster`` the cluster. An object that
+        enters or leaves the selection counts as added or deleted.
+        """
+        apiserver = self.parts.apiserver
+        resource = resource_of(apiserver, kind)
+        fields = f"metadata.namespace={namespace}" if namespace and resource.namespaced else ""
+        matches = compile_selection(resource, "", label_selector, fields) or (lambda obj: True)
+        return self._handle(self.callbacks.add_watch(resource.name, matches, apiserver.peek_all(resource.name), callback))
+
+    def _handle(self, number: int) -> Handle:
+        return Handle(partial(self._cancel, number))
+
+    @recorded
+    def _cancel(self, number: int) -> None:
+        self.callbacks.cancel(number)
+
+    def events(self, kind: str = "", name: str = "", namespace: str = "", *, reason: str = "") -> list[Object]:
+        """Copies of the Events about the selected objects, oldest first. Events expire after an hour."""
+        apiserver = self.parts.apiserver
+        wanted = {"kind": kind and resource_of(apiserver, kind).kind.kind, "name": name}
+        found = [
+            event
+            for event in apiserver.peek_all("events", namespace)
+            if reason in ("", event.get("reason")) and all(value in ("", event["involvedObject"].get(key)) for key, value in wanted.items())
+        ]
+        return copy(sorted(found, key=lambda event: (event["metadata"]["creationTimestamp"], int(event["metadata"]["resourceVersion"]))))
+
+    def logs(self, name: str, namespace: str = "default", container: str = "") -> list[str]:
+        """The lines that a container has printed (see the ``kubesim.dev/log`` annotation); the first container's by default.
+
+        Raises:
+            ApiError: 404 for an unknown Pod.
+            ValueError: The Pod is on no node, or has no such container.
+        """
+        pod = self.parts.apiserver.peek("pods", namespace, name)
+        if pod is None:
+            raise not_found("pods", name)
+        names = [each["name"] for field in ("containers", "initContainers", "ephemeralContainers") for each in pod["spec"].get(field, ())]
+        if container and container not in names:
+            raise ValueError(f"Pod {namespace}/{name} has no container {container!r}; expected one of {', '.join(names)}")
+        return [line.text for line in self.parts.kubelets.logs(namespace, name, container or names[0])]
+
+
+def _renumbered(nodes: list[Object], taken: Iterable[str]) -> list[Object]:
+    """The nodes of one group, numbered after those with the same prefix."""
+    prefix = name_of(nodes[0])[: -len(str(len(nodes)))]
+    used = [found[1] for name in taken if (found := re.fullmatch(f"{re.escape(prefix)}([0-9]+)", name))]
+    if not used:
+        return nodes
+    last = max(used, key=int)
+    names = (f"{prefix}{number:0{len(last)}}" for number in count(int(last) + 1))
+    return [with_labels(with_metadata(node, name=name), {HOSTNAME: name}) for node, name in zip(nodes, names)]

@@ -1,0 +1,54 @@
+"""Reads that go straight to the store, and so cannot change a cluster's history."""
+
+from collections.abc import Sequence
+from difflib import get_close_matches
+
+from kubesim.api import selectors
+from kubesim.api.errors import not_found
+from kubesim.api.meta import labels_of, name_of
+from kubesim.apiserver.registry import Resource
+from kubesim.apiserver.selection import compile_selection
+from kubesim.apiserver.standing import STANDING, renewed
+from kubesim.cluster.front_door import Door
+from kubesim.types import Object
+
+
+def select_nodes(apiserver: Door, names: Sequence[str], selector: str = "") -> list[str]:
+    """The named nodes, or those that match a label selector. Raises ValueError unless there is at least one and all exist."""
+    if bool(names) == bool(selector):
+        raise ValueError("expected either node names or a label selector")
+    for name in names:
+        if apiserver.peek("nodes", "", name) is None:
+            known = [name_of(node) for node in apiserver.peek_all("nodes")]
+            close = [each for each in known if each.startswith(f"{name}.")] or get_close_matches(str(name), known, 1)
+            hint = f", such as {(close or known)[0]}" if known else ""
+            raise ValueError(f"there is no node called {name!r}; expected one of the {len(known)} nodes of this cluster{hint}")
+    if names:
+        return list(dict.fromkeys(names))
+    try:
+        matches = selectors.parse(selector).matches
+    except ValueError as error:
+        raise ValueError(f"{selector!r} is not a label selector: {error}") from None
+    found = [name_of(node) for node in apiserver.peek_all("nodes") if matches(labels_of(node))]
+    if not found:
+        raise ValueError(f"the selector {selector!r} matches no node")
+    return found
+
+
+def stored_object(apiserver: Door, resource: Resource, namespace: str, name: str) -> Object:
+    """One object. Raises ApiError 404."""
+    obj = apiserver.peek(resource.name, namespace, name)
+    if obj is None:
+        raise not_found(resource.name, name)
+    return _renewed(obj, apiserver.kernel.now_ns) if resource.name in STANDING else obj
+
+
+def stored_objects(apiserver: Door, resource: Resource, namespace: str, label_selector: str) -> list[Object]:
+    """The matching objects. Raises ApiError 400 for a bad selector."""
+    found = filter(compile_selection(resource, "", label_selector, ""), apiserver.peek_all(resource.name, namespace))
+    return [_renewed(obj, apiserver.kernel.now_ns) for obj in found] if resource.name in STANDING else list(found)
+
+
+def _renewed(lease: Object, now_ns: int) -> Object:
+    """A lazily renewed Lease with its last renewal, which a read through the apiserver would write."""
+    return {**renewed(lease, now_ns), "metadata": lease["metadata"]}

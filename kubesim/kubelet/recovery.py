@@ -1,0 +1,69 @@
+"""Rebuild the state of a Pod's machine from the status that another kubelet reported: the inverse of ``status.render``."""
+
+from functools import lru_cache
+
+from kubesim.kernel.time import parse_time
+from kubesim.kubelet import status
+from kubesim.kubelet.backoff import BACKOFF_FIRST_NS, BACKOFF_NS_MAX, Backoff
+from kubesim.kubelet.facts import APP
+from kubesim.kubelet.pod_state import EXITED, NEVER_NS, RUN, RUNNING, Container, History, PodState
+from kubesim.types import Object
+
+STATUS_LISTS = ("initContainerStatuses", "containerStatuses", "ephemeralContainerStatuses")
+OWN_CONDITIONS = (status.READY_TO_START, status.INITIALIZED, status.READY, status.CONTAINERS_READY, status.ALL_RESTARTING)
+DOUBLINGS_MAX = 5
+_time_ns = lru_cache(4096)(parse_time)
+
+
+def recover(state: PodState, pod: Object, now_ns: int, is_held: bool) -> None:
+    """Fill a new state. The containers of a held Pod that do not run are not tried again."""
+    reported = pod["status"]
+    state.phase = reported.get("phase", state.phase)
+    state.started = reported.get("startTime") or pod["metadata"]["creationTimestamp"]
+    state.started_ns = _time_ns(state.started)
+    state.ip = reported.get("podIP", "")
+    statuses = {each["name"]: each for name in STATUS_LISTS for each in reported.get(name, ())}
+    assumed = {"state": {"running": {}}, "ready": True} if state.phase == RUN and not statuses else {}
+    for container in state.containers:
+        _recover_container(container, statuses.get(container.facts.name, assumed if container.facts.kind == APP else {}), now_ns)
+        if is_held and container.status != RUNNING:
+            container.past().due_ns = NEVER_NS
+    state.mounted = state.sandbox = bool(state.ip) or any(each.attempt for each in state.containers)
+    conditions = {each["type"]: each for each in reported.get("conditions", ())}
+    state.initialized |= state.phase == RUN or conditions.get(status.INITIALIZED, {}).get("status") == "True"
+    unreported = {"status": "Unknown", "lastTransitionTime": state.started}
+    own = OWN_CONDITIONS if state.facts.may_restart_all else OWN_CONDITIONS[:-1]
+    state.conditions = [{"type": name, **unreported, **conditions.get(name, {})} for name in own]
+
+
+def _recover_container(container: Container, reported: Object, now_ns: int) -> None:
+    current, last = reported.get("state", {}), reported.get("lastState", {}).get("terminated")
+    container.restarts = reported.get("restartCount", 0)
+    container.ready = reported.get("ready", False)
+    container.started = reported.get("started", "running" in current)
+    container.container_id, container.image_id = reported.get("containerID", ""), reported.get("imageID", "")
+    run = current.get("running", current.get("terminated", last))
+    if run is not None:
+        container.attempt = container.restarts + 1
+        container.started_ns = _time_ns(run["startedAt"]) if run.get("startedAt") else now_ns
+    if last is not None or container.restarts:
+        container.past().last = last
+    if "running" in current:
+        container.status = RUNNING
+        return
+    if "terminated" in current:
+        container.status = EXITED
+    elif waiting := current.get("waiting"):
+        container.past().reason, container.past().message = waiting.get("reason", ""), waiting.get("message", "")
+    if run is not None:
+        _recover_exit(container.past(), run, container.restarts, now_ns)
+
+
+def _recover_exit(history: History, ended: Object, restarts: int, now_ns: int) -> None:
+    history.exit_code, history.exit_reason = ended.get("exitCode", 0), ended.get("reason", "")
+    history.finished_ns = _time_ns(ended["finishedAt"]) if ended.get("finishedAt") else now_ns
+    if restarts:
+        backoff = history.backoff = Backoff()
+        backoff.delay_ns = min(BACKOFF_FIRST_NS << min(restarts - 1, DOUBLINGS_MAX), BACKOFF_NS_MAX)
+        backoff.updated_ns = history.finished_ns
+        history.due_ns = backoff.due_ns(history.finished_ns)

@@ -1,0 +1,75 @@
+"""The files of a dump, as bytes: plain or gzip files, folders and tar archives. Nothing is unpacked to disk."""
+
+import gzip
+import io
+import sys
+import tarfile
+import zlib
+from collections.abc import Callable, Iterator
+from contextlib import nullcontext
+from pathlib import Path, PurePath
+from typing import Any
+
+from kubesim.api.files import CHUNK_BYTES, STDIN, source_name
+from kubesim.snapshot.model import SnapshotError
+
+BYTES_MAX = 2 << 30
+SUFFIXES = (".json", ".yaml", ".yml")
+GZIP_MAGIC = b"\x1f\x8b"
+TAR_MAGIC, TAR_MAGIC_AT = b"ustar", 257
+
+
+class DumpFiles:
+    """Reads the files of one dump, up to ``bytes_max`` in all after decompression."""
+
+    def __init__(self, bytes_max: int, progress: Callable[[str], object]) -> None:
+        self._bytes_max = bytes_max
+        self._bytes = 0
+        self._progress = progress
+
+    def read(self, path: str | Path) -> Iterator[tuple[str, bytes]]:
+        """Yield the name and content of each file at ``path``. Raises SnapshotError."""
+        place, source = Path(path).expanduser(), source_name(path)
+        try:
+            if path != STDIN and place.is_dir():
+                for child in sorted(place.rglob("*")):
+                    if _holds_objects(child.relative_to(place)) and child.is_file():
+                        yield from self.read(child)
+                return
+            with nullcontext(sys.stdin.buffer) if path == STDIN else place.open("rb") as file:
+                content = self._content(file, source)
+            if content.startswith(TAR_MAGIC, TAR_MAGIC_AT):
+                yield from self._members(content, source)
+            else:
+                yield source, content
+        except (EOFError, zlib.error, gzip.BadGzipFile, tarfile.TarError) as error:
+            raise SnapshotError(f"{source}: the archive is truncated or damaged ({str(error).splitlines()[0]})") from None
+        except OSError as error:
+            raise SnapshotError(f"{source}: cannot be read: {error.strerror}") from None
+
+    def _content(self, file: Any, source: str) -> bytes:
+        if file.peek(2).startswith(GZIP_MAGIC):
+            file = gzip.GzipFile(fileobj=file, mode="rb")
+        content = io.BytesIO()
+        while chunk := file.read(CHUNK_BYTES):
+            self._bytes += content.write(chunk)
+            if self._bytes > self._bytes_max:
+                raise SnapshotError(f"{source}: the dump is too large; expected at most {self._bytes_max / 2**20:,g} MiB, uncompressed")
+            self._progress(f"reading {source}: {self._bytes >> 20:,} MiB")
+        return content.getvalue()
+
+    def _members(self, content: bytes, source: str) -> Iterator[tuple[str, bytes]]:
+        if not content.endswith(bytes(2 * tarfile.BLOCKSIZE)):  # tarfile takes a cut between two members for the end
+            raise EOFError("no end-of-archive marker")
+        self._bytes -= len(content)  # its members are counted instead
+        with tarfile.open(fileobj=io.BytesIO(content), mode="r:") as archive:
+            for member in archive:
+                if member.isfile() and _holds_objects(PurePath(member.name)):
+                    name = f"{source}:{member.name}"
+                    yield name, self._content(archive.extractfile(member), name)
+
+
+def _holds_objects(path: PurePath) -> bool:
+    """Leave out logs, and hidden files such as the ``._nodes.json`` that macOS adds to archives."""
+    is_hidden = any(part.startswith(".") and part != ".." for part in path.parts)
+    return not is_hidden and path.name.lower().removesuffix(".gz").endswith(SUFFIXES)

@@ -1,0 +1,121 @@
+"""Turn the objects of a dump into a cluster that can run: set the clock, remove what calls out, and hold things still."""
+
+from collections.abc import Iterator
+
+from kubesim.api.conditions import is_true, status_of
+from kubesim.api.kinds import KINDS
+from kubesim.api.meta import is_terminating, key_of, name_of, uid_of, with_annotations, with_field
+from kubesim.apiserver.standing import ANNOTATION as STANDING
+from kubesim.controllers.node_lifecycle import LEASE_NAMESPACE, LEASES
+from kubesim.kernel.time import parse_time
+from kubesim.scheduler.pod_facts import is_terminal
+from kubesim.snapshot import networks, owners, references, templates
+from kubesim.snapshot.model import DEFINITIONS, Snapshot, SnapshotError
+from kubesim.types import Object
+
+API_SERVICES = "apiservices.apiregistration.k8s.io"
+ADMISSION = (
+    "mutatingwebhookconfigurations", "validatingwebhookconfigurations",
+    "mutatingadmissionpolicybindings", "validatingadmissionpolicybindings",
+)  # fmt: skip
+NEED_STATUS = ("pods", "namespaces", "persistentvolumes", "persistentvolumeclaims")
+AUTOSCALERS = "horizontalpodautoscalers.autoscaling"
+
+
+def complete(snapshot: Snapshot, hold: bool, replace_pods: bool) -> None:
+    """Make all assumptions, each with its warning. Raises SnapshotError for a dump without Nodes."""
+    if not snapshot.all("nodes"):
+        raise SnapshotError(f"{snapshot.source}: the dump has no Nodes; include them, as in kubectl get nodes,all -A -o json")
+    if latest := max(_times(snapshot)):
+        snapshot.now_ns = parse_time(latest)
+    _identify(snapshot)
+    _disconnect(snapshot)
+    _check_nodes(snapshot)
+    pods = owners.pods_by_owner(snapshot)
+    owners.add_owners(snapshot, pods, replace_pods)
+    templates.align(snapshot, pods, hold)
+    references.add_referenced(snapshot, pods)
+    networks.add_service_network(snapshot)
+    snapshot.warn("there are no metrics, so HorizontalPodAutoscalers keep their replica counts", map(key_of, snapshot.all(AUTOSCALERS)))
+    if not snapshot.all("pods"):
+        snapshot.warnings.append("the dump has no Pods, so its nodes start empty and its workloads are scheduled anew")
+    elif hold:
+        _hold(snapshot)
+
+
+def _times(snapshot: Snapshot) -> Iterator[str]:
+    """Times that had passed when the dump was made. Servers write them in UTC, so they sort as text."""
+    for obj in snapshot.all(*snapshot.objects):
+        yield obj["metadata"].get("creationTimestamp", "")
+    for obj in snapshot.all("nodes", "pods"):
+        for condition in obj.get("status", {}).get("conditions", ()):
+            yield max(condition.get("lastHeartbeatTime", ""), condition.get("lastTransitionTime") or "")
+    yield from (lease.get("spec", {}).get("renewTime", "") for lease in snapshot.all(LEASES))
+    yield from (event.get("lastTimestamp") or "" for event in snapshot.all("events"))
+
+
+def _identify(snapshot: Snapshot) -> None:
+    """Give back what a cleaned or hand-written dump lacks. An owner gets the uid by which its dependents know it."""
+    cleaned = [
+        (resource, obj)
+        for resource, objects in snapshot.objects.items()
+        for obj in objects.values()
+        if "uid" not in obj["metadata"] or "creationTimestamp" not in obj["metadata"] or ("status" not in obj and resource in NEED_STATUS)
+    ]
+    uids = {
+        (owner["kind"], obj["metadata"].get("namespace"), owner["name"]): owner["uid"]
+        for obj in (snapshot.all(*snapshot.objects) if cleaned else ())
+        for owner in obj["metadata"].get("ownerReferences", ())
+    }
+    for resource, obj in cleaned:
+        uid = uids.get((obj["kind"], obj["metadata"].get("namespace"), name_of(obj)))
+        obj = snapshot.identified(resource, {**obj, "metadata": {"uid": uid, **obj["metadata"]}} if uid else obj)
+        is_new = "status" not in obj and resource in NEED_STATUS
+        snapshot.put(resource, KINDS.by_resource(resource).prepare_create(obj) if is_new else obj)
+    snapshot.warn("objects without a uid, creation time or status get a new one", (f"{obj['kind']} {key_of(obj)}" for _, obj in cleaned))
+
+
+def _disconnect(snapshot: Snapshot) -> None:
+    """Remove everything that would call a server, or judge requests by users that the simulation does not have."""
+    hooks = [name for plural in ADMISSION for name in snapshot.objects.pop(f"{plural}.admissionregistration.k8s.io", {})]
+    snapshot.warn("admission webhooks and policy bindings are left out, so they neither change nor refuse new Pods", hooks)
+    services = snapshot.objects.pop(API_SERVICES, {}).values()
+    snapshot.warn("aggregated APIServices are left out", (name_of(each) for each in services if each.get("spec", {}).get("service")))
+    converted = [each for each in snapshot.all(DEFINITIONS) if each["spec"].get("conversion", {}).get("strategy") == "Webhook"]
+    for definition in converted:
+        snapshot.put(DEFINITIONS, with_field(definition, ("spec", "conversion"), {"strategy": "None"}))
+    snapshot.warn("conversion webhooks are not called", map(name_of, converted))
+
+
+def _check_nodes(snapshot: Snapshot) -> None:
+    nodes = snapshot.objects["nodes"]
+    for name, node in list(nodes.items()):
+        status = node.get("status", {})
+        if status_of(node, "Ready") == "Unknown" and status.get("conditions"):
+            snapshot.down_nodes.add(name)
+        elif not (status.get("allocatable") or status.get("capacity")):
+            raise SnapshotError(f"{snapshot.source}: Node {name} has no status.allocatable; expected a dump with statuses")
+        nodes[name] = {**node, "spec": node.get("spec", {})}
+        if name not in snapshot.down_nodes:  # its last heartbeat may be minutes old
+            lease = snapshot.stand_in(LEASES, LEASE_NAMESPACE, name, {"ownerReferences": [_reference(node)]}, spec={"holderIdentity": name})
+            snapshot.put(LEASES, with_annotations(lease, {STANDING: "10s"}))
+    unready = (name for name, node in nodes.items() if node["status"].get("conditions") and not is_true(node, "Ready"))
+    snapshot.warn("nodes that are not Ready stay so", unready)
+    absent = {pod["spec"].get("nodeName", "") for pod in snapshot.all("pods") if not is_terminal(pod)} - {"", *nodes}
+    snapshot.warn("Pods are bound to nodes that the dump lacks", absent)
+
+
+def _reference(node: Object) -> Object:
+    return {"apiVersion": "v1", "kind": "Node", "name": name_of(node), "uid": uid_of(node)}
+
+
+def _hold(snapshot: Snapshot) -> None:
+    """Hold what its controller had seen: a manifest that was added to the dump has no status, and starts."""
+    snapshot.held = {uid_of(obj) for obj in snapshot.all(*snapshot.objects) if obj.get("status") or obj["kind"] == "CronJob"}
+    live = [pod for pod in snapshot.all("pods") if pod["spec"].get("nodeName") and not is_terminal(pod)]
+    snapshot.warn("terminating Pods stay and keep their resources", (key_of(pod) for pod in live if is_terminating(pod)))
+    unready = (key_of(pod) for pod in live if not is_true(pod, "Ready") and "startTime" in pod["status"] and not is_terminating(pod))
+    snapshot.warn("Pods that are not ready stay so, but their replacements become ready", unready)
+    finite = (key_of(pod) for pod in live if pod["spec"].get("restartPolicy", "Always") != "Always")
+    snapshot.warn("Pods that run to completion keep running", finite)
+    snapshot.warn("CronJobs start no Jobs until they or their Jobs change", map(key_of, snapshot.all("cronjobs.batch")))

@@ -1,0 +1,108 @@
+"""Sort the documents of a dump into a snapshot: unroll lists, and map kinds and versions to those of v1.36."""
+
+from collections import defaultdict
+from typing import Any
+
+from kubesim.api import schema
+from kubesim.api.crd.custom_kind import kind_of
+from kubesim.api.kinds import KINDS
+from kubesim.api.kinds.contract import Kind
+from kubesim.api.kinds.registry import kinds_with
+from kubesim.api.meta import key_of, with_metadata, without_field
+from kubesim.api.plain import Interner
+from kubesim.snapshot.conforming import Conformer
+from kubesim.snapshot.model import DEFINITIONS, Snapshot, SnapshotError
+from kubesim.types import Object
+
+HEADER = "kubesim"  # the key under which our own files say what they are
+IGNORED = frozenset((("", "ComponentStatus"), ("events.k8s.io", "Event")))  # not stored; a second view of the core Events
+OBJECT_META = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"
+
+
+class Collector:
+    """Fills a snapshot with the objects of documents. ``headers`` are those of files that kubesim wrote."""
+
+    def __init__(self, snapshot: Snapshot) -> None:
+        self.snapshot = snapshot
+        self.headers: list[Any] = []
+        self.count = 0
+        self.kinds: set[str] = set()
+        self._built_in = {(kind.group, kind.kind): kind for kind in kinds_with(KINDS, "GenericWorkload")}
+        self._intern = Interner()
+        self._conformer = Conformer()
+        self._custom: defaultdict[tuple[str, str], list[Object]] = defaultdict(list)
+        self._converted: set[str] = set()
+        self._skipped: set[str] = set()
+        self._repeated: set[str] = set()
+
+    def add(self, document: Any, source: str) -> None:
+        """Take an object, a List or an array of objects. Raises SnapshotError."""
+        if isinstance(document, list):
+            document = {"kind": "List", "items": document}
+        if not isinstance(document, dict) or not isinstance(document.get("kind"), str):
+            is_cut = isinstance(document, dict) and "items" in document  # kubectl prints the kind after the items
+            what = "the list ends without its kind, so the file may be truncated" if is_cut else "this is not a Kubernetes object or list"
+            raise SnapshotError(f"{source}: {what}; expected the output of kubectl get -o yaml or -o json")
+        if not document["kind"].endswith("List") or "items" not in document:
+            self._add_object(document, source)
+            return
+        if HEADER in document:
+            self.headers.append(document[HEADER])
+        kind = document["kind"].removesuffix("List")
+        self.kinds.add(kind)
+        for item in document["items"] or ():
+            is_untyped = kind and isinstance(item, dict) and "kind" not in item
+            self.add({"kind": kind, "apiVersion": document.get("apiVersion"), **item} if is_untyped else item, source)
+
+    def _add_object(self, obj: Object, source: str) -> None:
+        metadata, version = obj.get("metadata"), obj.get("apiVersion")
+        if not isinstance(metadata, dict) or not isinstance(metadata.get("name"), str) or not isinstance(version, str):
+            raise SnapshotError(f"{source}: a {obj['kind']} lacks metadata.name or apiVersion")
+        type_ = version.rpartition("/")[0], obj["kind"]
+        if type_ in IGNORED:
+            return
+        self.count += 1
+        self.kinds.add(obj["kind"])
+        obj = self._intern(without_field(obj, ("metadata", "managedFields")) if "managedFields" in metadata else obj)
+        kind = self._built_in.get(type_)
+        if kind is None:
+            self._custom[type_].append(obj)
+            return
+        try:
+            self._put(kind, self._conformer.struct(obj, kind.schema))
+        except ValueError as error:
+            if version == kind.api_version:
+                problem = next((each for each in schema.check(obj, kind.schema) if each.kind == "type"), error)
+                raise SnapshotError(f"{source}: {kind.kind} {key_of(obj)}: {str(problem) or 'a list holds null'}") from None
+            self._skipped.add(f"{kind.kind} ({version})")
+
+    def _put(self, kind: Kind, obj: Object) -> None:
+        if obj["apiVersion"] != kind.api_version:
+            self._converted.add(f"{kind.kind} ({obj['apiVersion']})")
+            obj = {**obj, "apiVersion": kind.api_version}
+        if kind.namespaced != bool(obj["metadata"].get("namespace")):
+            obj = with_metadata(obj, namespace="default") if kind.namespaced else without_field(obj, ("metadata", "namespace"))
+        if kind.kind == "Pod" and not obj.get("spec", {}).get("containers"):
+            raise ValueError("spec.containers is missing")
+        # A server has defaulted a Pod already. Templates need today's defaults, or their next update would start a rollout.
+        if not kind.is_custom and (kind.kind != "Pod" or "schedulerName" not in obj["spec"]):
+            obj = kind.default(obj)
+        known, key = self.snapshot.objects.setdefault(kind.resource, {}), key_of(obj)
+        if key in known and known[key] != obj:
+            self._repeated.add(f"{kind.kind} {key}")
+        known[key] = obj
+
+    def finish(self) -> None:
+        """Add the custom resources, whose definitions may have come after them, and note what was changed or left out."""
+        snapshot = self.snapshot
+        for definition in snapshot.all(DEFINITIONS):
+            objects = self._custom.pop((definition["spec"]["group"], definition["spec"]["names"]["kind"]), None)
+            if objects:
+                kind = kind_of(definition)
+                for obj in objects:
+                    self._put(kind, {**obj, "metadata": self._conformer.struct(obj["metadata"], OBJECT_META)})
+        self._skipped.update(f"{objects[0]['kind']} ({objects[0]['apiVersion']})" for objects in self._custom.values())
+        snapshot.warn("kinds that neither v1.36 nor a dumped CustomResourceDefinition describes are left out", self._skipped)
+        snapshot.warn("objects of other API versions are read as the stored version, without conversion", self._converted)
+        snapshot.warn("fields that v1.36 does not have are dropped", self._conformer.dropped)
+        snapshot.warn("of objects that appear twice the last one counts", self._repeated)

@@ -1,0 +1,99 @@
+"""A snapshot: the objects of a cluster at one time, and what the simulation assumes about them."""
+
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass, field
+from uuid import NAMESPACE_URL, uuid5
+
+from kubesim.api.kinds import KINDS
+from kubesim.api.meta import key, key_of
+from kubesim.apiserver.allocators import SERVICE_CIDR
+from kubesim.kernel.time import EPOCH_NS, format_time
+from kubesim.types import Object
+
+DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
+STAND_IN = "kubesim.dev/stand-in"
+EXAMPLES_MAX = 3
+
+
+class SnapshotError(ValueError):
+    """A dump or a saved cluster cannot be read or written; the message is one sentence."""
+
+
+@dataclass(eq=False, repr=False)
+class Snapshot:
+    """Plain data from which any number of clusters can start. The objects share their parts and are read-only.
+
+    Attributes:
+        source: The files, for messages.
+        objects: By resource (``pods``, ``deployments.apps``), then by ``namespace/name``.
+        now_ns: The time at which the clock starts.
+        warnings: One sentence for each assumption.
+        kinds: The kinds that were dumped, even as an empty list; None if nothing was left out.
+        held: Uids of the objects that their controller or kubelet leaves alone until they are affected by a change.
+        absent_owners: Uids of owners that count as existing.
+        replaced_owners: Uids of owners without a simulated controller, whose Pods are replaced by copies.
+        expected_pods: By a PodDisruptionBudget's uid, the dumped count, for use when its Pods' owners cannot be asked.
+        down_nodes: Nodes whose kubelet does not run.
+        service_cidr: The range of Service addresses.
+        revision: The store's revision in a saved cluster; 0 for a dump, whose objects are renumbered.
+        options: A saved cluster's ``ClusterConfig`` fields.
+        unsaved_options: The names of its options that a file cannot hold.
+    """
+
+    source: str
+    objects: dict[str, dict[str, Object]] = field(default_factory=dict)
+    now_ns: int = EPOCH_NS
+    warnings: list[str] = field(default_factory=list)
+    kinds: set[str] | None = None
+    held: set[str] = field(default_factory=set)
+    absent_owners: set[str] = field(default_factory=set)
+    replaced_owners: set[str] = field(default_factory=set)
+    expected_pods: dict[str, int] = field(default_factory=dict)
+    down_nodes: set[str] = field(default_factory=set)
+    service_cidr: str = SERVICE_CIDR
+    revision: int = 0
+    options: Object = field(default_factory=dict)
+    unsaved_options: list[str] = field(default_factory=list)
+
+    def all(self, *resources: str) -> list[Object]:
+        """The objects of some resources."""
+        return [obj for resource in resources for obj in self.objects.get(resource, {}).values()]
+
+    def get(self, resource: str, namespace: str, name: str) -> Object | None:
+        """One object, or None."""
+        return self.objects.get(resource, {}).get(key(namespace, name))
+
+    def put(self, resource: str, obj: Object) -> None:
+        """Add or replace an object."""
+        self.objects.setdefault(resource, {})[key_of(obj)] = obj
+
+    def lacks(self, kind: str) -> bool:
+        """Whether the dump may have left out the objects of a kind."""
+        return self.kinds is not None and kind not in self.kinds
+
+    def stand_in(self, resource: str, namespace: str, name: str, metadata: Object | None = None, **fields: object) -> Object:
+        """Return the named object, after making one of ``fields`` if there is none."""
+        found = self.get(resource, namespace, name)
+        if found is None:
+            kind = KINDS.by_resource(resource)
+            own: Object = {"name": name, **({"namespace": namespace} if namespace else {}), **(metadata or {})}
+            own["annotations"] = {**own.get("annotations", {}), STAND_IN: "true"}
+            found = self.identified(resource, kind.default({"kind": kind.kind, "apiVersion": kind.api_version, "metadata": own, **fields}))
+            self.put(resource, found)
+        return found
+
+    def identified(self, resource: str, obj: Object) -> Object:
+        """The object with a uid and a creation time, if it lacks them."""
+        made = {"uid": str(uuid5(NAMESPACE_URL, f"{resource}/{key_of(obj)}")), "creationTimestamp": format_time(self.now_ns)}
+        return {**obj, "metadata": {**made, **obj["metadata"]}}
+
+    def warn(self, assumption: str, names: Iterable[str]) -> None:
+        """Note an assumption once, with examples of what it applies to; nothing if there are none."""
+        if distinct := sorted(set(names)):
+            self.warnings.append(f"{assumption}: {some(distinct)}")
+
+
+def some(names: Collection[str]) -> str:
+    """The first few names, and how many more there are."""
+    more = len(names) - EXAMPLES_MAX
+    return ", ".join(list(names)[:EXAMPLES_MAX]) + (f" and {more:,} more" if more > 0 else "")

@@ -1,0 +1,146 @@
+"""Owners that a dump lacks, or whose controller is not simulated.
+
+ReplicaSets and DaemonSets are rebuilt from their Pods. Other absent owners count as existing, and their Pods are replaced by copies.
+"""
+
+from collections import defaultdict
+
+from kubesim.api import selectors
+from kubesim.api.meta import controller_of, controller_reference, is_terminating, key_of, labels_of, name_of, namespace_of, uid_of
+from kubesim.controllers.daemonset.template import REQUIRED, TEMPLATE_GENERATION_LABEL, Template, target_node
+from kubesim.controllers.deployment.rollout import DEPLOYMENTS, HASH_LABEL, REPLICA_SETS, equal_ignoring_hash
+from kubesim.controllers.revision_history import POD_LABEL
+from kubesim.scheduler.pod_facts import is_terminal
+from kubesim.snapshot.model import STAND_IN, Snapshot
+from kubesim.snapshot.replacer import template_from
+from kubesim.types import Object
+
+DAEMON_SETS, STATEFUL_SETS, JOBS = "daemonsets.apps", "statefulsets.apps", "jobs.batch"
+POD_OWNERS = (REPLICA_SETS, "replicationcontrollers", DAEMON_SETS, STATEFUL_SETS, JOBS)
+BUDGETS = "poddisruptionbudgets.policy"
+PodsByOwner = dict[str, list[Object]]
+
+
+def pods_by_owner(snapshot: Snapshot) -> PodsByOwner:
+    """The Pods by their controller's uid, oldest first; those without one under the empty string."""
+    found = defaultdict(list)
+    for pod in sorted(snapshot.all("pods"), key=lambda pod: pod["metadata"]["creationTimestamp"]):
+        found[(controller_of(pod) or {}).get("uid", "")].append(pod)
+    return dict(found)
+
+
+def add_owners(snapshot: Snapshot, pods: PodsByOwner, replace_pods: bool) -> None:
+    """Make sure that no object loses its owner, and that every controlled Pod is replaced."""
+    simulated = {uid_of(owner) for owner in snapshot.all(*POD_OWNERS)}
+    rebuilt, copied = [], []
+    for uid, own in pods.items():
+        owner = controller_of(own[0])
+        if owner is None or uid in simulated or owner["kind"] == "Node" or not (active := _active(own)):
+            continue
+        label = f"{owner['kind']} {namespace_of(own[0])}/{owner['name']}"
+        if owner["apiVersion"] == "apps/v1" and owner["kind"] in _BUILDERS and _common_labels(own):
+            _BUILDERS[owner["kind"]](snapshot, owner, own, active)
+            rebuilt.append(label)
+        elif replace_pods:
+            snapshot.replaced_owners.add(uid)
+            copied.append(label)
+    _give_to_deployments(snapshot)
+    snapshot.warn("absent ReplicaSets and DaemonSets are rebuilt from their Pods", rebuilt)
+    snapshot.warn("deleted Pods of absent or custom controllers are replaced by copies", copied)
+    _note_absent(snapshot)
+    short = (each for each in snapshot.all(*POD_OWNERS) if _reported_pods(each) > len(pods.get(uid_of(each), ())))
+    snapshot.warn("workloads report more Pods than the dump has, so nodes may look emptier than they are", map(key_of, short))
+    snapshot.expected_pods = {uid_of(each): count for each in snapshot.all(BUDGETS) if (count := _counted_pods(each))}
+
+
+def _active(pods: list[Object]) -> list[Object]:
+    return [pod for pod in pods if not is_terminal(pod) and not is_terminating(pod)]
+
+
+def _reported_pods(owner: Object) -> int:
+    return int(max(owner.get("status", {}).get(name, 0) for name in ("replicas", "currentNumberScheduled", "active")))
+
+
+def _counted_pods(budget: Object) -> int:
+    status = budget.get("status", {})
+    return 0 if any(each.get("reason") == "SyncFailed" for each in status.get("conditions", ())) else int(status.get("expectedPods", 0))
+
+
+def _note_absent(snapshot: Snapshot) -> None:
+    objects = snapshot.all(*snapshot.objects)
+    present = set(map(uid_of, objects))
+    absent = {each["uid"]: each for obj in objects for each in obj["metadata"].get("ownerReferences", ()) if each["uid"] not in present}
+    snapshot.absent_owners = set(absent)
+    snapshot.warn("absent owners count as existing, so their dependents stay", (f"{o['kind']} {o['name']}" for o in absent.values()))
+
+
+def _common_labels(objects: list[Object]) -> dict[str, str]:
+    shared = (pair for pair in labels_of(objects[0]).items() if all(pair in labels_of(obj).items() for obj in objects))
+    return {key: value for key, value in shared if key not in (POD_LABEL, TEMPLATE_GENERATION_LABEL)}
+
+
+def _stand_in(snapshot: Snapshot, resource: str, owner: Object, pods: list[Object], template: Object, **spec: object) -> None:
+    labels = _common_labels(pods)
+    metadata = {"uid": owner["uid"], "generation": 1, "creationTimestamp": pods[0]["metadata"]["creationTimestamp"], "labels": labels}
+    spec |= {"selector": {"matchLabels": labels}, "template": template}
+    snapshot.stand_in(resource, namespace_of(pods[0]), owner["name"], metadata, spec=spec)
+
+
+def _replica_set(snapshot: Snapshot, owner: Object, pods: list[Object], active: list[Object]) -> None:
+    _stand_in(snapshot, REPLICA_SETS, owner, pods, template_from(active[-1]), replicas=len(active))
+
+
+def _daemon_set(snapshot: Snapshot, owner: Object, pods: list[Object], active: list[Object]) -> None:
+    """The controller overwrites a Pod's node affinity, so the original is guessed from the labels of the nodes that have a Pod."""
+    template = template_from(active[-1])
+    spec = template["spec"]
+    affinity = {key: value for key, value in spec.pop("affinity", {}).items() if key != "nodeAffinity"}
+    rule = Template({**owner, "metadata": {**owner, "namespace": ""}, "spec": {"template": template}}, "")
+    names = set(map(target_node, pods))
+    having = [node for node in snapshot.all("nodes") if name_of(node) in names]
+    others = [node for node in snapshot.all("nodes") if name_of(node) not in names and rule.fits(node)[0]]
+    common = _common_labels(having) if having else {}
+    for key in sorted(common, key=lambda key: key == "kubernetes.io/hostname"):
+        if others and all(labels_of(node).get(key) != common[key] for node in others):
+            spec["nodeSelector"], others = {**spec.get("nodeSelector", {}), key: common[key]}, []
+    if others:
+        fields = [{"key": "metadata.name", "operator": "NotIn", "values": [name_of(node)]} for node in others]
+        affinity["nodeAffinity"] = {REQUIRED: {"nodeSelectorTerms": [{"matchFields": fields}]}}
+    if affinity:
+        spec["affinity"] = affinity
+    _stand_in(snapshot, DAEMON_SETS, owner, pods, template, updateStrategy={"type": "OnDelete"})
+
+
+_BUILDERS = {"ReplicaSet": _replica_set, "DaemonSet": _daemon_set}
+
+
+def _give_to_deployments(snapshot: Snapshot) -> None:
+    """Link rebuilt ReplicaSets to the Deployment in their name. The newest gets its template, so that no rollout starts."""
+    sets = sorted(snapshot.all(REPLICA_SETS), key=lambda each: each["metadata"]["creationTimestamp"], reverse=True)
+    up_to_date = set()
+    for replica_set in sorted(sets, key=lambda each: controller_of(each) is None):
+        metadata, hash_ = replica_set["metadata"], labels_of(replica_set).get(HASH_LABEL)
+        is_rebuilt = hash_ is not None and STAND_IN in metadata.get("annotations", ()) and "ownerReferences" not in metadata
+        name = metadata["name"].removesuffix(f"-{hash_}")
+        deployment = snapshot.get(DEPLOYMENTS, metadata["namespace"], name)
+        if not is_rebuilt:
+            if deployment and equal_ignoring_hash(replica_set["spec"]["template"], deployment["spec"]["template"]):
+                up_to_date.add(uid_of(deployment))
+            continue
+        spec = replica_set["spec"]
+        if deployment is None or not selectors.from_object(deployment["spec"]["selector"]).matches(metadata["labels"]):
+            absent = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name, "namespace": metadata["namespace"]}}
+            deployment = snapshot.identified("absent", absent)
+        elif uid_of(deployment) not in up_to_date:
+            up_to_date.add(uid_of(deployment))
+            spec = {**spec, **_hashed(deployment["spec"], {HASH_LABEL: hash_})}
+        owned = {**metadata, "ownerReferences": [controller_reference(deployment)]}
+        snapshot.put(REPLICA_SETS, {**replica_set, "metadata": owned, "spec": spec})
+
+
+def _hashed(spec: Object, label: Object) -> Object:
+    selector, template = spec["selector"], spec["template"]
+    return {
+        "selector": {**selector, "matchLabels": {**selector.get("matchLabels", {}), **label}},
+        "template": {**template, "metadata": {**template["metadata"], "labels": {**labels_of(template), **label}}},
+    }

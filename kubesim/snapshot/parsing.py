@@ -1,0 +1,131 @@
+"""Parse a file of a dump into documents.
+
+A dump is usually one List, far larger than a manifest. Its items are cut off in batches, so that only one batch at a time exists as
+unshared objects. What remains is a shorter document of the same form, for the common loader.
+"""
+
+import re
+from collections.abc import Generator, Iterator
+from typing import Any
+
+import orjson
+
+from kubesim.api.files import decode, parse_documents
+from kubesim.api.problems import ManifestError
+from kubesim.snapshot.model import SnapshotError
+
+BATCH_BYTES = 1 << 16
+HEAD_BYTES = 4096
+FALSE_CUTS_MAX = 64
+LOG_START, LOG_END = b"==== START logs for container ", b"==== END logs for container "
+_JSON_ITEMS = re.compile(rb'"items": ?\[(\s*\{\s*"\w+")')
+_YAML_ITEMS = re.compile(rb"^items:\n(?=- )", re.MULTILINE)
+_YAML_END = re.compile(rb"\n(?:[^ \n#-]|---)")
+_YAML_ANCHOR = re.compile(rb"&(?<=[:-] &)[\w-]+\s")
+_YAML_KIND = re.compile(rb"^kind: (\w*List)$", re.MULTILINE)
+_YAML_VERSION = re.compile(rb"^apiVersion: (\S+)$", re.MULTILINE)
+
+
+def documents(content: bytes, source: str) -> Iterator[Any]:
+    """Yield the documents of a file; a long List comes as several. Raises ValueError that names the file."""
+    head = content[:HEAD_BYTES]
+    if not head.isascii() or b"\r" in head or b"\0" in head:
+        content = decode(content, source).encode()
+    content = _without_logs(content)
+    is_json = content[:HEAD_BYTES].lstrip().startswith((b"{", b"["))
+    lines = 0
+    for part in _split(content, b"\n}\n{", 3) if is_json else _split(content, b"\n---\n", 1):
+        rest = yield from (_json_batches(part) if is_json else _yaml_batches(part))
+        try:
+            yield from _whole(rest, source)
+        except ManifestError as error:
+            problem = error.problems[0]
+            line = problem.line + lines + part.count(b"\n") - rest.count(b"\n")
+            raise SnapshotError(f"{source}: {f'line {line}: ' if problem.line else ''}{problem.message}") from None
+        lines += 0 if part is content else part.count(b"\n")
+
+
+def _whole(content: bytes, source: str) -> list[Any]:
+    try:
+        return [orjson.loads(content)]
+    except orjson.JSONDecodeError:
+        found = parse_documents(decode(content, source), source)
+    if any(key == "items" for document in found for _, key in document.duplicates):
+        raise SnapshotError(f'{source}: several lists follow one another; expected a line "---" between them')
+    return [document.value for document in found]
+
+
+def _split(content: bytes, boundary: bytes, offset: int) -> Iterator[bytes]:
+    start = 0
+    while (end := content.find(boundary, start)) >= 0:
+        yield content[start : end + offset]
+        start = end + offset
+    yield content[start:]
+
+
+def _without_logs(content: bytes) -> bytes:
+    """``kubectl cluster-info dump`` without an output folder prints container logs between its lists."""
+    kept, position = [], 0
+    while (start := content.find(b"\n" + LOG_START, position)) >= 0 and (end := content.find(LOG_END, start)) >= 0:
+        kept.append(content[position:start])
+        position = end if (end := content.find(b"\n", end)) >= 0 else len(content)
+    return b"".join([*kept, content[position:]])
+
+
+def _json_batches(content: bytes) -> Generator[Any, None, bytes]:
+    """Cut where the text looks like the start of the first item. A batch parses only if the cut is really between two items."""
+    found = _JSON_ITEMS.search(content, 0, HEAD_BYTES)
+    header = found and _json_or_none(content[: found.start(1)] + b"]}")
+    if found is None or header is None:
+        return content
+    separator = re.compile(b", ?" + re.escape(found[1]))
+    position = found.start(1)
+    search_from, false_cuts = position + BATCH_BYTES, 0
+    while false_cuts < FALSE_CUTS_MAX and (cut := separator.search(content, search_from)):
+        items = _json_or_none(b"[%b]" % content[position : cut.start()])
+        if items is None:
+            search_from, false_cuts = cut.end(), false_cuts + 1
+            continue
+        if "kind" not in header and "kind" not in items[0]:
+            break  # a typed list that names its kind after its items
+        yield {"kind": "List", **header, "items": items}
+        position = cut.start() + 1
+        search_from, false_cuts = position + BATCH_BYTES, 0
+    return content[: found.start(1)] + content[position:]
+
+
+def _json_or_none(text: bytes | str) -> Any:
+    try:
+        return orjson.loads(text)
+    except orjson.JSONDecodeError:
+        return None
+
+
+def _yaml_batches(content: bytes) -> Generator[Any, None, bytes]:
+    """In kubectl's layout each item starts with a dash in the first column."""
+    found = _YAML_ITEMS.search(content, 0, HEAD_BYTES)
+    if found is None or len(content) < BATCH_BYTES:
+        return content
+    position = found.end()
+    after = _YAML_END.search(content, position)
+    end = len(content) if after is None else after.start()
+    envelope = content[:position] + content[end : end + HEAD_BYTES]
+    kind, version = _YAML_KIND.search(envelope), _YAML_VERSION.search(envelope)
+    header = {"kind": kind[1].decode() if kind else "List", "apiVersion": version[1].decode() if version else "v1"}
+    while (cut := content.find(b"\n- ", position + BATCH_BYTES, end) + 1) and (items := _yaml_items(content[position:cut])):
+        yield {**header, "items": items}
+        position = cut
+    return content[: found.end()] + content[position:]
+
+
+def _yaml_items(batch: bytes) -> Any:
+    """Parse with rapidyaml, many times faster than the common loader. None for a batch with errors, or anchors that later ones may use."""
+    import ryml  # type: ignore[import-untyped]
+
+    try:
+        tree = ryml.parse_in_arena(batch)
+        if _YAML_ANCHOR.search(batch) and any(tree.has_anchor(node) for node in range(tree.size())):
+            return None
+        return _json_or_none(ryml.emit_json(tree)) or _whole(batch, "")[0]  # rapidyaml does not escape control characters
+    except (ryml.ExceptionBasic, ValueError):
+        return None

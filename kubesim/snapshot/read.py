@@ -1,0 +1,64 @@
+"""From files to a ``Snapshot``."""
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from os import PathLike, fspath
+from typing import Any
+
+from kubesim.snapshot import saved
+from kubesim.snapshot.archives import BYTES_MAX, DumpFiles
+from kubesim.snapshot.assumptions import complete
+from kubesim.snapshot.collecting import Collector
+from kubesim.snapshot.model import Snapshot, SnapshotError
+from kubesim.snapshot.parsing import documents
+
+DumpSource = str | PathLike[str] | Mapping[str, Any] | Sequence[Mapping[str, Any]]
+
+
+def read_snapshot(
+    *sources: DumpSource,
+    hold: bool = True,
+    replace_pods: bool = True,
+    bytes_max: int = BYTES_MAX,
+    progress: Callable[[str], object] | None = None,
+) -> Snapshot:
+    """Read a dump, or a file written by ``Cluster.save``.
+
+    Args:
+        sources: Files, folders, .gz and .tar.gz archives, or lists of objects. Together they are one dump.
+        hold: Keep the cluster as it was dumped until something changes it. With False, rollouts, Jobs and CronJobs go on.
+        replace_pods: Replace deleted Pods of controllers that are not simulated.
+        bytes_max: The limit on the uncompressed size.
+        progress: Called with a line of text from time to time.
+
+    Raises:
+        SnapshotError: The dump is unreadable, too large or has no Nodes.
+    """
+    show = progress or (lambda text: None)
+    snapshot = Snapshot(", ".join(fspath(each) for each in sources if isinstance(each, str | PathLike)) or "<objects>")
+    collector, files = Collector(snapshot), DumpFiles(bytes_max, show)
+    with malformed_as_error(snapshot):
+        for source in sources:
+            if not isinstance(source, str | PathLike):
+                collector.add(dict(source) if isinstance(source, Mapping) else list(source), "<objects>")
+                continue
+            for name, content in files.read(fspath(source)):
+                for document in documents(content, name):
+                    collector.add(document, name)
+                    show(f"reading {name}: {collector.count:,} objects")
+        collector.finish()
+        if not saved.read_headers(snapshot, collector.headers, collector.kinds):
+            complete(snapshot, hold, replace_pods)
+    return snapshot
+
+
+@contextmanager
+def malformed_as_error(snapshot: Snapshot) -> Iterator[None]:
+    """Report an object that no server would have stored as bad input. Dumps are not validated, so it fails where it is first used."""
+    try:
+        yield
+    except SnapshotError:
+        raise
+    except (LookupError, TypeError, AttributeError, ValueError) as error:
+        what = f"it lacks the field {error}" if isinstance(error, KeyError) else str(error)
+        raise SnapshotError(f"{snapshot.source}: an object cannot be restored: {what}") from error

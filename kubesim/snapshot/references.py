@@ -1,0 +1,105 @@
+"""Stand-ins for what the Pods of a dump refer to: namespaces, accounts, classes, Secrets, ConfigMaps and volumes."""
+
+from kubesim.api.csi import ATTACHMENTS, attachment_name, csi_volume
+from kubesim.api.kinds.priorityclass import SYSTEM_CLASSES
+from kubesim.api.meta import annotations_of, key_of, name_of, namespace_of, uid_of, with_metadata
+from kubesim.controllers.deployment.rollout import DEPLOYMENTS, REPLICA_SETS
+from kubesim.controllers.root_ca_publisher import NAME as ROOT_CA
+from kubesim.controllers.volume import CLAIMS, CLASSES, VOLUMES, claims_of_pod
+from kubesim.kubelet.facts import needs_of
+from kubesim.scheduler.pod_facts import is_terminal
+from kubesim.snapshot.model import STAND_IN, Snapshot
+from kubesim.snapshot.owners import DAEMON_SETS, JOBS, STATEFUL_SETS, PodsByOwner
+from kubesim.types import Object
+
+PRIORITIES, RUNTIMES = "priorityclasses.scheduling.k8s.io", "runtimeclasses.node.k8s.io"
+ASSUMPTIONS = {
+    "namespaces": "absent Namespaces get stand-ins without labels",
+    "serviceaccounts": "absent ServiceAccounts get stand-ins",
+    "secrets": "absent Secrets get stand-ins with empty values",
+    "configmaps": "absent ConfigMaps get stand-ins with empty values",
+    PRIORITIES: "absent PriorityClasses get stand-ins with the priority of their Pods",
+    RUNTIMES: "absent RuntimeClasses get stand-ins with the overhead of their Pods",
+    CLASSES: "absent StorageClasses get stand-ins that provision volumes for any node",
+    CLAIMS: "absent PersistentVolumeClaims get stand-ins, bound if their Pod has a node",
+    VOLUMES: "absent PersistentVolumes get stand-ins that every node can use",
+}
+SIZE, MODES = {"storage": "1Gi"}, ["ReadWriteOnce"]
+
+
+def add_referenced(snapshot: Snapshot, pods: PodsByOwner) -> None:
+    """Add what new Pods like the dumped ones need to be admitted and to start."""
+    uniform = set(map(uid_of, snapshot.all(REPLICA_SETS, DAEMON_SETS, JOBS)))
+    for uid, own in pods.items():
+        for pod in own[-1:] if uid in uniform else own:
+            _add_for_spec(snapshot, namespace_of(pod), pod["spec"])
+    for owner in snapshot.all(DEPLOYMENTS, DAEMON_SETS, STATEFUL_SETS, JOBS, "cronjobs.batch"):
+        _add_for_spec(snapshot, namespace_of(owner), owner["spec"].get("jobTemplate", owner)["spec"]["template"]["spec"])
+    _add_volumes(snapshot)
+    _rename_attachments(snapshot)
+    for name in sorted(set(map(namespace_of, snapshot.all(*snapshot.objects))) - {""}):
+        snapshot.stand_in("namespaces", "", name, spec={"finalizers": ["kubernetes"]}, status={"phase": "Active"})
+    for resource, assumption in ASSUMPTIONS.items():
+        snapshot.warn(assumption, (key_of(obj) for obj in snapshot.all(resource) if STAND_IN in annotations_of(obj)))
+
+
+def _add_for_spec(snapshot: Snapshot, namespace: str, spec: Object) -> None:
+    if (name := spec.get("serviceAccountName")) and name != "default":
+        snapshot.stand_in("serviceaccounts", namespace, name)
+    if (name := spec.get("priorityClassName")) and name not in SYSTEM_CLASSES:
+        policy = spec.get("preemptionPolicy", "PreemptLowerPriority")
+        snapshot.stand_in(PRIORITIES, "", name, value=spec.get("priority", 0), preemptionPolicy=policy)
+    if name := spec.get("runtimeClassName"):
+        snapshot.stand_in(RUNTIMES, "", name, handler="stand-in", overhead={"podFixed": spec.get("overhead", {})})
+    for need in needs_of(spec):
+        if need.name != ROOT_CA:  # a controller publishes it
+            found = snapshot.stand_in(need.resource, namespace, need.name)
+            if need.key and need.key not in found.get("data", ()) and need.key not in found.get("binaryData", ()):
+                snapshot.put(need.resource, {**found, "data": {**found.get("data", {}), need.key: ""}})
+
+
+def _add_volumes(snapshot: Snapshot) -> None:
+    users = [pod for pod in snapshot.all("pods") if claims_of_pod(pod) and not is_terminal(pod)]
+    for pod in sorted(users, key=lambda pod: "nodeName" not in pod["spec"]):
+        for key in claims_of_pod(pod):
+            if "nodeName" in pod["spec"] or snapshot.lacks("PersistentVolumeClaim"):
+                _add_claim(snapshot, pod, key.partition("/")[2])
+    for claim in snapshot.all(CLAIMS):
+        if claim["status"].get("phase") == "Bound":
+            _add_volume(snapshot, claim)
+    if snapshot.lacks("StorageClass"):
+        templates = [each for owner in snapshot.all(STATEFUL_SETS) for each in owner["spec"].get("volumeClaimTemplates", ())]
+        bound = [claim for claim in snapshot.all(CLAIMS) if claim["spec"].get("volumeName")]
+        for name in filter(None, (claim["spec"].get("storageClassName") for claim in [*templates, *bound])):
+            snapshot.stand_in(CLASSES, "", name, provisioner="csi.kubesim.dev", volumeBindingMode="WaitForFirstConsumer")
+
+
+def _add_claim(snapshot: Snapshot, pod: Object, name: str) -> None:
+    """A pending Pod may be waiting for this very claim, so its stand-in stays unbound."""
+    spec: Object = {"accessModes": MODES, "resources": {"requests": SIZE}, "storageClassName": ""}
+    metadata: Object = {}
+    status: Object = {"phase": "Pending"}
+    if "nodeName" in pod["spec"]:
+        spec["volumeName"] = f"{namespace_of(pod)}.{name}"
+        metadata["annotations"] = {"pv.kubernetes.io/bind-completed": "yes"}
+        status = {"phase": "Bound", "accessModes": MODES, "capacity": SIZE}
+    if any("ephemeral" in volume and name == f"{name_of(pod)}-{volume['name']}" for volume in pod["spec"]["volumes"]):
+        metadata["ownerReferences"] = [{"apiVersion": "v1", "kind": "Pod", "name": name_of(pod), "uid": uid_of(pod), "controller": True}]
+    snapshot.stand_in(CLAIMS, namespace_of(pod), name, metadata, spec=spec, status=status)
+
+
+def _add_volume(snapshot: Snapshot, claim: Object) -> None:
+    reference = {"apiVersion": "v1", "kind": claim["kind"], "namespace": namespace_of(claim), "name": name_of(claim), "uid": uid_of(claim)}
+    spec = {name: claim["spec"][name] for name in ("accessModes", "storageClassName", "volumeMode") if name in claim["spec"]}
+    spec |= {"capacity": claim["status"].get("capacity", SIZE), "claimRef": reference, "hostPath": {"path": "/stand-in"}}
+    snapshot.stand_in(VOLUMES, "", claim["spec"]["volumeName"], spec=spec, status={"phase": "Bound"})
+
+
+def _rename_attachments(snapshot: Snapshot) -> None:
+    """The simulated attacher finds an attachment by a name of its own making, and would never remove the real one's finalizer."""
+    for attachment in snapshot.objects.pop(ATTACHMENTS, {}).values():
+        spec = attachment["spec"]
+        volume = snapshot.get(VOLUMES, "", spec["source"].get("persistentVolumeName", ""))
+        found = csi_volume(volume["spec"]) if volume else None
+        if found is not None and "deletionTimestamp" not in attachment["metadata"]:
+            snapshot.put(ATTACHMENTS, with_metadata(attachment, name=attachment_name(found, spec["nodeName"]), finalizers=None))

@@ -1,0 +1,90 @@
+"""A stand-in for controllers that are not simulated: when one of their Pods is gone, a copy takes its place."""
+
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from typing import Any
+
+from kubesim.api.meta import controller_of, is_terminating, key, key_of, labels_of, name_of, namespace_of, uid_of
+from kubesim.apiserver.requests import create
+from kubesim.client.informer import looks_at
+from kubesim.controllers.contract import DONE, Burst, ControllerBase, Intent, Mapper, Result, View
+from kubesim.controllers.discovery import Discovery
+from kubesim.scheduler.pod_facts import is_terminal
+from kubesim.types import Object
+
+ENDLESS = {"kubesim.dev/run-for": "never"}
+# Set by the scheduler, by admission, or for controllers that are not simulated.
+ASSIGNED = ("nodeName", "priority", "preemptionPolicy", "overhead", "ephemeralContainers", "readinessGates")
+
+
+def template_from(pod: Object) -> Object:
+    """The template from which a stored Pod can be created again."""
+    spec = {name: value for name, value in pod["spec"].items() if name not in ASSIGNED}
+    for name in spec.keys() & {"affinity", "topologySpreadConstraints"}:
+        spec[name] = _unmerged(spec[name])
+    annotations = {**({} if spec.get("restartPolicy", "Always") == "Always" else ENDLESS), **pod["metadata"].get("annotations", {})}
+    return {"metadata": {"labels": dict(labels_of(pod)), **({"annotations": annotations} if annotations else {})}, "spec": spec}
+
+
+def _unmerged(value: Any) -> Any:
+    """Take out of label selectors what the apiserver merged into them from ``matchLabelKeys``: it refuses a key that is in both."""
+    if isinstance(value, list):
+        return [_unmerged(item) for item in value]
+    if not isinstance(value, dict):
+        return value
+    merged = [*value.get("matchLabelKeys", ()), *value.get("mismatchLabelKeys", ())]
+    if not merged or "labelSelector" not in value:
+        return {name: _unmerged(item) for name, item in value.items()}
+    kept = [each for each in value["labelSelector"].get("matchExpressions", ()) if each["key"] not in merged]
+    return {**value, "labelSelector": {**value["labelSelector"], "matchExpressions": kept}}
+
+
+class PodReplacer(ControllerBase):
+    """Replaces the Pods of ``owners`` (uids) while the owner exists; the ``absent`` ones always do.
+
+    A Pod with a generated name is replaced when its deletion begins. Any other keeps its name, so it must be gone first.
+    """
+
+    name = "stand-in-controller"
+    resource = ""
+    derives: Sequence[Callable[[Any], Any]] = (Discovery,)
+
+    def __init__(self, owners: Collection[str], absent: Collection[str]) -> None:
+        self._owners = owners
+        self._absent = absent
+        self._lost: dict[str, Object] = {}
+        self.watches: Mapping[str, Mapper] = {"pods": self._on_pod}
+
+    @looks_at("metadata.deletionTimestamp")
+    def _on_pod(self, view: View, old: Object | None, new: Object | None) -> Iterable[str]:
+        if old is None or (controller_of(old) or {}).get("uid") not in self._owners:
+            return ()
+        if not is_terminal(old) and not is_terminating(old) and (new is None or is_terminating(new)):
+            self._lost[key_of(old)] = old
+        return (key_of(old),)
+
+    def reconcile(self, key: str, view: View, now_ns: int) -> Result:
+        """Create the copy of a lost Pod."""
+        pod = self._lost.get(key)
+        if pod is None or not self._has_owner(pod, view):
+            self._lost.pop(key, None)
+            return DONE
+        prefix = pod["metadata"].get("generateName")
+        keeps_name = not prefix or name_of(pod).removeprefix(prefix).isdigit()
+        if keeps_name and view.get("pods", key) is not None:
+            return DONE
+        copy = {"kind": "Pod", "apiVersion": "v1", **template_from(pod)}
+        copy["metadata"] |= {name: pod["metadata"][name] for name in ("name" if keeps_name else "generateName", "ownerReferences")}
+
+        def done(outcome: object) -> Sequence[Intent]:
+            del self._lost[key]
+            return ()
+
+        return Result([Burst([create("pods", namespace_of(pod), copy)], on_success=done, expected=("AlreadyExists", "NotFound"))])
+
+    def _has_owner(self, pod: Object, view: View) -> bool:
+        reference = controller_of(pod) or {}
+        kind = view.derived(Discovery).find(reference["apiVersion"], reference["kind"])
+        if kind is None or reference["uid"] in self._absent:
+            return True
+        owner = view.get(kind.resource, key(namespace_of(pod) if kind.namespaced else "", reference["name"]))
+        return owner is not None and uid_of(owner) == reference["uid"] and not is_terminating(owner)

@@ -1,0 +1,77 @@
+"""Start components on a snapshot: fill the store without admission or validation, and tell the controllers what to assume."""
+
+from collections.abc import Iterable, Sequence
+from hashlib import blake2b
+
+from kubesim._core.store.records import record_of
+from kubesim._core.store.revision_store import RevisionStore
+from kubesim.api.crd.custom_kind import kind_of
+from kubesim.api.kinds.contract import Kind
+from kubesim.api.meta import key_of, name_of, uid_of
+from kubesim.apiserver.allocators import PORTS_KEY
+from kubesim.apiserver.frozen import freeze
+from kubesim.apiserver.registry import Registry
+from kubesim.controllers.contract import Controller
+from kubesim.controllers.disruption import DisruptionController
+from kubesim.controllers.garbage_collector import GarbageCollector
+from kubesim.controllers.runner import ControllerManager
+from kubesim.snapshot.model import DEFINITIONS, Snapshot
+from kubesim.snapshot.replacer import PodReplacer
+
+# The controllers that create or delete Pods, or would overwrite what a cloud had set.
+HELD = frozenset(
+    f"{name}-controller"
+    for name in (
+        "cronjob", "daemonset", "deployment", "horizontal-pod-autoscaler", "job", "namespace", "node-ipam", "pod-garbage-collector",
+        "replicaset", "replicationcontroller", "service-lb", "statefulset", "taint-eviction", "ttl-after-finished",
+    )
+)  # fmt: skip
+
+
+def kernel_seed(snapshot: Snapshot, seed: int) -> int:
+    """A seed that does not draw the snapshot's uids again, even if a simulation with this seed made it."""
+    uids = "".join(sorted(map(uid_of, snapshot.all(*snapshot.objects))))
+    return int.from_bytes(blake2b(f"{seed}/{uids}".encode(), digest_size=8).digest())
+
+
+def fill_store(snapshot: Snapshot, store: RevisionStore, kinds: Iterable[Kind], frozen: bool = False) -> None:
+    """Load the objects into an empty store. A saved cluster keeps its resourceVersions; a dump's are renumbered."""
+    registry = Registry(kinds)
+    for definition in snapshot.all(DEFINITIONS):
+        if name_of(definition) in snapshot.objects:
+            registry.define(kind_of(definition))
+    records = [record_of(PORTS_KEY, {"ports": _node_ports(snapshot)}, 1, 1, 1, 0, 0)]
+    for name in sorted(snapshot.objects.keys() & registry.by_name.keys()):
+        resource = registry.by_name[name]
+        for _, obj in sorted(snapshot.objects[name].items()):
+            revision = int(obj["metadata"]["resourceVersion"]) if snapshot.revision else len(records) + 1
+            obj = {**obj, "metadata": {**obj["metadata"], "resourceVersion": str(revision)}}
+            records.append(record_of(resource.key_of(obj), freeze(obj) if frozen else obj, revision, revision, 1, 0, 0))
+    records.sort(key=lambda record: record.mod_revision)
+    revision = max(snapshot.revision, records[-1].mod_revision)
+    store.load(records, revision, revision)
+
+
+def _node_ports(snapshot: Snapshot) -> dict[int, str]:
+    return {
+        port: key_of(service)
+        for service in snapshot.all("services")
+        for port in (service["spec"].get("healthCheckNodePort"), *(each.get("nodePort") for each in service["spec"].get("ports", ())))
+        if port
+    }
+
+
+def adapt_controllers(snapshot: Snapshot, controllers: Sequence[Controller]) -> list[Controller]:
+    """The controllers for a restored cluster."""
+    informed: list[Controller] = [GarbageCollector(snapshot.absent_owners), DisruptionController(snapshot.expected_pods)]
+    by_name = {each.name: each for each in informed}
+    adapted = [by_name.get(each.name, each) for each in controllers]
+    return [*adapted, PodReplacer(snapshot.replaced_owners, snapshot.absent_owners)] if snapshot.replaced_owners else adapted
+
+
+def hold(snapshot: Snapshot, manager: ControllerManager) -> None:
+    """Skip the first reconcile of held objects. Controllers are level-based, so they catch up at the first change that concerns one."""
+    for worker in manager.workers:
+        if snapshot.held and worker.controller.name in HELD:
+            objects = snapshot.objects.get(worker.controller.resource, {})
+            worker.keep_only({key for key, obj in objects.items() if uid_of(obj) not in snapshot.held})
