@@ -1,6 +1,8 @@
 # Every target sets up what it needs by itself, and does it again only when its inputs changed.
-# PYTHON is the interpreter of the environment; when it is empty, tools/choose_python.py takes the fastest on this machine.
-PYTHON ?=
+# The system's Python if it is 3.11 or newer and has venv and headers, else python3 on PATH. Distributions build theirs with
+# profile-guided optimization and version managers usually do not, which costs a fifth of the speed.
+USABLE := import ensurepip, tomllib, os, sysconfig; os.stat(sysconfig.get_path("include") + "/Python.h")
+PYTHON ?= $(shell /usr/bin/python3 -c '$(USABLE)' 2>/dev/null && echo /usr/bin/python3 || echo python3)
 VENV ?= .venv
 BIN := $(VENV)/bin
 STAMPS := .build
@@ -9,23 +11,31 @@ JOBS ?= $(shell expr $$(getconf _NPROCESSORS_ONLN) + 1)
 SOAK ?= 600
 CORE := $(wildcard kubesim/_core/*/*.pyx kubesim/_core/*/*.pxd kubesim/_core/*/*.h)
 
-.PHONY: run test soak check bench debug clean data help
+PIP := pip install -qq --disable-pip-version-check
+LINK := KUBESIM_BUILT=1 $(BIN)/$(PIP) --no-build-isolation -e
+
+.PHONY: docs package lower-bounds run test soak check bench debug clean data help
 
 help:                   ## this list
-	@grep -E '^[a-z]+:.*##' Makefile | sed 's/:.*## /\t/'
+	@grep -E '^[a-z-]+:.*##' Makefile | sed 's/:.*## /\t/'
 
 $(STAMPS)/venv: pyproject.toml
 	@mkdir -p $(STAMPS)
-	@test -x $(BIN)/python || { python="$(PYTHON)"; $${python:=$$(python3 tools/choose_python.py)} -m venv $(VENV); }
+	@test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
 	@echo "installing the dependencies into $(VENV)"
-	@$(BIN)/pip install -qq --disable-pip-version-check "setuptools>=77" wheel "Cython>=3.3,<4" "numpy>=1.26"
+	@$(BIN)/$(PIP) "setuptools>=77" wheel "Cython>=3.3,<4"
 	@touch $@
 
 $(STAMPS)/build: $(STAMPS)/venv setup.py $(CORE)
 	@echo "building the extensions (log: $(STAMPS)/build.log)"
-	@$(BIN)/python setup.py build_ext --inplace --force --parallel 2 > $(STAMPS)/build.log 2>&1 || { cat $(STAMPS)/build.log; exit 1; }
-	@KUBESIM_BUILT=1 $(BIN)/pip install -qq --disable-pip-version-check --no-build-isolation -e '.[test,check]' >> $(STAMPS)/build.log 2>&1 || { tail -50 $(STAMPS)/build.log; exit 1; }
+	@$(BIN)/python setup.py build_ext --inplace --force > $(STAMPS)/build.log 2>&1 || { cat $(STAMPS)/build.log; exit 1; }
+	@$(LINK) . >> $(STAMPS)/build.log 2>&1 || { tail -50 $(STAMPS)/build.log; exit 1; }
 	@$(BIN)/python -m compileall -q kubesim  # a first run reads bytecode, also where Python may not write it by itself
+	@touch $@
+
+$(STAMPS)/dev: $(STAMPS)/build
+	@echo "installing the tools for development"
+	@$(LINK) '.[test,check,docs]'
 	@touch $@
 
 run: $(STAMPS)/build    ## set up, show the flow of a Deployment, then 10,000 Pods on 1,000 nodes
@@ -37,37 +47,50 @@ $(STAMPS)/debian: tools/debian_packages.sh
 	@tools/debian_packages.sh
 	@touch $@
 
-test: $(STAMPS)/build $(STAMPS)/debian   ## set up and run all tests
+test: $(STAMPS)/dev $(STAMPS)/debian   ## set up and run all tests
 	@$(BIN)/python -m pytest -n $(JOBS) --dist worksteal
 
-soak: $(STAMPS)/build   ## the long versions of tests: SOAK seconds of schedules, known bugs, schemathesis, kill tables, 1,000 kill -9, 20,000 Pods against twins
+soak: $(STAMPS)/dev   ## the long tests, SOAK seconds each: fault schedules, properties, fuzzers, kill -9, the scheduler's reference
 	@$(BIN)/python -m tools.soak --seconds $(SOAK)
 	@$(BIN)/python -m tools.soak_properties --seconds $(SOAK)
 	@$(BIN)/python -m tools.soak --seconds 60 --bugs
 	@$(BIN)/python -m kubesim.testing.masters
+	@$(BIN)/python -m tests.fuzz.parsers --seconds $(SOAK)
 	@$(BIN)/python -m tests.server.fuzz --seconds $(SOAK)
 	@$(BIN)/python -m tests.server.ha.kills --writes 5000
 	@$(BIN)/python -m tests.server.etcd.crashes --kills 1000
 	@$(BIN)/python -m tests.scheduler.twins --pairs 20000 --recordings
 
-check: $(STAMPS)/build  ## ruff, mypy, the floors, the build log, the house style
+check: $(STAMPS)/dev  ## ruff, mypy, import layers, compiler warnings and the manual
 	@$(BIN)/ruff check kubesim tests bench examples tools setup.py
 	@$(BIN)/mypy
 	@$(BIN)/lint-imports --no-logo 2>/dev/null || $(BIN)/lint-imports
 	@$(BIN)/python tools/check_build_log.py $(STAMPS)/build.log
 
-bench: $(STAMPS)/build  ## print the table of docs/performance.md; BENCH="NAME... OPTIONS" selects (bench/README.md)
+bench: $(STAMPS)/dev  ## print the table of docs/performance.md; BENCH="NAME... OPTIONS" selects (bench/README.md)
 	@$(BIN)/python -m bench $(BENCH)
 
+docs: $(STAMPS)/dev     ## build the manual into site/
+	@$(BIN)/mkdocs build --strict
+
+package: $(STAMPS)/dev  ## build sdist and wheel into dist/, and try the wheel outside the checkout
+	@tools/check_package.sh $(BIN)/python
+
+lower-bounds: $(STAMPS)/build  ## run the tests with the oldest supported version of each dependency (Python 3.11)
+	@$(BIN)/python -m venv --clear $(STAMPS)/oldest
+	@$(BIN)/python tools/lower_bounds.py > $(STAMPS)/oldest.txt
+	@KUBESIM_BUILT=1 $(STAMPS)/oldest/bin/$(PIP) -r $(STAMPS)/oldest.txt -e . pytest pytest-benchmark pytest-xdist protobuf
+	@$(STAMPS)/oldest/bin/python -m pytest -n $(JOBS) --dist worksteal $(TESTS)
+
 debug: $(STAMPS)/venv   ## build the extensions with every check on and run the tests on that build
-	@KUBESIM_DEBUG=1 $(BIN)/python setup.py build_ext --inplace --force --parallel 2 > $(STAMPS)/debug.log 2>&1 || { cat $(STAMPS)/debug.log; exit 1; }
+	@KUBESIM_DEBUG=1 $(BIN)/python setup.py build_ext --inplace --force > $(STAMPS)/debug.log 2>&1 || { cat $(STAMPS)/debug.log; exit 1; }
 	@rm -f $(STAMPS)/build
-	@KUBESIM_BUILT=1 $(BIN)/pip install -qq --disable-pip-version-check --no-build-isolation -e '.[test]'
+	@$(LINK) '.[test]'
 	@$(BIN)/python -m pytest -n $(JOBS) --dist worksteal
 
 data: $(STAMPS)/build   ## make kubesim/api/data again from the published schema package
-	@$(BIN)/pip install -qq --disable-pip-version-check '.[data]'
+	@$(BIN)/$(PIP) '.[data]'
 	@$(BIN)/python tools/make_schema.py
 
 clean:                  ## remove everything that was built
-	rm -rf $(STAMPS) $(VENV) build *.egg-info kubesim/_core/*.c kubesim/_core/*.so
+	rm -rf $(STAMPS) $(VENV) build *.egg-info dist site kubesim/_core/*.c kubesim/_core/*.so kubesim/_core/*/*.c kubesim/_core/*/*.so

@@ -23,7 +23,10 @@ DIRECTIVES = {
     "embedsignature": True,
     "auto_pickle": False,
 }
-COMPILE_ARGS = ["-O1", "-g", "-UNDEBUG", "-ffp-contract=off"] if DEBUG else ["-O3", "-g0", "-fno-plt", "-ffp-contract=off"]
+COMPILE_ARGS = ["-O1", "-g", "-UNDEBUG", "-ffp-contract=off"] if DEBUG else ["-O3", "-g0", "-ffp-contract=off"]
+if sys.platform == "linux":
+    COMPILE_ARGS.append("-fno-plt")
+METADATA_COMMANDS = {"sdist", "egg_info", "dist_info"}  # need no C files; MANIFEST.in puts the Cython sources into the sdist
 SHARED = "kubesim._core._cython"  # what Cython needs in every module, compiled once; first, because it takes longest
 
 extensions = [
@@ -34,14 +37,20 @@ extensions = [
     ),
 ]
 
-if os.environ.get("KUBESIM_BUILT") == "1":
-    setup()
-else:
+
+def main() -> None:
+    """Run setuptools, with the extensions if this command builds them."""
+    if os.environ.get("KUBESIM_BUILT") == "1" or METADATA_COMMANDS.intersection(sys.argv):
+        setup()
+        return
+    if len(extensions) == 1:
+        sys.exit("kubesim/_core has no .pyx files: the source distribution is incomplete")
+    jobs = os.cpu_count() or 1
     modules = cythonize(
-        extensions,
-        nthreads=os.cpu_count() or 1,
-        compiler_directives=DIRECTIVES,
-        force="--force" in sys.argv,
-        shared_utility_qualified_name=SHARED,
+        extensions, nthreads=jobs, compiler_directives=DIRECTIVES, force="--force" in sys.argv, shared_utility_qualified_name=SHARED
     )
-    setup(ext_modules=modules)
+    setup(ext_modules=modules, options={"build_ext": {"parallel": jobs}})
+
+
+if __name__ == "__main__":  # on macOS, Cython's worker processes import this file
+    main()
