@@ -82,6 +82,7 @@ class Definition(NamedTuple):
     map_type: str
     is_custom: bool = False  # of a custom resource: which fields there are, not which types they have
     is_open: bool = False  # fields that it does not name are kept
+    is_below_open: bool = False  # server-side apply accepts such fields, which are then pruned
 
 
 class Problem(NamedTuple):

@@ -158,7 +158,9 @@ def _with(scaler: Object, api_version: str, annotations: Object, spec: Object, s
     metadata = {key: value for key, value in (scaler.get("metadata") or {}).items() if key != "annotations"}
     if annotations:
         metadata["annotations"] = annotations
-    obj = {**scaler, "apiVersion": api_version, "metadata": metadata, "spec": spec}
+    obj = {**scaler, "apiVersion": api_version, "metadata": metadata}
+    if spec or "spec" in scaler:
+        obj["spec"] = spec
     if "status" in scaler:
         obj["status"] = status
     return obj

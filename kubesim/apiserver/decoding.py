@@ -17,6 +17,7 @@ from kubesim.api.kinds import KINDS
 from kubesim.api.kinds.contract import Kind
 from kubesim.api.limits import TOO_DEEP, is_too_deep
 from kubesim.api.patch.go_text import json_kind
+from kubesim.api.plain import Interner, NotJson
 from kubesim.api.schema import Field, definition
 from kubesim.api.verbatim import remembered
 from kubesim.types import Object
@@ -67,7 +68,13 @@ def read(raw: bytes, media: str) -> Body:
     document = next(iter(read_documents(raw.decode("utf-8", "replace"))), None)
     if document is None:
         return Body(None, b"", ())
-    return Body(document.value, b"", [f'line {line}: key "{key}" already set in map' for line, key in document.duplicates])
+    if is_too_deep(document.value):
+        raise bad_request(TOO_DEEP)
+    try:
+        value = Interner()(document.value)  # YAML can say more than JSON: NaN, integers beyond 64 bits
+    except NotJson as error:
+        raise bad_request(f"error converting YAML to JSON: {error}") from None
+    return Body(value, b"", [f'line {line}: key "{key}" already set in map' for line, key in document.duplicates])
 
 
 def _loads(raw: bytes) -> Any:

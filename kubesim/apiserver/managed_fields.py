@@ -252,7 +252,7 @@ class FieldTracker:
         name = request.options.get("fieldManager", "")
         manager = entries.identity(name, APPLY, version_of(resource, request), request.subresource)
         if old is None:
-            config = {**config, "metadata": {key: value for key, value in config["metadata"].items() if key != "resourceVersion"}}
+            config = {**config, "metadata": {key: value for key, value in _metadata_of(config).items() if key != "resourceVersion"}}
         new, managed = self._applied(resource, request, before, config, managed, manager)
         if new is None:
             return _with(live, managed)
@@ -335,7 +335,7 @@ def _with_last_applied(obj: Object, config: Object) -> Object:
     annotations = obj["metadata"].get("annotations") or {}
     if LAST_APPLIED not in annotations:
         return obj
-    metadata = {key: value for key, value in config.get("metadata", {}).items() if key != KEY}
+    metadata = {key: value for key, value in _metadata_of(config).items() if key != KEY}
     if LAST_APPLIED in (metadata.get("annotations") or {}):
         metadata["annotations"] = {key: value for key, value in metadata["annotations"].items() if key != LAST_APPLIED}
     text = orjson.dumps({**config, "metadata": metadata}, option=orjson.OPT_SORT_KEYS | orjson.OPT_APPEND_NEWLINE).decode()
@@ -348,7 +348,7 @@ def check_config(resource: Resource, request: Request, config: Object) -> None:
     if (version, kind) != (resource.api_version, resource.kind.kind):
         shown = version if "/" in version else f"/{version}" if version else "/"
         raise bad_request(f"invalid object type: {shown}, Kind={kind}")
-    metadata = config.get("metadata") or {}
+    metadata = _metadata_of(config)
     if metadata.get(KEY) is not None:
         raise bad_request("metadata.managedFields must be nil")
 
@@ -363,12 +363,16 @@ def check_types(resource: Resource, config: Object) -> None:
             raise ApiError(500, "", f"failed to convert new object ({_place_text(config)}) to proper version: {why}")
 
 
+def _metadata_of(config: Object) -> Object:
+    return config["metadata"] if isinstance(config.get("metadata"), dict) else {}
+
+
 def _untyped(config: Object, error: typed.Invalid) -> ApiError:
     return ApiError(500, "", f"failed to create typed patch object ({_place_text(config)}): {error}")
 
 
 def _place_text(config: Object) -> str:
-    metadata = config.get("metadata") or {}
+    metadata = _metadata_of(config)
     return f"{metadata.get('namespace', '')}/{metadata.get('name', '')}; {_type_text(config)}"
 
 

@@ -29,16 +29,16 @@ def define(schema_of_version: Object) -> str:
     return name
 
 
-def _define_object(given: Object, name: str, is_resource: bool) -> None:
-    fields = {key: _field(each, f"{name}.{key}") for key, each in (given.get("properties") or {}).items()}
+def _define_object(given: Object, name: str, is_resource: bool, is_below_open: bool = False) -> None:
+    is_open = given.get("x-kubernetes-preserve-unknown-fields") is True
+    fields = {key: _field(each, f"{name}.{key}", is_open or is_below_open) for key, each in (given.get("properties") or {}).items()}
     if is_resource:
         fields = {**fields, **TYPE_FIELDS}
-    is_open = given.get("x-kubernetes-preserve-unknown-fields") is True
     map_type = given.get("x-kubernetes-map-type", "")
-    schema.learn(Definition(name, fields, tuple(given.get("required") or ()), "@", map_type, is_custom=True, is_open=is_open))
+    schema.learn(Definition(name, fields, tuple(given.get("required") or ()), "@", map_type, True, is_open, is_below_open))
 
 
-def _field(given: Object, name: str) -> Field:
+def _field(given: Object, name: str, is_below_open: bool) -> Field:
     if given.get("x-kubernetes-int-or-string"):
         return Field("x", is_custom=True)
     type_ = given.get("type")
@@ -46,13 +46,13 @@ def _field(given: Object, name: str) -> Field:
         is_resource = given.get("x-kubernetes-embedded-resource") is True
         more = given.get("additionalProperties")
         if not given.get("properties") and isinstance(more, dict):
-            return Field("m", _field(more, f"{name}.*"), map_type=given.get("x-kubernetes-map-type", ""), is_custom=True)
+            return Field("m", _field(more, f"{name}.*", is_below_open), map_type=given.get("x-kubernetes-map-type", ""), is_custom=True)
         if not given.get("properties") and not is_resource and (more is True or given.get("x-kubernetes-preserve-unknown-fields")):
             return ANYTHING._replace(map_type=given.get("x-kubernetes-map-type", ""))
-        _define_object(given, name, is_resource)
+        _define_object(given, name, is_resource, is_below_open)
         return Field("@", ref=name, map_type=given.get("x-kubernetes-map-type", ""))
     if type_ == "array" and isinstance(given.get("items"), dict):
-        item = _field(given["items"], f"{name}[]")
+        item = _field(given["items"], f"{name}[]", is_below_open)
         keys = tuple(given.get("x-kubernetes-list-map-keys") or ())
         properties = given["items"].get("properties") or {}
         defaults = tuple((key, properties[key]["default"]) for key in keys if "default" in properties.get(key, ()))

@@ -64,7 +64,7 @@ def shape_of(at: Field, value: Any) -> Shape:
     if code == "@":
         known = definition(at.ref)
         if known is not None and known.fields:
-            return Shape("map", "atomic" in (map_type, known.map_type), known.fields, is_open=known.is_open)
+            return Shape("map", "atomic" in (map_type, known.map_type), known.fields, is_open=known.is_open or known.is_below_open)
         if at.ref == RAW_EXTENSION:
             return Shape("scalar", code="*")
         code = known.code if known is not None and known.code != "@" else "*"
