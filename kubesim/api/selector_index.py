@@ -4,13 +4,13 @@ Nearly every selector is about one workload and demands labels with one value ea
 filed under, and is asked only about objects that have it. So one more Service, budget or affinity term costs the Pods of others nothing.
 """
 
-from collections.abc import Collection, Hashable
+from collections.abc import Collection, Hashable, Sequence
 from typing import Generic, TypeVar
 
 from kubesim.api.selectors import Labels, Selector
 
 Key = TypeVar("Key", bound=Hashable)
-Shelf = tuple[str | None, tuple[str, str] | None]  # a namespace and a label; None: any
+Pair = tuple[str, str] | None  # a label that a selector demands; None if it demands none
 
 
 class SelectorIndex(Generic[Key]):
@@ -24,12 +24,12 @@ class SelectorIndex(Generic[Key]):
     (('web', 'all'), ('all',))
     """
 
-    __slots__ = ("_places", "_set_count", "_shelves", "selectors")
+    __slots__ = ("_buckets", "_places", "_set_count", "selectors")
 
     def __init__(self) -> None:
         self.selectors: dict[Key, Selector] = {}
-        self._places: dict[Key, list[Shelf]] = {}
-        self._shelves: dict[Shelf, dict[Key, tuple[int, Selector]]] = {}  # with the number of its ``set``
+        self._places: dict[Key, tuple[tuple[str | None, Pair, int], ...]] = {}
+        self._buckets: dict[str | None, dict[Pair, dict[int, Key]]] = {}  # by namespace (None: any), label, and the number of the ``set``
         self._set_count = 0
 
     def set(self, key: Key, selector: Selector, namespaces: Collection[str] | None) -> None:
@@ -37,31 +37,41 @@ class SelectorIndex(Generic[Key]):
         self.remove(key)
         self._set_count += 1
         self.selectors[key] = selector
-        places = self._places[key] = []
+        pairs: Sequence[Pair] = selector.pairs or (None,)
+        places = []
         for namespace in (None,) if namespaces is None else namespaces:
-            shelves: list[Shelf] = [(namespace, pair) for pair in selector.pairs]
-            places.append(min(shelves, key=lambda shelf: len(self._shelves.get(shelf, ())), default=(namespace, None)))
-            self._shelves.setdefault(places[-1], {})[key] = (self._set_count, selector)
+            buckets = self._buckets.setdefault(namespace, {})
+            pair = pairs[0] if pairs[0] not in buckets else min(pairs, key=lambda each: len(buckets.get(each, ())))
+            buckets.setdefault(pair, {})[self._set_count] = key
+            places.append((namespace, pair, self._set_count))
+        self._places[key] = tuple(places)
 
     def remove(self, key: Key) -> None:
         """Forget a selector; an unknown key is ignored."""
         self.selectors.pop(key, None)
-        for place in self._places.pop(key, ()):
-            del self._shelves[place][key]
-            if not self._shelves[place]:
-                del self._shelves[place]
+        for namespace, pair, number in self._places.pop(key, ()):
+            buckets = self._buckets[namespace]
+            del buckets[pair][number]
+            if not buckets[pair]:
+                del buckets[pair]
+            if not buckets:
+                del self._buckets[namespace]
 
     def selecting(self, namespace: str, labels: Labels) -> tuple[Key, ...]:
         """The keys of those that match, in the order in which they were set. O(labels + selectors that are filed under one of them)."""
-        shelves = self._shelves
-        if not shelves:
-            return ()
-        found = {
-            number: key
-            for pair in (None, *labels.items())
-            for place in ((namespace, pair), (None, pair))
-            if place in shelves
-            for key, (number, selector) in shelves[place].items()
-            if selector.matches(labels)
-        }
-        return tuple(map(found.__getitem__, sorted(found)))
+        candidates = self.candidates(namespace, labels)
+        found = []
+        for number in sorted(candidates) if len(candidates) > 1 else candidates:
+            if self.selectors[candidates[number]].matches(labels):
+                found.append(candidates[number])
+        return tuple(found)
+
+    def candidates(self, namespace: str, labels: Labels) -> dict[int, Key]:
+        """The keys of the selectors that may match, by the number of their ``set``."""
+        found: dict[int, Key] = {}
+        for buckets in (self._buckets.get(namespace), self._buckets.get(None)):
+            if buckets:
+                for pair in (None, *labels.items()):
+                    if bucket := buckets.get(pair):
+                        found |= bucket
+        return found

@@ -135,6 +135,7 @@ def _is_integer(text: str | None) -> bool:
     return text is not None and _INTEGER.match(text) is not None and -(2**63) <= int(text) < 2**63
 
 
+selector_of = lru_cache(_MEMO_MAX)(Selector)  # one compiled selector for equal requirements
 EVERYTHING = Selector(())
 NOTHING = Selector(None)
 
@@ -305,7 +306,7 @@ def _selector_of_object(selector: Mapping[str, Any]) -> Selector:
         if operator not in _OPERATORS or operator in ("Gt", "Lt"):
             raise ValueError(f"{field.quote(operator)} is not a valid label selector operator")
         terms.append(_requirement(expression.get("key", ""), _OPERATORS[operator], expression.get("values") or ()))
-    return Selector(tuple(sorted(terms, key=lambda requirement: requirement.key)))
+    return selector_of(tuple(sorted(terms, key=lambda requirement: requirement.key)))
 
 
 _from_labels: IdentityMemo[Selector] = IdentityMemo(_selector_of_labels)

@@ -10,8 +10,9 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from kubesim.api import selectors
+from kubesim.api.selectors import selector_of
 from kubesim.scheduler.objects import Objects
-from kubesim.scheduler.pod_index import AffinityTerm, PodSelector, selector_of
+from kubesim.scheduler.pod_index import AffinityTerm, PodSelector, only
 from kubesim.types import ReadOnlyObject
 
 REQUIRED, PREFERRED = "requiredDuringSchedulingIgnoredDuringExecution", "preferredDuringSchedulingIgnoredDuringExecution"
@@ -60,7 +61,7 @@ def _carried(term: ReadOnlyObject, namespace: str, kind: str, weight: int) -> Af
 
 def _named(term: ReadOnlyObject, namespace: str) -> frozenset[str]:
     names = term.get("namespaces") or ()
-    return frozenset((namespace,)) if not names and term.get("namespaceSelector") is None else frozenset(names)
+    return only(namespace) if not names and term.get("namespaceSelector") is None else frozenset(names)
 
 
 def as_own(term: AffinityTerm, objects: Objects) -> OwnTerm:

@@ -186,7 +186,7 @@ class Plugin:
     normalization: ClassVar[Normalization] = Normalization.NONE
     needs_pre_filter: ClassVar[bool] = False  # its PostFilter fails when its PreFilter did not run
     gated_by: ClassVar[str] = ""  # its PreEnqueue lets every Pod in that has no such field in its spec
-    feature: ClassVar[int] = 0  # a built-in plugin is not called for Pods without this bit of ``PodFacts.features``
+    feature: ClassVar[int] = 0  # a built-in plugin is not called for Pods without this bit of ``Framework.features``
     reads_other_nodes: ClassVar[bool] = False  # has no effect; kept for plugins written against 0.1.0
     score_reads_feasible: ClassVar[bool] = False  # pre_score looks at the feasible rows (CLUSTER scope only)
     score_reads_pods: ClassVar[bool] = True  # has no effect; kept for plugins written against 0.1.0

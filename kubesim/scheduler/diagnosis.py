@@ -28,6 +28,7 @@ class Diagnosis:
     """
 
     __slots__ = (
+        "_counted",
         "_counts",
         "_filters",
         "_messages",
@@ -52,6 +53,7 @@ class Diagnosis:
     ) -> None:
         self.memo: dict[Any, Any] = {}  # what PostFilter plugins worked out from it, for the next Pod of the same signature
         self._counts: dict[tuple[int, int], int] = {}  # (filter, code) -> rows, in this order
+        self._counted: list[tuple[Rejection, int]] | None = None
         self._messages: dict[str, str] = {}
         self._plugins: tuple[str, ...] | None = None
         self._resolvable: Any = None
@@ -86,7 +88,7 @@ class Diagnosis:
         nobody is asked."""
         counts = self._counts
         after = Diagnosis.__new__(Diagnosis)
-        after.memo = {}
+        after.memo, after._counted = {}, None
         after._table, after._filters = self._table, self._filters
         after._names_plugins, after.pre_filter = self._names_plugins, self.pre_filter
         verdicts = {row: verdict for row, verdict in verdicts.items() if verdict != (self.filter_N[row], self.code_N[row])}
@@ -134,7 +136,9 @@ class Diagnosis:
         """(rejection, how many rows) of every different verdict. O(verdicts)."""
         if self.pre_filter is not None:
             return [(self.pre_filter[1], int((self.filter_N != GONE).sum()))]
-        return [(self._meaning(index, code), count) for (index, code), count in self._counts.items()]
+        if self._counted is None:
+            self._counted = [(self._meaning(index, code), count) for (index, code), count in self._counts.items()]
+        return list(self._counted)
 
     def failure(self) -> str:
         """What went wrong where a filter could not say whether a node will do, "" when nothing did. O(verdicts)."""

@@ -25,20 +25,24 @@ class Domains:
     def __init__(self, table: NodeTable) -> None:
         self.table = table
         self._entries: dict[Hashable, Any] = {}
-        self._version = (-1, -1)
+        self._version = -1
+        self.plans: dict[Hashable, Any] = {}  # for the planner; they hold entries, so they are dropped whenever one is
 
     def refresh(self) -> None:
         """Drop everything if a node changed."""
-        version = (self.table.node_log.end, self.table.row_count)
+        version = self.table.node_log.end + self.table.row_count  # neither ever falls
         if version != self._version:
             self._version = version
             self._entries.clear()
+            self.plans.clear()
 
     def cached(self, key: Hashable, compute: Callable[..., T], *arguments: Any) -> T:
         """``compute(*arguments)``, called once per key until a node changes."""
         found: T | None = self._entries.get(key)
         if found is None:
-            make_room(self._entries, ENTRIES_MAX)
+            if len(self._entries) >= ENTRIES_MAX:
+                make_room(self._entries, ENTRIES_MAX)
+                self.plans.clear()
             found = self._entries[key] = compute(*arguments)
         return found
 
@@ -48,11 +52,16 @@ class Domains:
 
     def _mask(self, codes: Callable[[], Any]) -> tuple[Step, ...]:
         codes_N = codes()
-        return (Reject(grown(codes_N.astype(np.int64), self.table.capacity)),) if codes_N.any() else ()
+        return (Reject(grown(codes_N != 0, self.table.capacity)),) if codes_N.any() else ()
 
     def of_key(self, key: str) -> Topology:
         """The cached domains of a topology key in which every node that has the key counts."""
         return self._entries.get(key) or self.cached(key, self.build, key)
+
+    def per_node(self) -> Topology:
+        """The cached topology in which each node is a domain."""
+        capacity = self.table.capacity
+        return self.cached(Topology, lambda: Topology(np.arange(capacity), np.ones(capacity, bool), None))
 
     def build(self, key: str, ids_N: Any = None, counted_N: Any = None) -> Topology:
         """New domains of a topology key. O(N).

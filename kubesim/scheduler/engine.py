@@ -230,7 +230,8 @@ class SchedulingEngine:
     def alike(self, first: PodInfo) -> Callable[[PodInfo], bool]:
         """The question whether a Pod may follow the first one in a run."""
         framework = self.frameworks.get(first.facts.scheduler_name)
-        return partial(is_alike, framework.custom if framework else [], self.nominator, first)
+        custom = framework.custom if framework else []
+        return partial(is_alike, custom, self.nominator, first) if custom or self.nominator else first.is_like
 
     def place_run(self, run: list[PodInfo]) -> int:
         """Find nodes for the first Pods of a run (``run_of``) and assume them, one after the other in compiled code; for how many.

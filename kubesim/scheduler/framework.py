@@ -14,7 +14,7 @@ from kubesim.scheduler.contract import UNSIGNABLE, ClusterEvent, Handle, Hint, P
 from kubesim.scheduler.extender import ExtenderPlugin
 from kubesim.scheduler.missing_state import FILTER_ERRORS, SCORE_ERRORS, with_stand_ins
 from kubesim.scheduler.plugins import registry
-from kubesim.scheduler.pod_facts import NODE_NAME, PodInfo
+from kubesim.scheduler.pod_facts import IMAGES, NODE_NAME, POD_TERMS, SPREAD, PodInfo
 from kubesim.scheduler.profile import Profile
 from kubesim.scheduler.row_answers import SharedAnswers
 
@@ -40,6 +40,7 @@ class Framework:
     ) -> None:
         known = {**registry(), **(plugins or {})}
         self.table = handle.table
+        self.objects = handle.objects
         self.profile = profile
         self.plugins: list[Plugin] = []
         self.weights: dict[str, int] = {}
@@ -76,9 +77,20 @@ class Framework:
         self.custom = [plugin for plugin in self.plugins if type(plugin) is not registry().get(plugin.name)]
         self._active: dict[int, ActivePlugins] = {}
 
+    def features(self, pod: PodInfo) -> int:
+        """The features of the Pod's spec, and those that other Pods' terms, Services, owners and the nodes' images may give it."""
+        features = pod.facts.features
+        if pod.node_name:
+            features |= NODE_NAME
+        if self.table.index_of_pods.carriers:
+            features |= POD_TERMS
+        if self.objects.signature_version:
+            features |= SPREAD
+        return features | IMAGES if self.table.has_images else features
+
     def plugins_for(self, pod: PodInfo) -> ActivePlugins:
         """The plugins without the built-in ones whose ``feature`` the Pod lacks."""
-        features = pod.facts.features | (NODE_NAME if pod.node_name else 0)
+        features = self.features(pod)
         return self._active.get(features) or self._find_active(features)
 
     def _find_active(self, features: int) -> ActivePlugins:
@@ -98,7 +110,7 @@ class Framework:
 
     def signature(self, pod: PodInfo) -> Hashable | None:
         """What decides this Pod's masks and scores; None when it must not share them. O(plugins)."""
-        parts: list[Hashable] = [pod.facts.features]
+        parts: list[Hashable] = [self.features(pod)]
         for plugin in self.plugins_for(pod).signing:
             parts.append(plugin.signature(pod))
             if parts[-1] is UNSIGNABLE:
@@ -118,7 +130,8 @@ class Framework:
 
     def acts_after(self, pod: PodInfo) -> bool:
         """Whether Reserve, Permit or PreBind have anything to do for this Pod. O(plugins that have these)."""
-        for plugin in self.plugins_for(pod).after:  # noqa: SIM110 - twice as fast as a generator, and it runs for every Pod
+        active = self._active.get(pod.facts.features) or self._find_active(pod.facts.features)
+        for plugin in active.after:  # noqa: SIM110 - twice as fast as a generator, and it runs for every Pod
             if plugin.concerns(pod):
                 return True
         return False

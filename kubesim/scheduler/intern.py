@@ -20,10 +20,8 @@ class Interner(Generic[V]):
     __slots__ = ("_index_of", "_values")
 
     def __init__(self, values: list[V] | tuple[V, ...] = ()) -> None:
-        self._values: list[V] = []
-        self._index_of: dict[V, int] = {}
-        for value in values:
-            self.intern(value)
+        self._values: list[V] = list(dict.fromkeys(values))
+        self._index_of: dict[V, int] = dict(zip(self._values, range(len(self._values))))
 
     def intern(self, value: V) -> int:
         """The value's index, a new one if it has none. O(1)."""
@@ -36,6 +34,10 @@ class Interner(Generic[V]):
     def find(self, value: V) -> int:
         """The value's index, -1 if it has none."""
         return self._index_of.get(value, -1)
+
+    def find_all(self, values: list[V]) -> list[int]:
+        """The indexes of values that have one."""
+        return list(map(self._index_of.__getitem__, values))
 
     def __getitem__(self, index: int) -> V:
         return self._values[index]

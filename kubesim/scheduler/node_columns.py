@@ -44,9 +44,9 @@ class LabelColumns:
         column = self._columns.get(key)
         if column is None:
             column = self._columns[key] = LabelColumn(key, capacity)
-            for row, labels in enumerate(labels_by_row):
-                if key in labels:
-                    column.set(row, labels)
+            values = [labels.get(key) for labels in labels_by_row]
+            column.values = Interner([None, *values])
+            column.ids_N[: len(values)] = column.values.find_all(values)
         return column
 
     def set(self, row: int, labels: Mapping[str, str]) -> None:
@@ -67,57 +67,43 @@ class LabelColumns:
 
 
 class PortTable:
-    """Host ports in use: (protocol, port) -> row -> address -> how many Pods."""
+    """Host ports in use: (protocol, port) -> address -> Pods per row."""
 
     __slots__ = ("_in_use",)
 
     def __init__(self) -> None:
-        self._in_use: dict[tuple[str, int], dict[int, dict[str, int]]] = {}
+        self._in_use: dict[tuple[str, int], dict[str, Counts]] = {}
 
-    def add(self, row: int, ports: tuple[PortKey, ...]) -> None:
-        """A Pod with these ports is on the row."""
+    def add(self, row: int, ports: tuple[PortKey, ...], sign: int = 1) -> None:
+        """A Pod with these ports came to the row, or left it with ``sign=-1``."""
         for address, protocol, port in ports:
-            addresses = self._in_use.setdefault((protocol, port), {}).setdefault(row, {})
-            addresses[address] = addresses.get(address, 0) + 1
-
-    def remove(self, row: int, ports: tuple[PortKey, ...]) -> None:
-        """It is no longer there."""
-        for address, protocol, port in ports:
-            rows = self._in_use[(protocol, port)]
-            addresses = rows[row]
-            addresses[address] -= 1
-            if not addresses[address]:
+            addresses = self._in_use.setdefault((protocol, port), {})
+            addresses.setdefault(address, Counts()).add(row, sign)
+            if not addresses[address].size:
                 del addresses[address]
-                if not addresses:
-                    del rows[row]
-                    if not rows:
-                        del self._in_use[(protocol, port)]
 
-    def conflicts(self, ports: tuple[PortKey, ...]) -> set[int]:
-        """The rows where one of the ports is taken; O(rows that use these port numbers). For membership only."""
-        return {
-            row
+    def conflicts(self, ports: tuple[PortKey, ...]) -> list[Counts]:
+        """The Pods per row of each address and port that collides with one of these."""
+        return [
+            counts
             for address, protocol, port in ports
-            for row, addresses in self._in_use.get((protocol, port), {}).items()
-            if collides(address, addresses)
-        }
+            for other, counts in self._in_use.get((protocol, port), {}).items()
+            if collides(address, other)
+        ]
 
-    def collides(self, row: int, ports: tuple[PortKey, ...]) -> bool:
-        """Whether one of the ports is taken on one row; O(ports)."""
-        return any(collides(address, self._in_use.get((protocol, port), {}).get(row, {})) for address, protocol, port in ports)
-
-    def plain(self) -> dict[int, dict[PortKey, int]]:
+    def plain(self, row_count: int) -> dict[int, dict[PortKey, int]]:
         """Row -> port -> how many Pods: for ``check``."""
         found: dict[int, dict[PortKey, int]] = {}
-        for (protocol, port), rows in self._in_use.items():
-            for row, addresses in rows.items():
-                found.setdefault(row, {}).update({(address, protocol, port): count for address, count in addresses.items()})
+        for (protocol, port), addresses in self._in_use.items():
+            for address, counts in addresses.items():
+                for row in np.flatnonzero(counts.dense(row_count)).tolist():
+                    found.setdefault(row, {})[address, protocol, port] = counts.at(row)
         return found
 
 
-def collides(address: str, taken: Mapping[str, int]) -> bool:
-    """Whether an address collides with those in use of one port: 0.0.0.0 does with all; "::" is an ordinary address."""
-    return bool(taken) and (address == ANY_ADDRESS or ANY_ADDRESS in taken or address in taken)
+def collides(address: str, other: str) -> bool:
+    """Whether two addresses cannot share a port: 0.0.0.0 collides with all; "::" is an ordinary address."""
+    return address == other or ANY_ADDRESS in (address, other)
 
 
 class ClaimTable:
@@ -163,9 +149,6 @@ class ImageTable:
         self._images: dict[str, Image] = {}
         self._by_row: dict[int, dict[str, int]] = {}
         self._version = 0
-
-    def __len__(self) -> int:
-        return len(self._images)
 
     def get(self, name: str) -> Image | None:
         """The image of this (normalized) name, or None."""

@@ -124,7 +124,9 @@ def _label_rows(requirement: Requirement, table: LabelledRows, rows: Any) -> Any
         return (ids != 0) == (operator == "Exists")
     if operator in ("In", "NotIn"):
         wanted: Sequence[int] = [i for i in (column.values.find(value) for value in requirement.values) if i >= 0]
-        found = ids == wanted[0] if len(wanted) == 1 else np.isin(ids, np.array(wanted, np.int32))
+        found = np.zeros(len(ids), bool)
+        for value in wanted:  # for the usual few values, ten times as fast as np.isin
+            found |= ids == value
         return found == (operator == "In")
     return np.array([requirement.matches(value) for value in column.values])[ids]
 

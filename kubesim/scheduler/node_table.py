@@ -68,6 +68,7 @@ class NodeTable:
         self.claims = ClaimTable()
         self.priorities: dict[int, int] = {}  # priority -> how many Pods
         self.images = ImageTable()
+        self.has_images = False  # a node has reported an image, now or earlier
         self.node_log = ChangeLog()
         self.pod_log = ChangeLog()
         self.start_log = ChangeLog()  # rows where a Pod's start became known: only preemption looks at it
@@ -135,12 +136,12 @@ class NodeTable:
         if demand is None and facts.like is not None:
             demand = facts.demand = self.demand(facts.like)
         if demand is None:
-            real, used, scored = facts.requests
+            real, (cpu, memory), (scored_cpu, scored_memory) = facts.requests
             columns, amounts = [0, 1, 2], [real.get(CPU, 0), real.get(MEMORY, 0), real.get(EPHEMERAL_STORAGE, 0)]
             for name in () if _ORDINARY.issuperset(real) else sorted(real.keys() - _ORDINARY):
                 columns.append(self.column(name))
                 amounts.append(real[name])
-            demand = facts.demand = Demand(columns, amounts, *used, *scored)
+            demand = facts.demand = Demand(columns, amounts, cpu, memory, scored_cpu, scored_memory)
         return demand
 
     def column(self, resource: str) -> int:
@@ -240,6 +241,7 @@ class NodeTable:
         known = (old.get("status") or {}).get("images") if old is not None else None
         if images is not known:
             self.images.set(row, images)
+            self.has_images |= bool(images)
             self.node_epoch += 1
 
     # ---- Pods ----------------------------------------------------------------------------------------------------------------
@@ -292,7 +294,7 @@ class NodeTable:
         if not self.priorities[priority]:
             del self.priorities[priority]
         if info.facts.host_ports:
-            self.ports.remove(row, info.facts.host_ports)
+            self.ports.add(row, info.facts.host_ports, -1)
         if info.facts.volume_count:
             self.volume_count_N[row] -= info.facts.volume_count
         if info.facts.claims:
@@ -385,7 +387,7 @@ class NodeTable:
                 assert info.row == row and self._row_of[self.names[row] or ""] == row, info
                 for port in info.facts.host_ports:
                     ports.setdefault(row, {})[port] = ports.get(row, {}).get(port, 0) + 1
-        assert ports == self.ports.plain(), (ports, self.ports.plain())
+        assert ports == self.ports.plain(self.row_count), ports
         free = [row for row in range(self.row_count) if self.names[row] is None]
         assert free == sorted(self._free), (free, self._free)
         self._label_columns.check(self.labels)

@@ -44,7 +44,7 @@ class Placer:
 
     def choose(self, pod: PodInfo) -> int:
         """The best row, -1 when no node can take the Pod. Raises CycleError."""
-        has_nominations = len(self._nominations.nominator) > 0
+        has_nominations = bool(self._nominations.nominator)
         if pod.facts.node_rules.names_nodes and not has_nominations and (row := self._framework.only_row(pod)) >= 0:
             if self._percentage != ALL:
                 self._sampler.restart()
@@ -64,8 +64,6 @@ class Placer:
         Amounts and Pod counts are updated, and the caller enters the Pods. No rows if a placement would need Python.
         """
         index, key, terms = self._table.index_of_pods, pod.group_key(), pod.facts.terms(pod.namespace)
-        for term in terms:
-            index.carrier(term)  # the plan must see the terms that the first Pod brings
         plan = self._planner.plan(pod)
         if plan is None or not plan.is_repeatable:
             return []
@@ -92,12 +90,12 @@ class Placer:
         if failure := state.failure():
             raise CycleError(failure)
         self.scan.start_with(state.diagnosis().feasible_rows())
-        plan = Plan([], [], state.node_names)
+        plan = Plan((), (), state.node_names)
         plan.late = tuple(self._framework.score)
         return plan
 
-    def _sampling(self, plan: Plan) -> list[Step]:
-        return [] if self._percentage == ALL else [self._sampler.step(plan.node_names, self._percentage, bool(self._framework.score))]
+    def _sampling(self, plan: Plan) -> tuple[Step, ...]:
+        return () if self._percentage == ALL else (self._sampler.step(plan.node_names, self._percentage, bool(self._framework.score)),)
 
     def _score(self, pod: PodInfo, plan: Plan) -> None:
         self.scan.apply(plan.scores)

@@ -4,31 +4,35 @@ A plugin takes part in one of four ways:
 
 1. NodeResourcesFit and NodeResourcesBalancedAllocation are the fused resource pass.
 2. The plugins that read only ``NodeRules`` give steps that are cached per set of rules.
-3. A plugin with ``group_filters`` or ``group_scores`` gives its own steps, over sparse counts and cached domains.
+3. A plugin with ``group_filters`` or ``group_scores`` gives its own steps, over sparse counts and cached domains. Those of spreading,
+   Pod affinity and images are cached per Pod template.
 4. Any other plugin is called through its numpy methods, and its cached results become a mask or an addend.
 """
 
-from typing import Any, TypeVar
-
-import numpy as np
+from typing import NamedTuple, TypeVar
 
 from kubesim._core.scheduler.resources import LEAST, ResourceScores
 from kubesim._core.scheduler.scan import Step
 from kubesim._core.scheduler.steps import Reject, Score
+from kubesim.api.memo import make_room
 from kubesim.scheduler.arrays import grown
 from kubesim.scheduler.contract import Normalization, Plugin, Prepared, Scope, Skip
 from kubesim.scheduler.domains import Domains
 from kubesim.scheduler.framework import Framework
+from kubesim.scheduler.plugins.image_locality import ImageLocality
+from kubesim.scheduler.plugins.inter_pod_affinity import InterPodAffinity
 from kubesim.scheduler.plugins.node_affinity import NodeAffinity
 from kubesim.scheduler.plugins.node_resources_balanced_allocation import NodeResourcesBalancedAllocation
 from kubesim.scheduler.plugins.node_resources_fit import NodeResourcesFit
 from kubesim.scheduler.plugins.node_unschedulable import NodeUnschedulable
+from kubesim.scheduler.plugins.pod_topology_spread import PodTopologySpread
 from kubesim.scheduler.plugins.taint_toleration import TaintToleration
-from kubesim.scheduler.pod_facts import PodInfo
+from kubesim.scheduler.pod_facts import FACTS_MAX, PodInfo
 
 # Exact types: a subclass may have changed any method.
 FUSED = (NodeResourcesFit, NodeResourcesBalancedAllocation)
 BY_RULES = (NodeUnschedulable, TaintToleration, NodeAffinity)
+BY_TEMPLATE = (PodTopologySpread, InterPodAffinity, ImageLocality)
 P = TypeVar("P", bound=Plugin)
 
 
@@ -39,16 +43,25 @@ class Plan:
         late: score plugins that need the feasible rows in Python.
         node_names: the only nodes that PreFilter allows, or None.
         is_repeatable: the steps stay valid while equal Pods are placed.
+        version: what a cached plan was made for.
     """
 
-    __slots__ = ("filters", "is_repeatable", "late", "node_names", "scores")
+    __slots__ = ("filters", "is_repeatable", "late", "node_names", "scores", "version")
 
-    def __init__(self, filters: list[Step], scores: list[Step], node_names: frozenset[str] | None) -> None:
+    def __init__(self, filters: tuple[Step, ...], scores: tuple[Step, ...], node_names: frozenset[str] | None) -> None:
         self.filters = filters
         self.scores = scores
         self.node_names = node_names
         self.late: tuple[Plugin, ...] = ()
         self.is_repeatable = True
+        self.version: object = None
+
+
+class Stage(NamedTuple):
+    """Plugins that add to a plan, each with whether its own steps are used."""
+
+    filters: list[tuple[Plugin, bool]]
+    scores: list[tuple[Plugin, bool]]
 
 
 class Planner:
@@ -58,7 +71,8 @@ class Planner:
         self._framework = framework
         self._table = framework.table
         self._domains = Domains(framework.table)
-        self._per_pod: dict[Any, tuple[list[tuple[Plugin, bool]], list[tuple[Plugin, bool, int]]]] = {}
+        self._stages: dict[int, list[Stage | None]] = {}  # by features: per rules, per template, per Pod
+        self._empty = Plan((), (), None)
         self.fit = _find(framework.filter, NodeResourcesFit)
 
     def resource_scores(self, is_portable: bool) -> ResourceScores:
@@ -78,50 +92,59 @@ class Planner:
 
     def plan(self, pod: PodInfo) -> Plan | None:
         """The Pod's plan; None when PreFilter rejects it or a filter may fail, which only the numpy cycle can report."""
-        domains = self._domains
-        domains.refresh()
-        shared = domains.cached(pod.facts.node_rules, self._plan_rules, pod)
-        if shared is None:
-            return None
-        plan = Plan(shared.filters.copy(), shared.scores.copy(), shared.node_names)
-        filters, scores = self._per_pod.get((pod.facts.features, not pod.node_name)) or self._sort_plugins(pod)
-        for plugin, has_steps in filters:
-            steps = plugin.group_filters(pod, domains) if has_steps else None
-            if steps:
-                plan.filters += steps
-            elif steps is None and not self._add_filter(plan, plugin, pod):
-                return None
-        for plugin, has_steps, weight in scores:
-            steps = plugin.group_scores(pod, domains, weight) if has_steps else None
-            if steps:
-                plan.scores += steps
-            elif steps is None:
-                self._add_score(plan, plugin, pod)
+        self._domains.refresh()
+        features = self._framework.features(pod)
+        by_rules, by_template, by_pod = self._stages.get(features) or self._stages.setdefault(features, self._find_stages(pod))
+        plan = self._of_rules(pod, by_rules) if by_template is None else self._of_template(pod, by_rules, by_template)
+        return plan if by_pod is None else self._extended(plan, pod, by_pod)
+
+    def _find_stages(self, pod: PodInfo) -> list[Stage | None]:
+        active, stages = self._framework.plugins_for(pod), [Stage([], []) for _ in range(3)]
+        stage_of: dict[type, Stage] = dict.fromkeys(FUSED, Stage([], []))
+        stage_of.update(dict.fromkeys(BY_RULES, stages[0]) | dict.fromkeys(BY_TEMPLATE, stages[1]))
+        for plugin in dict.fromkeys(active.pre_filter + active.filter):
+            has_steps = plugin in active.filter and "group_filters" in vars(type(plugin))
+            stage_of.get(type(plugin), stages[2]).filters.append((plugin, has_steps))
+        for plugin in active.score:
+            stage_of.get(type(plugin), stages[2]).scores.append((plugin, "group_scores" in vars(type(plugin))))
+        return [stage if any(stage) else None for stage in stages]
+
+    def _of_rules(self, pod: PodInfo, stage: Stage | None) -> Plan | None:
+        return self._empty if stage is None else self._domains.cached(pod.facts.node_rules, self._extended, self._empty, pod, stage)
+
+    def _of_template(self, pod: PodInfo, by_rules: Stage | None, stage: Stage) -> Plan | None:
+        plans = self._domains.plans
+        plan: Plan | None = plans.get(pod.facts)
+        if plan is None or plan.version != self._version(pod):
+            plan = self._extended(self._of_rules(pod, by_rules), pod, stage)
+            if plan is not None:
+                plan.version = self._version(pod)
+                make_room(plans, FACTS_MAX)
+                plans[pod.facts] = plan
         return plan
 
-    def _sort_plugins(self, pod: PodInfo) -> tuple[list[tuple[Plugin, bool]], list[tuple[Plugin, bool, int]]]:
-        """The filters and scores to call for each Pod with these features, and whether to use their own steps."""
-        framework = self._framework
-        active = framework.plugins_for(pod)
-        filters = [
-            (plugin, plugin in active.filter and "group_filters" in vars(type(plugin)))
-            for plugin in dict.fromkeys(active.pre_filter + active.filter)
-            if type(plugin) not in FUSED + BY_RULES
-        ]
-        scores = [
-            (plugin, "group_scores" in vars(type(plugin)), framework.weights[plugin.name])
-            for plugin in active.score
-            if type(plugin) not in FUSED + BY_RULES
-        ]
-        return self._per_pod.setdefault((pod.facts.features, not pod.node_name), (filters, scores))
+    def _version(self, pod: PodInfo) -> object:
+        """All that the steps of a template depend on, beside its spec."""
+        table, labels, owners = self._table, pod.labels, pod.obj["metadata"].get("ownerReferences")
+        term_count = table.index_of_pods.term_count(pod.namespace, labels)
+        return pod.namespace, labels, owners, term_count, table.node_epoch, self._framework.objects.signature_version
 
-    def _plan_rules(self, pod: PodInfo) -> Plan | None:
-        framework, plan = self._framework, Plan([], [], None)
-        for plugin in dict.fromkeys(framework.pre_filter + framework.filter):
-            if type(plugin) in BY_RULES and not self._add_filter(plan, plugin, pod):
+    def _extended(self, base: Plan | None, pod: PodInfo, stage: Stage) -> Plan | None:
+        """A new plan with the steps of more plugins."""
+        if base is None:
+            return None
+        plan = Plan(base.filters, base.scores, base.node_names)
+        for plugin, has_steps in stage.filters:
+            steps = plugin.group_filters(pod, self._domains) if has_steps else None
+            if steps:
+                plan.filters += tuple(steps)
+            elif steps is None and not self._add_filter(plan, plugin, pod):
                 return None
-        for plugin in framework.score:
-            if type(plugin) in BY_RULES:
+        for plugin, has_steps in stage.scores:
+            steps = plugin.group_scores(pod, self._domains, self._framework.weights[plugin.name]) if has_steps else None
+            if steps:
+                plan.scores += tuple(steps)
+            elif steps is None:
                 self._add_score(plan, plugin, pod)
         return plan
 
@@ -134,11 +157,11 @@ class Planner:
             return isinstance(outcome, Skip)
         if outcome.node_names is not None:
             plan.node_names = outcome.node_names if plan.node_names is None else plan.node_names & outcome.node_names
-            plan.filters.append(Reject(grown(~table.named_N(outcome.node_names), table.capacity).astype(np.int64)))
+            plan.filters += (Reject(grown(~table.named_N(outcome.node_names), table.capacity)),)
         if plugin in framework.filter:
-            codes_N = framework.answers.codes(plugin, pod, outcome.state).values_N
-            if type(plugin) not in BY_RULES or codes_N.any():  # worth checking only for a plan that is cached
-                plan.filters.append(Reject(codes_N))
+            rejected_N = framework.answers.codes(plugin, pod, outcome.state).values_N != 0
+            if type(plugin) not in BY_RULES or rejected_N.any():  # worth checking only for a plan that is cached
+                plan.filters += (Reject(rejected_N),)
         plan.is_repeatable &= type(plugin) in BY_RULES
         return True
 
@@ -154,7 +177,7 @@ class Planner:
             return
         raw_N, weight = self._framework.answers.scores(plugin, pod, state).values_N, self._framework.weights[plugin.name]
         if type(plugin) not in BY_RULES or raw_N.any():
-            plan.scores.append(Score(raw_N, -weight if kind is Normalization.REVERSED else weight, kind is not Normalization.NONE))
+            plan.scores += (Score(raw_N, -weight if kind is Normalization.REVERSED else weight, kind is not Normalization.NONE),)
         plan.is_repeatable &= type(plugin) in BY_RULES
 
 

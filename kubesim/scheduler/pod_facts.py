@@ -8,10 +8,12 @@ from collections.abc import Mapping
 from typing import Any
 
 from kubesim._core.scheduler.placement import Demand
+from kubesim._core.scheduler.pods import PodInfo as PodInfo  # noqa: PLC0414 - plugins import it from here
+from kubesim._core.scheduler.pods import identity_key
 from kubesim.api.memo import make_room
 from kubesim.scheduler.affinity_terms import NO_TERMS, carried_terms, has_pod_terms
 from kubesim.scheduler.node_rules import NO_RULES, NodeRules, rules_of
-from kubesim.scheduler.pod_index import AffinityTerm, GroupKey
+from kubesim.scheduler.pod_index import AffinityTerm
 from kubesim.scheduler.requests import PodRequests, is_sidecar, requests_of
 from kubesim.types import Object
 
@@ -22,7 +24,8 @@ ANY_ADDRESS = "0.0.0.0"
 NO_LABELS: Mapping[str, str] = {}
 FACTS_MAX = 16384
 NEVER_ATTACHED = frozenset(("configMap", "downwardAPI", "emptyDir", "hostPath", "projected", "secret"))
-HOST_PORTS, STORAGE, DEVICES, NODE_NAME = 1, 2, 4, 8  # the bits of ``PodFacts.features``; the last is no fact of a template
+# Features: what makes a built-in plugin relevant to a Pod. ``Framework.features`` adds those that do not follow from the template.
+HOST_PORTS, STORAGE, DEVICES, SPREAD, POD_TERMS, IMAGES, NODE_NAME = (1 << bit for bit in range(7))
 TERMINAL_PHASES = ("Succeeded", "Failed")
 # What any plugin may read of a spec. hostname, volumes of ConfigMaps and the like differ between Pods without a difference here.
 PARTS = (
@@ -40,8 +43,9 @@ PARTS = (
     "schedulingGroup",
 )
 
-ASKING = 4  # the first of them say what the Pod asks for; a Pod of a DaemonSet has an affinity of its own, one of a StatefulSet volumes
+ASKING = PARTS[:4]  # what the Pod asks for; a Pod of a DaemonSet has an affinity of its own, one of a StatefulSet volumes
 SCALARS = ("priority", "preemptionPolicy", "schedulerName", "hostNetwork")
+_NO_TERMS_YET = ("", NO_TERMS)
 
 
 class PodFacts:
@@ -88,8 +92,9 @@ class PodFacts:
             self.features |= STORAGE
             self.claims = tuple(v["persistentVolumeClaim"]["claimName"] for v in volumes if "persistentVolumeClaim" in v)
             self.has_claims = bool(self.claims) or any("ephemeral" in v for v in volumes)
-        self.has_pod_terms = has_pod_terms(spec)
-        self._terms = ("", NO_TERMS)  # of the last namespace
+        self.has_pod_terms = "affinity" in spec and has_pod_terms(spec)
+        self.features |= (POD_TERMS if self.has_pod_terms else 0) | (SPREAD if spec.get("topologySpreadConstraints") else 0)
+        self._terms = _NO_TERMS_YET  # of the last namespace
 
     def terms(self, namespace: str) -> tuple[AffinityTerm, ...]:
         """The Pod's affinity terms when it is in this namespace."""
@@ -101,79 +106,31 @@ class PodFacts:
         return f"<PodFacts {self.requests.real}>"
 
 
-class PodInfo:
-    """One Pod: the object as last seen, and its facts."""
-
-    __slots__ = ("counted_as", "facts", "key", "namespace", "node_name", "obj", "row", "uid")
-
-    def __init__(self, obj: Object, facts: PodFacts) -> None:
-        metadata = obj["metadata"]
-        namespace = metadata.get("namespace") or "default"
-        self.obj = obj
-        self.facts = facts
-        self.namespace: str = namespace
-        self.counted_as: GroupKey | None = None  # the node table's, while it holds the Pod
-        self.key: str = f"{namespace}/{metadata['name']}"
-        self.uid: str = metadata.get("uid") or self.key
-        self.node_name: str = obj["spec"].get("nodeName") or ""
-        self.row = -1  # the node table's, while it holds the Pod
-
-    @property
-    def labels(self) -> Mapping[str, str]:
-        """The Pod's labels."""
-        return self.obj["metadata"].get("labels") or NO_LABELS
-
-    @property
-    def is_terminating(self) -> bool:
-        """Whether the Pod is being deleted."""
-        return bool(self.obj["metadata"].get("deletionTimestamp"))
-
-    def group_key(self) -> GroupKey:
-        """What selectors can see of the Pod."""
-        metadata = self.obj["metadata"]
-        labels = metadata.get("labels")
-        return self.namespace, tuple(labels.items()) if labels else (), "deletionTimestamp" in metadata
-
-    def owner(self) -> tuple[str, str] | None:
-        """(kind, name) of the controller, or None."""
-        for reference in self.obj["metadata"].get("ownerReferences") or ():
-            if reference.get("controller"):
-                return reference["kind"], reference["name"]
-        return None
-
-    def __repr__(self) -> str:
-        return f"<PodInfo {self.key} on {self.node_name or 'no node'}>"
-
-
 class FactsMemo:
     """Facts by the identity of a spec's parts; at most ``FACTS_MAX``, the oldest go first."""
 
     __slots__ = ("_by_asking", "_by_parts", "_by_spec", "_rules")
 
     def __init__(self) -> None:
-        self._by_spec: dict[int, tuple[Object, PodFacts]] = {}  # the spec is held, so that its id stays its own
-        self._by_parts: dict[tuple[Any, ...], PodFacts] = {}
-        self._by_asking: dict[tuple[Any, ...], PodFacts] = {}
+        self._by_spec: dict[int, PodFacts] = {}  # facts hold their spec, so these ids stay valid
+        self._by_parts: dict[object, PodFacts] = {}
+        self._by_asking: dict[object, PodFacts] = {}
         self._rules: dict[tuple[int, ...], tuple[NodeRules, object]] = {}
 
     def facts(self, spec: Object) -> PodFacts:
         """The facts of a spec; O(1) when its parts were seen before."""
-        known = self._by_spec.get(id(spec))
-        if known is not None and known[0] is spec:
-            return known[1]
-        key = (*map(id, map(spec.get, PARTS)), *map(spec.get, SCALARS))
+        facts = self._by_spec.get(id(spec))
+        if facts is not None:
+            return facts
+        key = identity_key(spec, PARTS, SCALARS)
         facts = self._by_parts.get(key)
         if facts is None:
-            asking = key[:ASKING]
-            like = self._by_asking.get(asking)
-            make_room(self._by_parts, FACTS_MAX)
-            facts = self._by_parts[key] = PodFacts(spec, like, self._node_rules(spec))
-            if like is None:
-                make_room(self._by_asking, FACTS_MAX)
-                self._by_asking[asking] = facts
-        if not spec.get("nodeName"):  # a bound Pod's spec is its own; a template's is worth remembering
-            make_room(self._by_spec, FACTS_MAX)
-            self._by_spec[id(spec)] = (spec, facts)
+            if len(self._by_parts) >= FACTS_MAX:
+                for entries in (self._by_spec, self._by_parts, self._by_asking):
+                    make_room(entries, FACTS_MAX)
+            asking = identity_key(spec, ASKING, ())
+            facts = self._by_spec[id(spec)] = self._by_parts[key] = PodFacts(spec, self._by_asking.get(asking), self._node_rules(spec))
+            self._by_asking.setdefault(asking, facts)
         return facts
 
     def _node_rules(self, spec: Object) -> NodeRules:

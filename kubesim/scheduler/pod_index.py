@@ -12,15 +12,20 @@ from collections.abc import Mapping
 from functools import lru_cache
 from typing import Any, NamedTuple
 
-from kubesim._core.scheduler.counts import Counts
+from kubesim._core.scheduler.counts import Carrier, Counter, Counts, PodGroup
 from kubesim.api.selector_index import SelectorIndex
-from kubesim.api.selectors import Requirement, Selector
+from kubesim.api.selectors import Requirement, selector_of
 
 Labels = Mapping[str, str]
 Requirements = tuple[Requirement, ...] | None  # None matches nothing
 Pair = tuple[str, str]  # a label and its value
 GroupKey = tuple[str, tuple[Pair, ...], bool]
-selector_of = lru_cache(8192)(Selector)
+
+
+@lru_cache(4096)
+def only(namespace: str) -> frozenset[str]:
+    """The set of one namespace, shared by all selectors in it."""
+    return frozenset((namespace,))
 
 
 class PodSelector(NamedTuple):
@@ -42,6 +47,12 @@ class Question(NamedTuple):
     selectors: tuple[PodSelector, ...]
     counts_terminating: bool = True
 
+    def matches(self, key: GroupKey) -> bool:
+        """Whether the Pods of a group count."""
+        namespace, pairs, is_terminating = key
+        labels = dict(pairs)
+        return (self.counts_terminating or not is_terminating) and all(each.matches(namespace, labels) for each in self.selectors)
+
 
 class AffinityTerm(NamedTuple):
     """One PodAffinityTerm of an existing Pod; ``kind`` says what it means, ``weight`` (signed) how much."""
@@ -60,42 +71,6 @@ class AffinityTerm(NamedTuple):
     def reaches(self, namespace: str, namespace_labels: Labels) -> bool:
         """Whether Pods of a namespace with these labels may be meant."""
         return namespace in self.namespaces or selector_of(self.namespace_requirements).matches(namespace_labels)
-
-
-class Counter(Counts):
-    """The Pods per row that match one question."""
-
-    __slots__ = ("question",)
-
-    def __init__(self, question: Question) -> None:
-        self.question = question
-
-    def counts(self, group: "PodGroup") -> bool:
-        """Whether the Pods of a group count."""
-        namespace, pairs, is_terminating = group.key
-        if is_terminating and not self.question.counts_terminating:
-            return False
-        labels = dict(pairs)
-        return all(selector.matches(namespace, labels) for selector in self.question.selectors)
-
-
-class Carrier(Counts):
-    """The Pods per row that carry one term."""
-
-    __slots__ = ("term",)
-
-    def __init__(self, term: AffinityTerm) -> None:
-        self.term = term
-
-
-class PodGroup(Counts):
-    """The Pods per row with one namespace and one set of labels, and the counters that count them."""
-
-    __slots__ = ("counters", "key")
-
-    def __init__(self, key: GroupKey) -> None:
-        self.key = key
-        self.counters: tuple[Counter, ...] = ()
 
 
 class PodIndex:
@@ -130,9 +105,11 @@ class PodIndex:
         return [group, *group.counters, *map(self.carrier, terms)]
 
     def _new_group(self, key: GroupKey) -> PodGroup:
-        group = self._groups[key] = PodGroup(key)
+        group = self._groups[key] = PodGroup()
         if self._counters:
-            group.counters = tuple([counter for counter in self._asking.selecting(key[0], dict(key[1])) if counter.counts(group)])
+            for counter in self._asking.selecting(key[0], dict(key[1])):
+                if (len(counter.question.selectors) == 1 and not key[2]) or counter.question.matches(key):  # the first selector matches
+                    group.counters += (counter,)
             for label, value in key[1]:
                 if label in self._groups_by_label:
                     self._groups_by_label[label].setdefault(value, {})[key] = group
@@ -166,6 +143,10 @@ class PodIndex:
             self.term_epoch += 1
         return carrier
 
+    def term_count(self, namespace: str, labels: Labels) -> int:
+        """A number that grows with each new term that may mean such a Pod."""
+        return len(self._meaning.candidates(namespace, labels))
+
     def meaning(self, namespace: str, labels: Labels, namespace_labels: Labels) -> list[Carrier]:
         """The carriers of the terms that mean a Pod, the oldest first."""
         return [each for each in self._meaning.selecting(namespace, labels) if each.term.reaches(namespace, namespace_labels)]
@@ -178,8 +159,8 @@ class PodIndex:
             namespaces, requirements = question.selectors[0]
             selector = selector_of(requirements)
             self._asking.set(counter, selector, namespaces)
-            for group in min([self._groups, *[self._groups_with(*pair) for pair in selector.pairs]], key=len).values():
-                if counter.counts(group):
+            for key, group in min([self._groups, *[self._groups_with(*pair) for pair in selector.pairs]], key=len).items():
+                if question.matches(key):
                     group.counters += (counter,)
                     counter.add_all(group)
         return counter
@@ -188,7 +169,7 @@ class PodIndex:
         """Compare every count with one made anew from ``pods_by_row``: (group key, terms) of each Pod. Raises AssertionError."""
         assert self._groups.keys() == {key for pods in pods_by_row for key, _ in pods}
         for question, counter in self._counters.items():
-            counts = [sum(counter.counts(self._groups[key]) for key, _ in pods) for pods in pods_by_row]
+            counts = [sum(question.matches(key) for key, _ in pods) for pods in pods_by_row]
             assert counter.dense(len(counts)).tolist() == counts, question
         for term, carrier in self.carriers.items():
             counts = [sum(terms.count(term) for _, terms in pods) for pods in pods_by_row]

@@ -8,6 +8,7 @@ Upstream: pkg/scheduler/framework/types.go (calculateResource), plugins/nodereso
 
 from typing import NamedTuple
 
+from kubesim._core.scheduler.pods import summed_requests
 from kubesim.api.resources import (
     CPU,
     CPU_DEFAULT_MILLICORES,
@@ -45,25 +46,12 @@ def is_sidecar(container: Object) -> bool:
 def requests_of(spec: Object) -> PodRequests:
     """All three; O(containers)."""
     if not (spec.get("initContainers") or spec.get("overhead") or spec.get("resources")):
-        return _summed(spec.get("containers") or [])
+        real, nominal = summed_requests(spec.get("containers") or (), amount_of, CPU_DEFAULT_MILLICORES, MEMORY_DEFAULT_BYTES)
+        return PodRequests(real, nominal, nominal)
     scored = pod_scored_requests(spec)
     pod_level = amounts_of((spec.get("resources") or {}).get("requests"))
     used = _used_with_pod_level(spec, pod_level) if pod_level else scored
     return PodRequests(dict(pod_requests(spec)), (used.get(CPU, 0), used.get(MEMORY, 0)), (scored.get(CPU, 0), scored.get(MEMORY, 0)))
-
-
-def _summed(containers: list[Object]) -> PodRequests:
-    """The requests of a Pod with ordinary containers only, in one pass."""
-    real: Amounts = {}
-    cpu = memory = 0
-    for container in containers:
-        requests = (container.get("resources") or {}).get("requests") or {}
-        for name, value in requests.items():
-            real[name] = real.get(name, 0) + amount_of(name, value)
-        cpu += 0 if CPU in requests else CPU_DEFAULT_MILLICORES
-        memory += 0 if MEMORY in requests else MEMORY_DEFAULT_BYTES
-    nominal = (cpu + real.get(CPU, 0), memory + real.get(MEMORY, 0))
-    return PodRequests(real, nominal, nominal)
 
 
 def _used_with_pod_level(spec: Object, pod_level: Amounts) -> Amounts:

@@ -8,17 +8,6 @@ from kubesim.scheduler.pod_facts import PodInfo
 
 def is_alike(custom: Sequence[Plugin], nominated: Container[str], first: PodInfo, other: PodInfo) -> bool:
     """Whether a Pod may follow the first one of a run, given the profile's custom plugins and the uids of nominated Pods."""
-    if other.facts is not first.facts or other.namespace != first.namespace or other.node_name != first.node_name:
+    if not first.is_like(other) or first.uid in nominated or other.uid in nominated:
         return False
-    mine, its = first.obj["metadata"], other.obj["metadata"]
-    if its.get("labels") != mine.get("labels") or its.get("ownerReferences") != mine.get("ownerReferences"):
-        return False
-    for pod in (first, other):
-        status = pod.obj.get("status")
-        if pod.uid in nominated or "deletionTimestamp" in pod.obj["metadata"] or (status and status.get("nominatedNodeName")):
-            return False
-    return not custom or _have_one_signature(custom, first, other)
-
-
-def _have_one_signature(plugins: Sequence[Plugin], first: PodInfo, other: PodInfo) -> bool:
-    return all(UNSIGNABLE is not plugin.signature(first) == plugin.signature(other) for plugin in plugins)
+    return all(UNSIGNABLE is not plugin.signature(first) == plugin.signature(other) for plugin in custom)

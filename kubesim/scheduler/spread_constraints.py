@@ -7,10 +7,10 @@ from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from kubesim.api import selectors
-from kubesim.api.selectors import EQUALS, IN, Requirement
+from kubesim.api.selectors import EQUALS, IN, Requirement, selector_of
 from kubesim.scheduler.objects import Objects
 from kubesim.scheduler.pod_facts import PodInfo
-from kubesim.scheduler.pod_index import PodSelector, Question, Requirements, selector_of
+from kubesim.scheduler.pod_index import PodSelector, Question, Requirements, only
 
 HARD, SOFT = "DoNotSchedule", "ScheduleAnyway"
 HONOR = "Honor"
@@ -36,7 +36,7 @@ class Constraint(NamedTuple):
         """What to count; None when nothing counts, as for an empty selector."""
         if not self.requirements:
             return None
-        return Question((PodSelector(frozenset((namespace,)), self.requirements),), counts_terminating=False)
+        return Question((PodSelector(only(namespace), self.requirements),), counts_terminating=False)
 
 
 def compiled(constraints: Sequence[Mapping[str, Any]], action: str, labels: Mapping[str, str]) -> tuple[Constraint, ...]:

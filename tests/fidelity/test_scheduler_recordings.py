@@ -33,8 +33,8 @@ FAMILIES = (
 Object = dict[str, Any]
 
 
-def cases(family: str) -> Iterator[tuple[Object, Object]]:
-    with gzip.open(RECORDINGS / f"public-{family}.jsonl.gz", "rt", encoding="utf-8") as lines:
+def cases(family: str, prefix: str = "public-") -> Iterator[tuple[Object, Object]]:
+    with gzip.open(RECORDINGS / f"{prefix}{family}.jsonl.gz", "rt", encoding="utf-8") as lines:
         for line in lines:
             case = json.loads(line)
             yield case["scenario"], case["expected"]
@@ -53,3 +53,10 @@ def test_decisions_are_those_of_the_real_scheduler(family: str) -> None:
             assert answer["queueOrder"] == expected["queueOrder"], scenario["id"]
         run.engine.check()
     assert pods >= 150
+
+
+def test_unusual_profiles_and_nominations():
+    recorded = list(cases("unusual", prefix=""))
+    assert len(recorded) == 4
+    for scenario, expected in recorded:
+        assert ScenarioRun(scenario).run()["pods"] == expected["pods"], scenario["id"]

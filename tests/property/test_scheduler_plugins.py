@@ -3,7 +3,6 @@
 from typing import Any
 
 import numpy as np
-import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
@@ -13,7 +12,6 @@ from kubesim.scheduler.framework import Framework
 from kubesim.scheduler.pod_facts import PodInfo
 from kubesim.scheduler.profile import DEFAULT_PLUGINS, FIRST
 from kubesim.scheduler.scored import normalized
-from tests.fidelity.test_scheduler_recordings import RECORDINGS
 from tests.scheduler.strategies import clusters, expressions, pods
 from tests.scheduler.twins import replay
 
@@ -141,6 +139,7 @@ def check_pair(engine: SchedulingEngine, pod: Any) -> None:
     assert explained["totals"] == plain_decision(framework, info, engine)
     row = framework.only_row(info)  # the short cut of ``decide`` for Pods that name their node
     assert row < 0 or list(explained["totals"]) == [engine.table.names[row]]
+    engine.placers["default-scheduler"].check(info)
     decision = engine.decide(info)
     assert decision.node_name == (explained["best"][0] if explained["best"] else "")
 
@@ -173,8 +172,6 @@ def test_vector_and_twin_agree() -> None:
     assert compare(600) >= 600
 
 
-@pytest.mark.shared
-@pytest.mark.skipif(not RECORDINGS.is_dir(), reason="the recordings of kube-scheduler are not beside the checkout")
 def test_the_twins_decide_as_the_real_scheduler_did() -> None:
     """``make soak`` has every family."""
     assert replay(("nominated", "preemptties")) >= 400

@@ -70,10 +70,12 @@ def test_all_rows_at_once_are_each_row_alone() -> None:
         stream = Stream(seed, "volumes")
         there = [using(f"p{number}", stream.choice(CLAIMS), nodeName=stream.choice(list(NODES))) for number in range(3)]
         engine = engine_of(there, [])
-        for _ in range(STEPS):
+        for step in range(STEPS):
             (engine.set_object if stream.below(8) else engine.remove_object)(*drawn(stream))
             pod = using("new", *CLAIMS[: 1 + stream.below(3)])
             seen |= {(plugin, code) for plugin, codes in codes_of(engine, pod).items() for code in codes}
+            if step % 5 == 4:
+                engine.placers["default-scheduler"].check(engine.memo.info(pod))
         fresh = engine_of(there, [(resource, obj) for resource in STORAGE_RESOURCES for obj in engine.objects.all(resource)])
         assert codes_of(fresh, using("new", "c1")) == codes_of(engine, using("new", "c1")), seed
         engine.check()

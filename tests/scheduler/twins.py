@@ -30,7 +30,7 @@ def twin_of(plugin: type[Plugin]) -> type[Plugin]:
     def nothing(self: Any, *arguments: Any) -> None:
         return None
 
-    methods: dict[str, Any] = {"filter_kernel": nothing, "score_kernel": nothing, "group_filters": nothing, "group_scores": nothing}
+    methods: dict[str, Any] = {"filter_kernel": nothing, "group_filters": nothing, "group_scores": nothing}
     if "filter" in plugin.extends:
         methods["filter"] = over_rows("filter_row")
     if "score" in plugin.extends:

@@ -30,6 +30,7 @@ cdef class Topology:
     cdef Py_ssize_t domain_count   # domains with a counted row
     cdef bint is_per_row           # no domain has two rows
 
+    cdef void add_to(self, double *values, Py_ssize_t domain, double amount) noexcept
     cdef Py_ssize_t domains_among(self, const double *totals) noexcept
 
 
@@ -38,6 +39,7 @@ cdef class Tally:
     cdef Topology topology
     cdef int64_t version
     cdef Column column             # per row, the count of its domain
+    cdef bint is_dense             # ``column`` is up to date
     cdef int32_t[::1] count_V
     cdef int32_t[::1] occupied     # the domains whose count is not zero
     cdef Py_ssize_t occupied_count
@@ -45,5 +47,5 @@ cdef class Tally:
     cdef int load(self, Counts counts, Topology topology) except -1
     cdef void clear(self) noexcept
     cdef void enter(self, Entry entry) noexcept
-    cdef void spread(self, Py_ssize_t domain) noexcept
+    cdef const double *dense(self) noexcept
     cdef int64_t minimum(self) noexcept

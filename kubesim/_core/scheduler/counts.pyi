@@ -10,5 +10,16 @@ class Counts:
     def at(self, row: int) -> int: ...
     def dense(self, row_count: int) -> Any: ...
 
+class Counter(Counts):
+    question: Any
+    def __init__(self, question: Any) -> None: ...
+
+class Carrier(Counts):
+    term: Any
+    def __init__(self, term: Any) -> None: ...
+
+class PodGroup(Counts):
+    counters: tuple[Counter, ...]
+
 class Topology:
     def __init__(self, ids_N: Any, counted_N: Any, labelled_N: Any) -> None: ...

@@ -6,6 +6,7 @@ Pods with one topology key and node selector. A ``Tally`` is scratch space that 
 Dimension key: N rows (the table's capacity), V values of a topology key.
 """
 
+cimport cython
 from cpython.mem cimport PyMem_Free, PyMem_Realloc
 from libc.math cimport INFINITY
 from libc.stdint cimport int32_t, int64_t
@@ -83,6 +84,37 @@ cdef class Counts:
         return 0
 
 
+# These three refer only to values and to counters, so the garbage collector need not visit them.
+@cython.no_gc
+cdef class Counter(Counts):
+    """The Pods per row that match one question."""
+
+    cdef readonly object question
+
+    def __cinit__(self, question):
+        self.question = question
+
+
+@cython.no_gc
+cdef class Carrier(Counts):
+    """The Pods per row that carry one affinity term."""
+
+    cdef readonly object term
+
+    def __cinit__(self, term):
+        self.term = term
+
+
+@cython.no_gc
+cdef class PodGroup(Counts):
+    """The Pods per row that no selector can tell apart, and the counters that count them."""
+
+    cdef public tuple counters
+
+    def __cinit__(self):
+        self.counters = ()
+
+
 cdef class Topology:
     """The domains of one topology key, as of now.
 
@@ -105,6 +137,13 @@ cdef class Topology:
             self.labelled = Column(len(ids_N))
             self.labelled.array[:] = labelled_N
 
+    cdef void add_to(self, double *values, Py_ssize_t domain, double amount) noexcept:
+        """Add to the values of a domain's rows."""
+        cdef Py_ssize_t place
+        cdef const int32_t *members = &self.members_N[0]
+        for place in range(self.starts_V[domain], self.starts_V[domain + 1]):
+            values[members[place]] += amount
+
     cdef Py_ssize_t domains_among(self, const double *totals) noexcept:
         """How many domains have a row with a finite total."""
         cdef Py_ssize_t domain, place, count = 0
@@ -125,13 +164,12 @@ cdef class Tally:
         self.count_V = np.zeros(capacity, np.int32)
 
     cdef int load(self, Counts counts, Topology topology) except -1:
-        """O(rows of the occupied domains); O(rows of one domain) for the same arguments with one Pod more."""
+        """O(rows with a count); at most O(rows of one domain) for the same arguments with one Pod more."""
         cdef Py_ssize_t index
         cdef int64_t changes = counts.version - self.version if counts is self.counts and topology is self.topology else -1
         counts.expect_rows(self.occupied.shape[0])
         if changes == 1 and counts.last.count > 0:
             self.enter(counts.last)
-            self.spread(topology.ids_N[counts.last.row])
         elif changes != 0:
             self.clear()
             if self.count_V.shape[0] < topology.value_count:
@@ -139,15 +177,12 @@ cdef class Tally:
             self.counts, self.topology = counts, topology
             for index in range(counts.size):
                 self.enter(counts.entries[index])
-            for index in range(self.occupied_count):
-                self.spread(self.occupied[index])
         self.version = counts.version
         return 0
 
     cdef void clear(self) noexcept:
         cdef Py_ssize_t index
-        if self.occupied_count:
-            memset(self.column.values, 0, self.occupied.shape[0] * sizeof(double))
+        self.is_dense = False
         for index in range(self.occupied_count):
             self.count_V[self.occupied[index]] = 0
         self.occupied_count = 0
@@ -159,15 +194,18 @@ cdef class Tally:
                 self.occupied[self.occupied_count] = domain
                 self.occupied_count += 1
             self.count_V[domain] += entry.count
+            if self.is_dense:
+                self.topology.add_to(self.column.values, domain, entry.count)
 
-    cdef void spread(self, Py_ssize_t domain) noexcept:
-        """Write a domain's count to its rows."""
-        cdef Py_ssize_t place
-        cdef double count = self.count_V[domain]
-        cdef double *values = self.column.values
-        cdef const int32_t *members = &self.topology.members_N[0]
-        for place in range(self.topology.starts_V[domain], self.topology.starts_V[domain + 1]):
-            values[members[place]] = count
+    cdef const double *dense(self) noexcept:
+        """For each row, the count of its domain."""
+        cdef Py_ssize_t index
+        if not self.is_dense:
+            self.is_dense = True
+            memset(self.column.values, 0, self.occupied.shape[0] * sizeof(double))
+            for index in range(self.occupied_count):
+                self.topology.add_to(self.column.values, self.occupied[index], self.count_V[self.occupied[index]])
+        return self.column.values
 
     cdef int64_t minimum(self) noexcept:
         """The lowest count of the domains that have a counted row."""

@@ -24,7 +24,7 @@ typedef struct {
 typedef struct {
     const double *slots; /* how many more Pods a row takes; -INFINITY without a node */
     double slots_min;
-    const double *balance_before;
+    const double *base; /* the balance without the Pod; INFINITY on rows with too few slots */
     double allocation_weight, balance_weight;
     int strategy, fit_count, allocation_count, balance_count;
     int is_pair; /* each score reads two resources that all nodes have, below 2^43, and the strategy is linear */
@@ -40,8 +40,8 @@ typedef struct {
 typedef struct {
     const char *name;
     void (*resources)(const Query *, double *out, ptrdiff_t start, ptrdiff_t end);
-    void (*balance)(const Query *, double *out, ptrdiff_t start, ptrdiff_t end);
-    void (*reject)(double *totals, const int64_t *codes, ptrdiff_t size);
+    void (*base)(const Query *, double *out, ptrdiff_t start, ptrdiff_t end);
+    void (*reject)(double *totals, const uint8_t *is_rejected, ptrdiff_t size);
     void (*keep_between)(double *totals, const double *values, double low, double high, ptrdiff_t size);
     void (*add)(double *sums, const double *values, double slope, double offset, const double *factors, ptrdiff_t size);
     void (*add_scaled)(double *totals, const double *raw, const double *scored, const Scale *, ptrdiff_t size);
@@ -56,6 +56,7 @@ typedef struct {
 #define LANES 2
 #define TARGET
 #define SPLAT(x) ((vec){(x), (x)})
+#define WIDEN(bytes) ((mask){(bytes)[0], (bytes)[1]})
 #define SELECT(m, a, b) ((vec)(((mask)(m) & (mask)(a)) | (~(mask)(m) & (mask)(b))))
 #define SQRT(a) ((vec){sqrt((a)[0]), sqrt((a)[1])})
 #define LOWER(a, b) SELECT((a) < (b), a, b)
@@ -66,11 +67,13 @@ typedef struct {
 
 #if defined(__x86_64__)
 #include <immintrin.h>
+typedef int32_t FourBytes __attribute__((aligned(1), may_alias));
 #define NAME(name) name##_avx2
 #define LABEL "avx2"
 #define LANES 4
 #define TARGET __attribute__((target("avx2")))
 #define SPLAT(x) _mm256_set1_pd(x)
+#define WIDEN(bytes) ((mask)_mm256_cvtepu8_epi64(_mm_cvtsi32_si128(*(const FourBytes *)(bytes))))
 #define SELECT(m, a, b) _mm256_blendv_pd(b, a, (vec)(m))
 #define SQRT(a) _mm256_sqrt_pd(a)
 #define LOWER(a, b) _mm256_min_pd(a, b)

@@ -1,5 +1,5 @@
 from libc.stddef cimport ptrdiff_t
-from libc.stdint cimport int64_t
+from libc.stdint cimport uint8_t
 
 
 cdef extern from "kernels.h":
@@ -13,7 +13,7 @@ cdef extern from "kernels.h":
 
     ctypedef struct Query:
         const double *slots
-        const double *balance_before
+        const double *base
         double slots_min, allocation_weight, balance_weight
         int strategy, fit_count, allocation_count, balance_count, is_pair
         Term *fit
@@ -27,8 +27,8 @@ cdef extern from "kernels.h":
     ctypedef struct Kernels:
         const char *name
         void (*resources)(const Query *, double *, ptrdiff_t, ptrdiff_t) noexcept
-        void (*balance)(const Query *, double *, ptrdiff_t, ptrdiff_t) noexcept
-        void (*reject)(double *, const int64_t *, ptrdiff_t) noexcept
+        void (*base)(const Query *, double *, ptrdiff_t, ptrdiff_t) noexcept
+        void (*reject)(double *, const uint8_t *, ptrdiff_t) noexcept
         void (*keep_between)(double *, const double *, double, double, ptrdiff_t) noexcept
         void (*add)(double *, const double *, double, double, const double *, ptrdiff_t) noexcept
         void (*add_scaled)(double *, const double *, const double *, const Scale *, ptrdiff_t) noexcept

@@ -11,7 +11,7 @@ typedef double vec __attribute__((vector_size(8 * LANES), aligned(8)));
 typedef int64_t mask __attribute__((vector_size(8 * LANES), aligned(8)));
 
 INLINE mask NAME(is_short)(const Query *query, int fit_count, ptrdiff_t row) {
-    mask is_short = (mask)(AT(query->slots, row) < SPLAT(query->slots_min));
+    mask is_short = (mask)(AT(query->base, row) == SPLAT(INFINITY));
     for (int index = 0; index < fit_count; index++) {
         const Term *term = &query->fit[index];
         is_short |= (mask)(AT(term->used, row) + term->request > AT(term->allocatable, row));
@@ -78,7 +78,7 @@ INLINE vec NAME(balance_at)(const Query *query, int with_pod, ptrdiff_t row) {
 
 /* 50 + (50 + after - before) / 2, weighted, without the constant 75. */
 INLINE vec NAME(balance_gain)(const Query *query, vec after, ptrdiff_t row) {
-    vec gain = (after - AT(query->balance_before, row)) * 0.5;
+    vec gain = (after - AT(query->base, row)) * 0.5;
     return FLOOR(gain) * query->balance_weight;
 }
 
@@ -108,7 +108,7 @@ INLINE void NAME(two_resources)(const Query *query, int is_shared, int fit_count
         }
         one = one * slope + offset;
         other = other * slope + offset;
-        vec mean = FLOOR(one) * share0 + (FLOOR(other) * share1 + margin);
+        vec mean = FLOOR(one) * share0 + (FLOOR(other) * share1 + margin); /* the margin absorbs the rounding of the shares */
         vec total = FLOOR(mean) * query->allocation_weight + NAME(balance_gain)(query, FLOOR(after), row);
         AT(out, row) = SELECT(NAME(is_short)(query, fit_count, row), CLOSED, total);
     }
@@ -126,13 +126,14 @@ static TARGET void NAME(resources)(const Query *restrict query, double *restrict
     else NAME(two_resources)(query, is_shared, query->fit_count, out, start, end);
 }
 
-/* The balance of each row without the Pod. */
-static TARGET void NAME(balance)(const Query *query, double *out, ptrdiff_t start, ptrdiff_t end) {
-    for (ptrdiff_t row = start; row < end; row += LANES) AT(out, row) = NAME(balance_at)(query, 0, row);
+/* The part of the resource pass that does not depend on the Pod's requests. */
+static TARGET void NAME(base)(const Query *query, double *out, ptrdiff_t start, ptrdiff_t end) {
+    for (ptrdiff_t row = start; row < end; row += LANES)
+        AT(out, row) = NAME(balance_at)(query, 0, row) - WHERE(AT(query->slots, row) < SPLAT(query->slots_min), CLOSED);
 }
 
-static TARGET void NAME(reject)(double *totals, const int64_t *codes, ptrdiff_t size) {
-    for (ptrdiff_t row = 0; row < size; row += LANES) AT(totals, row) += WHERE(*(const mask *)(codes + row) != 0, CLOSED);
+static TARGET void NAME(reject)(double *totals, const uint8_t *is_rejected, ptrdiff_t size) {
+    for (ptrdiff_t row = 0; row < size; row += LANES) AT(totals, row) += WHERE(WIDEN(is_rejected + row) > 0, CLOSED);
 }
 
 static TARGET void NAME(keep_between)(double *totals, const double *values, double low, double high, ptrdiff_t size) {
@@ -194,7 +195,7 @@ static TARGET ptrdiff_t NAME(count_equal)(const double *totals, double value, pt
 }
 
 static const Kernels NAME(kernels) = {
-    LABEL,     NAME(resources),  NAME(balance),  NAME(reject),       NAME(keep_between),
+    LABEL, NAME(resources), NAME(base), NAME(reject), NAME(keep_between),
     NAME(add), NAME(add_scaled), NAME(extremes), NAME(block_maxima), NAME(count_equal),
 };
 
@@ -209,6 +210,7 @@ static const Kernels NAME(kernels) = {
 #undef LANES
 #undef TARGET
 #undef SPLAT
+#undef WIDEN
 #undef SELECT
 #undef SQRT
 #undef LOWER

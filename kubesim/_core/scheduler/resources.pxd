@@ -26,16 +26,15 @@ cdef class ResourceScores:
     cdef Py_ssize_t capacity
     cdef Py_ssize_t size  # whole blocks up to the last row that ever had a node
     cdef list allocated, balanced, resources
-    cdef Column slots, scratch, current, balance
+    cdef Column slots, scratch, current, base
     cdef bytes scratch_key
-    cdef dict recent, balances
+    cdef dict recent, bases
     cdef bint is_exact
 
     cdef int sync(self) except -1
     cdef void copy_row(self, Py_ssize_t row) noexcept
-    cdef int prepare(self, Demand demand, Demand fitted) except -1
+    cdef int prepare(self, Demand demand, Demand fitted, Column once) except -1
     cdef Resource set_term(self, Term *term, Py_ssize_t column, int64_t request, double limit)
     cdef int set_allocation(self, Demand demand) except -1
     cdef int set_balance(self, Demand demand) except -1
-    cdef Column column_for(self, bytes key)
-    cdef int update(self) except -1
+    cdef Column column_for(self, bytes key, Column once)

@@ -23,6 +23,7 @@ cdef enum:
     NOMINAL_COLUMNS = 2    # cpu and memory
     FIXED_COLUMNS = 3      # and ephemeral storage: scored also for a Pod that does not request them
     RECENT_MAX = 128
+    RECURRING = 3          # requests that came so often while they were recent get a column
     CHANGED_SHARE = 16     # with more changes than one per this many rows, a full pass is cheaper
     LINE_BYTES = 64
 
@@ -82,7 +83,7 @@ cdef class ResourceScores:
         self.rows = rows
         self.allocated, self.balanced, self.resources = list(allocated), list(balanced), []
         self.slots, self.scratch = Column(self.capacity, -INFINITY), Column(self.capacity, -INFINITY)
-        self.recent, self.balances = {}, {}
+        self.recent, self.bases = {}, {}
         self.query.slots = self.slots.values
         self.query.strategy = strategy
         self.query.allocation_weight, self.query.balance_weight = allocation_weight, balance_weight
@@ -130,8 +131,11 @@ cdef class ResourceScores:
                 resource.store(resource.nominal, row, rows.nominal_used_N2[row, column])
                 resource.nominal_differs |= rows.nominal_used_N2[row, column] != rows.used_NR[row, column]
 
-    cdef int prepare(self, Demand demand, Demand fitted) except -1:
-        """Bring ``current`` up to date for a Pod; false when float64 would not be exact. ``fitted``: what must fit, None for nothing."""
+    cdef int prepare(self, Demand demand, Demand fitted, Column once) except -1:
+        """Bring ``current`` up to date for a Pod; false when float64 would not be exact.
+
+        ``fitted``: what must fit, None for nothing. ``once``: a column of the caller, used for requests that have not recurred.
+        """
         cdef Query *query = &self.query
         cdef Py_ssize_t index
         self.sync()
@@ -145,8 +149,9 @@ cdef class ResourceScores:
         self.set_allocation(demand)
         self.set_balance(demand)
         if self.is_exact:
-            self.current = self.column_for(demand.key())
-            self.update()
+            self.current = self.column_for(demand.key(), once)
+            compute(self, self.base, self.kernels.base)
+            compute(self, self.current, self.kernels.resources)
         return self.is_exact
 
     @cython.boundscheck(True)
@@ -188,34 +193,34 @@ cdef class ResourceScores:
                 requests_any |= request != 0
                 chosen |= (<uint64_t> 1) << index
                 count += 1
-        query.balance_count = count if requests_any else 0
+        if not requests_any:
+            count = chosen = 0
+        query.balance_count = count
         query.is_pair &= query.allocation_count == 2 and query.balance_count == 2
-        self.balance = self.balances.get(chosen)
-        if self.balance is None:
-            make_room(self.balances, RECENT_MAX)
-            self.balance = self.balances[chosen] = Column(self.capacity)
-        query.balance_before = self.balance.values
+        self.base = self.bases.get(chosen)
+        if self.base is None:
+            make_room(self.bases, RECENT_MAX)
+            self.base = self.bases[chosen] = Column(self.capacity, INFINITY)
+        query.base = self.base.values
         return 0
 
-    cdef Column column_for(self, bytes key):
-        """The scratch column for new requests; one of their own once they have come back after others."""
+    cdef Column column_for(self, bytes key, Column once):
+        """The requests' own column if they recur; the scratch column for consecutive Pods, or without ``once``."""
         if key == self.scratch_key:
             return self.scratch
-        if key in self.recent:
-            if self.recent[key] is None:
-                self.recent[key] = Column(self.capacity, -INFINITY)
+        known = self.recent.get(key, 0)  # a column, or how often they came
+        if type(known) is Column:
+            return known
+        if known == RECURRING:
+            self.recent[key] = Column(self.capacity, -INFINITY)
             return self.recent[key]
         make_room(self.recent, RECENT_MAX)
-        self.recent[key] = None
-        self.scratch_key = key
-        self.scratch.position = -1
-        return self.scratch
-
-    cdef int update(self) except -1:
-        if self.query.balance_count:
-            compute(self, self.balance, self.kernels.balance)
-        compute(self, self.current, self.kernels.resources)
-        return 0
+        self.recent[key] = known + 1
+        self.scratch_key, self.scratch.position = key, -1
+        if once is None:
+            return self.scratch
+        once.position = -1
+        return once
 
 
 cdef void compute(ResourceScores scores, Column column, Pass run) noexcept:

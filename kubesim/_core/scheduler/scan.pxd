@@ -25,8 +25,8 @@ cdef class Scan:
     cdef list tallies
     cdef Py_ssize_t tally_count  # those used in this cycle
 
-    cpdef bint start(self, Demand demand, Demand fitted) except -1
-    cpdef int apply(self, list steps) except -1
+    cpdef bint start(self, Demand demand, Demand fitted, bint repeats=*) except -1
+    cpdef int apply(self, tuple steps) except -1
     cpdef Py_ssize_t select(self) noexcept
     cdef Py_ssize_t draw(self) noexcept
     cdef int expect_rows(self, Py_ssize_t count) except -1

@@ -43,14 +43,18 @@ cdef class Scan:
         """The totals of the current cycle; the caller may close rows and add scores."""
         return self.totals.array
 
-    cpdef bint start(self, Demand demand, Demand fitted) except -1:
-        """Begin a cycle with the resource pass; false when an amount is too large for it. ``fitted``: what must fit, or None."""
+    cpdef bint start(self, Demand demand, Demand fitted, bint repeats=False) except -1:
+        """Begin a cycle with the resource pass; false when an amount is too large for it.
+
+        ``fitted``: what must fit, or None. ``repeats``: the next Pod has the same requests.
+        """
         if demand is None:
             raise TypeError("demand: expected a Demand, got None")
-        if not self.resources.prepare(demand, fitted):
+        if not self.resources.prepare(demand, fitted, None if repeats else self.totals):
             return False
         self.size, self.tally_count = self.resources.size, 0
-        memcpy(self.totals.values, self.resources.current.values, self.size * sizeof(double))
+        if self.resources.current is not self.totals:
+            memcpy(self.totals.values, self.resources.current.values, self.size * sizeof(double))
         return True
 
     def start_with(self, feasible_rows):
@@ -60,7 +64,7 @@ cdef class Scan:
         self.totals.array[:] = -INFINITY
         self.totals.array[feasible_rows] = 0
 
-    cpdef int apply(self, list steps) except -1:
+    cpdef int apply(self, tuple steps) except -1:
         """Run steps in order; filters must come before scores."""
         for step in steps:
             (<Step?> step).apply(self)
@@ -99,19 +103,20 @@ cdef class Scan:
                 return row
         return -1
 
-    def place(self, Demand demand not None, Demand fitted, list filters not None, list scores not None, counts, Py_ssize_t pod_count):
+    def place(self, Demand demand not None, Demand fitted, tuple filters not None, tuple scores not None, counts, Py_ssize_t pod_count):
         """Choose rows for equal Pods, adding each to the table's amounts and to ``counts`` before the next one chooses.
 
         Returns:
             The rows in order; fewer than ``pod_count`` when the next Pod is infeasible or ``start`` refuses it.
         """
-        cdef list chosen = [], steps = filters + scores
+        cdef list chosen = []
+        cdef tuple steps = filters + scores
         cdef bint is_static = all([(<Step?> step).is_static for step in steps])
         cdef Py_ssize_t row = -1
         while len(chosen) < pod_count:
             if row >= 0 and is_static and update_row(self, row, demand, fitted, len(scores) > 0):
                 row = self.draw()
-            elif self.start(demand, fitted):
+            elif self.start(demand, fitted, True):
                 self.apply(steps)
                 row = self.select()
             else:
@@ -147,7 +152,7 @@ cdef bint update_row(Scan scan, Py_ssize_t row, Demand demand, Demand fitted, bi
     """Update the total of the row that took the last Pod; false when that is not enough."""
     cdef Py_ssize_t block = row // BLOCK_ROWS
     cdef double before = scan.resources.current.values[row]
-    if not scan.resources.prepare(demand, fitted) or (is_normalized and scan.resources.current.values[row] == -INFINITY):
+    if not scan.resources.prepare(demand, fitted, None) or (is_normalized and scan.resources.current.values[row] == -INFINITY):
         return False
     scan.totals.values[row] += scan.resources.current.values[row] - before
     scan.kernels.block_maxima(scan.totals.values + block * BLOCK_ROWS, scan.maxima.values + block, BLOCK_ROWS)

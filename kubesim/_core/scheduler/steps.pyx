@@ -3,13 +3,17 @@
 The reference implementations are the numpy plugins that make these steps. Dimension key: N rows (the table's capacity).
 """
 
+cimport cython
 from libc.math cimport INFINITY, log
-from libc.stdint cimport int64_t
+from libc.stdint cimport int64_t, uint8_t
 from libc.string cimport memcpy
 
 from kubesim._core.scheduler.counts cimport Counts, Tally, Topology
 from kubesim._core.scheduler.kernels cimport SCORE_MAX, Scale
 from kubesim._core.scheduler.scan cimport Scan, Step
+
+cdef enum:
+    SPARSE_MAX = 128  # with more occupied domains, a pass over all rows is cheaper than visiting theirs
 
 
 cdef int require_key(Scan scan, double *totals, Topology topology) except -1:
@@ -20,22 +24,43 @@ cdef int require_key(Scan scan, double *totals, Topology topology) except -1:
     return 0
 
 
+cdef void close_above(Scan scan, Tally tally, int64_t limit) noexcept:
+    """Close the domains with more than ``limit`` Pods."""
+    cdef Py_ssize_t index
+    if tally.occupied_count > SPARSE_MAX or limit < 0:
+        scan.kernels.keep_between(scan.totals.values, tally.dense(), 0, limit, scan.size)
+        return
+    for index in range(tally.occupied_count):
+        if tally.count_V[tally.occupied[index]] > limit:
+            tally.topology.add_to(scan.totals.values, tally.occupied[index], -INFINITY)
+
+
+cdef void add_counts(Scan scan, double *raw, Tally tally, double weight) noexcept:
+    cdef Py_ssize_t index
+    if tally.occupied_count > SPARSE_MAX:
+        scan.kernels.add(raw, tally.dense(), weight, 0, NULL, scan.size)
+        return
+    for index in range(tally.occupied_count):
+        tally.topology.add_to(raw, tally.occupied[index], weight * tally.count_V[tally.occupied[index]])
+
+
 cdef class Reject(Step):
-    """Closes the rows whose reason code is not zero. The caller keeps ``codes_N`` (int64) up to date."""
+    """Closes the rows where ``is_rejected_N`` (bool) is true."""
 
-    cdef const int64_t[::1] codes_N
+    cdef const uint8_t[::1] is_rejected_N
 
-    def __cinit__(self, codes_N not None):
-        self.codes_N, self.is_static = codes_N, True
+    def __cinit__(self, is_rejected_N not None):
+        self.is_rejected_N, self.is_static = is_rejected_N, True
 
     cdef int apply(self, Scan scan) except -1:
-        scan.expect_rows(self.codes_N.shape[0])
-        scan.kernels.reject(scan.totals.values, &self.codes_N[0], scan.size)
+        scan.expect_rows(self.is_rejected_N.shape[0])
+        scan.kernels.reject(scan.totals.values, &self.is_rejected_N[0], scan.size)
         return 0
 
 
+@cython.no_gc
 cdef class Apart(Step):
-    """Required anti-affinity: closes the domains that have a counted Pod."""
+    """Required anti-affinity, or a host port: closes the domains that have a counted Pod."""
 
     cdef Counts counts
     cdef Topology topology
@@ -45,11 +70,11 @@ cdef class Apart(Step):
 
     cdef int apply(self, Scan scan) except -1:
         if self.counts.size:
-            tally = scan.tally(self.counts, self.topology)
-            scan.kernels.keep_between(scan.totals.values, tally.column.values, 0, 0, scan.size)
+            close_above(scan, scan.tally(self.counts, self.topology), 0)
         return 0
 
 
+@cython.no_gc
 cdef class Together(Step):
     """Required affinity: keeps the rows with a counted Pod in their domain of every topology.
 
@@ -73,10 +98,11 @@ cdef class Together(Step):
             scan.tally_count = first
             for topology in self.topologies:
                 tally = scan.tally(self.counts, topology)
-                scan.kernels.keep_between(scan.totals.values, tally.column.values, 1, INFINITY, scan.size)
+                scan.kernels.keep_between(scan.totals.values, tally.dense(), 1, INFINITY, scan.size)
         return 0
 
 
+@cython.no_gc
 cdef class Skew(Step):
     """A hard spread constraint: keeps the domains with at most ``slack`` Pods more than the emptiest.
 
@@ -96,7 +122,7 @@ cdef class Skew(Step):
         if self.counts.size or self.slack < 0:
             tally = scan.tally(self.counts, self.topology)
             lowest = tally.minimum() if self.topology.domain_count >= self.domain_count_min else 0
-            scan.kernels.keep_between(scan.totals.values, tally.column.values, 0, lowest + self.slack, scan.size)
+            close_above(scan, tally, lowest + self.slack)
         return 0
 
 
@@ -182,6 +208,7 @@ cdef class Locality(Step):
         return 0
 
 
+@cython.no_gc
 cdef class Attraction(Step):
     """Preferred affinity: ``raw = sum(pull * count)`` over ``terms``, each (counts, topology, pull).
 
@@ -200,8 +227,7 @@ cdef class Attraction(Step):
         for counts, topology, pull in self.terms:
             if (<Counts?> counts).size:
                 raw = raw if raw else scan.zeroed_raw()
-                tally = scan.tally(counts, <Topology?> topology)
-                scan.kernels.add(raw, tally.column.values, pull, 0, NULL, scan.size)
+                add_counts(scan, raw, scan.tally(counts, <Topology?> topology), pull)
         if raw:
             scan.kernels.extremes(raw, scan.totals.values, &scale, scan.size)
         if scale.low < scale.high:
@@ -210,6 +236,7 @@ cdef class Attraction(Step):
         return 0
 
 
+@cython.no_gc
 cdef class Evenness(Step):
     """Soft spread constraints: ``raw = round(sum(count * ln(domains + 2) + slack))`` over ``terms``, each (counts, topology, slack).
 
@@ -255,5 +282,5 @@ cdef class Evenness(Step):
             else:
                 domain_count = topology.domains_among(scored)
             labelled = NULL if topology.labelled is None else topology.labelled.values
-            scan.kernels.add(raw, tally.column.values, log(domain_count + 2), slack, labelled, scan.size)
+            scan.kernels.add(raw, tally.dense(), log(domain_count + 2), slack, labelled, scan.size)
         return raw

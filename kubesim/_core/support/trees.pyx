@@ -20,6 +20,7 @@ cdef extern from "Python.h":
     int PyUnicode_CHECK_INTERNED(object text)
     int Py_EnterRecursiveCall(const char* where)
     void Py_LeaveRecursiveCall()
+    void PyObject_GC_UnTrack(void* container)
 
 cdef double EXACT_MAX = 9007199254740992.0  # 2**53: a double holds every integer up to here
 
@@ -169,5 +170,6 @@ cdef class TreeInterner:
             return known
         if len(self.table) >= self.size_max:
             make_room(self.table, self.size_max)
+        PyObject_GC_UnTrack(<void*> result)  # a read-only tree is in no cycle, and would only trigger full collections
         self.table[slot] = result
         return result

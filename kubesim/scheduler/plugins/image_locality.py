@@ -12,7 +12,7 @@ from kubesim._core.scheduler.scan import Step
 from kubesim._core.scheduler.steps import Locality
 from kubesim.scheduler.contract import SCORE_MAX, Plugin, Scope
 from kubesim.scheduler.domains import Domains
-from kubesim.scheduler.pod_facts import PodInfo
+from kubesim.scheduler.pod_facts import IMAGES, PodInfo
 
 MEBIBYTE = 1024 * 1024
 SUM_MIN = 23 * MEBIBYTE
@@ -46,6 +46,7 @@ class ImageLocality(Plugin):
 
     name = "ImageLocality"
     extends = frozenset({"preScore", "score"})
+    feature = IMAGES
     score_scope = Scope.CLUSTER
 
     def signature(self, pod: PodInfo) -> Hashable:
@@ -73,8 +74,6 @@ class ImageLocality(Plugin):
         return table.take(scores, rows)
 
     def group_scores(self, pod: PodInfo, domains: Domains, weight: int) -> Sequence[Step]:
-        if not self.table.images:
-            return ()
         names, container_count = images_of(pod.facts.spec)
         shares = [(image.rows, self._share(image.size, image.rows.size)) for image in map(self.table.images.get, names) if image]
         if not container_count or sum([share for _, share in shares]) <= SUM_MIN:

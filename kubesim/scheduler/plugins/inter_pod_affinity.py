@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
+from kubesim._core.scheduler.counts import Carrier, Counter
 from kubesim._core.scheduler.scan import Step
 from kubesim._core.scheduler.steps import Apart, Attraction, Together
 from kubesim.api.memo import make_room
@@ -45,8 +46,8 @@ from kubesim.scheduler.contract import (
     always,
 )
 from kubesim.scheduler.domains import Domains
-from kubesim.scheduler.pod_facts import FACTS_MAX, NO_LABELS, PodInfo
-from kubesim.scheduler.pod_index import AffinityTerm, Carrier, Counter, Question
+from kubesim.scheduler.pod_facts import FACTS_MAX, NO_LABELS, POD_TERMS, PodInfo
+from kubesim.scheduler.pod_index import AffinityTerm, Question
 from kubesim.types import ReadOnlyObject
 
 AFFINITY, ANTI, EXISTING = 1, 2, 3
@@ -101,6 +102,7 @@ class InterPodAffinity(Plugin):
 
     name = "InterPodAffinity"
     extends = frozenset({"preFilter", "filter", "preScore", "score"})
+    feature = POD_TERMS
     filter_scope = Scope.CLUSTER
     score_scope = Scope.CLUSTER
     normalization = Normalization.CUSTOM
@@ -114,10 +116,10 @@ class InterPodAffinity(Plugin):
         self._last: tuple[object, object, list[Carrier]] = (None, None, [])  # filter and score look up the same carriers
 
     def signature(self, pod: PodInfo) -> Hashable:
+        own = self._own(pod)
         carried = tuple(carrier.term for carrier in self._carriers(pod))
         if not pod.facts.has_pod_terms:
             return carried or None
-        own = self._own(pod)
         return carried, own, self._matches_itself(own.affinity, pod)
 
     def _own(self, pod: PodInfo) -> OwnTerms:
@@ -135,6 +137,7 @@ class InterPodAffinity(Plugin):
         counter = self.table.index_of_pods.counter
         affinity, anti, preferred = [], [], []
         for carried in pod.facts.terms(pod.namespace):
+            self.table.index_of_pods.carrier(carried)  # so that the plan of the first Pod also holds for the next
             term = as_own(carried, self.objects)
             if carried.kind == REQUIRED_AFFINITY:
                 affinity.append(term)
@@ -179,8 +182,8 @@ class InterPodAffinity(Plugin):
     # ---- filter --------------------------------------------------------------------------------------------------------------
 
     def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
-        carried = self._repelling(pod)
         affinity, everyone, anti, _ = self._own(pod)
+        carried = self._repelling(pod)
         if not affinity and not anti and not any(self._domain_counts(c.term.topology_key, c).any() for c in carried):
             return SKIP
         epoch = self.table.index_of_pods.term_epoch
@@ -191,17 +194,16 @@ class InterPodAffinity(Plugin):
         return tuple(carrier for carrier in self._carriers(pod) if carrier.term.kind == REQUIRED_ANTI)
 
     def group_filters(self, pod: PodInfo, domains: Domains) -> Sequence[Step]:
+        affinity, everyone, anti, _ = self._own(pod)
         steps: list[Step] = []
+        for term, counter in anti:
+            steps.append(Apart(counter, domains.of_key(term.topology_key)))
         for carrier in self._carriers(pod):
             if carrier.term.kind == REQUIRED_ANTI:
                 steps.append(Apart(carrier, domains.of_key(carrier.term.topology_key)))
-        if pod.facts.has_pod_terms:
-            affinity, everyone, anti, _ = self._own(pod)
-            for term, counter in anti:
-                steps.append(Apart(counter, domains.of_key(term.topology_key)))
-            if everyone is not None:
-                topologies = [domains.of_key(term.topology_key) for term in affinity]
-                steps.append(Together(everyone, topologies, self._matches_itself(affinity, pod)))
+        if everyone is not None:
+            topologies = [domains.of_key(term.topology_key) for term in affinity]
+            steps.append(Together(everyone, topologies, self._matches_itself(affinity, pod)))
         return steps
 
     def _matches_itself(self, terms: tuple[OwnTerm, ...], pod: PodInfo) -> bool:

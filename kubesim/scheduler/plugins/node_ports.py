@@ -3,11 +3,13 @@
 Upstream: plugins/nodeports/node_ports.go, framework.HostPortInfo.
 """
 
-from collections.abc import Hashable, Mapping
+from collections.abc import Hashable, Mapping, Sequence
 from typing import Any
 
 import numpy as np
 
+from kubesim._core.scheduler.scan import Step
+from kubesim._core.scheduler.steps import Apart
 from kubesim.scheduler.contract import (
     ASSIGNED_POD_DELETE,
     NODE_ADD,
@@ -22,6 +24,7 @@ from kubesim.scheduler.contract import (
     Skip,
     always,
 )
+from kubesim.scheduler.domains import Domains
 from kubesim.scheduler.node_columns import collides
 from kubesim.scheduler.pod_facts import HOST_PORTS, PodInfo, PortKey, host_ports
 from kubesim.types import Object
@@ -45,11 +48,13 @@ class NodePorts(Plugin):
         return Prepared(pod.facts.host_ports) if pod.facts.host_ports else SKIP
 
     def filter(self, state: Ports, rows: Any) -> Any:
-        if rows is not None:
-            return np.array([self.table.ports.collides(row, state) for row in rows.tolist()], np.int64)
-        codes = np.zeros(self.table.row_count, np.int64)
-        codes[list(self.table.ports.conflicts(state))] = 1
-        return codes
+        taken = np.zeros(len(self.table.index(rows)), np.int64)
+        for counts in self.table.ports.conflicts(state):
+            taken += self.table.take(counts.dense(self.table.row_count), rows)
+        return np.minimum(taken, 1)
+
+    def group_filters(self, pod: PodInfo, domains: Domains) -> Sequence[Step]:
+        return [Apart(counts, domains.per_node()) for counts in self.table.ports.conflicts(pod.facts.host_ports)]
 
     def filter_row(self, state: Ports, row: int) -> int:
         taken = [port for info in self.table.pods[row].values() for port in info.facts.host_ports]
@@ -64,7 +69,7 @@ class NodePorts(Plugin):
 
 def collide(one: PortKey, other: PortKey) -> bool:
     """Whether two Pods with these ports cannot share a node."""
-    return one[1:] == other[1:] and collides(one[0], {other[0]: 1})
+    return one[1:] == other[1:] and collides(one[0], other[0])
 
 
 def _frees_a_port(pod: PodInfo, old: Object, new: None) -> bool:

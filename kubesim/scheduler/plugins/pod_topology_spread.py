@@ -42,9 +42,9 @@ from kubesim.scheduler.contract import (
 )
 from kubesim.scheduler.domains import Domains
 from kubesim.scheduler.plugins.taint_toleration import REJECTING, taints_of
-from kubesim.scheduler.pod_facts import FACTS_MAX, PodInfo
+from kubesim.scheduler.pod_facts import FACTS_MAX, SPREAD, PodInfo
 from kubesim.scheduler.pod_index import PodSelector, Question
-from kubesim.scheduler.spread_constraints import HARD, SOFT, SYSTEM_DEFAULTS, Constraint, compiled, defaults
+from kubesim.scheduler.spread_constraints import HARD, OWNERS, SOFT, SYSTEM_DEFAULTS, Constraint, compiled, defaults
 from kubesim.scheduler.spread_steps import HOSTNAME, Counted, eligible_N, filter_steps, score_step, with_keys_N
 from kubesim.scheduler.toleration import first_untolerated
 
@@ -55,7 +55,6 @@ REJECTIONS = {
 }
 IGNORED = -1  # the raw score of a node that lacks a key
 NOTHING_COUNTED = Counted()
-UNCONSTRAINED = (NOTHING_COUNTED, NOTHING_COUNTED, None)
 
 
 class HardDomains(NamedTuple):
@@ -93,6 +92,7 @@ class PodTopologySpread(Plugin):
 
     name = "PodTopologySpread"
     extends = frozenset({"preFilter", "filter", "preScore", "score"})
+    feature = SPREAD
     filter_scope = Scope.CLUSTER
     score_scope = Scope.CLUSTER
     normalization = Normalization.CUSTOM
@@ -113,8 +113,8 @@ class PodTopologySpread(Plugin):
     def _parse(self, pod: PodInfo) -> tuple[Counted, Counted, object]:
         """The hard and the soft constraints, cached; the third item keeps the identity in the cache key valid."""
         own, version = pod.facts.spec.get("topologySpreadConstraints"), self.objects.signature_version
-        if not own and not version:  # there never was a Service or an owner
-            return UNCONSTRAINED
+        if not own and not self.objects.selectors["services"].selectors and (pod.owner() or ("",))[0] not in OWNERS:
+            return NOTHING_COUNTED, NOTHING_COUNTED, None
         key = (pod.group_key(), id(own)) if own else (pod.group_key(), pod.owner(), version)
         found = self._parsed.get(key)
         if found is None:

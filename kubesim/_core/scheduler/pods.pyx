@@ -1,0 +1,126 @@
+"""What the scheduler does once for every Pod it sees: its record, the cache key of its spec, and the sum of its requests.
+
+The reference implementation of the sum is ``kubesim.api.resources``.
+"""
+
+cimport cython
+from libc.stdint cimport int64_t
+
+from inspect import signature
+
+cdef enum:
+    PARTS_MAX = 32
+    DIGITS_MAX = 9  # times the largest factor below, it fits into int64
+
+cdef dict MILLICORE_FACTORS = {"m": 1, "": 1000}
+cdef dict UNIT_FACTORS = {"": 1, "k": 10**3, "M": 10**6, "G": 10**9, "Ki": 2**10, "Mi": 2**20, "Gi": 2**30}
+
+
+@cython.no_gc
+cdef class PodInfo:
+    """One Pod: the object as last seen, and the facts of its spec. The node table sets ``row`` and ``counted_as`` while it holds the Pod."""
+
+    cdef public object obj, facts, namespace, key, uid, node_name, counted_as
+    cdef public Py_ssize_t row
+
+    __signature__ = signature(lambda obj, facts: None)
+
+    def __init__(self, obj, facts):
+        metadata = obj["metadata"]
+        self.obj, self.facts, self.row = obj, facts, -1
+        self.namespace = field(metadata, "namespace") or "default"
+        self.key = f"{self.namespace}/{metadata['name']}"
+        self.uid = field(metadata, "uid") or self.key
+        self.node_name = field(obj["spec"], "nodeName") or ""
+
+    @property
+    def labels(self):
+        """The Pod's labels."""
+        return field(self.obj["metadata"], "labels") or {}
+
+    @property
+    def is_terminating(self):
+        """Whether the Pod is being deleted."""
+        return bool(field(self.obj["metadata"], "deletionTimestamp"))
+
+    def group_key(self):
+        """What selectors can see of the Pod: namespace, labels, and whether it is terminating."""
+        metadata = self.obj["metadata"]
+        labels = field(metadata, "labels")
+        return self.namespace, tuple(labels.items()) if labels else (), bool(field(metadata, "deletionTimestamp"))
+
+    def owner(self):
+        """(kind, name) of the controller, or None."""
+        for reference in field(self.obj["metadata"], "ownerReferences") or ():
+            if field(reference, "controller"):
+                return reference["kind"], reference["name"]
+        return None
+
+    def is_like(self, PodInfo other not None):
+        """Whether no built-in plugin can tell two Pods apart, and neither is terminating or has a nominated node."""
+        if self.facts is not other.facts or self.namespace != other.namespace or self.node_name != other.node_name:
+            return False
+        mine, its = self.obj["metadata"], other.obj["metadata"]
+        for name in ("labels", "ownerReferences"):
+            if field(mine, name) is not field(its, name) and field(mine, name) != field(its, name):
+                return False
+        return is_ordinary(self.obj) and is_ordinary(other.obj)
+
+    def __repr__(self):
+        return f"<PodInfo {self.key} on {self.node_name or 'no node'}>"
+
+
+cdef inline object field(mapping, name):
+    """A field of a mapping that may be None."""
+    if type(mapping) is dict:
+        return (<dict> mapping).get(name)
+    return None if mapping is None else mapping.get(name)
+
+
+cdef bint is_ordinary(pod) except -1:
+    return not field(pod["metadata"], "deletionTimestamp") and not field(field(pod, "status"), "nominatedNodeName")
+
+
+def identity_key(spec, tuple parts not None, tuple scalars not None):
+    """A key that is equal for specs whose ``parts`` are identical and whose ``scalars`` are equal. The caller keeps the parts alive."""
+    cdef void *addresses[PARTS_MAX]
+    cdef Py_ssize_t index
+    if len(parts) > PARTS_MAX:
+        raise ValueError(f"parts: at most {PARTS_MAX}, got {len(parts)}")
+    for index in range(len(parts)):
+        part = field(spec, parts[index])
+        addresses[index] = <void *> part
+    key = (<char *> addresses)[: len(parts) * sizeof(void *)]
+    return (key, *[field(spec, name) for name in scalars]) if scalars else key
+
+
+def summed_requests(containers, amount_of, cpu_default, memory_default):
+    """The containers' requests by resource, and (cpu, memory) with a default for each container that requests none.
+
+    ``amount_of(name, quantity)`` reads all but the usual spellings.
+    """
+    cdef dict total = {}
+    cdef int64_t amount
+    cpu = memory = 0
+    for container in containers:
+        requests = field(field(container, "resources"), "requests") or {}
+        for name, value in requests.items():
+            amount = usual_amount(value, MILLICORE_FACTORS if name == "cpu" else UNIT_FACTORS) if type(value) is str else -1
+            total[name] = total.get(name, 0) + (amount if amount >= 0 else amount_of(name, value))
+        cpu += 0 if "cpu" in requests else cpu_default
+        memory += 0 if "memory" in requests else memory_default
+    return total, (cpu + total.get("cpu", 0), memory + total.get("memory", 0))
+
+
+cdef int64_t usual_amount(str text, dict factors) except -2:
+    """The value of a few digits and one of these suffixes; -1 for any other text."""
+    cdef Py_ssize_t count = 0
+    cdef int64_t number = 0
+    cdef Py_UCS4 character
+    for character in text:
+        if not "0" <= character <= "9" or count == DIGITS_MAX:
+            break
+        number = 10 * number + (<int> character - <int> ord("0"))
+        count += 1
+    factor = factors.get(text[count:])
+    return -1 if count == 0 or factor is None else number * <int64_t> factor

@@ -1,0 +1,127 @@
+"""The vector kernels, the portable kernels and the numpy plugins give the same feasible nodes, totals and placements."""
+
+import random
+
+import pytest
+
+from kubesim.api.resources import pod_requests, pod_scored_requests
+from kubesim.scheduler import PluginConfig, Profile, SchedulerConfig, SchedulingEngine
+from kubesim.scheduler.placer import Placer
+from kubesim.scheduler.plan import Planner
+from kubesim.scheduler.requests import requests_of
+from kubesim.scheduler.trial import Trial
+from tests.scheduler.builders import node, pod
+from tests.scheduler.random_clusters import APPS, HOST, PREFERRED, REQUIRED, random_node, random_profile, random_template
+
+
+@pytest.fixture(params=[False, True], ids=["vector", "portable"])
+def kernels(request, monkeypatch):
+    monkeypatch.setattr(Placer, "is_portable", request.param)
+
+
+def named(template, name):
+    return {**template, "metadata": {**template["metadata"], "name": name, "uid": name}}
+
+
+def check(engine, obj):
+    engine.placers["default-scheduler"].check(engine.memo.info(obj))
+
+
+def history(seed, is_checked):
+    """The decisions of a cluster in which nodes, Services, Pods and nominations come and go."""
+    rng, is_regular = random.Random(seed), seed % 2 == 0
+    engine = SchedulingEngine(SchedulerConfig(profiles=(random_profile(rng),), tie_break=rng.choice(["first", "seeded"])))
+    node_count = rng.choice([3, 20, 64, 150])
+    for index in range(node_count):
+        engine.add_node(random_node(rng, f"n{index}", is_regular))
+    templates, decisions = [random_template(rng, is_regular) for _ in range(6)], []
+    for step in range(30):
+        template, name, app = rng.choice(templates), f"n{rng.randrange(node_count)}", rng.choice(APPS)
+        match rng.randrange(20):
+            case 0 | 1:
+                engine.add_node(random_node(rng, rng.choice([name, f"new{step}"]), is_regular))
+            case 2:
+                engine.remove_node(name)
+            case 3 | 4:
+                engine.set_object("services", {"metadata": {"name": "service"}, "spec": {"selector": {"app": app}}})
+            case 5 | 6 | 7 if decisions:
+                engine.remove_pod(rng.choice(decisions).pod.obj)
+            case 8 if step > 20:
+                engine.nominate(named(rng.choice(templates), f"nominated{step}"), name)
+            case 9:
+                template = {**template, "metadata": {"name": "relabelled", "labels": {"app": app}}}
+        if is_checked:
+            check(engine, template)
+        decisions += engine.schedule_all([named(template, f"p{step}-{index}") for index in range(rng.choice([1, 1, 2, 6]))])
+    return [(decision.node_name, decision.message) for decision in decisions]
+
+
+@pytest.mark.parametrize("seed", range(30))
+def test_vector_portable_and_numpy_cycles_agree(seed, monkeypatch):
+    vector = history(seed, is_checked=True)
+    monkeypatch.setattr(Placer, "is_portable", True)
+    assert SchedulingEngine().placers["default-scheduler"].scan.resources.instruction_set == "portable"
+    assert history(seed, is_checked=True) == vector
+    monkeypatch.setattr(Planner, "plan", lambda *_: None)
+    assert history(seed, is_checked=False) == vector
+
+
+@pytest.mark.parametrize("strategy", ["LeastAllocated", "MostAllocated"])
+@pytest.mark.parametrize("bits", [12, 36, 43, 46, 56])
+def test_scores_are_exact_at_every_percent(kernels, strategy, bits):
+    """Utilizations on a whole percent and a byte beside it, with sizes just below each limit of the float64 paths, and beyond them."""
+    rng = random.Random(bits)
+    arguments = {"scoringStrategy": {"type": strategy, "resources": [{"name": "cpu", "weight": 1}, {"name": "memory", "weight": 100}]}}
+    plugins = (PluginConfig("NodeResourcesFit", 1, arguments), PluginConfig("NodeResourcesBalancedAllocation"))
+    engine = SchedulingEngine(SchedulerConfig(profiles=(Profile(plugins=plugins),)))
+    for index in range(400):
+        size = (2**bits // 100 - rng.randint(1, 9)) * 100 + rng.choice([0, rng.randrange(100)])
+        engine.add_node(node(f"n{index}", memory=str(size)))
+        engine.add_pod(pod(f"p{index}", "1", str(size * (index % 100 + 1) // 100 - 2), on=f"n{index}"))
+    for memory in "123":
+        check(engine, pod("p", "1", memory))
+
+
+@pytest.mark.parametrize("when", [REQUIRED, PREFERRED, "DoNotSchedule"])
+def test_one_application_on_hundreds_of_nodes(kernels, when):
+    term = {"topologyKey": HOST, "labelSelector": {"matchLabels": {"app": "a"}}}
+    rules = {
+        REQUIRED: {"affinity": {"podAntiAffinity": {REQUIRED: [term]}}},
+        PREFERRED: {"affinity": {"podAntiAffinity": {PREFERRED: [{"weight": 1, "podAffinityTerm": term}]}}},
+        "DoNotSchedule": {"topologySpreadConstraints": [{**term, "maxSkew": 1, "whenUnsatisfiable": when}]},
+    }
+    engine, template = SchedulingEngine(), pod("p", labels={"app": "a"}, **rules[when])
+    for index in range(300):
+        engine.add_node(node(f"n{index}"))
+    for batch in range(3):
+        engine.schedule_all([named(template, f"p{batch}-{index}") for index in range(200)])
+        check(engine, template)
+    assert {len(pods) for pods in engine.table.pods} == {1 if when == REQUIRED else 2}
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_nominated_amounts_agree_with_a_trial_on_each_node(seed):
+    rng, engine = random.Random(seed), SchedulingEngine()
+    pods = [pod(f"p{index}", str(rng.randint(1, 3)), priority=rng.randrange(3)) for index in range(8)]
+    for step in range(40):
+        if step % 10 == 0:
+            engine.add_node(node(f"n{step // 10}", pods="2"))
+        engine.nominate(rng.choice(pods), f"n{rng.randrange(4)}")
+        state = engine.state(rng.choice(pods))
+        diagnosis, fitting = state.diagnosis(), []
+        for row in engine.table.node_rows():
+            trial = Trial(state, row, engine.nominator, state.pod)
+            verdict = trial.rejection()
+            trial.restore()
+            assert (diagnosis.filter_N[row], diagnosis.code_N[row]) == (verdict or (-1, 0))
+            fitting += [] if verdict else [engine.table.names[row]]
+        assert engine.decide(state.pod).node_name in (fitting or [""])
+
+
+@pytest.mark.parametrize("number", ["0", "007", "250", "999999999", "1234567890", "1.5", "+2", "1e3"])
+def test_the_compiled_sum_of_requests_reads_quantities_as_the_api_does(number):
+    for suffix in ("",) if "e" in number else ("", "m", "k", "M", "G", "Ki", "Mi", "Gi", "Ti"):
+        requests = [dict.fromkeys(names, number + suffix) for names in (["cpu", "memory"], ["cpu", "a/b"], [])]
+        spec = {"containers": [{"resources": {"requests": each}} for each in (*requests, {"cpu": 0.5})]}
+        scored = pod_scored_requests(spec)
+        assert requests_of(spec) == (pod_requests(spec), *[(scored["cpu"], scored["memory"])] * 2)

@@ -1,0 +1,98 @@
+"""The engine owns a copy of its input, and shares work between Pods only where the result is the same."""
+
+import pytest
+
+from kubesim.scheduler import ScalarPlugin, SchedulingEngine
+from kubesim.scheduler.configuration import read_configuration
+from tests.scheduler.builders import node, pod
+
+
+def engine_of(*arguments, **options):
+    engine = SchedulingEngine(*arguments, **options)
+    for name in ("n1", "n2"):
+        engine.add_node(node(name))
+    return engine
+
+
+def test_one_pod_dict_may_be_changed_and_reused():
+    reused = pod("p", "1")
+
+    def pods():
+        for cpu in "1234":
+            reused["metadata"].update(name=cpu, uid=cpu)
+            reused["spec"]["containers"][0]["resources"]["requests"]["cpu"] = cpu
+            yield reused
+
+    for schedule in (SchedulingEngine.schedule_all, lambda engine, each: list(map(engine.schedule, each))):
+        engine = engine_of()
+        assert [decision.result for decision in schedule(engine, pods())] == ["scheduled"] * 3 + ["unschedulable"]
+        assert sorted(engine.table.used_NR[:2, 0]) == [2000, 4000]
+        engine.check()
+
+
+def test_one_node_dict_may_be_changed_and_reused():
+    engine, reused = SchedulingEngine(), node("n")
+    for name, cpu in (("n1", "1"), ("n2", "2"), ("n2", "8")):
+        reused["metadata"]["name"] = reused["metadata"]["labels"]["name"] = name
+        reused["status"]["allocatable"]["cpu"] = cpu
+        engine.add_node(reused)
+    assert engine.schedule(pod("large", "8")).node_name == "n2"
+    assert engine.schedule(pod("small", "1", nodeSelector={"name": "n1"})).node_name == "n1"
+
+
+def test_equal_pods_share_their_facts_within_one_engine_only():
+    (one, other), (foreign, _) = (engine_of().schedule_all([pod("a", "1"), pod("b", "1")]) for _ in range(2))
+    assert one.pod.facts is other.pod.facts
+    assert one.pod.facts.spec is not foreign.pod.facts.spec
+
+
+def test_a_scheduled_pod_is_no_longer_nominated():
+    engine = engine_of()
+    engine.remove_node("n2")
+    engine.nominate(pod("a", "2"), "n1")
+    assert [engine.schedule(pod(name, "2")).node_name for name in "ab"] == ["n1", "n1"]
+
+
+@pytest.mark.parametrize(("part", "field"), [("metadata", "name"), ("metadata", "generateName"), ("spec", "hostname")])
+def test_a_scalar_plugin_may_read_any_field_of_otherwise_equal_pods(part, field):
+    class Pinned(ScalarPlugin):
+        name = "Pinned"
+
+        def filter_node(self, pod, node):
+            return None if node.name == pod[part][field] else "another node"
+
+    pods = [pod(name) for name in "abcd"]
+    for each, wanted in zip(pods, ("n3", "n2", "n4", "n1")):
+        each[part][field] = wanted
+    assert [decision.node_name for decision in engine_of(plugins=[Pinned]).schedule_all(pods)] == ["", "n2", "", "n1"]
+
+
+def test_a_custom_plugin_sees_any_change_of_a_node():
+    class Annotated(ScalarPlugin):
+        name = "Annotated"
+
+        def filter_node(self, pod, node):
+            return None if "annotations" in node.object["metadata"] else "not annotated"
+
+    engine, changed = engine_of(plugins=[Annotated]), node("n2")
+    assert not engine.schedule(pod("a")).node_name
+    changed["metadata"]["annotations"] = {"a": "b"}
+    engine.add_node(changed)
+    assert engine.schedule(pod("a")).node_name == "n2"
+
+
+@pytest.mark.parametrize(
+    ("point", "plugin", "message"),
+    [
+        ("filter", "TaintToleration", ""),
+        ("filter", "NodeAffinity", ""),
+        ("score", "NodeResourcesFit", ""),
+        ("filter", "NodePorts", 'running "NodePorts" filter plugin: reading "PreFilterNodePorts" from cycleState: not found'),
+        ("score", "TaintToleration", 'running Score plugins: plugin "TaintToleration" failed with: failed to read'),
+    ],
+)
+def test_a_plugin_that_is_enabled_without_its_preparing_point(point, plugin, message):
+    plugins = {"multiPoint": {"disabled": [{"name": plugin}]}, point: {"enabled": [{"name": plugin}]}}
+    decision = engine_of(read_configuration({"profiles": [{"plugins": plugins}]})).schedule(pod("a", "1"))
+    assert decision.result == ("error" if message else "scheduled")
+    assert decision.message.startswith(message)
