@@ -18,6 +18,7 @@ from kubesim.types import Object
 
 Amounts = dict[str, int]
 CPU, MEMORY, EPHEMERAL_STORAGE, PODS = "cpu", "memory", "ephemeral-storage", "pods"
+AMOUNT_MAX = 2**55  # 32Pi; leaves room in 64 bits for sums and percentages
 CPU_DEFAULT_MILLICORES = 100  # what scoring assumes for a container that asks for no cpu
 MEMORY_DEFAULT_BYTES = 200 * 1024 * 1024
 BEST_EFFORT, BURSTABLE, GUARANTEED = "BestEffort", "Burstable", "Guaranteed"
@@ -25,13 +26,14 @@ _MEMO_MAX = 8192
 
 
 def amount_of(name: str, value: Any) -> int:
-    """One amount as an integer: millicores for cpu, units for everything else; rounded up.
+    """One amount as an integer: millicores for cpu, units for everything else; rounded up, and at most ``AMOUNT_MAX``.
 
     Raises:
         ValueError: when the value is not a quantity.
     """
     text = value if isinstance(value, str) else quantity.as_text(value)
-    return quantity.milli_value(text) if name == CPU else quantity.value(text)
+    amount = quantity.milli_value(text) if name == CPU else quantity.value(text)
+    return amount if amount < AMOUNT_MAX else AMOUNT_MAX
 
 
 def amounts_of(values: Mapping[str, Any] | None) -> Amounts:

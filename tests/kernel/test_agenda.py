@@ -163,9 +163,7 @@ def test_a_call_may_not_run_the_agenda() -> None:
     [
         (lambda agenda: agenda.at(1, "text"), TypeError, "expected something to call, got 'text'"),
         (lambda agenda: agenda.at(1.5, nothing), TypeError, None),
-        (lambda agenda: agenda.at(2**63, nothing), OverflowError, None),
         (lambda agenda: agenda.at(1, nothing, priority=2**31), OverflowError, None),
-        (lambda agenda: agenda.after(TIME_NS_MAX, nothing), OverflowError, "expected at most"),
         (lambda agenda: agenda.schedule(1, 0, nothing, None), TypeError, None),
         (lambda agenda: agenda.schedule(1, 0, nothing, [1]), TypeError, None),
         (lambda agenda: Agenda(-1), ValueError, "start_ns is -1"),
@@ -265,3 +263,10 @@ def test_shuffled_ties_are_a_permutation_with_working_handles() -> None:
     assert sorted(order(1)) == kept
     assert order(1) == order(1)
     assert len({tuple(order(seed)) for seed in range(5)}) == 5
+
+
+def test_a_time_beyond_64_bits_is_the_last_instant():
+    agenda = Agenda(10)
+    agenda.at(2**70, nothing)
+    agenda.after(TIME_NS_MAX, nothing)
+    assert (agenda.next_time(), agenda.pending_count) == (TIME_NS_MAX, 2)

@@ -13,7 +13,7 @@ The plain twin, a ``heapq`` of tuples, is in ``tests/kernel/agenda_twin.py``.
 """
 
 from cpython.exc cimport PyErr_CheckSignals
-from cpython.long cimport PyLong_CheckExact
+from cpython.long cimport PyLong_AsLongLongAndOverflow, PyLong_CheckExact
 from cpython.mem cimport PyMem_Free, PyMem_Realloc
 from cpython.number cimport PyNumber_Index
 from cpython.object cimport PyCallable_Check, PyObject
@@ -48,7 +48,9 @@ TIME_NS_MAX = INT64_MAX
 
 cdef inline int64_t nanoseconds(object value) except? -1:
     # Cython's own conversion truncates floats without a word; half a nanosecond is a bug of the caller.
-    return <int64_t>value if PyLong_CheckExact(value) else <int64_t>PyNumber_Index(value)
+    cdef int overflow = 0
+    cdef int64_t result = PyLong_AsLongLongAndOverflow(value if PyLong_CheckExact(value) else PyNumber_Index(value), &overflow)
+    return overflow * INT64_MAX if overflow else result
 
 
 cdef inline bint before(Entry* a, Entry* b) noexcept nogil:
@@ -217,7 +219,7 @@ cdef class Agenda:
         """Call ``function(*arguments)`` at ``time_ns``; lower priorities first among equal times. Returns a handle above 0. O(log n).
 
         A time in the past means now, as with Go's timers. Raises TypeError for what cannot be called and for a time that is no integer,
-        OverflowError beyond PENDING_MAX.
+        OverflowError beyond PENDING_MAX. A time beyond 64 bits, such as a deadline of centuries, becomes TIME_NS_MAX.
         """
         return self.insert(nanoseconds(time_ns), priority, function, arguments)
 
@@ -229,7 +231,7 @@ cdef class Agenda:
         """Call ``function(*arguments)`` in ``delay_ns`` (now, if that is negative). Returns a handle above 0."""
         cdef int64_t delay = nanoseconds(delay_ns)
         if delay > INT64_MAX - self.now_ns:
-            raise OverflowError(f"delay_ns is {delay}; expected at most {INT64_MAX - self.now_ns} at time {self.now_ns}")
+            return self.insert(INT64_MAX, priority, function, arguments)
         return self.insert(self.now_ns + (delay if delay > 0 else 0), priority, function, arguments)
 
     def soon(self, function, *arguments, int32_t priority=0):
