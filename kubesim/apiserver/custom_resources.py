@@ -17,6 +17,7 @@ from kubesim.api.crd.custom_kind import kind_of, served_versions
 from kubesim.api.crd.definitions import FINALIZER
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.dynamic.webhooks import CallFailed, document_of, posted
+from kubesim.apiserver.outside import is_skipped
 from kubesim.apiserver.reflector import Loopback, Reflector
 from kubesim.apiserver.requests import Request
 from kubesim.kernel.time import SECOND
@@ -93,6 +94,8 @@ class CustomResources:
         kind = f"{objects[0]['apiVersion']}, Kind={definition['spec']['names']['kind']}" if objects else ""
         review = conversion.review_of(definition, objects, api_version, self._uids.uuid())
         question = posted(client, review, conversion.TIMEOUT_SECONDS)
+        if is_skipped(self._server.outside, self._server.storage, question):
+            return [{**obj, "apiVersion": api_version} for obj in objects]
         reply = yield ("ask", question)
         try:
             return conversion.converted(review, document_of(question, reply))

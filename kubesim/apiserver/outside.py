@@ -16,6 +16,8 @@ from urllib.parse import parse_qsl, unquote, urlsplit
 import orjson
 
 from kubesim.api.errors import ApiError
+from kubesim.apiserver.admission.contract import Policy
+from kubesim.apiserver.dynamic.simulated import SimulatedWebhooks
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import SECOND
 from kubesim.types import Object
@@ -68,6 +70,13 @@ class Outside(Protocol):
     @property
     def functions(self) -> "Callables":
         """The Python functions that answer."""
+
+
+def is_skipped(outside: Outside, cluster: Policy, question: Question) -> bool:
+    """Whether a webhook is not called: no function answers for it, and only simulated Pods are behind its Service."""
+    if question.service is None or outside.functions.knows(question):
+        return False
+    return outside.functions.simulated.skips(cluster, *question.service[:2])
 
 
 def answer(outside: Outside, asked: Asked) -> Any:
@@ -126,6 +135,7 @@ class Callables:
     def __init__(self, kernel: Kernel) -> None:
         self._kernel = kernel
         self._handlers: dict[str, Handler] = {}
+        self.simulated = SimulatedWebhooks()
 
     @property
     def functions(self) -> Self:

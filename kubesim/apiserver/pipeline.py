@@ -64,7 +64,7 @@ class Pipeline:
         self.storage = storage
         self.fields = FieldTracker(storage.now_text, track_fields)
         self.admission = AdmissionChain(plugins, storage)
-        self.dynamic = Dynamic(storage, versions_of)
+        self.dynamic = Dynamic(storage, versions_of, self.admission)
         self.extensions = {"services": ServiceExtension(kernel.rng(f"{storage.name}/service"), service_cidr)}
         self.name_stream = kernel.rng(f"{storage.name}/generated-name")
         self.event_leases = EventLeases(kernel)

@@ -22,7 +22,7 @@ from kubesim.apiserver.compaction import INTERVAL_NS, Compactor
 from kubesim.apiserver.custom_resources import CustomResources
 from kubesim.apiserver.driver import Driver
 from kubesim.apiserver.handlers import handlers
-from kubesim.apiserver.outside import Callables
+from kubesim.apiserver.outside import Callables, is_skipped
 from kubesim.apiserver.pipeline import Pipeline
 from kubesim.apiserver.registry import EVENTS, Registry, Resource, no_such_method, no_such_resource
 from kubesim.apiserver.requests import Request
@@ -69,6 +69,7 @@ class ApiServer(Driver):
         self._service_cidr = service_cidr
         api = self.pipeline = Pipeline(storage, choose_plugins(profile), self.custom_resources.versions_of, service_cidr, track_fields)
         self.admission, self.dynamic, self.fields, self.event_leases = api.admission, api.dynamic, api.fields, api.event_leases
+        api.dynamic.skips = lambda question: is_skipped(self.outside, storage, question)
         prefix, leases = self.registry.resource(EVENTS).prefix, etcd.leases if isinstance(etcd, LocalEtcd) else None
         self._sink = ServerSink(prefix, log, self.store, self.uid_stream, api.event_leases, leases, api.admit_events_like)
         self.event_sink: EventSink | None = None if leases is None else self._sink  # for recorders in this process

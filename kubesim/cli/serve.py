@@ -6,6 +6,7 @@ from typing import Any
 
 import click
 
+from kubesim.apiserver.admission import OFF_BY_DEFAULT
 from kubesim.cli.main import EXIT_BAD_INPUT
 from kubesim.server.apiserver.flags import BadFlags, Flags
 
@@ -24,6 +25,8 @@ def _flag(name: str, metavar: str, help_text: str) -> Callable[[Command], Comman
 @click.command("serve", context_settings={"help_option_names": ["-h", "--help"]})
 @click.argument("manifests", nargs=-1)
 @_flag("nodes", "N|FILE", "Number of nodes, or a file of Node objects.")
+@_flag("zones", "Spread the nodes that have no zone label over this many zones.")
+@click.option("-R", "--recursive", is_flag=True, help="Also read the subfolders of a folder of manifests.")
 @_flag("time", "real|stepped", "With stepped, the clock moves only on POST /kubesim/advance.")
 @_flag("time-scale", "FACTOR", "Virtual seconds per real second.")
 @_flag("bind-address", "ADDRESS", "Address to listen on.")
@@ -34,7 +37,7 @@ def _flag(name: str, metavar: str, help_text: str) -> Callable[[Command], Comman
 @_flag("controllers", "LIST", "Controllers to run: * for the default set, NAME to add one, -NAME to remove one.")
 @_flag("default-storage-class", BOOLEAN, "Create the StorageClass 'standard' in a new, fully simulated cluster if MANIFESTS have no class.")
 @_flag("disable-admission-plugins", "LIST", "Admission plugins to turn off.")
-@_flag("enable-admission-plugins", "LIST", "Admission plugins to run in addition to the default ones.")
+@_flag("enable-admission-plugins", f"Admission plugins to add: {', '.join(OFF_BY_DEFAULT)}.")
 @_flag("authorization-mode", "LIST", "RBAC, AlwaysAllow or AlwaysDeny.")
 @_flag("anonymous-auth", BOOLEAN, "Treat requests without credentials as system:anonymous; if false, they get 401.")
 @_flag("allow-privileged", BOOLEAN, "Allow privileged containers. Default: true if kubelets are simulated.")

@@ -40,7 +40,7 @@ def unknown_node_warnings(apiserver: Door, objects: Sequence[Decoded]) -> Iterat
 
 
 def start(kubelets: Kubelets, node: Object) -> None:
-    """Start the kubelet of a Node that was just created."""
+    """Start the kubelet of a stored Node."""
     name = node["metadata"]["name"]
     if name in kubelets.nodes:  # its Node was deleted
         kubelets.remove(name, delete_object=False)

@@ -18,6 +18,7 @@ from kubesim.cluster.decode import Decoded, Decoder, Key
 from kubesim.cluster.front_door import Door
 from kubesim.cluster.offered import DEFINITIONS, await_served, serve_offered
 from kubesim.cluster.three_way import LAST_APPLIED, LastApplied
+from kubesim.kernel.time import MILLISECOND
 from kubesim.kubelet.kubelets import Kubelets
 from kubesim.types import Object
 from kubesim.workload.manifests import PROBLEMS_MAX, Item, Manifest
@@ -25,7 +26,7 @@ from kubesim.workload.manifests import PROBLEMS_MAX, Item, Manifest
 __all__ = ["LAST_APPLIED", "Applier", "apply"]
 
 USER = "kubectl"
-NO_DEFAULT_ACCOUNT = 'serviceaccount "default" not found'
+RETRY_DELAYS_NS = tuple(MILLISECOND << step for step in range(12))
 # What admission reads when other objects are created.
 FOUNDATIONS = (
     "namespaces", "priorityclasses.scheduling.k8s.io", "runtimeclasses.node.k8s.io", "storageclasses.storage.k8s.io",
@@ -119,16 +120,18 @@ class Applier:
         return result
 
     def _send(self, decoded: Decoded, request: Request) -> Object:
-        """Send a write, and once more after the two failures that are only a matter of timing."""
-        try:
-            return self._apiserver.call(request)
-        except ApiError as error:
-            if error.message.endswith(NO_DEFAULT_ACCOUNT):  # a new namespace, which its controller has not seen yet
-                account = {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default"}}
-                self._apiserver.call(Request("create", "serviceaccounts", decoded.key[1], "default", account, user=USER))
-            elif error.reason != "AlreadyExists":  # the response to a create was lost, or a controller was faster
-                raise
-        return self._apiserver.call(self._request(decoded))
+        """Send a write, and again while it fails only because of its timing."""
+        kernel = self._apiserver.kernel
+        for delay_ns in RETRY_DELAYS_NS:
+            try:
+                return self._apiserver.call(request)
+            except ApiError as error:
+                if _is_early(error):
+                    kernel.run_due(kernel.now_ns + delay_ns)
+                elif error.reason != "AlreadyExists":  # the response to a create was lost, or a controller was faster
+                    raise
+            request = self._request(decoded)
+        return self._apiserver.call(request)
 
     def _write(self, decoded: Decoded, request: Request, kubelets: Kubelets | None) -> Object:
         resource, _, name = decoded.key
@@ -142,7 +145,7 @@ class Applier:
                 await_served(self._apiserver, name, served)
             elif resource == "nodes" and live is not None:
                 stored = applied_nodes.resize(self._apiserver, decoded.object, stored)
-            elif resource == "nodes" and kubelets is not None:
+            if resource == "nodes" and kubelets is not None and (live is None or name not in kubelets.nodes):
                 applied_nodes.start(kubelets, stored)
         except ApiError as error:
             raise ManifestError(_problems(decoded.item, error)) from error
@@ -164,11 +167,16 @@ def _in_install_order(objects: Sequence[Decoded], functions: Callables) -> list[
     return sorted(objects, key=rank)
 
 
+def _is_early(error: ApiError) -> bool:
+    """Whether admission waits for a controller to see a new namespace or quota."""
+    return 'serviceaccount "default" not found' in error.message or "status unknown for quota" in error.message
+
+
 def _depends_on(error: ApiError, decoded: Decoded, foundations: set[Key]) -> bool:
     """Whether a refusal may go away once the manifest's namespaces, classes and accounts exist."""
     if error.code == 404:
         return ("namespaces", "", decoded.key[1]) in foundations
-    return error.code == 403 and (bool(foundations) or error.message.endswith(NO_DEFAULT_ACCOUNT))
+    return error.code == 403 and (bool(foundations) or _is_early(error))
 
 
 def _offline_problems(decoded: Decoded) -> list[Problem]:

@@ -18,6 +18,7 @@ from kubesim.api.plain import Interner, copy
 from kubesim.apiserver.outside import Callables
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.server import Audit
+from kubesim.cluster import polling
 from kubesim.cluster.apply import Applier
 from kubesim.cluster.assemble import assemble
 from kubesim.cluster.callbacks import Callbacks
@@ -28,6 +29,7 @@ from kubesim.cluster.copies import Copies
 from kubesim.cluster.custom.contract import HotLoop
 from kubesim.cluster.custom.hosting import Hosting
 from kubesim.cluster.custom.supervisor import Supervisor
+from kubesim.cluster.durations import RUN_NS_MAX, YEARS_MAX, unit_warning
 from kubesim.cluster.failing import Failing
 from kubesim.cluster.journal import Journal, recorded
 from kubesim.cluster.names import resource_of
@@ -45,6 +47,7 @@ from kubesim.observe.summary import summarize
 from kubesim.observe.timeline import Entry, Timeline
 from kubesim.observe.waits import Lister, Wait, waits
 from kubesim.scheduler.explanation import Explanation
+from kubesim.scheduler.profile import SchedulerConfig
 from kubesim.types import Object
 from kubesim.workload.manifests import Manifest, Problem
 from kubesim.workload.nodes import not_ready_warnings
@@ -59,6 +62,8 @@ USER = "kubectl"
 BOOT_NS_MAX = MINUTE  # far more than the nodes need to register and lose their first taint
 RESTORE_NS_MAX = 100 * MILLISECOND  # for the components to read a dump; a saved cluster is left exactly as it was
 HOST_FAULTS = ("kill", "restart", "pause", "resume", "isolate", "rejoin", "slow", "slow_link", "cut", "mend")
+REJECTIONS_MAX = 1_000  # Pods of one controller that kubelets may reject before convergence is given up
+REJECTIONS_MAX_BESIDE = 30_000  # the same while waiting for a condition, which may come true beside the loop
 Source = str | Path | Mapping[str, Any] | Manifest | Iterable[Any]
 Predicate = Callable[["Cluster"], bool]
 Waits = list[Wait]
@@ -95,6 +100,7 @@ class Cluster(Operations, Copies, Hosting, Failing):
         self.config = configure(nodes, seed, **options) if config is None else config
         self.warnings: list[Problem] = not_ready_warnings(self.config.nodes)
         self._closed = False
+        self._clock_reads = 0
         self.metrics = Metrics()
         self._timeline = Timeline(self.config.timeline_entries_max)
         audit: list[Audit] = [self.metrics]
@@ -103,6 +109,7 @@ class Cluster(Operations, Copies, Hosting, Failing):
         self.parts = assemble(self.config, audit) if parts is None else parts
         self.kernel = self.parts.kernel
         self.apiserver = self.parts.apiserver
+        self.apiserver.outside.functions.simulated.listeners.append(self.warnings.append)
         self._intern = Interner()
         self._applier = Applier(self.apiserver, self.parts.kubelets)
         self.supervisor = Supervisor(self.parts)
@@ -279,11 +286,13 @@ class Cluster(Operations, Copies, Hosting, Failing):
     @property
     def now(self) -> str:
         """The virtual time, as Kubernetes writes it."""
+        self._clock_reads += 1
         return format_time(self.kernel.now_ns)
 
     @property
     def virtual_seconds(self) -> float:
         """The virtual time since the cluster was up."""
+        self._clock_reads += 1
         return (self.kernel.now_ns - self.start_ns) / SECOND
 
     @property
@@ -301,41 +310,56 @@ class Cluster(Operations, Copies, Hosting, Failing):
             self._drive(until_ns, progress, predicate=lambda: self.parts.is_settled)
 
     def run_for(self, duration: Duration, progress: Callable[[], object] | None = None) -> Self:
-        """Let time pass: nanoseconds, or a text such as ``"30s"``."""
-        self._drive(self._after("duration", duration), progress)
+        """Let virtual time pass: a string such as ``"30s"``, a ``timedelta``, or integer nanoseconds."""
+        until_ns = self._after("duration", duration)
+        if until_ns < self.kernel.now_ns + duration_ns("duration", duration):
+            raise ValueError(f"the duration is too long; a cluster runs for at most {YEARS_MAX} years of virtual time")
+        self._drive(until_ns, progress)
         return self
 
     def run_until(self, condition: str | Predicate, timeout: Duration = "1h", progress: Callable[[], object] | None = None) -> Self:
         """Run until ``condition`` holds: a function of the cluster, or ``"KIND [NAMESPACE/]NAME STATE"``.
 
-        STATE is ``exists``, ``deleted``, ``available`` (all replicas), ``complete``, a condition type or a phase. Asked after
-        each write. Raises NotConverged when ``timeout`` of virtual time passes, ValueError for a text that means nothing.
+        STATE is ``exists``, ``deleted``, ``available`` (all replicas), ``complete``, a condition type or a phase. A function is called
+        after each write and at intervals of virtual time: every second if it reads ``now`` or ``virtual_seconds``.
+
+        Raises:
+            NotConverged: ``timeout`` of virtual time has passed.
+            ValueError: The string is not a condition.
         """
         test = self._test(condition) if isinstance(condition, str) else condition
         what = condition if isinstance(condition, str) else "the condition"
-        seen = [-1]
+        clock_reads = None if isinstance(condition, str) else lambda: self._clock_reads
 
-        def reached() -> bool:
-            revision = self.parts.store.revision
-            if revision == seen[0]:
-                return False
-            seen[0] = revision
-            return bool(test(self))
+        def drive(until_ns: int, predicate: Callable[[], bool]) -> bool:
+            if progress is not None:
+                progress()
+            return self._drive(until_ns, progress, predicate=predicate) == virtual.STOPPED
 
-        if self._drive(self._after("timeout", timeout), progress, predicate=reached) != virtual.PREDICATE and not test(self):
+        with self.parts.kubelets.rejections.limited(REJECTIONS_MAX_BESIDE):
+            is_reached = polling.run_until(self.parts, drive, partial(test, self), self._after("timeout", timeout), clock_reads)
+        if not is_reached:
             raise self._not_reached(what, timeout)
         return self
 
     def run_until_converged(self, timeout: Duration = "1h", progress: Callable[[], object] | None = None) -> Self:
-        """Run until nothing more happens by itself. Raises NotConverged when ``timeout`` of virtual time passes before."""
+        """Run until nothing more happens by itself. A Pod that fails in the same way at every try does not keep it running.
+
+        Raises:
+            NotConverged: ``timeout`` of virtual time has passed, or a kubelet rejects a controller's Pods without end.
+        """
         until_ns = self._after("timeout", timeout)
-        self.supervisor.settle(until_ns, lambda time_ns: self._drive(time_ns, progress), lambda: self._settle(until_ns, progress))
+        with self.parts.kubelets.rejections.limited(REJECTIONS_MAX):
+            self.supervisor.settle(until_ns, lambda time_ns: self._drive(time_ns, progress), lambda: self._settle(until_ns, progress))
         if not self.converged:
             raise self._not_reached("convergence", timeout)
         return self
 
     def _after(self, field: str, duration: Duration) -> int:
-        return self.kernel.now_ns + duration_ns(field, duration)
+        until_ns = min(self.kernel.now_ns + duration_ns(field, duration), self.start_ns + RUN_NS_MAX)
+        if (warning := unit_warning(field, duration)) and all(each.source != field for each in self.warnings):
+            self.warnings.append(warning)
+        return until_ns
 
     def _drive(self, until_ns: int, progress: Callable[[], object] | None, **how: Any) -> str:
         if self._closed:
@@ -346,12 +370,18 @@ class Cluster(Operations, Copies, Hosting, Failing):
             raise NotConverged(f"{error}{self.supervisor.errors()}", ()) from None
 
     def _run(self, until_ns: int, predicate: Callable[[], bool] | None, **how: Any) -> str:
-        kernel = self.kernel  # a callback may take the clock past until_ns
-        return self.callbacks.drive(self, lambda: virtual.run(kernel, max(until_ns, kernel.now_ns), predicate, **how))
+        def run() -> str:
+            reason = virtual.run(self.kernel, max(until_ns, self.kernel.now_ns), predicate, **how)  # a callback may pass until_ns
+            if diagnosis := self.parts.kubelets.rejections.diagnosis:
+                raise NotConverged(diagnosis, self.waits())
+            return reason
+
+        return self.callbacks.drive(self, run)
 
     def _not_reached(self, what: str, timeout: Duration) -> NotConverged:
         span = format_duration(duration_ns("timeout", timeout))
-        return NotConverged(f"{what} was not reached within {span} of virtual time{self.supervisor.errors()}", self.waits())
+        waiting = sorted(self.waits(), key=lambda wait: not wait.object.startswith("CronJob "))  # the message shows only the first
+        return NotConverged(f"{what} was not reached within {span} of virtual time{self.supervisor.errors()}", waiting)
 
     def _test(self, text: str) -> Predicate:
         kind, namespace, name, state = parse_condition(text)
@@ -395,12 +425,15 @@ class Cluster(Operations, Copies, Hosting, Failing):
         return self.apiserver.peek_all(resource if "." in resource else resource_of(self.apiserver, resource).name)
 
     def waits(self) -> Waits:
-        """What waits for what: Pods that are not running and why, claims, Services, workloads without a controller. O(objects)."""
+        """Whatever does not run, with its cause: Pods, workloads, claims and Services. O(objects)."""
         return self._waits(self.objects)
 
     def _waits(self, objects: Lister) -> Waits:
         kinds = {name: resource.kind.kind for name, resource in self.apiserver.registry.by_name.items()}
-        return waits(objects, kinds, self.parts.controller_names, self.parts.kubelets.config.volume_plugins)
+        kubelets, profiles = self.parts.kubelets, (self.config.scheduler or SchedulerConfig()).profiles
+        schedulers = [profile.scheduler_name for profile in profiles]
+        controllers, drivers = self.parts.controller_names, kubelets.config.volume_plugins
+        return waits(objects, kinds, controllers, drivers, schedulers, kubelets.waiting(), kubelets.rejections.latest)
 
     def timeline(self, kind: str = "", name: str = "", namespace: str = "") -> Entries:
         """The last writes (to the objects selected), oldest first: time, component, operation, revision."""

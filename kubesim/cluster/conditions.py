@@ -62,11 +62,16 @@ def _is_rolled_out(obj: Object) -> bool:
 def _is_available(obj: Object) -> bool:
     status = obj.get("status") or {}
     observed = status.get("observedGeneration", 0) >= obj["metadata"].get("generation", 0)
+    if obj["kind"] == "DaemonSet":
+        return observed and status.get("numberAvailable", 0) >= status.get("desiredNumberScheduled", 0)
     return observed and status.get("availableReplicas", 0) >= obj["spec"].get("replicas", 1)
 
 
 _ROLLOUTS: dict[tuple[str, str], Callable[[Object], bool]] = {
     ("Deployment", "available"): _is_available,
     ("Deployment", "complete"): _is_rolled_out,
+    ("DaemonSet", "available"): _is_available,
     ("ReplicaSet", "available"): _is_available,
+    ("ReplicationController", "available"): _is_available,
+    ("StatefulSet", "available"): _is_available,
 }

@@ -9,12 +9,15 @@ from typing import Any
 
 from kubesim.api.kinds import KINDS, KindRegistry
 from kubesim.api.kinds.registry import kinds_with
+from kubesim.api.plain import is_object
 from kubesim.client.leader_election import ElectionSettings
 from kubesim.cloud.balancing import ALGORITHMS, ROUND_ROBIN
 from kubesim.cluster import scheduling
+from kubesim.cluster.durations import Duration, duration_ns
 from kubesim.cluster.scheduling import SchedulerSource
-from kubesim.kernel.time import EPOCH_NS, MILLISECOND, SECOND, format_duration, parse_duration, parse_time
+from kubesim.kernel.time import EPOCH_NS, MILLISECOND, SECOND, format_duration, parse_time
 from kubesim.kubelet.config import KubeletConfig
+from kubesim.kubelet.doors.cni import NODE_COUNT_MAX
 from kubesim.kubelet.models.contract import Model
 from kubesim.proxy.modes import all_modes
 from kubesim.scheduler import Plugin, SchedulerConfig
@@ -25,7 +28,6 @@ from kubesim.types import Object
 from kubesim.workload import nodes as node_maker
 
 Nodes = int | str | Path | Mapping[str, Any] | Sequence[Mapping[str, Any]]
-Duration = int | str
 CONTROL_PLANES_MAX = 9
 ETCD_MEMBERS_MAX = 7
 YEARS = range(1971, 2100)
@@ -58,6 +60,7 @@ class ClusterConfig:
     snapshot: Snapshot | None = None  # the objects that the store starts with
 
     def __post_init__(self) -> None:
+        _number("the number of nodes", len(self.nodes), 0, NODE_COUNT_MAX)
         _number("seed", self.seed, 0, SEED_MAX)
         _number("watch_latency_ns", self.watch_latency_ns, 0, LATENCY_NS_MAX)
         _number("timeline_entries_max", self.timeline_entries_max, 0, 2**31)
@@ -99,6 +102,7 @@ def configure(
     scheduler_config: SchedulerSource | None = None,
     scheduler_plugins: Iterable[type[Plugin]] = (),
     backlog: str | None = None,
+    zones: int = 0,
     start_time: str | datetime | None = None,
     **rest: Any,
 ) -> ClusterConfig:
@@ -108,7 +112,8 @@ def configure(
     configuration they join the default profile, with one they do what it says. ``backlog`` is "screened" (the default: retries that
     are certain to fail are skipped) or "upstream" (all are made and reported).
     ``start_time`` is when the clock starts, such as "2026-03-01T08:00:00Z"; a datetime without a zone is UTC.
-    Durations are nanoseconds or texts such as ``"1ms"``. Raises ValueError (a ManifestError for a file) that names the field.
+    ``zones`` spreads the nodes that have no zone label over ``zone-1`` to ``zone-N``.
+    Durations are nanoseconds, timedeltas or strings such as ``"1ms"``. Raises ValueError (a ManifestError for a file) that names the field.
     """
     if start_time is not None:
         rest["start_ns"] = time_ns("start_time", start_time)
@@ -117,32 +122,28 @@ def configure(
     if backlog is not None:
         scheduler = replace(scheduler or SchedulerConfig((default_profile(plugins),)), backlog=backlog)
     latency_ns = duration_ns("watch_latency", watch_latency)
-    return ClusterConfig(tuple(make_nodes(nodes)), seed, latency_ns, scheduler=scheduler, scheduler_plugins=plugins, **rest)
+    made = tuple(node_maker.with_zones(make_nodes(nodes), _plain(zones)))
+    rest = {name: _plain(value) for name, value in rest.items()}
+    return ClusterConfig(made, _plain(seed), latency_ns, scheduler=scheduler, scheduler_plugins=plugins, **rest)
+
+
+def _plain(value: Any) -> Any:
+    """A numpy value as Python's own."""
+    return value.tolist() if hasattr(value, "dtype") else value
 
 
 def make_nodes(nodes: Nodes) -> list[Object]:
     """The Node objects that ``nodes`` means."""
-    if isinstance(nodes, bool) or not isinstance(nodes, int | str | Path | Mapping | Sequence):
+    nodes = _plain(nodes)
+    if is_object(nodes):
+        return node_maker.from_entries([nodes], "nodes")
+    if isinstance(nodes, bool) or not isinstance(nodes, int | Path | Iterable):
         raise ValueError(f"nodes is {nodes!r}; expected a number, a template, a list of Nodes or a file of these")
     if isinstance(nodes, int):
         return node_maker.from_count(nodes)
     if isinstance(nodes, str | Path):
         return node_maker.read_nodes(nodes)
-    return node_maker.from_entries([nodes] if isinstance(nodes, Mapping) else nodes, "nodes")
-
-
-def duration_ns(field: str, value: Duration) -> int:
-    """Nanoseconds of a number of nanoseconds or a text such as ``"30s"``; raises ValueError that names ``field``."""
-    if isinstance(value, int) and not isinstance(value, bool):
-        if value < 0:
-            raise ValueError(f"{field} is {value} ns; expected 0 or more")
-        return value
-    if isinstance(value, str):
-        try:
-            return parse_duration(value)
-        except ValueError:
-            pass
-    raise ValueError(f'{field} is {value!r}; expected a duration such as "30s" or "1m30s", or a number of nanoseconds')
+    return node_maker.from_entries(nodes, "nodes")
 
 
 def time_ns(field: str, value: str | datetime) -> int:

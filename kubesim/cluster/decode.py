@@ -5,6 +5,7 @@ from typing import NamedTuple
 
 from kubesim.api import schema
 from kubesim.api.errors import ApiError
+from kubesim.api.plain import Interner
 from kubesim.api.problems import ManifestError, Problem
 from kubesim.cluster.front_door import Door
 from kubesim.cluster.names import unknown_kind
@@ -35,6 +36,7 @@ class Decoder:
     def __init__(self, apiserver: Door, items: Sequence[Item], pending: Iterable[Object] = ()) -> None:
         self._apiserver = apiserver
         self._items = items
+        self._intern = Interner()  # for objects that decoding changes
         self._versions = Versions(apiserver, pending)
         self._exports = Exports(items, self._versions.find)
 
@@ -60,6 +62,8 @@ class Decoder:
     def _decode(self, position: int, warnings: list[Problem]) -> Decoded | None:
         item = self._items[position]
         version = self._versions.of(item.object["apiVersion"], item.object["kind"])
+        if version is None and item.object["kind"] == "ComponentStatus":  # listed by kubectl, but never stored
+            return None
         if version is None:
             raise ManifestError([unknown_kind(self._apiserver, item)])
         resource = version.stored.resource
@@ -73,6 +77,8 @@ class Decoder:
         obj = without(adapted.object, "", ignored)
         if version.convert is not None:
             obj = version.convert(obj)
+        if obj is not item.object:
+            obj = self._intern(obj)
         warnings += map(item.warning, annotation_mistakes(resource, obj))
         namespace = (obj["metadata"].get("namespace") or "default") if version.stored.namespaced else ""
         return Decoded(position, item, version, (resource, namespace, obj["metadata"].get("name", "")), obj)

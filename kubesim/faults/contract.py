@@ -104,6 +104,8 @@ class Fault(NamedTuple):
 
 def span(value: Any, target: Target) -> int:
     """A duration such as "30s" that is not negative, or a number of seconds."""
+    if hasattr(value, "total_seconds"):  # a timedelta
+        value = value.total_seconds()
     if isinstance(value, int | float) and not isinstance(value, bool) and value >= 0:
         return round(value * 1_000_000_000)
     if isinstance(value, str):

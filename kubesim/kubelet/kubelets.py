@@ -30,6 +30,7 @@ from kubesim.kubelet.stages.definition import RESOURCE as STAGES
 from kubesim.kubelet.stages.player import Stages
 from kubesim.types import Object
 
+NO_ADDRESS = "no IP address is left in the node's spec.podCIDR (a /24 holds 253 Pods)"
 DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
 
 
@@ -203,8 +204,14 @@ class Kubelets(Shared):
             (f"{worker.namespace}/{worker.name}", reason)
             for agent in self.nodes.values()
             for worker in agent.workers.values()
-            for reason in worker.waits
+            for reason in ((NO_ADDRESS,) if worker.state.sandbox_failures and not worker.state.sandbox else worker.waits)
         ]
+
+    def await_retries(self) -> None:
+        """A cause of failures is gone: the cluster is not idle before every Pod in back-off has tried again. O(Pods)."""
+        for agent in self.nodes.values():
+            for worker in agent.workers.values():
+                worker.await_retry()
 
     def logs(self, namespace: str, name: str, container: str) -> list[Line]:
         """What a container has printed until now. Raises ValueError for a Pod or container that is not there."""

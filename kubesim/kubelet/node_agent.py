@@ -7,6 +7,7 @@ Upstream: pkg/kubelet/kubelet.go (HandlePodAdditions and its siblings), kubelet_
 """
 
 from collections.abc import Callable, Sequence
+from functools import partial
 
 from kubesim.api.errors import ApiError
 from kubesim.api.memo import IdentityMemo
@@ -134,10 +135,14 @@ class NodeAgent:
         refusal = refusal or admit(facts, spec, self.resources) or (None if self.shutdown is None else REFUSAL)
         if refusal is not None:
             worker.handle((REJECT, *refusal))
+            self.kubelets.rejections.count(worker.pod, ": ".join(refusal), self._is_freeing)
             return
         self.resources.take(facts)
         worker.taken = facts
         worker.start()
+
+    def _is_freeing(self) -> bool:
+        return any(each.state.closing and not each.state.done for each in self.workers.values())
 
     def add_static(self, pod: Object) -> None:
         """Run a Pod that the node has from a file. Raises ValueError for one that is none, or is here already."""
@@ -192,6 +197,10 @@ class NodeAgent:
 
     def tear_down(self, worker: Worker) -> None:
         """Release the sandbox and resources of a Pod that has ended."""
+        if self.network.is_full:
+            for other in self.workers.values():
+                if not other.state.sandbox:
+                    other.await_retry()
         self.runtime.stop_pod_sandbox(worker.uid)
         for container in worker.state.facts.containers:
             self.images.used(container.image, self.kernel.now_ns)
@@ -274,32 +283,32 @@ class NodeAgent:
         known = self.node["metadata"]
         metadata = {key: known[key] for key in ("name", "labels", "annotations") if key in known}
         body = {**self.node, "metadata": metadata}
-        self.link.send(Request("create", "nodes", "", self.name, body, user=self.user), self._registered)
+        self.link.send(Request("create", "nodes", "", self.name, body, user=self.user), partial(self._registered, body))
 
-    def _registered(self, outcome: Object | ApiError) -> None:
+    def _registered(self, wanted: Object, outcome: Object | ApiError) -> None:
         if not isinstance(outcome, ApiError):
             self.observe_node(outcome)
             self._renew_lease()
         elif outcome.reason == "AlreadyExists":
-            self._take_over(REGISTER_RETRY_MAX)
+            self._take_over(wanted, REGISTER_RETRY_MAX)
         else:
             raise ValueError(f"node {self.name!r} cannot be registered: {outcome}")
 
-    def _take_over(self, tries: int) -> None:
+    def _take_over(self, wanted: Object, tries: int) -> None:
         request = get("nodes", "", self.name)
         request.user = self.user
-        status = self.node["status"]
+        status = wanted["status"]  # the informer may replace ``self.node`` meanwhile
 
         def found(outcome: Object | ApiError) -> None:
             if isinstance(outcome, ApiError):
                 raise ValueError(f"node {self.name!r} cannot be registered: {outcome}")
-            merged = registered(outcome, self.node)
+            merged = registered(outcome, wanted)
             self.link.send(Request("update", "nodes", "", self.name, merged, user=self.user), updated)
 
         def updated(outcome: Object | ApiError) -> None:
             if isinstance(outcome, ApiError):
                 if tries and outcome.reason == "Conflict":
-                    self._take_over(tries - 1)
+                    self._take_over(wanted, tries - 1)
                     return
                 raise ValueError(f"node {self.name!r} cannot be registered: {outcome}")
             self.observe_node(outcome)

@@ -127,7 +127,7 @@ class PodState:
     ``restarting``: all end, to begin anew together."""
 
     __slots__ = (
-        "close_ns", "closing", "conditions", "containers", "deadline_ns", "deleted", "dirty", "disruption", "done", "facts",
+        "awaits_retry", "close_ns", "closing", "conditions", "containers", "deadline_ns", "deleted", "dirty", "disruption", "done", "facts",
         "final_phase", "generation", "gone", "initialized", "ip", "message", "metadata", "mounted", "phase", "reason", "rejected",
         "resizes", "restarting", "sandbox", "sandbox_due_ns", "sandbox_failures", "started", "started_ns", "syncing", "wake_ns",
     )  # fmt: skip
@@ -150,6 +150,7 @@ class PodState:
         self.deleted = self.gone = self.rejected = self.restarting = False
         self.sandbox_due_ns = 0
         self.sandbox_failures = 0
+        self.awaits_retry = False  # the cause of a back-off has changed since the last try began
         self.wake_ns = 0
         self.close_ns = 0
         self.deadline_ns = NEVER_NS

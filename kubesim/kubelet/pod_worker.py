@@ -20,7 +20,7 @@ from kubesim.kubelet.pod_state import (
     Call,
     Event,
 )
-from kubesim.kubelet.worker import mounting, running, starting
+from kubesim.kubelet.worker import mounting, retries, running, starting
 from kubesim.kubelet.worker.status_writer import StatusWriter
 from kubesim.types import Object
 
@@ -70,6 +70,11 @@ class PodWorker(StatusWriter):
             if container.status == RUNNING:
                 running.track_usage(self, container.facts.index, container.attempt, container.started_ns)
         self.handle((POKE,))
+        self.await_retry()
+
+    def await_retry(self) -> None:
+        """What kept the Pod from starting may be gone: the cluster is not idle before its next try."""
+        retries.cause_changed(self)
 
     def end_container(self, index: int, code: int) -> None:
         """A container ends by itself, now."""
@@ -81,7 +86,9 @@ class PodWorker(StatusWriter):
         running.exit_container(self, index, self.state.containers[index].attempt, KILLED, "OOMKilled", self.node.kernel.now_ns)
 
     def _timer(self, call: Call) -> None:
-        self.node.kernel.at(call[1], self._wake, priority=PRIORITY_STANDING if call[2] else PRIORITY_NORMAL)
+        _, time_ns, is_standing = call
+        is_standing = is_standing and (time_ns >= self.state.deadline_ns or not retries.is_awaited(self))
+        self.node.kernel.at(time_ns, self._wake, priority=PRIORITY_STANDING if is_standing else PRIORITY_NORMAL)
 
     def _wake(self) -> None:
         if self.node.alive:

@@ -13,6 +13,7 @@ from kubesim.kubelet.facts import FactsCache, Need
 from kubesim.kubelet.models.behaviors import Behaviors
 from kubesim.kubelet.models.contract import Model, PodBehaviour
 from kubesim.kubelet.models.default import DefaultModel
+from kubesim.kubelet.rejections import Rejections
 from kubesim.types import Object
 
 
@@ -29,6 +30,7 @@ class Shared:
         limits = (config.eviction_hard, config.eviction_soft, config.eviction_soft_grace, config.eviction_reclaim)
         self.thresholds = parse_thresholds(*limits)
         self.factory = factory
+        self.rejections = Rejections(kernel)
         self.facts = FactsCache()
         self.image_refs: dict[str, str] = {}
         self.image_errors: dict[str, str] = {}  # pattern of names -> why a pull fails, while a fault lasts

@@ -147,4 +147,4 @@ def _is_infrastructure(obj: Object) -> bool:
     kind, place = obj["kind"], (_namespace(obj), obj["metadata"].get("name"))
     if kind in ("Service", "Endpoints", "EndpointSlice"):
         return place == ("default", "kubernetes")
-    return kind in ("Event", "ComponentStatus", "IPAddress", "VolumeAttachment") or (kind, place[0]) == ("Lease", "kube-node-lease")
+    return kind in ("Event", "IPAddress", "VolumeAttachment") or (kind, place[0]) == ("Lease", "kube-node-lease")

@@ -61,7 +61,6 @@ def suffer(cluster: Cluster, faults: list[Drawn]) -> None:
     cluster.faults.end_all()
     for number in range(1, NODES + 1):
         cluster.restore_node(f"node-{number}")
-    cluster.run_for("5m")  # the kubelet's longest back-off: a Pod that waits it out counts as converged, or crash loops never would
     cluster.run_until_converged("48h")
     for kind, count in cluster.faults.counts().items():
         tally.fault(kind, count)

@@ -11,10 +11,12 @@ from typing import Any
 
 from kubesim.api import schema
 from kubesim.api.cel.authorizer import Authorizer, Decision
+from kubesim.apiserver.admission.chain import AdmissionChain
 from kubesim.apiserver.dynamic import mutating, validating, webhooks
 from kubesim.apiserver.dynamic.expressions import bindings_of
 from kubesim.apiserver.dynamic.invocations import Invocation, Policy, compiled, invocations
 from kubesim.apiserver.dynamic.operation import DELETE, Operation, user_of
+from kubesim.apiserver.outside import Question
 from kubesim.apiserver.registry import CONFIGURED
 from kubesim.apiserver.storage import Storage
 from kubesim.types import Object
@@ -23,6 +25,12 @@ GROUP = "admissionregistration.k8s.io"
 VALIDATING_POLICIES, VALIDATING_BINDINGS = f"validatingadmissionpolicies.{GROUP}", f"validatingadmissionpolicybindings.{GROUP}"
 MUTATING_POLICIES, MUTATING_BINDINGS = f"mutatingadmissionpolicies.{GROUP}", f"mutatingadmissionpolicybindings.{GROUP}"
 VALIDATING_HOOKS, MUTATING_HOOKS = f"validatingwebhookconfigurations.{GROUP}", f"mutatingwebhookconfigurations.{GROUP}"
+PLUGINS = {
+    MUTATING_HOOKS: "MutatingAdmissionWebhook",
+    MUTATING_POLICIES: "MutatingAdmissionPolicy",
+    VALIDATING_HOOKS: "ValidatingAdmissionWebhook",
+    VALIDATING_POLICIES: "ValidatingAdmissionPolicy",
+}
 NAMESPACE_FIELDS = ("metadata", "spec", "status")
 Versions = Callable[[str], Sequence[str]]
 
@@ -30,7 +38,9 @@ Versions = Callable[[str], Sequence[str]]
 class Dynamic:
     """The configured admission of one server. ``versions_of`` tells the versions in which a custom resource is served."""
 
-    def __init__(self, storage: Storage, versions_of: Versions) -> None:
+    def __init__(self, storage: Storage, versions_of: Versions, admission: AdmissionChain) -> None:
+        self._admission = admission
+        self.skips: Callable[[Question], bool] = lambda question: False  # whether a webhook is not to be called
         self._storage = storage
         self._versions_of = versions_of
         self._uids = storage.kernel.rng(f"{storage.name}/admission-review")
@@ -50,7 +60,10 @@ class Dynamic:
     def _refresh(self) -> None:
         """Compile what is configured. O(configuration)."""
         self._is_stale = False
-        every = self._storage.peek_all
+
+        def every(resource: str) -> list[Object]:
+            return [] if PLUGINS.get(resource) in self._admission.disabled else self._storage.peek_all(resource)
+
         self._validating = compiled(every(VALIDATING_POLICIES), every(VALIDATING_BINDINGS), validating.validations_of)
         self._mutating = compiled(every(MUTATING_POLICIES), every(MUTATING_BINDINGS), mutating.mutations_of)
         self._validating_hooks = webhooks.hooks_of(every(VALIDATING_HOOKS), False)
@@ -151,7 +164,8 @@ class Dynamic:
                 authorizer=self._authorizer(operation),
             )  # fmt: skip
 
-        return webhooks.concerned(hook, operation, versions, self._namespace, bind)
+        version = webhooks.concerned(hook, operation, versions, self._namespace, bind)
+        return "" if version and self.skips(webhooks.question_of(hook, {})) else version
 
     def _namespace(self, name: str) -> Object | None:
         return self._storage.peek("namespaces", "", name)

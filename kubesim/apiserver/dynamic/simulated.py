@@ -22,11 +22,10 @@ class SimulatedWebhooks:
         self.listeners: list[Callable[[Problem], object]] = []
         self._reported: set[tuple[str, str]] = set()
 
-    def skips(self, cluster: Policy, service: tuple[str, str, int] | None) -> bool:
-        """Whether only simulated Pods stand, or are about to stand, behind a Service (namespace, name, port)."""
-        if service is None or not self.listeners:
+    def skips(self, cluster: Policy, namespace: str, name: str) -> bool:
+        """Whether only simulated Pods stand, or are about to stand, behind a Service."""
+        if not self.listeners:
             return False
-        namespace, name, _ = service
         found = cluster.peek("services", namespace, name)
         if found is None or ADDRESS in (found["metadata"].get("annotations") or ()) or found["spec"].get("type") == "ExternalName":
             return False

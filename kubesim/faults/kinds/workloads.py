@@ -20,7 +20,12 @@ def _pull_error(target: Target, parameters: Parameters, stream: Stream) -> End:
     errors = target.kubelets.image_errors
     pattern = parameters["image"]
     errors[pattern] = parameters["error"]
-    return lambda: errors.pop(pattern, None)
+
+    def end() -> None:
+        errors.pop(pattern, None)
+        target.kubelets.await_retries()
+
+    return end
 
 
 def _chosen(target: Target, parameters: Parameters) -> Iterator[PodWorker]:

@@ -94,6 +94,11 @@ class CniPlugin:
         self._used.clear()
 
     @property
+    def is_full(self) -> bool:
+        """Whether every address is in use."""
+        return len(self._used) >= self._count
+
+    @property
     def in_use(self) -> dict[str, str]:
         """Address by owner, in the order they were given."""
         return {owner: self._text(offset) for owner, offset in self._by_owner.items()}

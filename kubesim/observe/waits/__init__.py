@@ -31,6 +31,7 @@ def waits(
     drivers: Collection[str] = (),
     schedulers: Collection[str] = (),
     on_nodes: Iterable[tuple[str, str]] = (),
+    rejections: Mapping[str, str] | None = None,
 ) -> list[Wait]:
     """Return everything that waits, in a fixed order: claims, Pods, workloads, Services. O(objects).
 
@@ -41,6 +42,7 @@ def waits(
         drivers: The volume types beyond ``LOCAL_VOLUMES`` that nodes can mount.
         schedulers: The names of the scheduler's profiles; empty if they are not known.
         on_nodes: What only the kubelets know, as (``namespace/name`` of a Pod, message).
+        rejections: Why a kubelet last rejected a Pod, by its controller (``StatefulSet default/db``).
     """
     result = list(_without_controller(objects, kinds, controllers))
     if "persistentvolumeclaims" in kinds:
@@ -50,6 +52,7 @@ def waits(
     for pod, message in on_nodes:
         messages[pod] = f"{messages[pod]}; {message}" if pod in messages else f"its kubelet: {message}"
     of_pods, failures = pod_waits(objects, drivers, schedulers, messages)
+    failures = {**(rejections or {}), **failures}
     result.extend(of_pods)
     result.extend(Workloads(objects, failures).waits({name: kind for name, kind in kinds.items() if name not in idle}))
     result.extend(_services(objects))

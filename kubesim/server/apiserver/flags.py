@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from kubesim.api.files import load_document
 from kubesim.api.problems import ManifestError
-from kubesim.apiserver.admission import SERVE_PROFILE
+from kubesim.apiserver.admission import serve_profile
 from kubesim.controllers import all_controllers
 from kubesim.kernel.time import MINUTE, SECOND, parse_duration
 from kubesim.server.apiserver.faults import Fault, read_faults
@@ -69,6 +69,8 @@ class Flags:
     seed: int = 0
     outbound_loopback_only: bool = False
     default_storage_class: bool = True
+    zones: int = 0
+    recursive: bool = False
 
     def check(self) -> None:
         """Raise BadFlags for the first flag that cannot be."""
@@ -195,10 +197,14 @@ class Flags:
 
     def profile(self) -> tuple[str, ...]:
         """The admission plugins that run, in order."""
-        disabled = {*_names(self.disable_admission_plugins)}
-        if "ServiceAccount" in disabled:  # upstream's one plugin is three here
-            disabled |= {name for name in SERVE_PROFILE if name.startswith("ServiceAccount")}
-        return tuple(name for name in SERVE_PROFILE if name not in disabled)
+        try:
+            return serve_profile(_names(self.enable_admission_plugins), self.disabled_plugins())
+        except ValueError as error:
+            raise BadFlags(f"--enable-admission-plugins: {error}") from None
+
+    def disabled_plugins(self) -> frozenset[str]:
+        """The admission plugins that are switched off."""
+        return frozenset(_names(self.disable_admission_plugins))
 
     def allows_privileged(self) -> bool:
         """Whether privileged containers are allowed: as said, else for a whole cluster, as distributions set it. Raises BadFlags."""

@@ -24,8 +24,8 @@ from kubesim.apiserver.outside import Callables
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.server import ApiServer
 from kubesim.client.link import DirectLink
-from kubesim.cluster import apply as applying
 from kubesim.cluster import metrics_api
+from kubesim.cluster.apply import Applier
 from kubesim.cluster.assemble import LocalControlPlane, add_storage, link_of, start_controllers, start_kubelets, start_scheduler
 from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.config import SEED_MAX, ClusterConfig, configure
@@ -33,6 +33,7 @@ from kubesim.cluster.custom.supervisor import Supervisor
 from kubesim.controllers.certificate_requests import give_authority
 from kubesim.drive import virtual
 from kubesim.drive.guest import Guest
+from kubesim.drive.render import render
 from kubesim.drive.session import GC_THRESHOLDS
 from kubesim.drive.stepped import Stepped
 from kubesim.etcd.errors import EtcdError
@@ -70,7 +71,8 @@ from kubesim.server.apiserver.pages import Pages
 from kubesim.server.apiserver.storage.journal import BadJournal, Journal, Saved
 from kubesim.server.apiserver.storage.remote import Remote, RemoteServer
 from kubesim.server.etcd.client import RemoteEtcd
-from kubesim.workload import manifests
+from kubesim.workload.nodes import not_ready_warnings
+from kubesim.workload.sources import load
 
 HOST = "kubesim"  # of the simulated machine that the server runs on
 BOOT_NS_MAX = 60 * SECOND  # of virtual time, for the nodes to register
@@ -139,11 +141,12 @@ class Process:
         try:
             tokens = read_token_file(flags.token_auth_file) if flags.token_auth_file else {}
             policy = read_policy(flags.audit_policy_file) if flags.audit_policy_file else None
-            config = configure(int(flags.nodes) if flags.nodes.removeprefix("-").isdecimal() else flags.nodes, flags.seed)
-            files = [manifests.read(path) for source in self._sources for path in manifests.sources(source)]
+            nodes = int(flags.nodes) if flags.nodes.removeprefix("-").isdecimal() else flags.nodes
+            config = configure(nodes, flags.seed, zones=flags.zones)
+            manifest = load(*self._sources, render=render, recursive=flags.recursive)
         except ValueError as error:
             raise BadFlags(str(error)) from None
-        remote = await self._connect(files) if flags.etcd_servers else None
+        remote = await self._connect() if flags.etcd_servers else None
         with _file_errors():
             saved = self._journal.read() if self._journal is not None else None
             kernel, etcd = self._start_store(saved)
@@ -151,7 +154,7 @@ class Process:
         modes = flags.authorization_mode.split(",")
         authorizer = AlwaysAllow() if "AlwaysAllow" in modes else Rbac(server) if "RBAC" in modes else AlwaysDeny(server)
         kubelets = self._start_components(config, etcd, server, authorizer)
-        has_storage = any(item.object.get("kind") == "StorageClass" for manifest in files for item in manifest.items)
+        has_storage = any(item.object.get("kind") == "StorageClass" for item in manifest.items)
         if flags.default_storage_class and self.cluster_parts is not None and saved is None and not has_storage:
             add_storage(config, kernel, server)
         is_stepped = flags.time == "stepped"
@@ -161,8 +164,9 @@ class Process:
                 kernel.run_due(EPOCH_NS + BOOT_NS_MAX if is_stepped else max(kernel.now_ns, time.time_ns()))
             self.guest = Stepped(kernel, loop) if is_stepped else Guest(kernel, loop, flags.time_scale)
         try:
-            for manifest in files:
-                applying.apply(server, manifest)
+            warnings = not_ready_warnings(config.nodes)
+            Applier(server, kubelets).apply(manifest, warnings)
+            _warn(map(str, warnings))
         except (ApiError, ValueError) as error:
             raise CannotStart(error.message if isinstance(error, ApiError) else str(error)) from None
         self._start_outbound(server, kubelets is not None)
@@ -202,6 +206,10 @@ class Process:
             _warn(bootstrap(server, self._served_requests(server)))
         else:
             server = await self._join(kernel, loop, remote, options)
+        server.admission.disabled = flags.disabled_plugins()
+        server.dynamic.changed()
+        if "kubelet" in flags.chosen_components():
+            server.outside.functions.simulated.listeners.append(lambda warning: _warn([str(warning)]))
         stored = server.peek("servicecidrs.networking.k8s.io", "", "kubernetes")
         if stored is not None and flags.service_cluster_ip_range not in (ranges := stored["spec"]["cidrs"]):
             _warn([f"--service-cluster-ip-range is {flags.service_cluster_ip_range}, but existing Services are from {ranges[0]}"])
@@ -271,10 +279,10 @@ class Process:
         app.pages = Pages(routes, app.encoder, place, app.failing_checks, app.metrics, OpenApi(routes), issuer)
         app.reviews = Reviews(server, app.encoder, authenticator, authorizer, issuer)
 
-    async def _connect(self, files: list[Any]) -> Remote:
+    async def _connect(self) -> Remote:
         """Reach the etcd of ``--etcd-servers`` and copy it. Raises BadFlags, CannotStart."""
         flags = self.flags
-        if files:
+        if self._sources:
             raise BadFlags("MANIFESTS are given; expected none with --etcd-servers: apply them with kubectl")
         try:
             context = ssl.create_default_context(cafile=flags.etcd_cafile or None)

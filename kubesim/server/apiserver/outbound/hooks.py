@@ -13,13 +13,13 @@ from urllib.parse import quote, urlsplit
 
 import orjson
 
+from kubesim.apiserver.dynamic.simulated import ADDRESS
 from kubesim.apiserver.outside import DEADLINE, Callables, Done, Question, Reply
 from kubesim.apiserver.server import ApiServer
 from kubesim.kernel.time import SECOND
 from kubesim.server.apiserver.outbound.connections import FAILURES, Exchange, Headers, exchange, go_words, trusting
 from kubesim.server.apiserver.outbound.dialer import Dialer
 
-ADDRESS = "kubesim.dev/address"
 HEADER_CHARACTERS = "!#$&'*+-.^_`|~"  # that a header's name may have beside letters and digits
 
 
@@ -38,7 +38,7 @@ class HttpHooks:
         self, server: ApiServer, wake: Callable[[], object], pair: tuple[str, str] | None = None, pods: Callables | None = None
     ) -> None:
         self.dialer = Dialer(server.peek_all, runs_kubelets=pods is not None)
-        self._functions = Callables(server.kernel)
+        self._functions = server.outside.functions
         self._server = server
         self._wake = wake
         self._pair = pair

@@ -1,0 +1,63 @@
+"""Arguments are copied, results belong to the caller, and equal input is stored once."""
+
+import numpy as np
+import pytest
+
+from kubesim import Cluster, ManifestError
+from kubesim.testing import builders
+
+
+def wreck(value):
+    if isinstance(value, dict | list):
+        for item in list(value.values() if isinstance(value, dict) else value):
+            wreck(item)
+        value.clear()
+
+
+def life(spoil):
+    node, web, static = builders.node(taints=[{"key": "a", "effect": "PreferNoSchedule"}]), builders.deployment("web", 2), builders.pod()
+    body = {"metadata": {"finalizers": ["example.com/a"]}}
+    cluster = Cluster(nodes=[node])
+    cluster.add_static_pod("node-1", static)
+    spoil([cluster.apply(web), cluster.patch("deploy", "web", body, patch_type="merge"), node, web, body, static])
+    cluster.run_until_converged()
+    spoil([cluster.list("Pod"), cluster.get("Node", "node-1"), cluster.scale("deploy", "web", 3), cluster.summary()])
+    return cluster.run_until_converged().digest
+
+
+def test_changing_arguments_and_results_reaches_neither_this_cluster_nor_the_next():
+    assert life(len) == life(wreck) == life(len)
+
+
+def test_a_generator_may_reuse_one_dict():
+    def pods():
+        pod = builders.pod()
+        for number, cpu in enumerate(np.array([1, 2, 1])):
+            pod["metadata"]["name"] = f"pod-{number}"
+            pod["spec"]["containers"][0]["resources"]["requests"]["cpu"] = cpu
+            yield pod
+
+    stored = Cluster(nodes=0).apply(pods())
+    assert [pod["spec"]["containers"][0]["resources"]["requests"]["cpu"] for pod in stored] == ["1", "2", "1"]
+
+
+@pytest.mark.parametrize("cpu", ["500m", 0.5])
+def test_equal_pods_share_their_containers(cpu):
+    cluster = Cluster(nodes=0)
+    cluster.apply(builders.pod(name, cpu=cpu) for name in "ab")
+    one, other = cluster.objects("Pod")
+    assert one["spec"]["containers"] is other["spec"]["containers"]
+
+
+@pytest.mark.parametrize("debug", [False, True])
+def test_get_edit_apply_rolls_out(debug):
+    cluster = Cluster(nodes=np.int64(1), seed=np.int64(1), debug=debug)
+    cluster.apply(builders.deployment())
+    web = cluster.run_until_converged().get("Deployment", "web")
+    web["spec"]["template"]["spec"]["containers"][0]["image"] = "app:2"
+    cluster.apply(web)
+    assert len(cluster.run_until_converged().list("ReplicaSet")) == 2
+    with pytest.raises(ManifestError, match="get the object again"):
+        cluster.apply(web)
+    cluster.apply(builders.deployment())
+    assert [pod["spec"]["containers"][0]["image"] for pod in cluster.run_until_converged().list("Pod")] == [builders.IMAGE]
