@@ -94,6 +94,7 @@ class Cluster(Operations, Copies, Hosting, Failing):
     'Running'
     """
 
+    @virtual.POSTPONEMENT.during_call()
     def __init__(
         self, nodes: Nodes = 10, seed: int = 0, *, config: ClusterConfig | None = None, parts: ControlPlane | None = None, **options: Any
     ) -> None:
@@ -139,6 +140,7 @@ class Cluster(Operations, Copies, Hosting, Failing):
 
     # -- objects --
 
+    @virtual.POSTPONEMENT.during_call()
     def apply(self, *sources: Source, recursive: bool = False) -> list[Object]:
         """Create or update objects as ``kubectl apply`` does, and return copies of them as stored.
 

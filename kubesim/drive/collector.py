@@ -51,6 +51,7 @@ class Postponement:
         due, self._skipped_count = divmod(self._skipped_count, 10)
         for _ in range(min(due, 11) if gc.isenabled() else 0):
             gc.collect(1)
+            self._young_count = 0
 
 
 def _raised(thresholds: tuple[int, int, int]) -> tuple[int, int, int]:

@@ -3,10 +3,11 @@
 from collections.abc import Callable
 
 from kubesim._core.kernel.agenda import TIME_NS_MAX
+from kubesim.drive.collector import POSTPONEMENT
 from kubesim.drive.session import DEADLINE, PREDICATE, QUIET, STOPPED, session, steady_collector
 from kubesim.kernel.loop import Kernel
 
-__all__ = ["BATCH_EVENTS", "DEADLINE", "PREDICATE", "QUIET", "STOPPED", "run", "session", "steady_collector"]
+__all__ = ["BATCH_EVENTS", "DEADLINE", "POSTPONEMENT", "PREDICATE", "QUIET", "STOPPED", "run", "session", "steady_collector"]
 
 BATCH_EVENTS = 8192  # events between two calls of progress()
 
