@@ -92,8 +92,11 @@ class SchedulingEngine:
     # ---- the cluster ---------------------------------------------------------------------------------------------------------
 
     def add_node(self, node: Object) -> None:
-        """Add a node, or replace it by its new state."""
+        """Add a node, or replace it by its new state. As in the API, ``status.allocatable`` defaults to ``status.capacity``."""
         node = self._own(node)
+        status = node.get("status") or NOTHING
+        if status.get("allocatable") is None and status.get("capacity"):
+            node = {**node, "status": {**status, "allocatable": status["capacity"]}}
         self.table.set_node(node)
         if self._samples:
             self._sampler.order.set(node["metadata"]["name"], node["metadata"].get("labels") or {})

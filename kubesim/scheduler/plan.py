@@ -100,7 +100,7 @@ class Planner:
 
     def _find_stages(self, pod: PodInfo) -> list[Stage | None]:
         active, stages = self._framework.plugins_for(pod), [Stage([], []) for _ in range(3)]
-        stage_of: dict[type, Stage] = dict.fromkeys(FUSED, Stage([], []))
+        stage_of: dict[type[Plugin], Stage] = dict.fromkeys(FUSED, Stage([], []))
         stage_of.update(dict.fromkeys(BY_RULES, stages[0]) | dict.fromkeys(BY_TEMPLATE, stages[1]))
         for plugin in dict.fromkeys(active.pre_filter + active.filter):
             has_steps = plugin in active.filter and "group_filters" in vars(type(plugin))

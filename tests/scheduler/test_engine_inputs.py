@@ -40,6 +40,12 @@ def test_one_node_dict_may_be_changed_and_reused():
     assert engine.schedule(pod("small", "1", nodeSelector={"name": "n1"})).node_name == "n1"
 
 
+def test_allocatable_defaults_to_capacity():
+    engine = SchedulingEngine()
+    engine.add_node({"metadata": {"name": "n1"}, "status": {"capacity": {"cpu": "1", "pods": "110"}}})
+    assert [engine.schedule(pod(name, "1")).node_name for name in "ab"] == ["n1", ""]
+
+
 def test_equal_pods_share_their_facts_within_one_engine_only():
     (one, other), (foreign, _) = (engine_of().schedule_all([pod("a", "1"), pod("b", "1")]) for _ in range(2))
     assert one.pod.facts is other.pod.facts
