@@ -22,8 +22,16 @@ if TYPE_CHECKING:
     from kubesim.cluster.cluster import NotConverged as NotConverged
     from kubesim.cluster.config import ClusterConfig as ClusterConfig
     from kubesim.cluster.journal import ForkError as ForkError
+    from kubesim.results import Results as Results
+    from kubesim.results import Table as Table
     from kubesim.snapshot.model import SnapshotError as SnapshotError
+    from kubesim.studies.compare import compare as compare
+    from kubesim.studies.comparison import Comparison as Comparison
+    from kubesim.studies.replay import replay as replay
+    from kubesim.studies.sweep import load_sweep as load_sweep
+    from kubesim.studies.sweep import sweep as sweep
     from kubesim.workload.manifests import ManifestError as ManifestError
+    from kubesim.workload.traces import read_trace as read_trace
 
 sys.meta_path.append(MovedModules())
 
@@ -35,8 +43,33 @@ _HOMES = {
     "ManifestError": "kubesim.workload.manifests",
     "NotConverged": "kubesim.cluster.cluster",
     "SnapshotError": "kubesim.snapshot.model",
+    "Results": "kubesim.results",
+    "Table": "kubesim.results",
+    "Comparison": "kubesim.studies.comparison",
+    "compare": "kubesim.studies.compare",
+    "replay": "kubesim.studies.replay",
+    "sweep": "kubesim.studies.sweep",
+    "load_sweep": "kubesim.studies.sweep",
+    "read_trace": "kubesim.workload.traces",
 }
-__all__ = ["ApiError", "Cluster", "ClusterConfig", "ForkError", "ManifestError", "NotConverged", "SnapshotError", "__version__"]
+__all__ = [
+    "ApiError",
+    "Cluster",
+    "ClusterConfig",
+    "Comparison",
+    "ForkError",
+    "ManifestError",
+    "NotConverged",
+    "Results",
+    "SnapshotError",
+    "Table",
+    "__version__",
+    "compare",
+    "load_sweep",
+    "read_trace",
+    "replay",
+    "sweep",
+]
 
 
 def __getattr__(name: str) -> Any:

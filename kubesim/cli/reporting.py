@@ -65,9 +65,8 @@ def print_report(answer: str, sections: Iterable["Section"]) -> None:
     out.print(Text(_printable(answer), style="bold"))
     for section in (section for section in sections if section.rows):
         table = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="bold", show_header=any(section.columns))
-        has_notes = [any(isinstance(cell, Cell) and cell.note for cell in column) for column in zip(*section.rows)]
-        for name, alignment, noted in zip(section.columns, alignments(section.rows), has_notes):
-            table.add_column(Text(_printable(name)), justify="right" if alignment == "figure" and not noted else "left", overflow="fold")
+        for name, alignment in zip(section.columns, alignments(section.rows)):
+            table.add_column(Text(_printable(name)), justify="right" if alignment == "figure" else "left", overflow="fold")
         for row in section.rows:
             notes = [(f" ({cell.note})", NOTE_STYLES[cell.verdict]) if isinstance(cell, Cell) and cell.note else "" for cell in row]
             table.add_row(*(Text.assemble(_printable(cell_text(cell)), note) for cell, note in zip(row, notes)))

@@ -7,7 +7,6 @@ import resource
 import sys
 import time
 from contextlib import suppress
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -212,6 +211,6 @@ def _print(result: dict[str, Any], follower: Any, as_json: bool, unfinished: str
 
 
 def _write_report(path: str, report: Any, result: dict[str, Any], follower: Any) -> None:
-    from kubesim.observe.report import summary_sections
+    from kubesim.observe.report import with_summary
 
-    write_report(path, replace(report, sections=[*report.sections, *summary_sections(result, follower.steps if follower else ())]))
+    write_report(path, with_summary(report, result, follower.steps if follower else ()))

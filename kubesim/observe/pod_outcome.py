@@ -11,6 +11,7 @@ from kubesim.types import Object
 
 FINISHED = ("Succeeded", "Failed")
 PREEMPTED = "PreemptionByScheduler"
+_LACK = "Insufficient "
 _NO_NODE = re.compile(r"0/\d+ nodes are available: (.*?)\.(?: |$)", re.DOTALL)
 
 
@@ -70,7 +71,11 @@ def outcome_of(pod: Object, unbound_status: Object | None, ended: bool) -> PodOu
 def _cause(message: str) -> str:
     """The scheduler's message without its node counts, so that equal causes are equal strings."""
     found = _NO_NODE.match(message)
-    return "; ".join(sorted(filter(None, re.split(r"(?:^|, )\d+ ", found[1])))) if found else message
+    if found is None:
+        return message
+    reasons = sorted(set(re.split(r"(?:^|, )\d+ ", found[1].replace(SHARE_RESOURCE, "gpu").replace(_LACK + GPU, _LACK + "gpu"))))
+    lacking = ", ".join(reason.removeprefix(_LACK) for reason in reasons if reason.startswith(_LACK))
+    return "; ".join(filter(None, [lacking and _LACK + lacking, *(reason for reason in reasons if not reason.startswith(_LACK))]))
 
 
 def _condition(status: Object, kind: str, value: str) -> Object:

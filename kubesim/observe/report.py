@@ -2,23 +2,33 @@
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from typing import Any
 
 from kubesim.observe.flow import Step
+from kubesim.observe.waits import Wait
 from kubesim.report import Report, Section
 from kubesim.types import Object
 
+WAITS = "What waits for what"
 Table = tuple[str, Sequence[str], list[Sequence[str]]]  # heading, columns, rows
 
 
-def summary_sections(result: Object, steps: Sequence[Step] = (), collapsed: bool = True) -> list[Section]:
+def _sections(result: Object, steps: Sequence[Step] = (), collapsed: bool = True) -> list[Section]:
     """Return the sections for ``Cluster.summary()``, with wall time and memory if it has them, and for the steps of a flow."""
-    return [Section(*table, collapsed=collapsed) for table in _tables(result, steps)]
+    return [Section(*table, collapsed=collapsed and table[0] != WAITS) for table in _tables(result, steps)]
+
+
+def with_summary(report: Report, result: Object, steps: Sequence[Step]) -> Report:
+    """Return a run's report with the summary added, which also knows of workloads whose Pods were never created."""
+    if result["waits"] and report.verdict == "good":
+        report = replace(report, verdict="", answer=f"{report.answer} {Wait(**result['waits'][0])}.")
+    return replace(report, sections=sorted([*report.sections, *_sections(result, steps)], key=lambda section: section.collapsed))
 
 
 def render(result: Object, form: str, steps: Sequence[Step] = ()) -> str:
     """Return a report of the summary alone, as "html" or "md". ``Cluster.results().report()`` has charts."""
-    return Report("kubesim run", f"Pods: {dict(_facts(result))['Pods']}.", sections=summary_sections(result, steps, False)).render(form)
+    return Report("kubesim run", f"Pods: {dict(_facts(result))['Pods']}.", sections=_sections(result, steps, False)).render(form)
 
 
 def _tables(result: Object, steps: Sequence[Step]) -> Iterable[Table]:
@@ -30,7 +40,7 @@ def _tables(result: Object, steps: Sequence[Step]) -> Iterable[Table]:
     ]
     if result["waits"]:
         rows = [(each["object"], _number(each["count"]), each["waits_for"]) for each in result["waits"]]
-        yield "What waits for what", ("object", "count", "waits for"), rows
+        yield WAITS, ("object", "count", "waits for"), rows
     if result["deployments"]:
         rows = [(_place(each), _number(each["available"]), _number(each["replicas"])) for each in result["deployments"]]
         yield "Deployments", ("name", "available", "replicas"), rows

@@ -10,7 +10,7 @@ _FIGURE = re.compile(r"[-+−]?[\d,.]+( ?[%a-zA-Z]{1,3})?|–|")
 
 
 class Cell(NamedTuple):
-    """A table cell with a second line, whose ``verdict`` ("good", "bad" or "") sets its colour."""
+    """A table cell with a note, whose ``verdict`` ("good", "bad" or "") sets its colour."""
 
     text: str
     note: str = ""
@@ -25,5 +25,14 @@ def cell_text(value: Any) -> str:
 
 
 def alignments(rows: Sequence[Sequence[Any]]) -> list[str]:
-    """Return "figure" for each column of figures, which are right-aligned, and "words" for the others."""
-    return ["figure" if all(_FIGURE.fullmatch(cell_text(cell)) for cell in column) else "words" for column in zip(*rows)]
+    """Return the layout of each column: "noted" (figures with notes), "figure" (right-aligned), "names" (not wrapped) or "words"."""
+    return [_alignment(column) for column in zip(*rows)]
+
+
+def _alignment(column: Sequence[Any]) -> str:
+    texts = [cell_text(cell) for cell in column]
+    if any(isinstance(cell, Cell) and cell.note for cell in column):
+        return "noted"
+    if all(map(_FIGURE.fullmatch, texts)):
+        return "figure"
+    return "names" if max(map(len, texts)) <= 32 else "words"

@@ -10,8 +10,10 @@ import numpy as np
 from kubesim.report.units import time_unit
 
 BUCKETS = 400
+BLIP_SECONDS = 0.01  # a long run does not show the milliseconds between one Pod's end and the next one's binding
 SPANS_MAX = 100
 SPAN_LABELS_MAX = 8
+STEPS = {"shape": "hv", "width": 1.6}
 Line = Sequence[Sequence[float]]  # times in seconds, and the value from each time on
 Span = tuple[str, float, float]  # label, start and end in seconds
 
@@ -33,6 +35,8 @@ def label(text: str) -> str:
 def thin(times: Any, values: Any) -> Line:
     """Reduce a step function to the lowest, highest and last point of each time bucket, so that no peak is lost."""
     times, values = np.asarray(times, float), np.asarray(values, float)
+    lasts = np.diff(times, append=np.inf) >= min(BLIP_SECONDS, times[-1] / 100_000)
+    times, values = times[lasts], values[lasts]
     keep = {0, len(times) - 1}
     edges = np.unique(np.searchsorted(times, np.linspace(times[0], times[-1], BUCKETS + 1))).tolist()
     for start, stop in pairwise(edges):
@@ -46,7 +50,7 @@ def time_chart(title: str, lines: Mapping[str, Line], suffix: str = "", spans: S
     end = max((times[-1] for times, _ in lines.values()), default=0)
     unit, length = time_unit(end)
     data = [
-        {"name": label(name), "x": [round(time / length, 5) for time in times], "y": values, "mode": "lines", "line": {"shape": "hv"}}
+        {"name": label(name), "x": [round(time / length, 5) for time in times], "y": values, "mode": "lines", "line": STEPS}
         for name, (times, values) in lines.items()
     ]
     layout = {

@@ -26,18 +26,22 @@ def heat_map(
         blocks[keys[node]].append(node)
     stride = ceil(len(names) / TILES_MAX)
     grid, layout = _arrange({key: nodes[::stride] for key, nodes in blocks.items()})
-    layers = [[[None if node is None else round(100 * (view[node] or 0), 1) for node in row] for row in grid] for view in views.values()]
+    layers = [[[_percent(None if node is None else view[node]) for node in row] for row in grid] for view in views.values()]
     gap = 3 if len(names) < 300 else 1
     trace = {
         "type": "heatmap", "z": layers[0], "zmin": 0, "zmax": 100, "colorscale": COLOURS, "xgap": gap, "ygap": gap,
         "text": [["" if node is None else label(names[node]) for node in row] for row in grid],
-        "hovertemplate": "%{text}: %{z} %<extra></extra>", "hoverongaps": False, "texttemplate": "%{z:.0f}" if len(names) <= 60 else "",
+        "hovertemplate": "%{text}: %{z} %<extra></extra>", "hoverongaps": False, "texttemplate": "%{z:.0f} %" if len(names) <= 60 else "",
         "colorbar": {"ticksuffix": " %", "thickness": 10, "outlinewidth": 0, "dtick": 50},
     }  # fmt: skip
     buttons = [{"label": label(name), "method": "restyle", "args": [{"z": [layer]}]} for name, layer in zip(views, layers)]
     menu = {"type": "buttons", "direction": "right", "x": 0, "xanchor": "left", "y": 0, "yanchor": "top", "pad": {"t": 12}}
     layout["updatemenus"] = [{**menu, "buttons": buttons, "bordercolor": "#d9dee6"}]
     return Chart(title if stride == 1 else f"{title} (one node in {stride})", [trace], layout, wide=True)
+
+
+def _percent(fraction: float | None) -> float | None:
+    return None if fraction is None else round(100 * fraction, 1)
 
 
 def _largest(groups: Sequence[str], count_max: int) -> list[str]:
@@ -70,5 +74,5 @@ def _arrange(blocks: Blocks) -> tuple[list[list[int | None]], dict[str, Any]]:
 
 
 def _axis(names: Sequence[str], centres: Sequence[float]) -> dict[str, Any]:
-    ticks = {"tickvals": centres, "ticktext": [label(name) for name in names], "ticks": ""}
+    ticks = {"tickvals": centres, "ticktext": [label(name) for name in names], "ticks": "outside", "tickcolor": "#fff"}
     return {**ticks, "showgrid": False, "showline": False, "zeroline": False, "fixedrange": True}

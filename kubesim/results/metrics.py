@@ -25,6 +25,7 @@ METRICS = {
     "pods_unscheduled": Metric("unscheduled Pods", number, LOWER),
     "pods_failed": Metric("failed Pods", number, LOWER),
     "preemptions": Metric("preemptions", number, LOWER),
+    "evictions": Metric("evictions", number, LOWER),
     "wait_mean_seconds": Metric("mean wait", duration, LOWER),
     "wait_p50_seconds": Metric("median wait", duration, LOWER),
     "wait_p90_seconds": Metric("p90 wait", duration, LOWER),
@@ -70,12 +71,13 @@ def compute_metrics(pods: Table, series: Table) -> dict[str, Any]:
 
 
 def _counts(pods: Table) -> dict[str, int]:
-    ends = zip(pods["phase"], pods["finished"], pods["ended"])
+    ended = [pod for pod in pods if pod["ended"] is not None and (pod["ended"] or not pod["initial"])]  # during the run
     return {
         "pods": len(pods),
-        "pods_unscheduled": sum(bound is None and ended is None for bound, ended in zip(pods["bound"], pods["ended"])),
-        "pods_failed": sum(phase == "Failed" and finished and ended > 0 for phase, finished, ended in ends),
-        "preemptions": sum(pods["preempted"]),
+        "pods_unscheduled": sum(bound is None and end is None for bound, end in zip(pods["bound"], pods["ended"])),
+        "pods_failed": sum(pod["finished"] and pod["phase"] == "Failed" for pod in ended),
+        "preemptions": sum(pod["preempted"] for pod in ended),
+        "evictions": sum(not (pod["finished"] or pod["preempted"] or pod["reason"] == "Deleted") for pod in ended),
     }
 
 

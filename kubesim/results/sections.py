@@ -27,16 +27,16 @@ def unready_count(pods: Table) -> int:
 def answer(pods: Table, nodes: Table, metrics: Mapping[str, Any]) -> str:
     """Say whether everything was placed, what went wrong, and how long it took."""
     bound = sum(node is not None for node in pods["node"])
-    placed = f"{bound:,} of {counted(len(pods), 'Pod')} scheduled"
+    placed = f"{'All' if bound == len(pods) > 1 else f'{bound:,} of'} {counted(len(pods), 'Pod')} scheduled"
     sentences = [f"{placed}, on {sum(map(bool, nodes['pods'])):,} of {counted(len(nodes), 'node')}"]
     troubles = {"still without a node": metrics["pods_unscheduled"], "not ready": unready_count(pods)}
-    troubles |= {"failed": metrics["pods_failed"], "preempted": metrics["preemptions"]}
+    troubles |= {"failed": metrics["pods_failed"], "preempted": metrics["preemptions"], "evicted": metrics["evictions"]}
     if any(troubles.values()):
         sentences[0] += "; " + ", ".join(f"{count:,} {what}" for what, count in troubles.items() if count)
     if queued := sum(wait is not None and wait >= 1 for wait in pods["wait"]):
-        sentences.append(f"{counted(queued, 'scheduled Pod')} had to queue, for up to {duration(metrics['wait_max_seconds'])}")
+        sentences.append(f"{queued:,} queued before being scheduled, for up to {duration(metrics['wait_max_seconds'])}")
     if metrics["makespan_seconds"] is not None:
-        sentences.append(f"The last one finished after {duration(metrics['makespan_seconds'])}")
+        sentences.append(f"The last Pod finished after {duration(metrics['makespan_seconds'])}")
     return ". ".join(sentences) + "."
 
 
@@ -99,12 +99,14 @@ def wait_section(title: str, groups: Mapping[str, Sequence[float]]) -> Section:
 def waits(pods: Table) -> list[Section]:
     """Chart the waits, if any Pod was created or pending during the run."""
     groups = {"until scheduled": wait_counts(pods), "until ready": wait_counts(pods, "ready")}
+    if groups["until ready"] == groups["until scheduled"]:
+        del groups["until ready"]
     return [] if all(pods["initial"]) else [wait_section("Pods by time since creation", groups)]
 
 
 def node_tiles(nodes: Table, series: Table) -> dict[str, Any]:
     """Return the arguments of ``heat_map``."""
-    resources = by_scarcity(series)[:MAPPED_RESOURCES_MAX]
+    resources = sorted(by_scarcity(series)[:MAPPED_RESOURCES_MAX], key=lambda name: not all(nodes[name]))  # first one that all nodes have
     kinds = ("mean", "peak") if series["time"][-1] else ("peak",)
     views = {f"{kind} {name}": nodes[f"{name}_{kind}"] for name in resources for kind in kinds}
     zones, pools = ([name or f"no {column}" for name in nodes[column]] for column in ("zone", "pool"))

@@ -1,9 +1,10 @@
 """Stranded capacity: what is free on a node but of no use to the workload's Pods.
 
-    stranded(node, r) = mean over the Pods that request r of:  all of the node's free r,  if the Pod's requests do not fit the node
-                                                               the rests of shared GPUs that are too small for it,  otherwise
+    stranded(node, r) = the mean, over the Pods that request r and would fit the empty node, of
+        all of the node's free r                              if the Pod's requests do not fit now
+        the rests of shared GPUs that are too small for it    otherwise
 
-This is the fragmentation measure of Weng et al. (ATC 2023), applied to every resource.
+This adapts the fragmentation measure of Weng et al. (ATC 2023) to every resource. An empty node strands nothing.
 
 Dimension key: E node states, R resources, G shared GPUs of a node.
 """
@@ -20,20 +21,22 @@ SHAPES_MAX = 256
 Shape = tuple[int, ...]  # a Pod's request of each resource
 
 
-def stranded(free_ER: Any, shared_EG: Any, shapes: Sequence[Shape], resources: Sequence[str]) -> Any:
+def stranded(allocatable_ER: Any, allocated_ER: Any, shared_EG: Any, shapes: Sequence[Shape], resources: Sequence[str]) -> Any:
     """Return the stranded amounts (E, R). ``shared_EG`` is what shares take of each GPU; ``shapes`` has an entry per Pod."""
-    free_RE = np.ascontiguousarray(free_ER.T)
+    size_RE = np.ascontiguousarray(allocatable_ER.T)
+    free_RE = np.ascontiguousarray(np.maximum(size_RE - allocated_ER.T, 0))
     rests_GE = np.ascontiguousarray(np.where(shared_EG > 0, WHOLE - shared_EG, 0).T)
-    lost_RE, pods_R = np.zeros(free_RE.shape), np.zeros(len(resources))
+    lost_RE, pods_RE = np.zeros(free_RE.shape), np.zeros(free_RE.shape)
     for shape, count in _typical(shapes).items():
         usable = {column: free_RE[column] for column, amount in enumerate(shape) if amount}
         if "gpu" in resources and (gpu := resources.index("gpu")) in usable:
             usable[gpu] = free_RE[gpu] - (rests_GE * (rests_GE < shape[gpu])).sum(axis=0)
         fits_E = np.logical_and.reduce([amount_E >= shape[column] for column, amount_E in usable.items()])
+        pods_E = float(count) * np.logical_and.reduce([size_RE[column] >= shape[column] for column in usable])
         for column, amount_E in usable.items():
-            lost_RE[column] += float(count) * (free_RE[column] - amount_E * fits_E)
-            pods_R[column] += count
-    return np.rint(lost_RE.T / np.maximum(pods_R, 1)).astype(np.int64)
+            lost_RE[column] += pods_E * (free_RE[column] - amount_E * fits_E)
+            pods_RE[column] += pods_E
+    return np.rint(lost_RE / np.maximum(pods_RE, 1)).astype(np.int64).T
 
 
 def _typical(shapes: Sequence[Shape]) -> Counter[Shape]:

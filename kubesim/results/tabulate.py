@@ -24,8 +24,10 @@ def tabulate(recorder: Recorder, now_ns: int, faults: Iterable[Entry], warnings:
     """Return the results of a run up to now."""
     recorder.resync(now_ns)
     tables = _Tables(recorder, now_ns)
-    pods, series = tables.pods(), tables.series()
-    return Results(pods, tables.nodes(), series, tables.faults(faults), compute_metrics(pods, series), [*map(str, warnings)])
+    pods, nodes, series, notes = tables.pods(), tables.nodes(), tables.series(), list(map(str, warnings))
+    if 0 < (unpriced := nodes["price_per_hour"].count(None)) < len(nodes):
+        notes.append(f"{unpriced:,} of {len(nodes):,} nodes have no price and count as free")
+    return Results(pods, nodes, series, tables.faults(faults), compute_metrics(pods, series), notes)
 
 
 class _Tables:
@@ -93,8 +95,9 @@ class _Tables:
 
     def _stranded(self) -> Any:
         history, resources = self._history, [*self._resources, PODS]
-        shapes = [tuple(min(pod.amounts.get(name, 0), AMOUNT_MAX) for name in resources) for pod in self._pods if not pod.is_daemon]
-        return stranded(np.maximum(history.allocatable_ER - history.allocated_ER, 0), history.shared_EG, shapes, resources)
+        pods = [pod for pod in self._pods if not pod.is_daemon and pod.reason != PREEMPTED]  # its replacement counts instead
+        shapes = [tuple(min(pod.amounts.get(name, 0), AMOUNT_MAX) for name in resources) for pod in pods]
+        return stranded(history.allocatable_ER, history.allocated_ER, history.shared_EG, shapes, resources)
 
     def _costs(self, times: Any) -> dict[str, list[float]]:
         history, columns = self._history, {}

@@ -11,7 +11,7 @@ from kubesim.results import Results, Table, sections
 from kubesim.results.metrics import describe
 
 Row = Mapping[str, Any]
-MAPS_MAX, CAUSES_MAX = 4, 20
+MAPS_MAX, CAUSES_MAX = 4, 8
 NOT_SHOWN = ("pods", "duration_seconds", "wait_p90_seconds")
 FIRST_IN_ANSWER = ("pods_unscheduled", "pods_failed", "wait_mean_seconds", "makespan_seconds", "cost", "cost_per_hour", "preemptions")
 COLOURS = {"better": "good", "worse": "bad"}
@@ -37,7 +37,8 @@ def _shown(table: Table) -> dict[str, list[Row]]:
     for row in table:
         rows.setdefault(row["metric"], []).append(row)
     costs = ("cost_per_hour", "cost_in_use_per_hour") if "makespan_seconds" in rows else ("cost", "cost_in_use")
-    return {metric: each for metric, each in rows.items() if metric not in (*NOT_SHOWN, *costs)}
+    absent = [metric for metric in ("pods_failed", "evictions") if not any(row["mean"] for row in rows.get(metric, ()))]
+    return {metric: each for metric, each in rows.items() if metric not in (*NOT_SHOWN, *costs, *absent)}
 
 
 def answer(table: Table, variants: Sequence[str]) -> str:

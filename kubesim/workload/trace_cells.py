@@ -1,6 +1,7 @@
 """The cells of a trace: names, times, quantities and labels. Each function raises the row's error for a bad one."""
 
 import re
+import unicodedata
 from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 
@@ -19,11 +20,11 @@ def name(row: Row, field: str, default: str) -> str:
     """Return a cell as an object name: lower case, with a dash for any other character. ``default`` stands in for an absent column."""
     if field not in row.headers:
         return default
-    text = row.cells.get(field, "").lower()
+    text = unicodedata.normalize("NFKD", row.cells.get(field, "")).encode("ascii", "ignore").decode().lower()
     if names.check_dns_subdomain(text) or field == "namespace":
         text = re.sub(r"[^a-z0-9]+", "-", text).strip("-")
     if not 0 < len(text) <= 63:
-        raise row.error(field, "a name of 1 to 63 letters, digits and dashes")
+        raise row.error(field, "a name of 1 to 63 ASCII letters, digits and dashes")
     return text
 
 
@@ -70,9 +71,9 @@ def time_ns(row: Row, field: str) -> int | None:
     if clock := _CLOCK.fullmatch(text):
         return parse_duration(f"{24 * int(clock[1] or 0) + int(clock[2])}h{clock[3]}m{clock[4]}s")
     try:
-        if "-" not in text:
+        if "-" not in text and "/" not in text:
             return parse_duration(text.replace(" ", ""))
-        moment = datetime.fromisoformat(text.removesuffix(" UTC"))
+        moment = datetime.fromisoformat(text.removesuffix(" UTC").replace("/", "-"))
         return (moment.replace(tzinfo=moment.tzinfo or UTC) - datetime.fromtimestamp(0, UTC)) // timedelta(microseconds=1) * 1000
     except ValueError:
         timestamp = "" if field == "duration" else ", or a timestamp such as 2024-05-01 09:30:00"
@@ -82,7 +83,7 @@ def time_ns(row: Row, field: str) -> int | None:
 def label_value(row: Row, field: str, text: str) -> str:
     """Return ``text``, a part of a cell, if it can be the value of a label."""
     if names.check_label_value(text):
-        raise row.error(field, "at most 63 letters, digits, '-', '_' and '.'")
+        raise row.error(field, "at most 63 ASCII letters, digits, '-', '_' and '.'")
     return text
 
 

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from kubesim.api.gpus import GPU, MODEL_LABEL, SHARE_LABEL, WHOLE
 from kubesim.apiserver.requests import Request, create, delete
 from kubesim.kernel.loop import Kernel
-from kubesim.kernel.time import HOUR, SECOND, format_duration
+from kubesim.kernel.time import HOUR, MILLISECOND, SECOND, format_duration
 from kubesim.types import Object
 from kubesim.workload import trace_cells as cells
 from kubesim.workload import trace_rows
@@ -20,6 +20,7 @@ __all__ = ["GPU", "MODEL_LABEL", "SHARE_LABEL", "WHOLE", "Stay", "Trace", "is_tr
 
 RUN_FOR = "kubesim.dev/run-for"
 SPAN_NS_MAX = 10 * 365 * 24 * HOUR  # of the arrivals, and of one Pod; a later first arrival is a date
+DAY_NUMBERS = range(40_000, 50_000)  # how a spreadsheet stores the dates from 2009 to 2036
 SUFFIXES = (".csv", ".tsv", ".csv.gz", ".tsv.gz")
 POD_FILES, NODE_FILES = ("pods", "openb_pod_list_default"), ("nodes", "openb_node_list_all_node")
 
@@ -58,7 +59,7 @@ def read_trace(pods: Source, nodes: Source | None = None, warn: Warn = warnings.
     Args:
         pods: A CSV file, a DataFrame, dicts by column name, or a folder with pods.csv and nodes.csv or with openb's files.
         nodes: The nodes, in the same forms; by default those of the folder.
-        warn: Called with a sentence about ignored columns.
+        warn: Called with a sentence about ignored columns or empty cells.
 
     Raises:
         ValueError: With the file, line, column and value.
@@ -68,8 +69,9 @@ def read_trace(pods: Source, nodes: Source | None = None, warn: Warn = warnings.
             raise ValueError(f"{pods}: there is no {'.csv or '.join(POD_FILES)}.csv in this folder; expected one, or the path of a file")
         pods, nodes = found, _find(folder, NODE_FILES) if nodes is None else nodes
     rows = read_rows(pods, trace_rows.POD_COLUMNS, trace_rows.POD_REQUIRED, warn)
-    arrivals = _arrivals(rows)
-    objects = _pods(rows, list(map(_duration_ns, rows)), any(trace_rows.gpu_milli(row) % WHOLE for row in rows))
+    arrivals, durations = _arrivals(rows), list(map(_duration_ns, rows))
+    _warn_of_gaps(rows, durations, warn)
+    objects = _pods(rows, durations, any(trace_rows.gpu_milli(row) % WHOLE for row in rows))
     return _trace([] if nodes is None else read_node_csv(nodes, warn), (Stay(time, None, pod) for time, pod in zip(arrivals, objects)))
 
 
@@ -114,6 +116,9 @@ def _arrivals(rows: Sequence[Row]) -> list[int]:
         raise rows[times.index(max(times))].error("arrival", "a time within 10 years of the start")
     if origin > 100 * SPAN_NS_MAX:
         raise rows[0].error("arrival", "seconds; for milliseconds, name the column arrival_ms")
+    is_bare = not rows[0].headers["arrival"][1] and rows[0].number("arrival") is not None
+    if is_bare and all(time // SECOND in DAY_NUMBERS for time in times) and any(time % MILLISECOND for time in times):
+        raise rows[0].error("arrival", "a timestamp in place of a spreadsheet's day number; for seconds, name the column arrival_s")
     return [time - origin for time in times]
 
 
@@ -125,6 +130,15 @@ def _duration_ns(row: Row) -> int | None:
     if duration_ns is not None and not 0 <= duration_ns <= SPAN_NS_MAX:
         raise row.error(field, "a run time from 0 to 10 years")
     return duration_ns
+
+
+def _warn_of_gaps(rows: Sequence[Row], durations_ns: Sequence[int | None], warn: Warn) -> None:
+    gaps = {"duration, so the Pod never finishes": [row for row, duration_ns in zip(rows, durations_ns) if duration_ns is None]}
+    for field in ("cpu", "memory"):
+        gaps[f"{field}, so the Pod requests none"] = [row for row in rows if field in row.headers and field not in row.cells]
+    for what, found in gaps.items():
+        if found:
+            warn(f"{found[0].place}: no {what} ({len(found):,} of {len(rows):,} rows)")
 
 
 def _pods(rows: Sequence[Row], durations_ns: Sequence[int | None], with_share_resource: bool) -> list[Object]:

@@ -1,0 +1,89 @@
+"""The HTML report in headless Chromium."""
+
+import json
+import os
+import shutil
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from selenium import webdriver
+from selenium.webdriver.support.wait import WebDriverWait
+
+from kubesim import Cluster, Table, compare
+from kubesim.workload.generators import deployment
+
+CHROMIUM, DRIVER = shutil.which("chromium") or shutil.which("chromium-browser"), shutil.which("chromedriver")
+FLAGS = ["--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-sync"]
+FLAGS += ["--disable-component-update", "--host-resolver-rules=MAP * ~NOTFOUND", "--window-size=1200,900"]
+MARKUP = "</script><img src=x><a href='x'>a</a> &amp; <b>b</b>"
+TRACE = Path(__file__).resolve().parents[2] / "examples" / "trace"
+DRAWN = "return [...document.querySelectorAll('.chart')].map(chart => chart.querySelectorAll('.js-line, .bars .point, .hm image').length)"
+
+
+@pytest.fixture(scope="module")
+def browser(tmp_path_factory):
+    if not (CHROMIUM and DRIVER):
+        pytest.skip("chromium and chromedriver are not on PATH")
+    options = webdriver.ChromeOptions()
+    options.binary_location = CHROMIUM
+    for flag in (*FLAGS, f"--user-data-dir={tmp_path_factory.mktemp('profile')}", *(["--no-sandbox"] if os.geteuid() == 0 else [])):
+        options.add_argument(flag)
+    options.set_capability("goog:loggingPrefs", {"browser": "ALL", "performance": "ALL"})
+    with webdriver.Chrome(options, webdriver.ChromeService(DRIVER)) as driver:
+        driver.get("about:blank")
+        driver.get_log("performance"), driver.get_log("browser")  # drop those of the start page
+        yield driver
+
+
+def show(browser, path, html, charts):
+    """Open a page and check that it draws its charts, logs nothing, fetches nothing and has no element from MARKUP."""
+    path.write_text(html, encoding="utf-8")
+    browser.get(path.as_uri())
+    if html.startswith("<iframe"):
+        browser.switch_to.frame(0)
+    WebDriverWait(browser, 120).until(lambda _: browser.execute_script("return document.body?.dataset.charts"))
+    assert list(map(bool, browser.execute_script(DRAWN))) == [True] * charts
+    assert browser.get_log("browser") == []
+    events = [json.loads(entry["message"])["message"] for entry in browser.get_log("performance")]
+    urls = {event["params"]["request"]["url"] for event in events if event["method"] == "Network.requestWillBeSent"}
+    assert {url for url in urls if not url.startswith("data:")} == {path.as_uri()}
+    assert texts(browser, "img, a, b") == []
+
+
+def texts(browser, selector):
+    return browser.execute_script("return [...document.querySelectorAll(arguments[0])].map(each => each.textContent)", selector)
+
+
+@pytest.fixture(scope="module")
+def results():
+    cluster = Cluster(2)
+    cluster.apply(deployment("web", 5, "app:1", {"cpu": "4"}))
+    cluster.inject("fail-node", node="node-1", at="1m", duration="2m")
+    return cluster.run_for("5m").results()
+
+
+def test_a_run_with_markup_in_its_labels(browser, tmp_path, results):
+    marked = replace(results, nodes=Table({**results.nodes.columns, "zone": [MARKUP] * 2}), warnings=[MARKUP])
+    show(browser, tmp_path / "run.html", marked.report(MARKUP).render(), charts=6)
+    assert texts(browser, ".answer") == ["4 of 5 Pods scheduled, on 2 of 2 nodes; 1 still without a node."]
+    assert texts(browser, "h1, li, .wide .xtick") == [MARKUP] * 3
+    assert texts(browser, ".annotation") == ["fail-node"] * 4
+    assert "Insufficient cpu" in texts(browser, "td")[0]
+
+
+def test_a_comparison_as_a_notebook_shows_it(browser, tmp_path):
+    comparison = compare({"all": {}, MARKUP: {"nodes": 3}}, trace=TRACE, limit=15, seeds=2, executor="serial")
+    show(browser, tmp_path / "notebook.html", comparison._repr_html_(), charts=7)
+    assert texts(browser, ".legendtext").count(MARKUP) == 5 and MARKUP in texts(browser, "th")
+
+
+def test_the_size_is_bounded_at_5000_nodes_and_a_long_series(results):
+    nodes = {name: values * 2500 for name, values in results.nodes.columns.items()}
+    nodes |= {"name": [f"{index:063}" for index in range(5000)], "pool": [f"pool-{index % 40}" for index in range(5000)]}
+    series = {name: values * 20_000 for name, values in results.series.columns.items()}
+    series["time"] = list(range(len(series["time"])))
+    series["pending_pods"][12_345] = 987_654
+    html = replace(results, nodes=Table(nodes), series=Table(series)).report().render()
+    assert len(html.encode()) < 4_000_000
+    assert "987654" in html, "thinning keeps a peak"
