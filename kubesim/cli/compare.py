@@ -17,6 +17,8 @@ Choices = list[tuple[str, dict[str, Any]]]  # names, with their arguments of Clu
 @click.command()
 @click.argument("workload", nargs=-1, metavar="[TRACE | MANIFEST]...")
 @click.option("-R", "--recursive", is_flag=True, help="Also read the subfolders of a folder of manifests.")
+@click.option("--from", "snapshot", multiple=True, metavar="DUMP", help="Start from a dump of a cluster.")
+@click.option("--reschedule", is_flag=True, help="Place the dump's Pods again; implied when the dump is the whole workload.")
 @click.option("--pods", type=click.IntRange(0), default=0, metavar="N", help="Generate Deployments with N Pods in all.")
 @click.option("--scheduler-config", "configs", multiple=True, metavar="FILE", help='A KubeSchedulerConfiguration or "default"; repeatable.')
 @shared.plugin_option
@@ -52,6 +54,7 @@ def compare(
     Examples:
       kubesim compare examples/trace --scheduler-config examples/packing.yaml --report report.html
       kubesim compare shop.yaml --nodes-file small.yaml --nodes-file large.yaml
+      kubesim compare --from dump.json --scheduler-config examples/packing.yaml
       kubesim compare openb/ --plugin mine.py:Mine --seeds 30 --dask tcp://127.0.0.1:8786 --output study
     """
     if workers is not None and dask is not None:
@@ -65,7 +68,7 @@ def compare(
     except KeyboardInterrupt:
         hint = "the same command resumes the study" if options["output"] else "with --output DIR, finished runs would have been kept"
         raise Interrupted(f"interrupted; {hint}") from None
-    document = comparison.report(" ".join(["kubesim compare", *workload]))
+    document = comparison.report(" ".join(["kubesim compare", *options["snapshot"], *workload]))
     if report is not None:
         write_report(report, document)
     print_warnings(comparison.warnings)

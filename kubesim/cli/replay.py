@@ -36,6 +36,7 @@ def replay(
     scheduler_config: str | None,
     plugins: tuple[str, ...],
     backlog: str | None,
+    tie_break: str | None,
     seed: int,
     as_json: bool,
     output: str | None,
@@ -63,7 +64,8 @@ def replay(
 
     click.get_current_context().with_resource(steady_collector())
     with shared.bad_input():
-        options = {"nodes": nodes_file or nodes, "backlog": backlog, **shared.scheduler_options(scheduler_config, plugins)}
+        options = {"nodes": nodes_file or nodes, "backlog": backlog, "tie_break": tie_break}
+        options |= shared.scheduler_options(scheduler_config, plugins)
         workload = read_workload(trace, **inputs)
         run = workload.start(workload.configure(options), seed)
     with Progress(run.cluster) as progress:

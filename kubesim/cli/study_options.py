@@ -34,6 +34,7 @@ output_options = _group(
     click.option("--format", "table_format", type=click.Choice(["csv", "parquet"]), default="csv", help="Of those tables.  [default: csv]"),
 )
 trace_options = _group(
+    click.option("--tie-break", type=click.Choice(["seeded", "first"]), help="Which of equally good nodes wins.  [default: seeded]"),
     click.option("--limit", type=click.IntRange(1), metavar="N", help="Use only the first N Pods of the trace."),
     click.option(
         "--saturate", type=float, metavar="PERCENT", help="Submit the trace's Pods at random, for good, up to this share of the cluster."

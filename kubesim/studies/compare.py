@@ -12,7 +12,7 @@ from kubesim.studies.comparison_report import details_of
 from kubesim.studies.executors import ExecutorSpec
 from kubesim.studies.grid import Seeds, seed_list
 from kubesim.studies.sweep import OnProgress, run_sweep
-from kubesim.studies.workload import Workload, read_workload
+from kubesim.studies.workload import Workload, nodes_of, read_workload
 from kubesim.types import Object
 
 VARIANTS_MAX = 32
@@ -23,6 +23,8 @@ def compare(
     *,
     trace: Any = None,
     manifests: Any = None,
+    snapshot: Any = None,
+    reschedule: bool = False,
     pods: int = 0,
     limit: int | None = None,
     saturate: float | None = None,
@@ -42,6 +44,8 @@ def compare(
         variants: Name to arguments of ``Cluster``, usually ``scheduler_config``, ``scheduler_plugins`` or ``nodes`` (as in ``replay``).
         trace: A trace, as in ``replay``.
         manifests: What ``Cluster.apply`` takes.
+        snapshot: A dump, as ``Cluster.from_snapshot`` takes it. A variant's nodes are added to its own.
+        reschedule: Place the dump's Pods again; a variant's nodes then replace the dump's. Implied when a dump is all there is.
         pods: Generate Deployments with this many Pods.
         limit: As in ``replay``.
         saturate: As in ``replay``.
@@ -60,13 +64,15 @@ def compare(
     """
     if not isinstance(variants, Mapping) or not 2 <= len(variants) <= VARIANTS_MAX:
         raise ValueError(f"expected 2 to {VARIANTS_MAX} variants, as a dict from name to arguments of Cluster")
-    if trace is None and not (manifests or pods):
+    if trace is None and not (manifests or pods or snapshot):
         raise ValueError("there is no workload; expected a trace, manifests, a dump or a number of Pods")
     folders.check_format(table_format)
     seeds = seed_list(seeds)
-    workload = read_workload(trace, manifests, pods=pods, limit=limit, saturate=saturate, faults=faults, until=until, recursive=recursive)
+    workload = read_workload(
+        trace, manifests, snapshot, reschedule, pods=pods, limit=limit, saturate=saturate, faults=faults, until=until, recursive=recursive
+    )
     configs = _checked(workload, variants, options, seeds[0])
-    function = partial(_run, workload, next(iter(configs.values())).nodes, seeds[0])
+    function = partial(_run, workload, nodes_of(next(iter(configs.values()))), seeds[0])
     comparison = Comparison(run_sweep(function, {"variant": configs}, seeds, executor, output, progress))
     if output is not None:
         saved = Comparison.load(output)  # with the seeds of earlier calls too
@@ -82,7 +88,7 @@ def _checked(workload: Workload, variants: Mapping[str, Any], shared: Mapping[st
             if not isinstance(options, Mapping) or "seed" in {**shared, **options}:
                 raise ValueError("expected a dict of arguments of Cluster, without a seed")
             configs[str(name)] = workload.configure({**shared, **options})
-            workload.start(configs[str(name)], seed, next(iter(configs.values())).nodes)
+            workload.start(configs[str(name)], seed, nodes_of(next(iter(configs.values()))))
         except ValueError as error:
             raise ValueError(f"variant {name}: {error}") from error
     return configs

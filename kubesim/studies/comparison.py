@@ -11,6 +11,7 @@ from kubesim.studies import comparison_report
 from kubesim.studies.intervals import mean_interval
 from kubesim.studies.sweep import load_sweep
 
+SAME_FRACTION, SAME_SECONDS = 0.0005, 0.0005
 BySeed = dict[int, float]
 
 
@@ -68,16 +69,22 @@ class Comparison:
 
 def _against(metric: str, own: BySeed, baseline: BySeed) -> dict[str, Any]:
     pairs = [] if own is baseline else [(value, baseline[seed]) for seed, value in own.items() if seed in baseline]
-    differences = [0.0 if isclose(value, base) else value - base for value, base in pairs]
+    differences = [value - base for value, base in pairs]
     difference, low, high = mean_interval(differences)
-    verdict = "baseline" if own is baseline else _verdict(differences, low, high, describe(metric).better)
+    is_same = bool(pairs) and all(_is_same(metric, *pair) for pair in pairs)
+    verdict = "baseline" if own is baseline else "same" if is_same else _verdict(low, high, describe(metric).better)
     mean = mean_interval(list(own.values()))[0]
     return {"mean": mean, "difference": difference, "low": low, "high": high, "pairs": len(pairs), "verdict": verdict}
 
 
-def _verdict(differences: list[float], low: float | None, high: float | None, better: int) -> str:
-    if differences and not any(differences):
-        return "same"
+def _is_same(metric: str, value: float, base: float) -> bool:
+    """Counts must be equal. Means over time also move with the milliseconds that a run takes to start and to settle."""
+    if isinstance(value, int):
+        return value == base
+    return isclose(value, base, rel_tol=SAME_FRACTION, abs_tol=SAME_SECONDS if metric.endswith("_seconds") else 0)
+
+
+def _verdict(low: float | None, high: float | None, better: int) -> str:
     if low is None or high is None:
         return "too few seeds"
     if low <= 0 <= high:

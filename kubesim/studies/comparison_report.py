@@ -48,16 +48,15 @@ def answer(table: Table, variants: Sequence[str]) -> str:
 
 
 def _finding(name: str, baseline: str, pairs: list[tuple[Row, Row]]) -> str:
+    decided = sorted((pair for pair in pairs if pair[0]["verdict"] in COLOURS), key=_importance)
     parts = []
-    for verdict in ("better", "worse"):
-        found = sorted((pair for pair in pairs if pair[0]["verdict"] == verdict), key=_importance)
-        if found:
-            row, base = found[0]
-            metric, others = describe(row["metric"]), f" and {counted(len(found) - 1, 'other metric')}" if found[1:] else ""
-            parts.append(f"{verdict} in {metric.label} ({metric.format(row['mean'])} against {metric.format(base['mean'])}){others}")
+    for verdict in dict.fromkeys(row["verdict"] for row, _ in decided):
+        (row, base), *rest = (pair for pair in decided if pair[0]["verdict"] == verdict)
+        metric, others = describe(row["metric"]), f" and {counted(len(rest), 'other metric')}" if rest else ""
+        parts.append(f"{verdict} in {metric.label} ({metric.format(row['mean'])} against {metric.format(base['mean'])}){others}")
     if parts:
         return f"Against {baseline}, {name} is {', but '.join(parts)}."
-    verdicts = {row["verdict"] for row, _ in pairs}
+    verdicts = {row["verdict"] for row, _ in pairs if row["pairs"]}
     if verdicts == {"same"}:
         return f"{name} gives the same results as {baseline}."
     if "within noise" in verdicts:

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from queue import SimpleQueue
 from typing import Any
 
-import loky
+import loky  # type: ignore[import-untyped]
 
 from kubesim.results.table import require
 

@@ -2,22 +2,17 @@
 
 from collections import Counter
 from collections.abc import Sequence
-from contextlib import suppress
 
 from kubesim.api.errors import ApiError
-from kubesim.api.gpus import GPU, SHARE_RESOURCE, WHOLE
 from kubesim.api.resources import PODS, amounts_of
 from kubesim.apiserver.requests import Request, create, delete
 from kubesim.cluster.cluster import Cluster
 from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import SECOND
-from kubesim.kubelet.models.contract import Image
-from kubesim.kubelet.models.default import DefaultModel, Latencies
 from kubesim.observe.pod_outcome import PodOutcome, amounts, pod_amounts
 from kubesim.types import Object
 from kubesim.workload import traces
 from kubesim.workload.csv_rows import ROWS_MAX
-from kubesim.workload.trace_rows import IMAGE
 from kubesim.workload.traces import Stay
 
 
@@ -31,10 +26,7 @@ class TracePlayer:
         self._unfinished = {(stay.pod["metadata"]["namespace"], stay.pod["metadata"]["name"]): stay for stay in stays}
         cluster.apply(_prerequisites(stays))
         for pod in {id(stay.pod["spec"]): stay.pod for stay in stays}.values():
-            try:
-                self._send(create("pods", pod["metadata"]["namespace"], pod, dryRun=True))
-            except ApiError as error:
-                raise ValueError(f"the trace has a Pod that the apiserver refuses: {error}") from error
+            self._send(create("pods", pod["metadata"]["namespace"], pod, dryRun=True))
         cluster.recorder.on_pod_end.append(lambda pod: cluster.kernel.after(0, self._ended, pod))
         traces.replay(cluster.kernel, self._send, stays)
 
@@ -45,8 +37,11 @@ class TracePlayer:
 
     def _send(self, request: Request) -> None:
         request.user = "trace"
-        with suppress(*([ApiError] if request.verb == "delete" else [])):  # a preempted Pod is gone already
+        try:
             self._cluster.apiserver.call(request)
+        except ApiError as error:
+            if request.verb != "delete":  # a preempted Pod is gone already
+                raise ValueError(f"the apiserver refuses a Pod of the trace: {error}") from error
 
     def _ended(self, pod: PodOutcome) -> None:
         stay = self._unfinished.get((pod.namespace, pod.name))
@@ -71,21 +66,6 @@ def _prerequisites(stays: Sequence[Stay]) -> list[Object]:
         objects.append({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}})
         objects.append({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default", "namespace": name}})
     return objects
-
-
-def instant_containers() -> DefaultModel:
-    """Return a container model without start-up or shutdown time: a recorded duration includes those."""
-    none = (0, 0)
-    return DefaultModel(latencies=Latencies(sandbox_ns=none, start_ns=none, resolve_ns=none, stop_ns=none), images={IMAGE: Image(0)})
-
-
-def with_share_resource(node: Object) -> Object:
-    """Return the node with its GPUs offered in thousandths too."""
-    status = dict(node["status"])
-    for field in ("capacity", "allocatable"):
-        if gpus := amounts_of(status.get(field)).get(GPU):
-            status[field] = {**status[field], SHARE_RESOURCE: str(gpus * WHOLE)}
-    return {**node, "status": status}
 
 
 def saturating(stays: Sequence[Stay], nodes: Sequence[Object], percent: float, seed: int) -> list[Stay]:

@@ -6,23 +6,23 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from kubesim.api.files import read_text
-from kubesim.api.gpus import SHARE_LABEL
+from kubesim.api.meta import name_of
 from kubesim.cluster.cluster import Cluster, NotConverged
 from kubesim.cluster.config import ClusterConfig, Duration, configure, duration_ns
 from kubesim.cluster.fault_target import ClusterTarget
 from kubesim.drive.render import render
 from kubesim.faults.scenario import parse_scenario
 from kubesim.results import Results
-from kubesim.scheduler.pod_facts import DEFAULT_SCHEDULER_NAME
-from kubesim.studies.gpu_devices import GpuDevices
-from kubesim.studies.plugins import with_plugins
-from kubesim.studies.trace_player import TracePlayer, instant_containers, saturating, with_share_resource
+from kubesim.snapshot import Snapshot, read_snapshot
+from kubesim.studies import rescheduling, variant
+from kubesim.studies.trace_player import TracePlayer, saturating
 from kubesim.types import Object
 from kubesim.workload import generators, sources
 from kubesim.workload.manifests import Manifest
 from kubesim.workload.node_pool import price_of
-from kubesim.workload.traces import SPAN_NS_MAX, Trace, is_trace, read_node_csv, read_trace
+from kubesim.workload.traces import SPAN_NS_MAX, Trace, read_trace
 
+DEFAULT_NODES = 10
 TIMEOUT, TRACE_TIMEOUT_NS = "24h", 10 * SPAN_NS_MAX
 
 
@@ -51,10 +51,12 @@ class Run(NamedTuple):
 
 @dataclass
 class Workload:
-    """What every run of a study shares. ``read_workload`` describes the fields."""
+    """What every run of a study shares. ``compare`` describes the fields."""
 
     trace: Trace | None = None
     manifest: Manifest | None = None
+    snapshot: Snapshot | None = None
+    reschedule: bool = False
     pods: int = 0
     saturate: float | None = None
     faults: tuple[str, str] | None = None  # the text of a FaultScenario, and its file
@@ -62,46 +64,45 @@ class Workload:
     warnings: list[str] = field(default_factory=list)
 
     def __getstate__(self) -> dict[str, Any]:
-        """Leave the YAML parser's state behind: line numbers are only needed for the checks before the first run."""
+        """Leave behind what only the checks before the first run need: line numbers, and the dump (each variant has its own)."""
         items = tuple(replace(item, document=None) for item in self.manifest.items) if self.manifest else ()
-        return {**vars(self), "manifest": self.manifest and replace(self.manifest, items=items)}
+        return {**vars(self), "snapshot": None, "manifest": self.manifest and replace(self.manifest, items=items)}
 
     def configure(self, options: Mapping[str, Any]) -> ClusterConfig:
         """Return the configuration that these arguments of ``Cluster`` mean for this workload. Raises ValueError."""
+        arguments = {"timeline_entries_max": 0, **(self.snapshot.options if self.snapshot else {}), **options}
+        tie_break = arguments.pop("tie_break", None)
+        arguments |= self._machines(variant.read_any_nodes(options.get("nodes"), self.warnings.append))
         try:
-            config = configure(**{"timeline_entries_max": 0, **options, "nodes": self._nodes(options.get("nodes"))})
+            config = configure(**arguments)
         except TypeError as error:
             raise ValueError(f"expected arguments of Cluster: {error}") from error
-        for node in config.nodes:
+        for node in nodes_of(config):
             price_of(node)
-        if self.trace is not None:
-            config = _for_trace(config, self.trace)
-        scheduler = with_plugins(config.scheduler, config.scheduler_plugins)
-        names = [profile.scheduler_name for profile in scheduler.profiles]
-        if DEFAULT_SCHEDULER_NAME not in names:  # else Pods that name no scheduler would wait for ever
-            default = replace(scheduler.profiles[0], scheduler_name=DEFAULT_SCHEDULER_NAME)
-            scheduler = replace(scheduler, profiles=(*scheduler.profiles, default))
-        elif len(names) > 1:
-            self.warnings.append(f"of the profiles {', '.join(names)}, Pods that name no scheduler use {DEFAULT_SCHEDULER_NAME}")
-        return replace(config, scheduler=scheduler)
+        return variant.with_scheduler(variant.for_trace(config, self.trace) if self.trace else config, tie_break, self.warnings.append)
 
-    def _nodes(self, nodes: Any) -> Any:
-        own = self.trace.nodes if self.trace else []
-        if nodes is None and self.trace and not own:
+    def _machines(self, nodes: Any) -> dict[str, Any]:
+        """The arguments of ``Cluster`` that decide its nodes."""
+        takes_own = nodes is None or isinstance(nodes, int)
+        if (snapshot := self.snapshot) is not None:
+            if self.reschedule:
+                kept, nodes = (variant.part_of(snapshot.all("nodes"), nodes), 0) if takes_own else ([], nodes)
+                snapshot = rescheduling.unbound(snapshot, set(map(name_of, kept)))
+            return {"nodes": nodes or 0, "snapshot": snapshot, "start_ns": snapshot.now_ns}
+        if self.trace and self.trace.nodes and takes_own:
+            return {"nodes": variant.part_of(self.trace.nodes, nodes)}
+        if self.trace and nodes is None:
             raise ValueError("the trace has no nodes; expected --nodes-file FILE or --nodes N (nodes= in Python)")
-        if nodes is None:
-            return own or 10
-        if isinstance(nodes, int) and own:
-            return _spaced(own, nodes)
-        is_rows = hasattr(nodes, "to_dict") or (isinstance(nodes, list) and any(isinstance(row, dict) and "cpu" in row for row in nodes))
-        return read_node_csv(nodes, self.warnings.append) if is_rows or is_trace(nodes) else nodes
+        return {"nodes": DEFAULT_NODES if nodes is None else nodes}
 
     def start(self, config: ClusterConfig, seed: int, reference_nodes: Sequence[Object] = ()) -> Run:
         """Build a cluster and give it the workload. Raises ValueError.
 
         A generated workload is sized for ``reference_nodes``, if given, so that it is the same on different nodes.
         """
-        cluster, nodes = Cluster(config=replace(config, seed=seed)), reference_nodes or config.nodes
+        cluster, nodes = Cluster(config=replace(config, seed=seed)), reference_nodes or nodes_of(config)
+        if self.reschedule:
+            rescheduling.release(cluster)
         if self.manifest is not None:
             cluster.apply(self.manifest)
         if self.pods:
@@ -115,9 +116,16 @@ class Workload:
         return Run(cluster, self.until_ns, player, self.warnings)
 
 
+def nodes_of(config: ClusterConfig) -> list[Object]:
+    """Return the nodes that a cluster starts with, those of its dump included."""
+    return [*(config.snapshot.all("nodes") if config.snapshot else ()), *config.nodes]
+
+
 def read_workload(
     trace: Any = None,
     manifests: Any = None,
+    snapshot: Any = None,
+    reschedule: bool = False,
     *,
     pods: int = 0,
     limit: int | None = None,
@@ -130,6 +138,8 @@ def read_workload(
     workload = Workload(pods=pods, saturate=saturate, until_ns=None if until is None else duration_ns("until", until))
     if trace is None and (limit is not None or saturate is not None):
         raise ValueError("limit and saturate apply to a trace, and there is none")
+    if (snapshot and trace is not None) or (reschedule and not snapshot):
+        raise ValueError("a trace cannot run on a dump; expected one of them" if snapshot else "reschedule needs a dump")
     if limit is not None and limit < 1:
         raise ValueError(f"limit is {limit}; expected 1 or more")
     if trace is not None:
@@ -137,23 +147,11 @@ def read_workload(
         workload.trace = Trace(trace.nodes, trace.stays[:limit])
     if manifests:
         workload.manifest = sources.load(manifests, render=render, recursive=recursive)
+    if snapshot:
+        paths = snapshot if isinstance(snapshot, list | tuple) else [snapshot]
+        workload.snapshot = snapshot if isinstance(snapshot, Snapshot) else read_snapshot(*paths)
+        workload.reschedule = reschedule or not (manifests or pods or faults)
+        workload.warnings += [*workload.snapshot.warnings, *([rescheduling.NOTE] if workload.reschedule else [])]
     if faults is not None:
         workload.faults = read_text(faults), str(faults)
     return workload
-
-
-def _for_trace(config: ClusterConfig, trace: Trace) -> ClusterConfig:
-    plugins = config.scheduler_plugins
-    has_shares = any(SHARE_LABEL in stay.pod["metadata"].get("labels", ()) for stay in trace.stays)
-    if has_shares and not any(issubclass(plugin, GpuDevices) for plugin in plugins):
-        plugins = (GpuDevices, *plugins)
-    model = config.model or (config.kubelet and config.kubelet.model) or instant_containers()
-    return replace(config, nodes=tuple(map(with_share_resource, config.nodes)), scheduler_plugins=plugins, model=model)
-
-
-def _spaced(nodes: Sequence[Object], count: int) -> list[Object]:
-    """``count`` of the nodes, with about the same mix of sizes."""
-    if not 1 <= count <= len(nodes):
-        raise ValueError(f"nodes is {count}; expected 1 to {len(nodes):,}, a part of the workload's own nodes, or a file of nodes")
-    by_size = sorted(range(len(nodes)), key=lambda index: sorted(nodes[index]["status"]["capacity"].items(), reverse=True))
-    return [nodes[index] for index in sorted(by_size[(2 * step + 1) * len(nodes) // (2 * count)] for step in range(count))]

@@ -2,7 +2,8 @@
 
 import heapq
 import random
-from math import factorial
+from itertools import accumulate
+from math import factorial, log
 from pathlib import Path
 from statistics import fmean
 
@@ -76,24 +77,23 @@ def test_saturate_submits_one_percent_of_the_cluster_per_second():
 
 
 def test_the_mean_wait_of_an_mmc_queue_agrees_with_erlang_c():
-    """M/M/3 at 60 % load. The mean of 6,000 waits has a standard error of about 11 %, so the tolerance against the formula is 25 %.
-
-    The same arrivals through an ideal first-come-first-served queue remove that noise: there the tolerance is 1 %.
-    """
-    servers, load, service, rng = 3, 1.8, 20.0, random.Random(0)
-    now, free, ideal, pods = 0.0, [0.0] * servers, [], []
-    for _ in range(6000):
-        now, duration = now + rng.expovariate(load / service), rng.expovariate(1 / service)
-        pods.append({"arrival": now, "duration": duration, "cpu": 4})
-        ideal.append(max(free[0] - now, 0))
-        heapq.heapreplace(free, now + ideal[-1] + duration)
+    """M/M/3 at 60 % load. The tolerance is 15 %: about two standard errors of the mean of 5,000 waits."""
+    servers, load, service, count, rng = 3, 1.8, 20.0, 5000, random.Random(0)
+    quantiles = [-log((index + 0.5) / count) * service for index in range(count)]  # a stratified sample has less noise
+    arrivals = list(accumulate(gap / load for gap in rng.sample(quantiles, count)))
+    durations = rng.sample(quantiles, count)
+    results = replay(rows("arrival duration cpu", *zip(arrivals, durations, [4] * count)), machine(count=servers))
     all_busy = load**servers / factorial(servers) * servers / (servers - load)
     erlang_c = all_busy / (all_busy + sum(load**k / factorial(k) for k in range(servers)))
-    metrics = replay(pods, machine(count=servers)).metrics
-    print(metrics["wait_mean_seconds"], fmean(ideal), erlang_c * service / (servers - load))
-    assert metrics["wait_mean_seconds"] == approx(erlang_c * service / (servers - load), rel=0.25)
-    assert metrics["wait_mean_seconds"] == approx(fmean(ideal), rel=0.01)
-    assert metrics["cpu_utilisation"] == approx(load / servers, rel=0.05)
+    assert results.metrics["wait_mean_seconds"] == approx(erlang_c * service / (servers - load), rel=0.15)
+    assert results.metrics["cpu_utilisation"] == approx(load / servers, rel=0.01)
+
+    # Without sampling noise: ideal servers that start the same durations in the same order. The scheduler's is not strictly by arrival.
+    free, waits = [0.0] * servers, []
+    for arrival, (_, duration) in zip(arrivals, sorted(zip(results.pods["bound"], durations))):
+        waits.append(max(free[0] - arrival, 0))
+        heapq.heapreplace(free, arrival + waits[-1] + duration)
+    assert results.metrics["wait_mean_seconds"] == approx(fmean(waits), rel=0.005)
 
 
 @pytest.mark.shared

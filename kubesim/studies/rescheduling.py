@@ -1,0 +1,51 @@
+"""Take the Pods of a dump off their nodes, so that a variant's scheduler places them again, perhaps on other nodes.
+
+They wait behind a scheduling gate while the cluster starts. So DaemonSets reach new nodes first, and every placement is recorded.
+"""
+
+from collections.abc import Collection
+from dataclasses import replace
+
+from kubesim.api.meta import controller_of, is_terminating, name_of, namespace_of, uid_of
+from kubesim.cluster.cluster import Cluster
+from kubesim.scheduler.pod_facts import is_terminal
+from kubesim.snapshot.model import Snapshot
+from kubesim.snapshot.replacer import template_from
+from kubesim.types import Object
+
+NOTE = "the dump is rescheduled: except for DaemonSet and static Pods, terminating Pods are dropped and all others start afresh"
+GATE = {"name": "kubesim.dev/reschedule"}
+
+
+def unbound(snapshot: Snapshot, kept_nodes: Collection[str]) -> Snapshot:
+    """Return the snapshot with only these nodes, and with every Pod that can move pending. Terminating Pods are dropped."""
+    pods, moved = {}, set()
+    for key, pod in snapshot.objects.get("pods", {}).items():
+        is_fixed = is_terminal(pod) or (controller_of(pod) or {}).get("kind") in ("DaemonSet", "Node")
+        if is_fixed and pod["spec"].get("nodeName") in kept_nodes:
+            pods[key] = pod
+        elif not (is_fixed or is_terminating(pod)):
+            pods[key] = _pending(pod)
+            moved.add(uid_of(pod))
+    nodes = {name: _without_volumes(node) for name, node in snapshot.objects["nodes"].items() if name in kept_nodes}
+    objects = {**snapshot.objects, "pods": pods, "nodes": nodes, "volumeattachments.storage.k8s.io": {}}
+    return replace(snapshot, objects=objects, held=snapshot.held - moved, down_nodes=snapshot.down_nodes & nodes.keys(), revision=0)
+
+
+def _pending(pod: Object) -> Object:
+    spec = {name: value for name, value in pod["spec"].items() if name not in ("nodeName", "readinessGates")}
+    spec["schedulingGates"] = [*spec.get("schedulingGates", ()), GATE]
+    status = {"phase": "Pending", **{name: value for name, value in pod["status"].items() if name == "qosClass"}}
+    return {**pod, "metadata": {**pod["metadata"], **template_from(pod)["metadata"]}, "spec": spec, "status": status}
+
+
+def _without_volumes(node: Object) -> Object:
+    return {**node, "status": {name: value for name, value in node["status"].items() if name not in ("volumesAttached", "volumesInUse")}}
+
+
+def release(cluster: Cluster) -> None:
+    """Remove the gate from every Pod."""
+    for pod in list(cluster.objects("pods")):
+        if GATE in (gates := pod["spec"].get("schedulingGates", ())):
+            body = {"spec": {"schedulingGates": [gate for gate in gates if gate != GATE] or None}}
+            cluster.patch("Pod", name_of(pod), body, namespace_of(pod), patch_type="merge")
