@@ -14,6 +14,8 @@ from typing import Any, NamedTuple
 from kubesim.api.memo import make_room
 from kubesim.api.quantity import milli_value, value
 from kubesim.kernel.time import SECOND
+from kubesim.kubelet.commands import ending_of
+from kubesim.kubelet.container_config import config_error
 from kubesim.kubelet.image_names import why_invalid
 from kubesim.types import Object
 
@@ -30,7 +32,7 @@ SERVED_VOLUMES = frozenset(("emptyDir", "hostPath", "configMap", "secret", "proj
 class ProbeFacts:
     """A probe's timing, in nanoseconds and counts, upstream's defaults filled in."""
 
-    __slots__ = ("failure_threshold", "grace_ns", "initial_delay_ns", "kind", "period_ns", "success_threshold")
+    __slots__ = ("exit_code", "failure_threshold", "grace_ns", "initial_delay_ns", "kind", "period_ns", "success_threshold")
 
     def __init__(self, kind: int, probe: Object) -> None:
         self.kind = kind
@@ -38,6 +40,8 @@ class ProbeFacts:
         self.period_ns = (probe.get("periodSeconds") or 10) * SECOND
         self.success_threshold: int = probe.get("successThreshold") or 1
         self.failure_threshold: int = probe.get("failureThreshold") or 3
+        ending = ending_of((probe.get("exec") or {}).get("command") or ())
+        self.exit_code = ending.code if ending else 0
         grace = probe.get("terminationGracePeriodSeconds")
         self.grace_ns: int | None = None if grace is None else grace * SECOND
 
@@ -58,8 +62,9 @@ class ContainerFacts:
     """One container of a template; ``index`` counts init containers first, then ordinary ones, then ephemeral ones."""
 
     __slots__ = (
-        "creating", "environment", "field_path", "has_post_start", "has_pre_stop", "has_probes", "image", "image_error", "index",
-        "is_doubtful", "kind", "name", "present_message", "probes", "pull_policy", "restart", "rules", "running", "spec",
+        "config_error", "creating", "ending", "environment", "field_path", "has_post_start", "has_pre_stop", "has_probes", "image",
+        "image_error", "index", "is_doubtful", "kind", "name", "present_message", "probes", "pull_policy", "restart", "rules", "running",
+        "spec",
     )  # fmt: skip
 
     def __init__(self, index: int, kind: int, spec: Object, pod_restart: str, has_init: bool) -> None:
@@ -81,6 +86,8 @@ class ContainerFacts:
         self.has_post_start = bool(lifecycle.get("postStart"))
         self.has_pre_stop = bool(lifecycle.get("preStop"))
         self.environment = tuple(_environment_needs(spec))
+        self.ending = ending_of([*(spec.get("command") or ()), *(spec.get("args") or ())])
+        self.config_error = ""  # set by TemplateFacts, because it depends on the Pod's securityContext
         self.image_error = why_invalid(self.image)
         self.is_doubtful = bool(self.environment or self.image_error or self.pull_policy == "Never")  # whether it can be made at all
         self.present_message = f'Container image "{self.image}" already present on machine and can be accessed by the pod'
@@ -281,6 +288,9 @@ class TemplateFacts:
             ephemeral = sorted(ephemeral, key=lambda each: known.index(each["name"]) if each["name"] in known else len(known))
         self.has_ephemeral = bool(ephemeral)
         self.containers = _containers(init, spec["containers"], ephemeral, self.restart_policy)
+        for container in self.containers:
+            container.config_error = config_error(container.spec, spec)
+            container.is_doubtful |= bool(container.config_error)
         self.all_indexes = tuple(range(len(self.containers)))
         self.requests = pod_requests(spec)
         self.cpu = self.requests.get("cpu", 0)
@@ -326,6 +336,7 @@ class TemplateFacts:
             and spec.get("activeDeadlineSeconds") == mine.get("activeDeadlineSeconds")
             and spec.get("hostNetwork") == mine.get("hostNetwork")
             and spec.get("readinessGates") == mine.get("readinessGates")
+            and spec.get("securityContext") == mine.get("securityContext")
             and spec.get("overhead") == mine.get("overhead")
             and spec.get("resources") == mine.get("resources")
         )

@@ -79,11 +79,13 @@ class Kubelets(Shared):
             agent.adopt(self._orphans.pop(name).values())
         return agent
 
-    def adopt_nodes(self, held: Container[str], down: Container[str]) -> None:
-        """Run a kubelet for each stored Node, without registering it again. ``held`` are uids of Pods; ``down`` nodes have no power."""
+    def adopt_nodes(self, held: Container[str], down: Container[str], only: Container[str] | None = None) -> None:
+        """Run a kubelet for each stored Node (or ``only`` these), as it is. ``held`` are uids of Pods; ``down`` nodes have no power."""
         stored = self.factory.informer("nodes").objects
         self._taken_ranges = {node["spec"].get("podCIDR") for node in stored.values()}
         for name, node in stored.items():
+            if only is not None and name not in only:
+                continue
             spec = {} if ":" in node["spec"].get("podCIDR", "") else node["spec"]  # the Pod network is IPv4
             agent = self.nodes[name] = AdoptingAgent(self, self._completed({**node, "spec": spec}))
             self._node_count += 1

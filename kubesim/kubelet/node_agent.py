@@ -27,7 +27,15 @@ from kubesim.kubelet.models.annotations import PLAIN
 from kubesim.kubelet.models.contract import PodBehaviour
 from kubesim.kubelet.pod_state import GONE, REBOOT, REJECT, UPDATE
 from kubesim.kubelet.pod_worker import PodWorker
-from kubesim.kubelet.registration import address_of, lease_of, ready_conditions, registered, reported_images, with_volumes
+from kubesim.kubelet.registration import (
+    address_of,
+    allocatable_changes,
+    lease_of,
+    ready_conditions,
+    registered,
+    reported_images,
+    with_volumes,
+)
 from kubesim.kubelet.resizing import look_again
 from kubesim.kubelet.shared import Shared
 from kubesim.kubelet.shutdown import REFUSAL, Shutdown
@@ -320,8 +328,12 @@ class NodeAgent:
     def observe_node(self, node: Object) -> None:
         """The Node object changed, here or elsewhere: labels, taints and allocatable count from now on."""
         if node is not self.node:
+            changes = allocatable_changes(self.node.get("status") or {}, node.get("status") or {})
             self.node = node
             self.resources.update(node)
+            if changes and self.alive and self.connected:
+                body = {"status": {"allocatable": changes}}
+                self.link.send(Request("patch", "nodes", "", self.name, body, "status", {"patchType": "merge"}, self.user))
             if self.resizes:
                 look_again(self)
             if not self.report_is_due and _is_given_up((node.get("status") or {}).get("conditions") or ()):

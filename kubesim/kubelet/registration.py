@@ -93,6 +93,16 @@ def with_volumes(status: Object, known: Object) -> Object:
     }
 
 
+def allocatable_changes(old: Object, new: Object) -> Object:
+    """The merge patch that makes ``allocatable`` follow the extended resources of which a client has changed only the capacity."""
+    before, after = old.get("capacity") or {}, new.get("capacity") or {}
+    if before is after:
+        return {}
+    had, has = old.get("allocatable") or {}, new.get("allocatable") or {}
+    changed = (name for name in before | after if "/" in name and before.get(name) != after.get(name))
+    return {name: after.get(name) for name in changed if had.get(name) == has.get(name)}
+
+
 def registered(existing: Object, wanted: Object) -> Object:
     """An existing Node taken over by a kubelet: its own labels are set again, the rest stays as it is."""
     labels = {**(existing["metadata"].get("labels") or {}), **wanted["metadata"]["labels"]}

@@ -234,3 +234,10 @@ def test_a_stateful_set_with_a_claim_starts_without_setup(live):
 def test_roles_count_only_with_the_mode_rbac(mode, status):
     with Live(0, components="apiserver", authorization_mode=mode) as served:
         assert served.ask("GET", "/version", user="ann").status == status
+
+
+def test_an_extended_resource_in_capacity_becomes_allocatable(live):
+    for amount in ("5", "7", None):
+        live.ok("PATCH", "/api/v1/nodes/node-1/status", {"status": {"capacity": {"example.com/foo": amount}}})
+        live.advance("10s")
+        assert live.ok("GET", "/api/v1/nodes/node-1")["status"]["allocatable"].get("example.com/foo") == amount

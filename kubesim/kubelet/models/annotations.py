@@ -38,6 +38,7 @@ def behaviour_by(settings: Iterable[tuple[str, str, str]], origin: str) -> PodBe
         behaviour = by_container.setdefault(container, default.copy()) if container else default
         try:
             apply_setting(behaviour, setting, text)
+            behaviour.given += (setting,)
         except ValueError as error:
             problems.append(f"{origin}{setting}: {text!r} is not understood: {error}")
     return PodBehaviour(default, by_container, tuple(problems))

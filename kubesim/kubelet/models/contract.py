@@ -48,11 +48,12 @@ class ContainerBehaviour:
     """How one container behaves. None means the model's default, except for ``ready_after_ns``: never."""
 
     __slots__ = (
-        "crashes", "exit_codes", "live_for_ns", "ready_after_ns", "run_for_ns", "start_delay_ns", "stop_delay_ns", "stop_exit_code",
-        "tails", "usage", "volumes", "writes",
+        "crashes", "exit_codes", "given", "live_for_ns", "ready_after_ns", "run_for_ns", "start_delay_ns", "stop_delay_ns",
+        "stop_exit_code", "tails", "usage", "volumes", "writes",
     )  # fmt: skip
 
     def __init__(self) -> None:
+        self.given: tuple[str, ...] = ()  # the settings that annotations made; they take precedence over the container's command
         self.run_for_ns: Drawn | None = None
         self.exit_codes: tuple[int, ...] | Distribution = (0,)  # by restart, the last one stays; or drawn
         self.crashes: Crashes | None = None

@@ -1,7 +1,8 @@
 """The default model: plausible latencies drawn from ranges, images of a size that belongs to their name, well-behaved containers.
 
 Containers of Pods that are restarted always run for ever; of others they work for a while and exit with 0. TERM is obeyed. Probes
-succeed at once. Annotations change all of that per Pod (models/annotations.py), tables change images.
+succeed at once. An obvious command such as ``false`` overrides that (commands.py), and annotations override both (models/annotations.py).
+Tables change images.
 """
 
 from collections.abc import Mapping
@@ -11,6 +12,7 @@ from fnmatch import fnmatchcase
 from kubesim.api.memo import IdentityMemo
 from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import MILLISECOND, SECOND
+from kubesim.kubelet.commands import FOR_EVER_NS
 from kubesim.kubelet.facts import INIT, LIVENESS, ContainerFacts
 from kubesim.kubelet.models.annotations import PLAIN, behaviour_of
 from kubesim.kubelet.models.contract import Answer, ContainerBehaviour, Image, PodBehaviour
@@ -18,6 +20,7 @@ from kubesim.kubelet.models.distribution import Distribution, drawn
 from kubesim.kubelet.pod_state import NEVER_NS
 from kubesim.types import Object
 
+COMMAND_NS = 10 * MILLISECOND  # to start and exit
 MEBIBYTE = 1 << 20
 Range = tuple[int, int]  # from, to; both ends can be drawn
 
@@ -101,15 +104,21 @@ class DefaultModel:
     def run(
         self, stream: Stream, behaviour: ContainerBehaviour, container: ContainerFacts, restarts: int, stays: bool
     ) -> tuple[int, int] | None:
-        """As asked for; else init containers and Pods that are to end do so after a while."""
+        """As asked for; else as its command says; else init containers and Pods that are to end do so after a while."""
         crashes, codes = behaviour.crashes, behaviour.exit_codes
         if crashes is not None and restarts < crashes.starts:
             return crashes.after_ns, crashes.code
         code = codes.draw(stream) if isinstance(codes, Distribution) else codes[min(restarts, len(codes) - 1)]
+        if container.ending is not None and not code and "exit-code" not in behaviour.given:
+            code = container.ending.code
         if behaviour.run_for_ns == NEVER_NS:
             return (stream.between(*self.latencies.init_run_ns), code) if container.kind == INIT else None
         if behaviour.run_for_ns is not None:
             return drawn(behaviour.run_for_ns, stream), code
+        if container.ending is not None and container.ending.after_ns < FOR_EVER_NS:
+            return container.ending.after_ns + COMMAND_NS, code
+        if container.ending is not None and "exit-code" not in behaviour.given:
+            return None
         if container.kind == INIT:
             return stream.between(*self.latencies.init_run_ns), code
         if code:
@@ -124,6 +133,9 @@ class DefaultModel:
 
     def probe(self, behaviour: ContainerBehaviour, container: ContainerFacts, kind: int, started_ns: int, now_ns: int) -> Answer:
         """Liveness by ``live_for``, the others by ``ready_after``; success otherwise."""
+        probe = container.probes[kind]
+        if probe is not None and probe.exit_code and ("live-for" if kind == LIVENESS else "ready-after") not in behaviour.given:
+            return Answer(False, f"command exited with code {probe.exit_code}", None)
         if kind == LIVENESS:
             if behaviour.live_for_ns is None:
                 return Answer(True, "", None)

@@ -3,6 +3,8 @@
 
 from kubesim.api.curve import Curve, first_at_least
 from kubesim.api.quantity import value
+from kubesim.kernel.loop import PRIORITY_NORMAL, PRIORITY_STANDING
+from kubesim.kernel.time import HOUR
 from kubesim.kubelet.eviction.limits import limit_of
 from kubesim.kubelet.eviction.usage import MEMORY
 from kubesim.kubelet.pod_state import (
@@ -24,7 +26,11 @@ def run_container(worker: PodContext, index: int, attempt: int, started_ns: int,
     if run is not None:
         end_ns = max(started_ns + run[0], node.kernel.now_ns)
         reason = "Completed" if run[1] == 0 else "Error"
-        node.kernel.at(end_ns, exit_container, worker, index, attempt, run[1], reason, end_ns)
+        # "sleep" is the usual way to keep a container up, so its end must not keep the cluster from being idle.
+        ending = container.facts.ending if behaviour.run_for_ns is None else None
+        is_idle = ending is not None and 0 < ending.after_ns <= run[0] and (stays or ending.after_ns >= HOUR)
+        priority = PRIORITY_STANDING if is_idle else PRIORITY_NORMAL
+        node.kernel.at(end_ns, exit_container, worker, index, attempt, run[1], reason, end_ns, priority=priority)
     if behaviour.usage or behaviour.volumes:
         track_usage(worker, index, attempt, started_ns)
     if behaviour.writes:

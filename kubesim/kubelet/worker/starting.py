@@ -116,6 +116,8 @@ def _config_error(worker: PodContext, container: Any, present: bool) -> tuple[st
         return INVALID_NAME, f'Failed to apply default image tag "{container.image}": {text}', NEVER_NS
     if container.pull_policy == "Never" and not present:
         return NEVER_PULLED, f'Container image "{container.image}" is not present with pull policy of Never', NEVER_NS
+    if container.config_error:
+        return NOT_CONFIGURED, container.config_error, NEVER_NS
     missing = mounting.missing_objects(worker, container.environment)
     return (NOT_CONFIGURED, missing[0].message, NEVER_NS) if missing else None
 
@@ -132,7 +134,7 @@ def _retry_when_available(worker: PodContext, container: Any, reason: str) -> No
         node.await_image(container.image, lambda: _retry(worker, container.index, node.kernel.now_ns))
     elif missing := mounting.missing_objects(worker, container.environment):
         node.kubelets.await_object(missing[0], retry)
-    else:
+    elif not container.config_error:
         retry()
 
 
@@ -154,7 +156,7 @@ def _after_start(worker: PodContext, results: list[StartResult]) -> None:
         if worker.node.connected:
             worker.node.recorder.events(worker.pod, container.facts.field_path, ("Normal", "Pulled", message), CREATED, STARTED)
         stays = container.facts.restart == "Always"
-        if worker.behaviour.is_plain and stays and container.facts.kind != INIT:
+        if worker.behaviour.is_plain and stays and container.facts.kind != INIT and container.facts.ending is None:
             continue
         running.run_container(worker, index, container.attempt, time_ns, stays)
 

@@ -11,6 +11,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import replace
 from functools import cached_property, partial
 from pathlib import Path
 from typing import Any
@@ -19,6 +20,7 @@ from kubesim.api.errors import ApiError
 from kubesim.api.files import read_text
 from kubesim.api.kinds import KINDS
 from kubesim.api.kinds.parts.privileged import forbid_privileged
+from kubesim.api.meta import name_of
 from kubesim.apiserver.bootstrap import bootstrap_requests
 from kubesim.apiserver.outside import Callables
 from kubesim.apiserver.requests import Request
@@ -70,6 +72,7 @@ from kubesim.server.apiserver.outbound.hooks import HttpHooks
 from kubesim.server.apiserver.pages import Pages
 from kubesim.server.apiserver.storage.journal import BadJournal, Journal, Saved
 from kubesim.server.apiserver.storage.remote import Remote, RemoteServer
+from kubesim.server.apiserver.storage.resume import simulated_nodes, start_nodes
 from kubesim.server.etcd.client import RemoteEtcd
 from kubesim.workload.nodes import not_ready_warnings
 from kubesim.workload.sources import load
@@ -227,10 +230,19 @@ class Process:
             authority = CertificateAuthority(self.certificates.authority, authorizer)
             give_authority((worker.controller for worker in controllers.workers), authority)
         scheduler = start_scheduler(config, kernel, server, links) if "scheduler" in chosen else None
-        kubelets = start_kubelets(config, kernel, server, links) if "kubelet" in chosen else None
+        kubelets = self._start_kubelets(config, server, links) if "kubelet" in chosen else None
         if controllers is not None and scheduler is not None and kubelets is not None and remote is None:
             link = partial(link_of, config, kernel, server, links=links)
             self.cluster_parts = config, LocalControlPlane(kernel, etcd, server, controllers, scheduler, kubelets, link, links, config)
+        return kubelets
+
+    def _start_kubelets(self, config: ClusterConfig, server: ApiServer, links: list[DirectLink]) -> Kubelets:
+        stored = simulated_nodes(server.peek_all("nodes"), server.peek_all("leases.coordination.k8s.io"))
+        if self._remote is not None:  # the others may belong to another server
+            names = set(map(name_of, config.nodes))
+            stored = [node for node in stored if name_of(node) in names]
+        kubelets = start_kubelets(replace(config, nodes=()), server.kernel, server, links)
+        _warn(start_nodes(kubelets, stored, config.nodes))
         return kubelets
 
     def _start_outbound(self, server: ApiServer, runs_kubelets: bool) -> None:

@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterator, Mapping
 
 from kubesim.api import quantity
 from kubesim.apiserver.server import ApiServer
+from kubesim.kubelet.container_config import expand
 from kubesim.kubelet.doors.volumes import EmptyDirs, locate
 from kubesim.kubelet.kubelets import Kubelets
 from kubesim.types import Object
@@ -23,7 +24,6 @@ PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 DIRECTORIES = ("/bin", "/dev", "/etc", "/home", "/proc", "/root", "/run", "/tmp", "/usr", "/var")
 WRITABLE = frozenset(("emptyDir", "ephemeral", "hostPath", "persistentVolumeClaim"))
 GROUPS = ("initContainers", "containers", "ephemeralContainers")
-_REFERENCE = re.compile(r"\$\$|\$\(([A-Za-z_][\w.-]*)\)")
 _MAPPED = re.compile(r"metadata\.(labels|annotations)\['(.+)'\]")
 
 
@@ -181,7 +181,7 @@ class Files:
             given = variable.get("valueFrom") or {}
             if not given:
                 text = variable.get("value", "")
-                found[variable["name"]] = _REFERENCE.sub(lambda match: "$" if not match[1] else found.get(match[1], match[0]), text)
+                found[variable["name"]] = expand(text, found)
             elif "fieldRef" in given or "resourceFieldRef" in given:
                 found[variable["name"]] = self._downward(given)
             for kind in ("configMap", "secret"):

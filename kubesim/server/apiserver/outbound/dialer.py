@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import lru_cache
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
 
-from kubesim.apiserver.standing import ANNOTATION as LAZY_RENEWAL
 from kubesim.controllers.service_load_balancer import POOL
+from kubesim.server.apiserver.storage.resume import simulated_nodes
 from kubesim.types import Object
 
 Address = IPv4Address | IPv6Address
@@ -87,14 +87,13 @@ class Dialer:
         yield from self._reserved
         for each in self._objects("servicecidrs.networking.k8s.io"):
             yield from each["spec"]["cidrs"]
-        leases = (lease["metadata"] for lease in self._objects("leases.coordination.k8s.io"))
-        names = {metadata["name"] for metadata in leases if LAZY_RENEWAL in (metadata.get("annotations") or ())}
-        for node in self._objects("nodes"):
-            status = node.get("status") or {}
-            if self._runs_kubelets or node["metadata"]["name"] in names or (status.get("nodeInfo") or {}).get("osImage") == "kubesim":
-                names.add(node["metadata"]["name"])
-                yield from (node.get("spec") or {}).get("podCIDRs") or ()
-                yield from (each.get("address", "") for each in status.get("addresses") or ())
+        nodes = self._objects("nodes")
+        if not self._runs_kubelets:
+            nodes = simulated_nodes(nodes, self._objects("leases.coordination.k8s.io"))
+        for node in nodes:
+            yield from (node.get("spec") or {}).get("podCIDRs") or ()
+            yield from (each.get("address", "") for each in (node.get("status") or {}).get("addresses") or ())
+        names = {node["metadata"]["name"] for node in nodes}
         for pod in self._objects("pods"):
             if self._runs_kubelets or pod["spec"].get("nodeName") in names:
                 yield (pod.get("status") or {}).get("podIP", "")

@@ -1,0 +1,80 @@
+"""Obvious commands and configuration mistakes decide what a container does; annotations come first."""
+
+import pytest
+
+from kubesim import Cluster
+from kubesim.kernel.time import SECOND
+from kubesim.kubelet.commands import ending_of
+
+FALSE = {"exec": {"command": ["/bin/false"]}}
+
+
+def started(container, annotations=None, **spec):
+    metadata = {"name": "p", "annotations": {f"kubesim.dev/{key}": value for key, value in (annotations or {}).items()}}
+    spec = {"restartPolicy": "Never", "containers": [{"name": "c", "image": "busybox:1", **container}], **spec}
+    cluster = Cluster(nodes=1)
+    cluster.apply({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})
+    return cluster.run_until_converged()
+
+
+def status(cluster):
+    found = cluster.get("pods", "p")["status"]
+    return found | found["containerStatuses"][0]
+
+
+@pytest.mark.parametrize(
+    ("script", "seconds", "code"),
+    [("exit 3", 0, 3), ("echo 'a; b'\nsleep 1m;false", 60, 1), ("false && sleep 9 || exit", 0, 1), ("exec sleep 0.5; false", 0.5, 0)],
+)
+def test_obvious_scripts(script, seconds, code):
+    assert ending_of(["/bin/sh", "-c", script]) == (seconds * SECOND, code)
+
+
+@pytest.mark.parametrize("script", ["sleep 5; nginx", "while true; do sleep 1; done", "sleep $N", "sleep 9 &", "check || exit 1", "echo '"])
+def test_other_scripts_decide_nothing(script):
+    assert ending_of(["sh", "-c", script]) is None
+
+
+@pytest.mark.parametrize(
+    ("command", "annotations", "phase"),
+    [
+        ("false", {}, "Failed"),
+        ("sleep 600", {}, "Succeeded"),
+        ("sleep infinity", {}, "Running"),
+        ("false", {"exit-code": "0"}, "Succeeded"),
+        ("sleep infinity", {"run-for": "1s"}, "Succeeded"),
+    ],
+)
+def test_the_command_decides_unless_an_annotation_does(command, annotations, phase):
+    assert status(started({"command": command.split()}, annotations))["phase"] == phase
+
+
+@pytest.mark.parametrize(("policy", "after"), [("Never", ("Succeeded", 0)), ("Always", ("Running", 1))])
+def test_a_long_sleep_ends_on_time_and_does_not_delay_convergence(policy, after):
+    cluster = started({"args": ["sleep", "3600"]}, restartPolicy=policy)
+    for duration, expected in (("58m", ("Running", 0)), ("3m", after)):
+        found = status(cluster.run_for(duration))
+        assert (found["phase"], found["restartCount"]) == expected
+
+
+def test_a_container_that_always_fails_converges_in_back_off():
+    assert status(started({"command": ["false"]}, restartPolicy="Always"))["state"]["waiting"]["reason"] == "CrashLoopBackOff"
+
+
+def test_init_containers_and_probes_fail_by_their_commands():
+    assert status(started({}, initContainers=[{"name": "i", "image": "busybox:1", **FALSE["exec"]}]))["phase"] == "Failed"
+    assert not status(started({"readinessProbe": FALSE}, restartPolicy="Always"))["ready"]
+    assert status(started({"readinessProbe": FALSE}, {"ready-after": "0s"}, restartPolicy="Always"))["ready"]
+    assert status(started({"livenessProbe": FALSE}, restartPolicy="Always"))["restartCount"] > 0
+
+
+@pytest.mark.parametrize(
+    "container",
+    [
+        {"securityContext": {"runAsUser": 0}},
+        {"env": [{"name": "D", "value": "/tmp"}], "volumeMounts": [{"name": "v", "mountPath": "/v", "subPathExpr": "$(D)"}]},
+    ],
+)
+def test_a_container_that_cannot_be_configured_waits(container):
+    cluster = started(container, securityContext={"runAsNonRoot": True}, volumes=[{"name": "v", "emptyDir": {}}])
+    assert status(cluster)["state"]["waiting"]["reason"] == "CreateContainerConfigError"
