@@ -20,15 +20,20 @@ EXIT_INTERRUPTED = 130
 
 COMMANDS = {  # subcommand -> module and name; imported when it is called, or listed
     "bench": "kubesim.cli.bench:bench",
+    "capacity": "kubesim.cli.whatif:capacity",
     "compare": "kubesim.cli.compare:compare",
     "definitions": "kubesim.cli.definitions:definitions",
+    "drain": "kubesim.cli.whatif:drain",
     "etcd": "kubesim.cli.etcd:etcd",
     "explain": "kubesim.cli.explain:explain",
+    "outage": "kubesim.cli.whatif:outage",
+    "plan": "kubesim.cli.whatif:plan",
     "replay": "kubesim.cli.replay:replay",
     "run": "kubesim.cli.run:run",
     "scenarios": "kubesim.cli.scenarios:scenarios",
     "schedule": "kubesim.cli.schedule:schedule",
     "serve": "kubesim.cli.serve:serve",
+    "snapshot": "kubesim.cli.snapshot:snapshot",
 }
 
 

@@ -10,14 +10,11 @@ from kubesim.kernel.time import format_duration
 INTERVAL_SECONDS = 0.1
 
 
-class Progress:
-    """A line that is redrawn at most ten times a second; the simulation calls ``update`` whenever it likes."""
+class StatusLine:
+    """A line that is redrawn at most ten times a second."""
 
-    def __init__(self, cluster: Any) -> None:
-        self._cluster = cluster
+    def __init__(self) -> None:
         self._status: Any = None
-        self._started = time.perf_counter()
-        self._next = 0.0
 
     def __enter__(self) -> Self:
         if sys.stderr.isatty():
@@ -31,6 +28,23 @@ class Progress:
         if self._status is not None:
             self._status.stop()
 
+    def show(self, text: str) -> None:
+        """Set the text of the line."""
+        if self._status is not None:
+            from rich.text import Text
+
+            self._status.update(Text(text))
+
+
+class Progress(StatusLine):
+    """The line for a run; the simulation calls ``update`` whenever it likes."""
+
+    def __init__(self, cluster: Any) -> None:
+        super().__init__()
+        self._cluster = cluster
+        self._started = time.perf_counter()
+        self._next = 0.0
+
     def update(self) -> None:
         """Redraw the line if it is time to."""
         if self._status is None:
@@ -42,7 +56,7 @@ class Progress:
         cluster, seconds = self._cluster, now - self._started
         running = cluster.metrics.running_count
         passed = format_duration(cluster.kernel.now_ns - cluster.start_ns)
-        self._status.update(
+        self.show(
             f"virtual {passed} · {cluster.kernel.dispatched_count:,} events · {cluster.metrics.write_count:,} writes · "
             f"{running:,} Pods running ({running / seconds if seconds else 0:,.0f}/s)"
         )

@@ -53,7 +53,7 @@ def print_json(value: Any) -> None:
     click.echo(orjson.dumps(value, option=orjson.OPT_INDENT_2).decode())
 
 
-def print_report(answer: str, sections: Iterable["Section"]) -> None:
+def print_report(answer: str, sections: Iterable["Section"], headings: bool = False) -> None:
     """Print an answer and the tables of some sections."""
     from rich.table import Table
     from rich.text import Text
@@ -70,5 +70,5 @@ def print_report(answer: str, sections: Iterable["Section"]) -> None:
         for row in section.rows:
             notes = [(f" ({cell.note})", NOTE_STYLES[cell.verdict]) if isinstance(cell, Cell) and cell.note else "" for cell in row]
             table.add_row(*(Text.assemble(_printable(cell_text(cell)), note) for cell, note in zip(row, notes)))
-        out.print()
+        out.print(Text(f"\n{_printable(section.heading)}:" if headings else "", style="bold"))
         out.print(table, *([Text(_printable(section.text), style="dim")] if section.text else []), soft_wrap=False)

@@ -14,7 +14,9 @@ if TYPE_CHECKING:
     from kubesim.results import Results
 
 
-def _group(*options: Callable[[Any], Any]) -> Callable[[Any], Any]:
+def option_group(*options: Callable[[Any], Any]) -> Callable[[Any], Any]:
+    """Combine several options into one decorator."""
+
     def decorate(command: Any) -> Any:
         for option in reversed(options):
             command = option(command)
@@ -29,11 +31,11 @@ backlog_option = click.option(
     type=click.Choice(["screened", "upstream"]),
     help="Skip scheduling retries that are certain to fail, or make and report all of them.  [default: screened]",
 )
-output_options = _group(
+output_options = option_group(
     click.option("--output", metavar="DIR", is_eager=True, help="Write the result tables to this folder."),
     click.option("--format", "table_format", type=click.Choice(["csv", "parquet"]), default="csv", help="Of those tables.  [default: csv]"),
 )
-trace_options = _group(
+trace_options = option_group(
     click.option("--tie-break", type=click.Choice(["seeded", "first"]), help="Which of equally good nodes wins.  [default: seeded]"),
     click.option("--limit", type=click.IntRange(1), metavar="N", help="Use only the first N Pods of the trace."),
     click.option(

@@ -281,7 +281,7 @@ class NetworkLink:
         call = self._calls.get(number)
         if call is None:
             return
-        if isinstance(outcome, ApiError) and outcome.code in UNAVAILABLE and not call.is_once:
+        if isinstance(outcome, ApiError) and _is_transient(outcome) and not call.is_once:
             self.retried_count += 1
             call.attempt_count += 1
             self.kernel.after(self.settings.backoff_ns_max // 4, self._repeat, number, call.attempt_count)
@@ -352,3 +352,8 @@ class NetworkLink:
     def _reopen(self) -> None:
         self._reopening = 0
         self._send_parts()
+
+
+def _is_transient(error: ApiError) -> bool:
+    """Whether to send a request again. An eviction that a PodDisruptionBudget refuses is a 429 too, but for the caller to handle."""
+    return error.code in UNAVAILABLE and not any(each.get("reason") == "DisruptionBudget" for each in error.details.get("causes", ()))

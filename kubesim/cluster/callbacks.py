@@ -14,6 +14,7 @@ from kubesim.api.meta import key_of
 from kubesim.api.plain import copy
 from kubesim.apiserver.requests import Request
 from kubesim.kernel.loop import PRIORITY_NORMAL, PRIORITY_STANDING, Kernel
+from kubesim.observe.recorder import is_removal
 from kubesim.types import Object
 
 Owner = TypeVar("Owner")
@@ -85,7 +86,7 @@ class Callbacks:
             if request.resource != resource:
                 return
             key = key_of(obj)
-            if not is_removal(obj, revision) and matches(obj):
+            if not is_removal(request, obj, revision) and matches(obj):
                 self._enqueue(number, ("MODIFIED" if key in known else "ADDED", obj))
                 known.add(key)
             elif key in known:
@@ -144,8 +145,3 @@ class Callbacks:
             finally:
                 self._running.discard(number)
                 CALLER.reset(token)
-
-
-def is_removal(obj: Object, revision: int) -> bool:
-    """Whether an audited write removed the object: it then keeps the resourceVersion of an earlier write."""
-    return bool(obj["metadata"].get("resourceVersion") != str(revision))

@@ -1,0 +1,154 @@
+"""``kubesim capacity``, ``drain``, ``outage`` and ``plan``: the questions of ``kubesim.whatif``, asked of a dump."""
+
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from kubesim.cli.dumps import from_option, open_cluster
+from kubesim.cli.errors import BadInput
+from kubesim.cli.progress import StatusLine
+from kubesim.cli.reporting import print_json, print_report, print_warnings, report_option, write_report
+from kubesim.cli.study_options import bad_input, option_group, plugin_option, scheduler_options
+
+if TYPE_CHECKING:
+    from kubesim.report import Section
+    from kubesim.whatif import Answer
+
+ROWS_MAX = 40
+common_options = option_group(
+    from_option(required=True),
+    click.option("--scheduler-config", metavar="FILE", help="Your cluster's KubeSchedulerConfiguration, if it is not the default."),
+    plugin_option,
+    click.option("--seed", type=int, default=0, show_default=True, metavar="S", help="Decides ties between nodes, and latencies."),
+    click.option("--json", "as_json", is_flag=True, help="Print the answer as JSON."),
+    report_option,
+)
+node_options = option_group(
+    click.argument("nodes", nargs=-1, metavar="[NODE]..."),
+    click.option("-l", "--selector", default="", metavar="SELECTOR", help="Select the nodes by label."),
+)
+
+
+@click.command()
+@click.argument("manifests", nargs=-1, required=True, metavar="FILE...")
+@click.option("--at-least", type=click.IntRange(0), metavar="N", help="Exit with 1 if fewer fit.  [default: what FILE asks for]")
+@click.option("--limit", type=click.IntRange(1), default=100_000, show_default=True, metavar="N", help="Stop after N Pods.")
+@common_options
+def capacity(manifests: tuple[str, ...], **options: Any) -> int:
+    """Count how many more of a Pod, a workload or a mix fit.
+
+    For one Pod or workload the answer is in Pods; for several, in complete sets of all their replicas.
+
+    \b
+    Example:
+      kubesim capacity --from examples/whatif/cluster.json examples/whatif/search.yaml
+    """
+    from kubesim import whatif
+
+    return _ask(whatif.capacity, manifests, **options)
+
+
+@click.command()
+@node_options
+@click.option("--rolling", type=click.IntRange(1), metavar="N", help="Rehearse an upgrade: replace the nodes, N at a time.")
+@click.option("--timeout", default="10m", show_default=True, metavar="DURATION", help="Give up on a node after this virtual time.")
+@click.option("--strict", is_flag=True, help="Also exit with 1 if a Pod is lost, a Service interrupted, or a workload does not recover.")
+@common_options
+def drain(nodes: tuple[str, ...], **options: Any) -> int:
+    """Show what draining nodes would break.
+
+    Exits with 1 if a PodDisruptionBudget blocks the drain, or a Pod stays pending.
+
+    \b
+    Examples:
+      kubesim drain --from examples/whatif/cluster.json general-a-1
+      kubesim drain --from examples/whatif/cluster.json -l pool=general --rolling 2
+    """
+    from kubesim import whatif
+
+    if bool(nodes) == bool(options["selector"]):
+        raise BadInput("expected either node names or -l SELECTOR")
+    return _ask(whatif.drain, nodes, **options)
+
+
+@click.command()
+@node_options
+@click.option("--each", type=click.Choice(["node", "zone"]), help="Lose each one separately, among the selected nodes or all.")
+@click.option("--horizon", default="6h", show_default=True, metavar="DURATION", help="How much virtual time a recovery may take.")
+@common_options
+def outage(nodes: tuple[str, ...], **options: Any) -> int:
+    """Show what the sudden loss of nodes would break.
+
+    Exits with 1 if a Service is left without a ready endpoint, or a Pod never recovers.
+
+    \b
+    Examples:
+      kubesim outage --from examples/whatif/cluster.json --each node
+      kubesim outage --from examples/whatif/cluster.json -l topology.kubernetes.io/zone=a
+    """
+    from kubesim import whatif
+
+    if not (nodes or options["selector"] or options["each"]):
+        raise BadInput("nothing to lose; expected node names, -l SELECTOR or --each")
+    return _ask(whatif.outage, nodes, **options)
+
+
+@click.command()
+@click.argument("manifests", nargs=-1, metavar="[MANIFEST]...")
+@click.option("--pools", required=True, metavar="FILE", help="The node pools and their prices.")
+@click.option("--simulations", type=click.IntRange(0), default=100, show_default=True, metavar="N", help="Trials to find a cheaper plan.")
+@common_options
+def plan(manifests: tuple[str, ...], **options: Any) -> int:
+    """Find which nodes to add so that everything runs, or which can go.
+
+    The search is a heuristic; its plan is verified by simulation and comes with a lower bound. Exits with 1 if some Pods cannot run.
+
+    \b
+    The pools file:
+      pools:
+      - {name: general, price: 0.19, selector: pool=general}   # like the existing nodes
+      - {name: large, price: 0.68, allocatable: {cpu: 16, memory: 60Gi}, max: 10}
+    Further fields: labels, taints, zones, min.
+
+    \b
+    Example:
+      kubesim plan --from examples/whatif/cluster.json examples/whatif/search.yaml --pools examples/whatif/pools.yaml
+    """
+    from kubesim import whatif
+
+    return _ask(whatif.plan, manifests, **options)
+
+
+def _ask(
+    question: Callable[..., "Answer"],
+    arguments: Sequence[str],
+    *,
+    dumps: Sequence[str],
+    scheduler_config: str | None,
+    plugins: Sequence[str],
+    seed: int,
+    as_json: bool,
+    report: str | None,
+    **options: Any,
+) -> int:
+    from kubesim.drive.session import steady_collector
+
+    with bad_input(), steady_collector():
+        cluster = open_cluster(dumps, seed=seed, timeline_entries_max=0, record=False, **scheduler_options(scheduler_config, plugins))
+        with StatusLine() as line:
+            answer = question(cluster, *arguments, progress=line.show, **options)
+    if as_json:
+        print_json(answer.as_dict())
+    else:
+        print_warnings(answer.warnings)
+        print_report(str(answer), map(_shortened, answer.sections()), headings=True)
+    if report is not None:
+        write_report(report, answer.report())
+    return int(answer.harmful)
+
+
+def _shortened(section: "Section") -> "Section":
+    more = len(section.rows) - ROWS_MAX
+    return replace(section, rows=section.rows[:ROWS_MAX], text=f"and {more:,} more; --json has all") if more > 0 else section

@@ -1,0 +1,161 @@
+"""Follow what a disruption does to Pods, workloads and Services, in time proportional to what changes.
+
+A Service counts as up while it selects a ready Pod on a running node. The API shows a lost node's Pods as ready for another
+50 seconds, but clients get no response from them.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+
+from kubesim.api import selectors
+from kubesim.api.conditions import is_true
+from kubesim.api.meta import controller_of, is_terminating, key_of, labels_of, namespace_of, uid_of
+from kubesim.api.selector_index import SelectorIndex
+from kubesim.apiserver.requests import Request
+from kubesim.cluster.cluster import Cluster
+from kubesim.cluster.draining import stays_with_node
+from kubesim.kernel.time import SECOND, format_duration
+from kubesim.observe.recorder import is_removal
+from kubesim.report import Section
+from kubesim.types import Object
+from kubesim.whatif.pods import is_active, node_of, why_pending, workload_of
+
+
+@dataclass(kw_only=True)
+class Impact:
+    """The effects of a disruption. Workloads are ``namespace/Kind/name``; Pods of DaemonSets and mirror Pods are not counted.
+
+    Attributes:
+        services: Each Service that lost its last ready endpoint, with the seconds without one; None if it did not recover.
+        pending: The new Pods without a node, by workload.
+        degraded: How many fewer ready Pods each workload has at the end, for any reason.
+        reasons: Why, for each pending or degraded workload.
+        moved: The Pods that were replaced on a node: ``workload``, ``pod``, ``from``, ``replacement`` and ``to``.
+        lost: Pods without a controller, which nothing creates again.
+        lost_data: Pods that went with an emptyDir volume.
+    """
+
+    services: dict[str, float | None] = field(default_factory=dict)
+    pending: dict[str, int] = field(default_factory=dict)
+    degraded: dict[str, int] = field(default_factory=dict)
+    reasons: dict[str, str] = field(default_factory=dict)
+    moved: list[dict[str, str]] = field(default_factory=list)
+    lost: list[str] = field(default_factory=list)
+    lost_data: list[str] = field(default_factory=list)
+
+    def harm_sections(self) -> Sequence[Section]:
+        """The tables of what went wrong."""
+        workloads = [(name, self.pending.get(name, 0), self.degraded.get(name, 0), why) for name, why in self.reasons.items()]
+        return [
+            Section("Services without a ready endpoint", ("Service", "For"), [(k, downtime(v)) for k, v in self.services.items()]),
+            Section("Workloads that do not recover", ("Workload", "Pending", "Fewer ready", "Why"), workloads),
+            Section("Lost for good: Pods without a controller", ("Pod",), [(pod,) for pod in self.lost]),
+        ]
+
+
+def downtime(seconds: float | None) -> str:
+    """A Service's time without endpoints, for a table."""
+    return "never recovers" if seconds is None else format_duration(max(round(seconds), 1) * SECOND)
+
+
+class Observer:
+    """Compares a cluster with its state at the time of construction."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        self._services: SelectorIndex[str] = SelectorIndex()
+        for service in cluster.objects("services"):
+            if service["spec"].get("selector") and service["spec"].get("type") != "ExternalName":
+                self._services.set(key_of(service), selectors.from_labels(service["spec"]["selector"]), [namespace_of(service)])
+        self._down_nodes = {name for name, agent in cluster.parts.kubelets.nodes.items() if not agent.alive}
+        self._before = {uid_of(pod): pod for pod in cluster.objects("pods") if is_active(pod)}
+        self._on_node: defaultdict[str, list[Object]] = defaultdict(list)
+        self._serves: dict[str, tuple[str, ...]] = {}  # by the uid of a ready Pod
+        self._endpoints: Counter[str] = Counter()
+        self._down_since_ns: dict[str, int] = {}
+        self._down_ns: Counter[str] = Counter()
+        self._changed: dict[str, Object | None] = {}
+        for uid, pod in self._before.items():
+            self._on_node[node_of(pod)].append(pod)
+            self._count(uid, pod)
+        self._was_ready = set(self._serves)
+        cluster.apiserver.audit.append(self._on_write)
+
+    def lose(self, nodes: Iterable[str]) -> None:
+        """Note that nodes have stopped."""
+        for name in nodes:
+            if name not in self._down_nodes:
+                self._down_nodes.add(name)
+                for pod in self._on_node[name]:
+                    self._count(uid_of(pod), self._changed.setdefault(uid_of(pod), pod))
+
+    def _on_write(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
+        if request.resource == "pods":
+            uid = uid_of(obj)
+            if obj["status"].get("phase") == "Succeeded" and not is_terminating(obj):  # it has done its work
+                self._before.pop(uid, None)
+            self._changed[uid] = None if is_removal(request, obj, revision) else obj
+            self._count(uid, self._changed[uid])
+
+    def _is_alive(self, pod: Object) -> bool:
+        return is_active(pod) and node_of(pod) not in self._down_nodes
+
+    def _count(self, uid: str, pod: Object | None) -> None:
+        now_ns, before = self._cluster.kernel.now_ns, self._serves.pop(uid, ())
+        if pod is not None and self._is_alive(pod) and is_true(pod, "Ready"):
+            self._serves[uid] = self._services.selecting(namespace_of(pod), labels_of(pod))
+            for service in self._serves[uid]:
+                self._endpoints[service] += 1
+                if service in self._down_since_ns:
+                    self._down_ns[service] += now_ns - self._down_since_ns.pop(service)
+        for service in before:
+            self._endpoints[service] -= 1
+            if not self._endpoints[service]:
+                self._down_since_ns[service] = now_ns
+
+    def impact(self) -> Impact:
+        """What has happened so far; the longest interruptions of Services first."""
+        impact = Impact(services=dict.fromkeys(sorted(self._down_since_ns)))
+        for service, down_ns in self._down_ns.most_common():
+            impact.services.setdefault(service, round(down_ns / SECOND, 3))
+        changes: defaultdict[str, tuple[list[Object], list[Object]]] = defaultdict(lambda: ([], []))  # gone, new
+        for uid, pod in self._changed.items():
+            old, is_alive = self._before.get(uid), pod is not None and self._is_alive(pod)
+            if old is not None and not is_alive and not stays_with_node(old):
+                changes[workload_of(self._cluster, old)][0].append(old)
+            elif old is None and pod is not None and is_alive and not stays_with_node(pod):
+                changes[workload_of(self._cluster, pod)][1].append(pod)
+        for workload, (gone, new) in sorted(changes.items()):
+            self._add_workload(impact, workload, sorted(gone, key=key_of), sorted(new, key=key_of))
+        return impact
+
+    def _add_workload(self, impact: Impact, workload: str, gone: list[Object], new: list[Object]) -> None:
+        impact.lost_data += [key_of(pod) for pod in gone if any("emptyDir" in volume for volume in pod["spec"].get("volumes", ()))]
+        if gone and controller_of(gone[0]) is None:
+            impact.lost.append(key_of(gone[0]))
+            return
+        placed, waiting = [pod for pod in new if node_of(pod)], [pod for pod in new if not node_of(pod)]
+        names = set(map(key_of, placed))
+        for old, pod in zip(sorted(gone, key=lambda old: key_of(old) not in names), placed):  # a StatefulSet's Pod keeps its name
+            move = {"pod": key_of(old), "from": node_of(old), "replacement": key_of(pod), "to": node_of(pod)}
+            impact.moved.append({"workload": workload, **move})
+        missing = sum(uid_of(pod) in self._was_ready for pod in gone) - sum(uid_of(pod) in self._serves for pod in new)
+        if missing > 0 and not self._has_completed(gone[0]):
+            impact.degraded[workload], impact.reasons[workload] = missing, self._why_degraded(gone, placed)
+        if waiting:
+            impact.pending[workload], impact.reasons[workload] = len(waiting), why_pending(waiting[0])
+
+    def _has_completed(self, pod: Object) -> bool:
+        owner = controller_of(pod) or {}
+        job = self._cluster.apiserver.peek("jobs.batch", namespace_of(pod), owner["name"]) if owner["kind"] == "Job" else None
+        return job is not None and is_true(job, "Complete")
+
+    def _why_degraded(self, gone: list[Object], placed: list[Object]) -> str:
+        unready = [pod for pod in placed if uid_of(pod) not in self._serves]
+        if not unready and any(self._changed[uid_of(pod)] is not None for pod in gone):
+            return "the old Pod stays on its node, and is not replaced until it is gone"
+        about = unready[0]["metadata"] if unready else controller_of(gone[0]) or {}
+        events = [each for each in self._cluster.events(name=about["name"], namespace=namespace_of(gone[0])) if each["type"] == "Warning"]
+        what = "the replacement does not become ready" if unready else "the controller has created no replacement"
+        return f"{what}: {events[-1]['message']}" if events else what

@@ -1,0 +1,53 @@
+"""Necessary conditions for a plan: for each resource, the nodes that Pods may use must have as much as the Pods request."""
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+import orjson
+
+from kubesim.api.meta import labels_of, name_of
+from kubesim.kubelet.admission import matches_node, tolerates
+from kubesim.types import Object
+from kubesim.whatif.pods import demand_of, node_of
+from kubesim.whatif.search import Need
+
+
+class Supply(NamedTuple):
+    """A node, and what it has free for the Pods in question."""
+
+    node: Object
+    free: Counter[str]
+
+    def admits(self, pod: Object) -> bool:
+        """Whether node selector, node affinity and taints allow a Pod here."""
+        taints = (taint for taint in self.node["spec"].get("taints", ()) if taint["effect"] != "PreferNoSchedule")
+        spec = pod["spec"]
+        return matches_node(spec, dict(labels_of(self.node)), name_of(self.node)) and all(tolerates(spec, taint) for taint in taints)
+
+
+def needs_of(pods: Iterable[Object], options: Sequence[Supply], fixed: Sequence[Supply]) -> list[Need]:
+    """What the chosen ``options`` must supply beside the ``fixed`` nodes: for all Pods, and for those confined to each set of nodes."""
+    supplies = [*options, *fixed]
+    demands: defaultdict[frozenset[int], Counter[str]] = defaultdict(Counter)
+    for group in _by_constraints(pods):
+        used = set(map(node_of, group))  # a Pod may stay where it would not be admitted now
+        usable = frozenset(index for index, each in enumerate(supplies) if name_of(each.node) in used or each.admits(group[0]))
+        demands[usable] += demand_of(group)
+    needs = []
+    for usable in dict.fromkeys([*demands, frozenset().union(*demands)]):
+        lacking = sum((demand for nodes, demand in demands.items() if nodes <= usable), Counter[str]())
+        for index in usable:
+            if index >= len(options):
+                lacking -= supplies[index].free
+        for name, amount in lacking.items():
+            needs.append(Need(amount, tuple(each.free[name] * (index in usable) for index, each in enumerate(options))))
+    return needs
+
+
+def _by_constraints(pods: Iterable[Object]) -> Iterable[list[Object]]:
+    groups = defaultdict(list)
+    for pod in pods:
+        spec = pod["spec"]
+        groups[orjson.dumps([spec.get("nodeSelector"), spec.get("affinity", {}).get("nodeAffinity"), spec.get("tolerations")])].append(pod)
+    return groups.values()

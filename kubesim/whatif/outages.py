@@ -1,0 +1,139 @@
+"""What happens if nodes are lost without warning."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import partial
+
+from kubesim.api.meta import labels_of, name_of
+from kubesim.cluster.cluster import Cluster
+from kubesim.cluster.config import Duration, duration_ns
+from kubesim.cluster.selecting import select_nodes
+from kubesim.kernel.time import format_duration
+from kubesim.report import Section
+from kubesim.snapshot.model import some
+from kubesim.whatif.answer import Answer, counted, warnings_for
+from kubesim.whatif.impact import Impact, Observer, downtime
+from kubesim.whatif.isolation import Progress, in_child, on_copy, settle
+from kubesim.workload.nodes import ZONE
+
+OLD_ZONE = "failure-domain.beta.kubernetes.io/zone"
+CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
+
+
+@dataclass(kw_only=True)
+class Scenario(Impact):
+    """The ``Impact`` of losing some nodes together. ``settled`` is False if the cluster was still changing at the end."""
+
+    name: str
+    nodes: list[str]
+    settled: bool
+
+    @property
+    def severity(self) -> tuple[float, ...]:
+        """Services that never recover, all interrupted Services, Pods that never recover, and seconds of interruption."""
+        seconds = list(self.services.values())
+        return seconds.count(None), len(seconds), sum(self.degraded.values()) + len(self.lost), sum(filter(None, seconds))
+
+
+@dataclass(kw_only=True)
+class Outage(Answer):
+    """The result of one or more outages.
+
+    Attributes:
+        single_points_of_failure: The names of the scenarios that leave a Service without a ready endpoint, the worst first.
+        scenarios: All scenarios, the worst first.
+    """
+
+    single_points_of_failure: list[str]
+    scenarios: list[Scenario]
+
+    @property
+    def harmful(self) -> bool:
+        """Whether any scenario interrupts a Service, or has Pods that never recover."""
+        return any(self.scenarios[0].severity)
+
+    def __str__(self) -> str:
+        worst = self.scenarios[0]
+        never, interrupted, pods = map(int, worst.severity[:3])
+        effect = f"interrupts {counted(interrupted, 'Service')} ({never} for good) and leaves {counted(pods, 'Pod')} unrecovered."
+        if len(self.scenarios) == 1:
+            return f"Losing {worst.name} ({counted(len(worst.nodes), 'node')}) {effect}"
+        points = f"{counted(len(self.single_points_of_failure), 'single point')} of failure in {len(self.scenarios):,} outages."
+        return f"{points} The worst, {worst.name}, {effect}" if self.harmful else f"{points} Everything recovers."
+
+    def sections(self) -> Sequence[Section]:
+        """Single points of failure first, then what never recovers."""
+        if len(self.scenarios) == 1:
+            return self.scenarios[0].harm_sections()
+        services = [(each.name, service, downtime(seconds)) for each in self.scenarios for service, seconds in each.services.items()]
+        workloads = [(each.name, name, count, each.reasons[name]) for each in self.scenarios for name, count in each.degraded.items()]
+        workloads += [(each.name, pod, 1, "the Pod has no controller") for each in self.scenarios for pod in each.lost]
+        return [
+            Section("Single points of failure", ("Lost", "Service", "Without a ready endpoint"), services),
+            Section("What never recovers", ("Lost", "Workload", "Pods", "Why"), workloads),
+        ]
+
+
+def outage(
+    cluster: Cluster, *nodes: str, selector: str = "", each: str | None = None, horizon: Duration = "6h", progress: Progress | None = None
+) -> Outage:
+    """Cut the power of nodes on a copy of the cluster, and let the controllers react. Nothing replaces or deletes the nodes.
+
+    Args:
+        cluster: It stays unchanged.
+        nodes: Node names.
+        selector: A label selector, in place of names.
+        each: ``"node"`` or ``"zone"``: lose each one separately, among the selected nodes or all.
+        horizon: The virtual time after which what has not recovered counts as never recovering.
+        progress: Called with a line of text from time to time.
+
+    Raises:
+        ValueError: A node is unknown, none is selected, or none has a zone.
+    """
+    groups, horizon_ns = _groups(cluster, nodes, selector, each), duration_ns("horizon", horizon)
+
+    def lose(observer: Observer, name: str, show: Progress) -> Scenario:
+        for node in groups[name]:
+            cluster.fail_node(node)
+        observer.lose(groups[name])
+        settle(cluster, horizon_ns)
+        return Scenario(name=name, nodes=groups[name], settled=cluster.converged, **vars(observer.impact()))
+
+    def experiment(show: Progress) -> Outage:
+        observer, scenarios = Observer(cluster), []
+        for number, name in enumerate(groups, 1):
+            show(f"outage {number:,} of {len(groups):,}: {name}")
+            scenarios.append(in_child(partial(lose, observer, name)))
+        scenarios.sort(key=lambda scenario: scenario.severity, reverse=True)
+        warnings = [*_caveats(cluster, scenarios, horizon_ns), *warnings_for(cluster, "Service", "PersistentVolume")]
+        return Outage(single_points_of_failure=[s.name for s in scenarios if s.services], scenarios=scenarios, warnings=warnings)
+
+    return on_copy(cluster, experiment, progress)
+
+
+def _groups(cluster: Cluster, nodes: Sequence[str], selector: str, each: str | None) -> dict[str, list[str]]:
+    """The nodes of each scenario, by its name."""
+    if each not in (None, "node", "zone"):
+        raise ValueError(f'each is {each!r}; expected "node" or "zone"')
+    labels = {name_of(node): labels_of(node) for node in cluster.objects("nodes")}
+    names = select_nodes(cluster.apiserver, nodes if nodes or selector or not each else list(labels), selector)
+    if each is None:
+        return {selector or some(names): names}
+    groups: dict[str, list[str]] = {}
+    for name in names:
+        if group := name if each == "node" else labels[name].get(ZONE) or labels[name].get(OLD_ZONE):
+            groups.setdefault(group, []).append(name)
+    if not groups:
+        raise ValueError(f"no node has the label {ZONE}, so there are no zones to lose")
+    return dict(sorted(groups.items()))
+
+
+def _caveats(cluster: Cluster, scenarios: list[Scenario], horizon_ns: int) -> list[str]:
+    lost = {name for scenario in scenarios for name in scenario.nodes}
+    found = {
+        f"the cluster was still busy after {format_duration(horizon_ns)}": [each.name for each in scenarios if not each.settled],
+        "the simulated control plane survives the loss of its nodes": [
+            name_of(node) for node in cluster.objects("nodes") if name_of(node) in lost and CONTROL_PLANE in labels_of(node)
+        ],
+    }
+    return [f"{text}: {some(names)}" for text, names in found.items() if names]

@@ -1,0 +1,63 @@
+"""What the questions need to know about Pods: their workload, why they wait, and what they leave free."""
+
+from collections import Counter
+from collections.abc import Iterable
+
+from kubesim.api.conditions import get_condition
+from kubesim.api.meta import controller_of, is_terminating, name_of, namespace_of
+from kubesim.api.resources import node_amounts, pod_requests
+from kubesim.cluster.cluster import Cluster
+from kubesim.scheduler.pod_facts import is_terminal
+from kubesim.types import Object
+
+OWNERS_MAX = 8  # owner references can form a cycle
+
+
+def is_active(pod: Object) -> bool:
+    """Whether a Pod has neither ended nor been deleted."""
+    return not is_terminal(pod) and not is_terminating(pod)
+
+
+def node_of(pod: Object) -> str:
+    """The name of a Pod's node, or the empty string."""
+    return str(pod["spec"].get("nodeName", ""))
+
+
+def workload_of(cluster: Cluster, obj: Object) -> str:
+    """``namespace/Kind/name`` of the controller of a Pod, past its ReplicaSet or Job; of the Pod itself if it has none."""
+    namespace, kind, name = namespace_of(obj), obj["kind"], name_of(obj)
+    for _ in range(OWNERS_MAX):
+        owner = controller_of(obj) if kind in ("Pod", "ReplicaSet", "Job") else None
+        if owner is None:
+            break
+        kind, name = owner["kind"], owner["name"]
+        resource = cluster.apiserver.registry.of(owner)
+        obj = (cluster.apiserver.peek(resource.name, namespace, name) if resource else None) or {"metadata": {}}
+    return f"{namespace}/{kind}/{name}"
+
+
+def why_pending(pod: Object) -> str:
+    """The scheduler's message about a Pod without a node."""
+    message = (get_condition(pod, "PodScheduled") or {}).get("message")
+    return message or f"the scheduler {pod['spec'].get('schedulerName')} has not handled the Pod"
+
+
+def demand_of(pods: Iterable[Object]) -> Counter[str]:
+    """What Pods request together: CPU in millicores, the rest in units, and ``pods``."""
+    total: Counter[str] = Counter()
+    for pod in pods:
+        total.update(pod_requests(pod["spec"]))
+        total["pods"] += 1
+    return total
+
+
+def free_resources(cluster: Cluster, pods: Iterable[Object]) -> dict[str, Counter[str]]:
+    """What each node has left beside these Pods."""
+    placed: dict[str, list[Object]] = {}
+    for pod in pods:
+        if not is_terminal(pod):
+            placed.setdefault(node_of(pod), []).append(pod)
+    return {
+        name_of(node): Counter(node_amounts(node["status"].get("allocatable", {}))) - demand_of(placed.get(name_of(node), ()))
+        for node in cluster.objects("nodes")
+    }

@@ -1,0 +1,149 @@
+"""Find cheap node counts that pass a simulation.
+
+Adding and removing nodes are one problem: choose a count for each option (a kind of new node, or an existing node to keep) at the least
+price. Resource totals rule out most choices and give the lower bound; only a simulation accepts one.
+"""
+
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from functools import cache
+from typing import NamedTuple
+
+import numpy as np
+
+from kubesim.workload.pools import Pool
+
+VISITS_MAX = 50_000
+EPSILON = 1e-9
+Counts = tuple[int, ...]
+
+
+class Need(NamedTuple):
+    """The chosen nodes must supply ``amount`` together; ``supplies`` has what one node of each option supplies."""
+
+    amount: float
+    supplies: tuple[float, ...]
+
+
+class Search:
+    """Improves ``best``, which works, with at most ``budget`` calls of ``works``.
+
+    Option ``i`` is of ``pools[i]`` and can be chosen ``limits[i]`` times. Pools have ``fixed`` nodes beside the chosen ones.
+    """
+
+    def __init__(
+        self,
+        pools: Sequence[Pool],
+        limits: Counts,
+        fixed: Counter[str],
+        needs: Sequence[Need],
+        works: Callable[[Counts], bool],
+        budget: int,
+    ) -> None:
+        self._pools = pools
+        self._limits = limits
+        self._fixed = fixed
+        self._prices = np.array([pool.price for pool in pools], dtype=float)
+        self._shares = np.array([np.divide(need.supplies, need.amount) for need in needs], dtype=float).reshape(len(needs), len(pools))
+        self._works = cache(works)
+        self._budget = budget
+        self.best: Counts = ()
+        self.lower_bound = 0.0
+        self.exhaustive = False  # whether every cheaper choice has been ruled out
+
+    def cost(self, counts: Counts) -> float:
+        """The price of a choice."""
+        return float(self._prices @ counts)
+
+    def run(self, start: Counts) -> None:
+        """Drop nodes in the order of the options, then try the cheaper choices if they are few, or else exchanges."""
+        self.best = start
+        self._prune()
+        cheaper = self._cheaper()
+        self.lower_bound = self._relaxed_bound() if cheaper is None else min(map(self.cost, [*cheaper, self.best]))
+        if cheaper is not None:
+            self._try_in_order(list({tuple(self._sizes(each).values()): each for each in reversed(cheaper)}.values())[::-1])
+            self.exhaustive = self._try_in_order(cheaper)
+        while not self.exhaustive and any(map(self._accept, self._exchanges())):
+            self._prune()
+        self.lower_bound = min(self.lower_bound, self.cost(self.best))
+        self.exhaustive |= self.cost(self.best) <= self.lower_bound + EPSILON
+
+    @property
+    def calls_left(self) -> int:
+        """How many more simulations the budget allows."""
+        return self._budget - self._works.cache_info().misses
+
+    def _sizes(self, counts: Counts) -> Counter[str]:
+        sizes = self._fixed.copy()
+        for pool, count in zip(self._pools, counts):
+            sizes[pool.name] += count
+        return sizes
+
+    def _is_possible(self, counts: Counts) -> bool:
+        if (self._shares @ counts < 1 - EPSILON).any():
+            return False
+        sizes, now = self._sizes(counts), self._sizes(self.best)
+        return all(sizes[pool.name] <= max(pool.max, now[pool.name]) for pool in self._pools)
+
+    def _accept(self, counts: Counts) -> bool:
+        if self.calls_left > 0 and self._is_possible(counts) and self._works(counts):
+            self.best = counts
+        return self.best == counts
+
+    def _prune(self) -> None:
+        """Drop nodes in batches that double after a success and halve after a failure."""
+        units = [index for _, index in sorted((-level, index) for index, count in enumerate(self.best) for level in range(count))]
+        size = 1
+        while units and self.calls_left > 0:
+            dropped = Counter(units[:size])
+            if self._accept(tuple(count - dropped[index] for index, count in enumerate(self.best))):
+                units, size = units[size:], 2 * size
+            elif size > 1:
+                size //= 2
+            else:
+                units = [index for index in units if index != units[0]]
+
+    def _exchanges(self) -> Iterator[Counts]:
+        """Choices with one node replaced by as many of another option as cost less."""
+        for out in (index for index, count in enumerate(self.best) if count and self.calls_left > 0):
+            for into, price in enumerate(self._prices):
+                if more := min(int((self._prices[out] - EPSILON) // price), self._limits[into] - self.best[into]):
+                    yield tuple(count - (index == out) + more * (index == into) for index, count in enumerate(self.best))
+
+    def _try_in_order(self, choices: list[Counts]) -> bool:
+        """Take the first of these that works, if the budget covers all; return whether it does."""
+        choices = sorted((each for each in choices if self.cost(each) < self.cost(self.best) - EPSILON), key=self.cost)
+        if len(choices) > self.calls_left:
+            return False
+        any(map(self._accept, choices))
+        return True
+
+    def _cheaper(self) -> list[Counts] | None:
+        """All cheaper choices that supply enough, the most even first; None if there are too many to list."""
+        most = np.cumsum((self._shares * self._limits)[:, ::-1], axis=1)[:, ::-1]  # that the options from each one on can supply
+        rate = np.maximum.accumulate((self._shares / self._prices)[:, ::-1], axis=1)[:, ::-1]  # and at best for a unit of money
+        found: list[Counts] = []
+        stack: list[tuple[Counts, float, np.ndarray]] = [((), self.cost(self.best) - EPSILON, np.full(len(self._shares), 1 - EPSILON))]
+        visits = 0
+        while stack and visits < VISITS_MAX:
+            counts, money, lacking = stack.pop()
+            index = len(counts)
+            if index == len(self._pools):
+                found += [counts] if money > 0 and self._is_possible(counts) else []
+            elif (lacking <= np.minimum(most[:, index], money * rate[:, index])).all():
+                for count in range(min(self._limits[index], int(money // self._prices[index])) + 1):
+                    stack.append(((*counts, count), money - count * self._prices[index], lacking - count * self._shares[:, index]))
+                    visits += 1
+        return None if stack else sorted(found, key=lambda counts: (sum(count * count for count in counts), counts))
+
+    def _relaxed_bound(self) -> float:
+        """The price of the dearest need, met alone with fractions of nodes."""
+        costs = [0.0]
+        for shares in self._shares:
+            cost, lacking = 0.0, 1.0
+            for index in sorted(np.flatnonzero(shares), key=(self._prices / np.maximum(shares, EPSILON)).__getitem__):
+                count = min(self._limits[index], lacking / shares[index])
+                cost, lacking = cost + count * self._prices[index], lacking - count * shares[index]
+            costs.append(float(cost))
+        return max(costs)

@@ -1,0 +1,101 @@
+"""The manifests of a question, and the Pods that they ask for."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import NamedTuple
+
+from kubesim.api.documents import value_at
+from kubesim.api.meta import annotations_of, with_annotations, with_field, with_metadata
+from kubesim.api.problems import Problem, refusal
+from kubesim.cluster.cluster import Cluster, Source
+from kubesim.cluster.decode import Decoded, Decoder
+from kubesim.controllers.daemonset.template import pinned_to
+from kubesim.drive.render import render
+from kubesim.snapshot.replacer import ENDLESS, template_from
+from kubesim.types import Object
+from kubesim.workload.exported import SERVER_FIELDS, without
+from kubesim.workload.manifests import Item, Manifest
+from kubesim.workload.sources import load
+
+COUNTED = frozenset((
+    ("v1", "Pod"), ("v1", "ReplicationController"), ("apps/v1", "Deployment"), ("apps/v1", "ReplicaSet"), ("apps/v1", "StatefulSet"),
+    ("batch/v1", "Job"), ("batch/v1", "CronJob"),
+))  # fmt: skip
+# A copy needs a controller, or a ReplicaSet with the same labels would adopt it and delete a Pod.
+PROBE_OWNER = {"apiVersion": "kubesim.dev/v1", "kind": "CapacityProbe", "name": "probe", "uid": "capacity-probe", "controller": True}
+
+
+class Shape(NamedTuple):
+    """A workload as a Pod to copy, with the number of its replicas and the templates of their claims."""
+
+    workload: str
+    pod: Object
+    replicas: int
+    claims: Sequence[Object]
+
+
+def read_manifest(*sources: Source) -> Manifest:
+    """Read sources as ``Cluster.apply`` does. Raises ManifestError."""
+    return load(*sources, render=render)
+
+
+def add_namespaces(cluster: Cluster, manifest: Manifest) -> None:
+    """Create the namespaces that a manifest uses and the cluster lacks: a partial dump has no empty ones."""
+    given = {item.object["metadata"].get("name") for item in manifest.items if item.object["kind"] == "Namespace"}
+    for name in sorted({item.object["metadata"].get("namespace") or "default" for item in manifest.items} - given):
+        if cluster.apiserver.peek("namespaces", "", name) is None:
+            cluster.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}})
+            cluster.warnings.append(Problem(manifest.source, f"the namespace {name} does not exist, and is created"))
+
+
+def prepare_shapes(cluster: Cluster, manifest: Manifest) -> list[Shape]:
+    """Apply what the workloads of a manifest may need, and return their shapes. Raises ManifestError."""
+    workloads = [_declared(item) for item in manifest.items if _type_of(item) in COUNTED]
+    if not workloads:
+        raise refusal(manifest.source, f"has nothing to count; expected one of {', '.join(sorted(kind for _, kind in COUNTED))}")
+    add_namespaces(cluster, manifest)
+    cluster.apply(replace(manifest, items=tuple(item for item in manifest.items if _type_of(item) not in COUNTED)))
+    return list(map(_shape, Decoder(cluster.apiserver, workloads).decode(range(len(workloads)), cluster.warnings)))
+
+
+def _type_of(item: Item) -> tuple[str, str]:
+    return item.object["apiVersion"], item.object["kind"]
+
+
+def _declared(item: Item) -> Item:
+    """An exported object without its identity and its node."""
+    obj = without(item.object, "spec", ("nodeName",)) if "uid" in item.object["metadata"] else item.object
+    return item.with_object(without(obj, "metadata", {*SERVER_FIELDS, "ownerReferences"}))
+
+
+def _shape(decoded: Decoded) -> Shape:
+    obj, (_, namespace, name) = decoded.object, decoded.key
+    spec = value_at(obj, "spec.jobTemplate.spec") or obj.get("spec", {})
+    template = {"metadata": {}, "spec": {}, **spec.get("template", obj)}
+    name = name or obj["metadata"]["generateName"]
+    pod = with_annotations({"apiVersion": "v1", "kind": "Pod", **template_from(template)}, ENDLESS)
+    pod = with_metadata(pod, name=name, namespace=namespace, ownerReferences=[PROBE_OWNER])
+    if node := template["spec"].get("nodeName"):
+        pod = with_field(pod, ("spec", "affinity", "nodeAffinity"), pinned_to(node)["nodeAffinity"])
+    replicas = spec.get("replicas", spec.get("parallelism", 1))
+    replicas = max(min(replicas, spec.get("completions", replicas)), 1)
+    return Shape(f"{namespace}/{obj['kind']}/{name}", pod, replicas, spec.get("volumeClaimTemplates", ()))
+
+
+def at_peak(manifest: Manifest) -> Manifest:
+    """The manifest with Jobs and Pods that never end, and without CronJobs. Otherwise Pods would seem to fit by taking turns."""
+    items, warnings = [], list(manifest.warnings)
+    for item in manifest.items:
+        obj = item.object
+        if _type_of(item) == ("batch/v1", "CronJob"):
+            warnings.append(item.warning("left out; give a Job to plan room for its Pods"))
+        elif _type_of(item) == ("batch/v1", "Job") and isinstance(value_at(obj, "spec.template"), dict):
+            items.append(item.with_object(with_field(obj, ("spec", "template"), _endless(obj["spec"]["template"]))))
+        else:
+            items.append(item.with_object(_endless(obj)) if _type_of(item) == ("v1", "Pod") else item)
+    return Manifest(manifest.source, tuple(items), tuple(warnings))
+
+
+def _endless(pod: Object) -> Object:
+    pod = {**pod, "metadata": pod.get("metadata") or {}}
+    return with_annotations(pod, ENDLESS) if isinstance(pod["metadata"], dict) and hasattr(annotations_of(pod), "keys") else pod
