@@ -1,12 +1,13 @@
 """Send functions and their inputs to workers that share no disk with us, and recognise them again in a later process."""
 
 import hashlib
+import io
 import pickle
 import sys
 import sysconfig
 import zlib
 from collections.abc import Iterator, Mapping
-from functools import cache
+from functools import cache, lru_cache
 from pathlib import Path
 from types import CodeType, FunctionType, ModuleType
 from typing import Any
@@ -30,18 +31,37 @@ def _is_user_module(name: str) -> bool:
     return _is_user_file(getattr(sys.modules[name], "__dict__", {}).get("__file__") or "")
 
 
+class _Pickler(cloudpickle.Pickler):
+    def reducer_override(self, obj: Any) -> Any:
+        if isinstance(obj, type(_is_user_file)) and _is_user_module(obj.__module__):  # cloudpickle sends a cached function by name
+            return _cached, (obj.__wrapped__, obj.cache_parameters())
+        return super().reducer_override(obj)
+
+
+def _cached(function: Any, parameters: dict[str, Any]) -> Any:
+    return lru_cache(**parameters)(function)
+
+
 def pack(value: Any) -> bytes:
     """Pickle a value together with the code that it needs from the user's own modules. Raises ValueError if that is impossible."""
     registered = cloudpickle.list_registry_pickle_by_value()
     own = [each for name, each in list(sys.modules.items()) if _is_user_module(name) and each.__name__ == name and name not in registered]
-    for module in own:
+    try:
+        return _dump(value, own)
+    except ValueError:  # a module holds a lock, an open file or the like: leave it to the worker to import it
+        return _dump(value, [])
+
+
+def _dump(value: Any, by_value: list[ModuleType]) -> bytes:
+    for module in by_value:
         cloudpickle.register_pickle_by_value(module)
     try:
-        return zlib.compress(cloudpickle.dumps(value), 1)
+        _Pickler(file := io.BytesIO()).dump(value)
+        return zlib.compress(file.getbuffer(), 1)
     except (pickle.PicklingError, TypeError) as error:
         raise ValueError(f"the function or its arguments cannot be sent to a worker: {error}; create that inside the function") from error
     finally:
-        for module in own:
+        for module in by_value:
             cloudpickle.unregister_pickle_by_value(module)
 
 
@@ -95,7 +115,7 @@ def _reduced(value: Any) -> list[Any]:
     try:
         reduced = reducer(value) if reducer else value.__reduce_ex__(4)
     except (pickle.PicklingError, TypeError):
-        return []  # a global that only shares its name with an attribute: ``pack`` has accepted all that is really used
+        return []  # a lock, an open file or the like
     if isinstance(reduced, str):
         return [reduced, getattr(value, "__wrapped__", None)]
     return [list(part) if index > 2 and isinstance(part, Iterator) else part for index, part in enumerate(reduced)]

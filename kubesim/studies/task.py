@@ -4,7 +4,7 @@ import json
 import traceback
 from collections.abc import Mapping
 from pathlib import Path
-from tempfile import TemporaryDirectory, mkdtemp
+from tempfile import TemporaryDirectory
 from typing import Any, NamedTuple
 
 from kubesim.results import Results
@@ -20,23 +20,25 @@ class InputFile(NamedTuple):
     name: str
     content: bytes
 
-    def restore(self, folder: str) -> Path:
-        """Write the file below a folder of the worker."""
-        path = Path(mkdtemp(dir=folder), self.name)
+    def restore(self, folder: Path) -> Path:
+        """Write the file to a new folder of the worker."""
+        folder.mkdir()
+        path = folder / self.name
         path.write_bytes(self.content)
         return path
 
 
 def run_task(version: str, function: bytes, arguments: bytes, seed: int) -> Outcome:
     """Call the packed function with the packed arguments. An exception becomes the outcome."""
-    try:
-        if version != VERSION:
-            raise RuntimeError(f"the worker has kubesim {VERSION}; expected {version}, since results differ between versions")
-        with TemporaryDirectory(prefix="kubesim-") as folder:
-            given = {name: value.restore(folder) if isinstance(value, InputFile) else value for name, value in unpack(arguments).items()}
-            return {"values": _values(unpack(function)(**given, seed=seed))}
-    except (Exception, SystemExit) as error:
-        return failure(error)
+    if version != VERSION:
+        return failure(RuntimeError(f"the worker has kubesim {VERSION}; expected {version}, since results differ between versions"))
+    with TemporaryDirectory(prefix="kubesim-") as folder:
+        try:
+            given = unpack(arguments)
+            files = {name: value.restore(Path(folder, name)) for name, value in given.items() if isinstance(value, InputFile)}
+            return {"values": _values(unpack(function)(**{**given, **files}, seed=seed))}
+        except (Exception, SystemExit) as error:
+            return {key: text.replace(f"{folder}/", "") for key, text in failure(error).items()}  # the same on every worker
 
 
 def failure(error: BaseException) -> Outcome:
@@ -48,7 +50,8 @@ def _values(result: Any) -> dict[str, Any]:
     """The columns of a result. They pass through JSON here, so a fresh result equals one that is read back from the journal."""
     if isinstance(result, Results):
         result = result.metrics
-    return json.loads(json.dumps(dict(result) if isinstance(result, Mapping) else {"value": result}, default=_plain))
+    text = json.dumps(dict(result) if isinstance(result, Mapping) else {"value": result}, default=_plain)
+    return json.loads(text, parse_constant=lambda name: None if name == "NaN" else float(name))
 
 
 def _plain(value: Any) -> Any:

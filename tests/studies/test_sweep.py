@@ -7,6 +7,7 @@ import subprocess
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -19,9 +20,14 @@ GRID = {"limit": [12, 0, 20], "plugins": {"none": [], "packing": [load_plugin(f"
 GRID |= {"pods": [EXAMPLES / "trace" / "pods.csv"]}
 
 
+@cache
+def nodes():
+    return [{"count": 2, "cpu": 16, "memory": "64Gi", "gpu": 2}]
+
+
 def study(pods, limit, plugins, seed):
     assert EXAMPLES not in pods.parents, "the worker reads its own copy"
-    return replay(pods, [{"count": 2, "cpu": 16, "memory": "64Gi", "gpu": 2}], seed, limit=limit, scheduler_plugins=plugins)
+    return replay(pods, nodes(), seed, limit=limit, scheduler_plugins=plugins)
 
 
 def killing_its_worker_once(marker):
