@@ -65,9 +65,9 @@ def on_engine(nodes: list[Object], pods: list[Object]) -> Object:
     return {"pods": placed, "seconds": seconds}
 
 
-def on_cluster(nodes: list[Object], objects: list[Object]) -> Object:
+def on_cluster(nodes: list[Object], objects: list[Object], **options: Any) -> Object:
     """Apply Pods or Deployments to a ``Cluster``, and run until all Pods are Running."""
-    cluster = Cluster(nodes)
+    cluster = Cluster(nodes, **options)
     seconds = _converge(cluster, objects)
     phases = Counter(pod["status"]["phase"] for pod in cluster.objects("pods"))
     assert phases == {"Running": sum(obj["spec"].get("replicas", 1) for obj in objects)}, phases
@@ -117,6 +117,7 @@ WORKLOADS = {
     "engine-distinct": Workload("every Pod has its own requests", placing(on_engine, distinct_pods), 6000, 5000, "engine-equal"),
     "engine-equal": Workload("identical Pods (best case)", placing(on_engine, equal_pods), 20000, 5000),
     "cluster-apps": Workload(APPS, placing(on_cluster, applications), 2000, 2000, "cluster-uniform"),
+    "unrecorded": Alone("the same with record=False", placing(partial(on_cluster, record=False), applications), 2000, 2000, "cluster-apps"),
     "cluster-bare": Workload("bare Pods, all different", placing(on_cluster, distinct_pods), 6000, 2000, "cluster-uniform"),
     "cluster-uniform": Workload("Deployments of 100 replicas (best case)", placing(on_cluster, large_deployments), 100, 1000),
     "backlog": Workload("{:,} queued Jobs", queue, 400, 12),
