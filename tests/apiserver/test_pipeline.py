@@ -172,3 +172,9 @@ def test_a_body_with_fields_of_its_own_is_created_like_its_copy(steps: list[str]
         assert sides[0].outcome(request) == sides[1].outcome(request)
     assert sides[0].seen == sides[1].seen
     assert sides[0].kernel.trace.digest() == sides[1].kernel.trace.digest()
+
+
+def test_containers_that_were_valid_in_one_pod_are_checked_again_in_another():
+    side, containers = Side(True), [{"name": "c", "image": "i", "volumeMounts": [{"name": "data", "mountPath": "/data"}]}]
+    side.answer(create("pods", "default", body({"name": "a"}, {"containers": containers, "volumes": [{"name": "data", "emptyDir": {}}]})))
+    assert side.outcome(create("pods", "default", body({"name": "b"}, {"containers": containers})))[0] == 422

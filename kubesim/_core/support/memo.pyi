@@ -1,10 +1,11 @@
-from collections.abc import Callable
-from contextlib import AbstractContextManager
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import Any, Generic, TypeVar
 
 Value = TypeVar("Value")
 
-def retained() -> AbstractContextManager[None]: ...
+@contextmanager
+def retained() -> Iterator[None]: ...
 def make_room(entries: dict[Any, Any], size_max: int) -> None: ...
 
 class IdentityMemo(Generic[Value]):

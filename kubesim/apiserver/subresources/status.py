@@ -37,5 +37,6 @@ def status_update(api: Pipeline, resource: Resource, request: Request, new: Obje
     kind = resource.kind
     obj = kind.prepare_status(new, old)
     obj = STAMPS[resource.name](api, obj, old) if resource.name in STAMPS else obj
-    refuse(resource, obj, status_errors(kind, obj, old))
+    if errors := status_errors(kind, obj, old):
+        refuse(resource, obj, errors)
     return obj

@@ -11,6 +11,7 @@ from kubesim.api.kinds.parts.env_validation import env_errors
 from kubesim.api.kinds.parts.mount_validation import mounts_errors
 from kubesim.api.kinds.parts.probe_validation import probes_errors
 from kubesim.api.kinds.parts.resource_validation import requirements_errors
+from kubesim.api.memo import IdentityMemo
 from kubesim.types import Object
 
 Volumes = Mapping[str, Object]  # the valid volumes of the Pod, by name
@@ -37,13 +38,20 @@ class _Pod(NamedTuple):
     has_host_users: bool
 
 
+# The Pod context in which a list of containers was last found valid: a template and its Pods share the list.
+_valid_in: IdentityMemo[list[_Pod]] = IdentityMemo(lambda containers: [])
+
+
 def containers_errors(spec: Object, path: str, volumes: Volumes) -> list[FieldError]:
     """Errors of all containers of a Pod spec at ``path``."""
     claims = frozenset(claim.get("name", "") for claim in spec.get("resourceClaims") or ())
     grace, policy = spec.get("terminationGracePeriodSeconds"), spec.get("restartPolicy", "Always")
     pod = _Pod(volumes, claims, grace, policy, spec.get("hostUsers") is not False)
     containers = spec.get("containers") or []
-    wrong = _regular_errors(containers, f"{path}.containers", pod) if containers else [field.required(f"{path}.containers")]
+    wrong = [] if containers else [field.required(f"{path}.containers")]
+    if pod not in (contexts := _valid_in(containers)):
+        wrong += _regular_errors(containers, f"{path}.containers", pod)
+        contexts[:] = () if wrong else (pod,)
     if "initContainers" not in spec and "ephemeralContainers" not in spec:
         return wrong
     used = {container.get("name", "") for container in containers}

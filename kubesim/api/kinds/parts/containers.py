@@ -29,9 +29,9 @@ def default_template_container(container: Object) -> Object:
     return filled
 
 
-def default_pod_container(container: Object) -> Object:
-    """A container of a Pod: the defaults of a template's, and requests from limits."""
-    return change(default_template_container(container), "resources", requests_from_limits)
+def with_requests(container: Object) -> Object:
+    """The default that only a Pod's containers get: requests from limits."""
+    return change(container, "resources", requests_from_limits)
 
 
 def _tag_of(image: str) -> str:

@@ -10,8 +10,8 @@ from collections.abc import Callable
 from kubesim.api.kinds.parts.containers import (
     canonical_amounts,
     canonical_resources,
-    default_pod_container,
     default_template_container,
+    with_requests,
 )
 from kubesim.api.kinds.parts.shape import change, each, fill, put
 from kubesim.api.kinds.parts.volumes import default_volume
@@ -30,7 +30,7 @@ _POD = {**_TEMPLATE, "enableServiceLinks": True}
 _LISTS = ("containers", "initContainers", "ephemeralContainers")
 
 _template_containers: IdentityMemo[list[Object]] = IdentityMemo(lambda items: each(items, default_template_container))
-_pod_containers: IdentityMemo[list[Object]] = IdentityMemo(lambda items: each(items, default_pod_container))
+_pod_containers: IdentityMemo[list[Object]] = IdentityMemo(lambda items: each(_template_containers(items), with_requests))
 _volumes: IdentityMemo[list[Object]] = IdentityMemo(lambda items: each(items, default_volume))
 
 
