@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 from kubesim.api.memo import make_room
-from kubesim.api.quantity import milli_value, value
+from kubesim.api.resources import pod_requests, qos_class
 from kubesim.kernel.time import SECOND
 from kubesim.kubelet.commands import ending_of
 from kubesim.kubelet.container_config import config_error
@@ -58,6 +58,9 @@ class Need:
         self.volume = volume
 
 
+_INITIALIZING, _CREATING = {"waiting": {"reason": "PodInitializing"}}, {"waiting": {"reason": "ContainerCreating"}}
+
+
 class ContainerFacts:
     """One container of a template; ``index`` counts init containers first, then ordinary ones, then ephemeral ones."""
 
@@ -91,10 +94,11 @@ class ContainerFacts:
         self.image_error = why_invalid(self.image)
         self.is_doubtful = bool(self.environment or self.image_error or self.pull_policy == "Never")  # whether it can be made at all
         self.present_message = f'Container image "{self.image}" already present on machine and can be accessed by the pod'
-        waiting = {"waiting": {"reason": "PodInitializing" if has_init else "ContainerCreating"}}
+        waiting = _INITIALIZING if has_init else _CREATING
+        status = {"name": self.name, "state": {}, "lastState": {}, "ready": False, "restartCount": 0, "image": self.image, "imageID": ""}
         tail = _status_tail(spec)
-        self.creating: Object = _status(self.name, waiting, self.image, "", False) | tail
-        self.running: Object = _status(self.name, {}, self.image, "", True) | {"containerID": ""} | {"started": True} | tail
+        self.creating: Object = {**status, "state": waiting, "started": False, **tail}
+        self.running: Object = {**status, "ready": True, "containerID": "", "started": True, **tail}
 
 
 class RestartRule(NamedTuple):
@@ -118,12 +122,6 @@ def _restart_policy(kind: int, spec: Object, pod_restart: str) -> str:
         return "Never"
     own = spec.get("restartPolicy") or pod_restart
     return "OnFailure" if kind == INIT and own == "Always" else own
-
-
-def _status(name: str, state: Object, image: str, image_id: str, ready: bool) -> Object:
-    return {
-        "name": name, "state": state, "lastState": {}, "ready": ready, "restartCount": 0, "image": image, "imageID": image_id,
-    } | ({} if ready else {"started": False})  # fmt: skip
 
 
 def _status_tail(spec: Object) -> Object:
@@ -193,71 +191,6 @@ def _volume_needs(volume: Object) -> list[Need]:
     return needs
 
 
-def _amounts(requests: Object) -> dict[str, int]:
-    return {name: milli_value(amount) if name == "cpu" else value(amount) for name, amount in requests.items()}
-
-
-def _add(total: dict[str, int], more: dict[str, int]) -> None:
-    for name, amount in more.items():
-        total[name] = total.get(name, 0) + amount
-
-
-def _maximum(total: dict[str, int], other: dict[str, int]) -> None:
-    for name, amount in other.items():
-        if amount > total.get(name, 0):
-            total[name] = amount
-
-
-def _requests_of(container: Object) -> dict[str, int]:
-    resources = container.get("resources") or {}
-    return _amounts((resources.get("limits") or {}) | (resources.get("requests") or {}))
-
-
-def pod_requests(spec: Object) -> dict[str, int]:
-    """What a Pod asks of its node: CPU in millicores, everything else in units (bytes).
-
-    max(sum of containers + all sidecars, the largest init container + the sidecars started before it), then the Pod's own
-    ``resources`` in their place, then the overhead.
-    """
-    total: dict[str, int] = {}
-    for container in spec["containers"]:
-        _add(total, _requests_of(container))
-    sidecars: dict[str, int] = {}
-    peak: dict[str, int] = {}
-    for container in spec.get("initContainers") or ():
-        amounts = _requests_of(container)
-        if container.get("restartPolicy") == "Always":
-            _add(sidecars, amounts)
-            _maximum(peak, sidecars)
-        else:
-            _add(amounts, sidecars)
-            _maximum(peak, amounts)
-    _add(total, sidecars)
-    _maximum(total, peak)
-    total |= _amounts((spec.get("resources") or {}).get("requests") or {})
-    _add(total, _amounts(spec.get("overhead") or {}))
-    return {name: amount for name, amount in total.items() if amount}
-
-
-def qos_class(spec: Object) -> str:
-    """Guaranteed, Burstable or BestEffort, by CPU and memory of all containers."""
-    if (spec.get("resources") or {}).keys() & {"requests", "limits"}:
-        return _qos_of([spec["resources"]])
-    return _qos_of([container.get("resources") or {} for container in [*(spec.get("initContainers") or ()), *spec["containers"]]])
-
-
-def _qos_of(resources: list[Object]) -> str:
-    guaranteed, any_amount = True, False
-    for each in resources:
-        requests, limits = _amounts(each.get("requests") or {}), _amounts(each.get("limits") or {})
-        for name in ("cpu", "memory"):
-            limit = limits.get(name, 0)
-            request = requests.get(name, limit)
-            any_amount = any_amount or bool(request or limit)
-            guaranteed = guaranteed and bool(limit) and request == limit
-    return "Guaranteed" if guaranteed else "Burstable" if any_amount else "BestEffort"
-
-
 def _host_ports(spec: Object) -> tuple[tuple[str, str, int], ...]:
     ports = []
     for container in [*spec["containers"], *(each for each in spec.get("initContainers") or () if each.get("restartPolicy") == "Always")]:
@@ -292,7 +225,7 @@ class TemplateFacts:
             container.config_error = config_error(container.spec, spec)
             container.is_doubtful |= bool(container.config_error)
         self.all_indexes = tuple(range(len(self.containers)))
-        self.requests = pod_requests(spec)
+        self.requests = {name: amount for name, amount in pod_requests(spec).items() if amount}
         self.cpu = self.requests.get("cpu", 0)
         self.memory = self.requests.get("memory", 0)
         self.ephemeral = self.requests.get("ephemeral-storage", 0)

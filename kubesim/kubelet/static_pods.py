@@ -11,6 +11,7 @@ from hashlib import blake2b
 from typing import Any
 
 from kubesim.api.errors import ApiError
+from kubesim.api.kinds.parts.pod_spec import default_pod_spec
 from kubesim.apiserver.requests import Request
 from kubesim.kernel.time import format_time
 from kubesim.kubelet.models.contract import PodBehaviour
@@ -43,7 +44,7 @@ def static_pod(pod: Object, node_name: str, now_ns: int) -> Object:
     known = {key: metadata[key] for key in ("labels", "finalizers") if key in metadata}
     name, namespace = f"{metadata['name']}-{node_name}", metadata.get("namespace") or "default"
     full = {**known, "name": name, "namespace": namespace, "uid": digest, "annotations": annotations}
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": full, "spec": spec}
+    return {"apiVersion": "v1", "kind": "Pod", "metadata": full, "spec": default_pod_spec(spec)}
 
 
 def mirror_of(pod: Object, node: Object) -> Object:

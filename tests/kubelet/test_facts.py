@@ -4,9 +4,10 @@ from typing import Any
 
 import pytest
 
+from kubesim.api.kinds.parts.pod_spec import default_pod_spec
 from kubesim.kernel.time import SECOND
 from kubesim.kubelet.backoff import Backoff
-from kubesim.kubelet.facts import TemplateFacts, default_pull_policy, pod_requests, qos_class
+from kubesim.kubelet.facts import TemplateFacts, default_pull_policy
 from tests.kubelet.world import container
 
 
@@ -34,7 +35,7 @@ SIDECAR = asking("s", cpu="1", restartPolicy="Always")
     ids=["sum", "init", "sidecar-first", "sidecar-last", "overhead", "limits", "pod-level", "nothing"],
 )
 def test_requests(spec: dict[str, Any], expected: dict[str, int]) -> None:
-    assert pod_requests(spec) == expected
+    assert TemplateFacts(default_pod_spec(spec)).requests == expected
 
 
 BOTH = {"cpu": "1", "memory": "1Gi"}
@@ -52,7 +53,7 @@ BOTH = {"cpu": "1", "memory": "1Gi"}
     ],
 )
 def test_qos(containers: list[dict[str, Any]], expected: str) -> None:
-    assert qos_class({"containers": containers}) == expected
+    assert TemplateFacts(default_pod_spec({"containers": containers})).qos == expected
 
 
 @pytest.mark.parametrize(
