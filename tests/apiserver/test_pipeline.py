@@ -178,3 +178,19 @@ def test_containers_that_were_valid_in_one_pod_are_checked_again_in_another():
     side, containers = Side(True), [{"name": "c", "image": "i", "volumeMounts": [{"name": "data", "mountPath": "/data"}]}]
     side.answer(create("pods", "default", body({"name": "a"}, {"containers": containers, "volumes": [{"name": "data", "emptyDir": {}}]})))
     assert side.outcome(create("pods", "default", body({"name": "b"}, {"containers": containers})))[0] == 422
+
+
+def test_a_mutating_webhook_sees_an_update_after_the_built_in_plugins():
+    server, seen = Side(True).server, []
+
+    def hook(review):
+        seen.append(review["request"]["object"]["spec"].get("preemptionPolicy"))
+        return {**review, "response": {"uid": review["request"]["uid"], "allowed": True}}
+
+    server.outside.functions.register("https://hook/", hook)
+    rule = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["UPDATE"], "resources": ["pods"]}
+    webhook = {"name": "a.b.c", "clientConfig": {"url": "https://hook/"}, "rules": [rule], "sideEffects": "None"}
+    configuration = {"metadata": {"name": "h"}, "webhooks": [{**webhook, "admissionReviewVersions": ["v1"]}]}
+    server.call(create("mutatingwebhookconfigurations.admissionregistration.k8s.io", "", configuration))
+    server.call(patch("pods", "default", "p", {"spec": {"preemptionPolicy": None}}))
+    assert seen == ["PreemptLowerPriority"]  # restored by the Priority plugin
