@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
 from kubesim.api.errors import ApiError
+from kubesim.api.memo import make_room
 from kubesim.api.meta import controller_reference, key_of
 from kubesim.api.selectors import Selector, from_object
 from kubesim.apiserver.requests import Request, create, delete, get, update
@@ -25,6 +26,7 @@ from kubesim.types import Object
 
 RESOURCE = "replicasets.apps"
 BURST_REPLICAS = 500
+REQUESTS_MAX = 4096
 SelectorOf = Callable[[Object], Selector]
 
 
@@ -116,9 +118,8 @@ class ReplicaSetController(ControllerBase):
         known = self._pod_of.get(uid)
         if known is None or known[0] is not template:
             pod = pod_of_template(replica_set, template)
+            make_room(self._pod_of, REQUESTS_MAX)
             known = self._pod_of[uid] = (template, create("pods", replica_set["metadata"]["namespace"], pod))
-            if len(self._pod_of) > 4096:
-                del self._pod_of[next(iter(self._pod_of))]
         return known[1]
 
 

@@ -12,6 +12,7 @@ from kubesim._core.kernel.fingerprint import fnv32a
 from kubesim.types import Object
 
 SAFE_ALPHABET = "bcdfghjklmnpqrstvwxz2456789"
+SAFE_BYTES = bytes(ord(SAFE_ALPHABET[code % len(SAFE_ALPHABET)]) for code in range(256))
 
 
 def template_hash(template: Object, collision_count: int | None = None) -> str:
@@ -24,4 +25,4 @@ def template_hash(template: Object, collision_count: int | None = None) -> str:
 
 def safe_encode(text: str) -> str:
     """Replace every character by one that cannot spell a word."""
-    return "".join(SAFE_ALPHABET[ord(character) % len(SAFE_ALPHABET)] for character in text)
+    return text.encode().translate(SAFE_BYTES).decode()

@@ -154,7 +154,7 @@ def _roll_out(rollout: Rollout, view: View) -> Result:
     if rollout.new is None:
         return _create_new(rollout, view)
     intents = rolling.step(rollout)
-    if not intents and is_complete(rollout.deployment, rollout.deployment.get("status") or {}):
+    if rollout.old and not intents and is_complete(rollout.deployment, rollout.deployment.get("status") or {}):
         intents += history_to_delete(rollout.deployment, rollout.old)
     return _finish(rollout.deployment, intents, progressed(rollout))
 

@@ -35,7 +35,7 @@ def step(rollout: Rollout) -> list[Intent]:
     """The next step of a rolling update; nothing when there is none to take now."""
     if rollout.new is None:
         return []
-    return _resize_new(rollout, rollout.new) or _shrink_old(rollout, rollout.new)
+    return _resize_new(rollout, rollout.new) or (_shrink_old(rollout, rollout.new) if rollout.old else [])
 
 
 def _resize_new(rollout: Rollout, new: Object) -> list[Intent]:

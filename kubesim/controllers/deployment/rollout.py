@@ -45,11 +45,6 @@ def spec_sum(replica_sets: Iterable[Object]) -> int:
     return sum([replicas_of(replica_set) for replica_set in replica_sets])
 
 
-def status_sum(replica_sets: Iterable[Object], field: str) -> int:
-    """A count over the statuses."""
-    return sum([status_of(replica_set, field) for replica_set in replica_sets])
-
-
 def active(replica_sets: Iterable[Object]) -> list[Object]:
     """Those that ask for Pods."""
     return [replica_set for replica_set in replica_sets if replicas_of(replica_set) > 0]
@@ -119,4 +114,4 @@ def find_new(deployment: Object, replica_sets: Iterable[Object]) -> Object | Non
     """The oldest ReplicaSet with the Deployment's template, or None."""
     template = deployment["spec"]["template"]
     matching = [replica_set for replica_set in replica_sets if equal_ignoring_hash(replica_set["spec"]["template"], template)]
-    return min(matching, key=by_age, default=None)
+    return matching[0] if len(matching) == 1 else min(matching, key=by_age, default=None)

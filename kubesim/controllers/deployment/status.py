@@ -11,9 +11,7 @@ from kubesim.controllers.deployment.rollout import (
     max_unavailable,
     progress_deadline_seconds,
     replicas_of,
-    spec_sum,
     status_of,
-    status_sum,
 )
 from kubesim.kernel.time import SECOND, format_time, parse_time
 from kubesim.types import Object
@@ -39,7 +37,10 @@ def condition(type_: str, status: str, reason: str, message: str, now_ns: int) -
 
 def find(conditions: Iterable[Object] | None, type_: str) -> Object | None:
     """The condition of a type, or None."""
-    return next((found for found in conditions or () if found["type"] == type_), None)
+    for found in conditions or ():
+        if found["type"] == type_:
+            return found
+    return None
 
 
 def without(conditions: Conditions, type_: str) -> Conditions:
@@ -73,20 +74,28 @@ def pause_condition(deployment: Object, now_ns: int) -> Object | None:
 
 def counted(rollout: Rollout) -> Object:
     """The status without progress: counts (zeros left out) and the condition Available."""
-    deployment, replica_sets = rollout.deployment, rollout.all
-    available = status_sum(replica_sets, "availableReplicas")
+    deployment = rollout.deployment
+    wanted = replicas = ready = available = terminating = 0
+    for replica_set in rollout.all:
+        count = (replica_set.get("status") or {}).get
+        wanted += replicas_of(replica_set)
+        replicas += count("replicas") or 0
+        ready += count("readyReplicas") or 0
+        available += count("availableReplicas") or 0
+        terminating += count("terminatingReplicas") or 0
     old = deployment.get("status") or {}
     counts = {
         "observedGeneration": deployment["metadata"].get("generation", 0),
-        "replicas": status_sum(replica_sets, "replicas"),
+        "replicas": replicas,
         "updatedReplicas": status_of(rollout.new, "replicas") if rollout.new else 0,
-        "readyReplicas": status_sum(replica_sets, "readyReplicas"),
+        "readyReplicas": ready,
         "availableReplicas": available,
-        "unavailableReplicas": max(spec_sum(replica_sets) - available, 0),
+        "unavailableReplicas": max(wanted - available, 0),
     }
     status: Object = {field: count for field, count in counts.items() if count}
-    status["terminatingReplicas"] = status_sum(replica_sets, "terminatingReplicas")
-    if available >= replicas_of(deployment) - max_unavailable(deployment):
+    status["terminatingReplicas"] = terminating
+    missing = replicas_of(deployment) - available
+    if missing <= 0 or missing <= max_unavailable(deployment):
         new = condition(AVAILABLE, "True", "MinimumReplicasAvailable", "Deployment has minimum availability.", rollout.now_ns)
     else:
         new = condition(AVAILABLE, "False", "MinimumReplicasUnavailable", "Deployment does not have minimum availability.", rollout.now_ns)

@@ -13,7 +13,6 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Any
 
 from kubesim.api.errors import ApiError
-from kubesim.api.memo import IdentityMemo
 from kubesim.apiserver.requests import Request, create, delete, patch, update
 from kubesim.controllers.contract import Burst, EventIntent, Intent, Result
 from kubesim.controllers.deletion_order import pods_to_delete
@@ -58,16 +57,13 @@ def find(conditions: Iterable[Object] | None, type_: str) -> Object | None:
     return None
 
 
-def _finished_type(job: Object) -> str:
+def finished_type(job: Object) -> str:
     """Complete, Failed, or empty while a Job is not finished."""
     for condition in (job.get("status") or {}).get("conditions") or ():
         if condition["type"] in ("Complete", "Failed") and condition["status"] == "True":
             name: str = condition["type"]
             return name
     return ""
-
-
-finished_type: IdentityMemo[str] = IdentityMemo(_finished_type)  # several controllers ask of the same Job, and again while it stays
 
 
 class Sync:
