@@ -101,6 +101,7 @@ class Controller(Protocol):
     late_watches: Mapping[str, Mapper]  # like ``watches``: keys are taken in ``late_ns`` later, together with what else comes until then
     late_ns: int
     rationed: frozenset[str]  # resources whose updates by this controller are rationed (``runner``): reports, not actions
+    defers_status: bool  # a status update beyond the rate limit is not sent; the key is reconciled again when its turn comes
 
     def custom(self, resource: str) -> Mapper | None:
         """The mapper of a custom resource's changes, as its definition comes; None when the controller is not about every kind."""
@@ -122,6 +123,7 @@ class ControllerBase:
     late_watches: Mapping[str, Mapper] = {}
     late_ns: int = 0
     rationed: frozenset[str] = frozenset()
+    defers_status = False
 
     def custom(self, resource: str) -> Mapper | None:
         """The mapper of a custom resource's changes, as its definition comes; None when the controller is not about every kind."""

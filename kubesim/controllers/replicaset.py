@@ -74,6 +74,7 @@ class ReplicaSetController(ControllerBase):
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {RESOURCE: {"controller": by_controller}}
     derives: Sequence[Callable[[Any], Any]] = (OwnedPods,)
     rationed = frozenset((RESOURCE,))
+    defers_status = True
 
     def __init__(self) -> None:
         self._pod_of: dict[str, tuple[Object, Request]] = {}  # ReplicaSet uid -> its template, and the request for a Pod of it

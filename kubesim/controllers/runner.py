@@ -32,6 +32,7 @@ from kubesim.types import Object
 
 BUSY_NS = 10 * MILLISECOND
 REPORTS_PER_SECOND, REPORTS_BURST = 100, 100  # --kube-api-qps and --kube-api-burst as upstream's scalability tests set them
+TURN_NS = 250 * MILLISECOND  # keys that wait longer than this for their turn are released together, at multiples of it
 READS = ("get", "list")
 # "1.36": a key waits until the caches show everything that was written for it (KEP-5647). "pre-1.36": only these controllers wait, for the
 # Pods that they made or deleted, and for five minutes at most.
@@ -152,6 +153,7 @@ class _Worker:
         self.queue = WorkQueue(manager.kernel, self.wakeup.set)
         self._informers: dict[str, Informer] = {}  # of the watched resources
         self.reads_own_writes = manager.mode == MODES[0]
+        self.reserved: set[str] = set()  # keys whose next reconcile has a turn for its deferred status; for membership only
         self.expectations = Expectations(self._informers.get, patient=self.reads_own_writes)
         self.ration = manager.new_ration()
         self.reconcile_count = 0
@@ -240,8 +242,10 @@ class _Worker:
         for observe in self.manager.observers:
             observe(now_ns, self.user, self.controller.resource, key)
         result = self.controller.reconcile(key, self.manager.caches, now_ns)
+        has_turn = key in self.reserved
+        self.reserved.discard(key)
         if result.intents:
-            _Job(self, key, result).step()
+            _Job(self, key, result, has_turn).step()
         else:
             self.queue.forget(key)
             self.queue.set_after(key, result.requeue_after_ns)
@@ -263,12 +267,13 @@ class _Job:
         "position",
         "reports",
         "stepping",
+        "wait_ns",
         "worker",
         "written",
         "wrote",
     )
 
-    def __init__(self, worker: _Worker, key: str, result: Result) -> None:
+    def __init__(self, worker: _Worker, key: str, result: Result, has_turn: bool) -> None:
         self.worker = worker
         self.key = key
         self.again = Again(result.requeue_after_ns) if result.requeue_after_ns is not None else None
@@ -276,7 +281,8 @@ class _Job:
         self.outstanding = 0
         self.wrote = False
         self.written: dict[str, int] = {}  # resource -> the highest revision of an answer
-        self.reports = 0  # rationed writes
+        self.reports = -int(has_turn)  # rationed writes that have no reservation yet
+        self.wait_ns = 0  # until the turn of a deferred status
         self.error: ApiError | None = None  # the first failure: the key is tried again
         self.stepping = False
         self.burst: Burst | None = None
@@ -302,6 +308,8 @@ class _Job:
 
     def _begin(self, intent: Intent) -> None:
         if isinstance(intent, Request):
+            if self.worker.controller.defers_status and self._defer(intent):
+                return
             self.outstanding += 1
             self.worker.link.send(intent, self._answer_to(intent, None))
         elif isinstance(intent, EventIntent):
@@ -310,6 +318,22 @@ class _Job:
             self.again = intent
         else:
             self.burst, self.burst_error, self.position, self.batch_size = intent, None, 0, 1
+
+    def _defer(self, request: Request) -> bool:
+        """Reserve a turn for the status update that ends a reconcile; whether that is later, when this status would be outdated."""
+        worker = self.worker
+        if self.reports < 0 or self.intents or self.error is not None or request.subresource != "status":
+            return False
+        cached = worker.manager.caches.get(request.resource, self.key)
+        if cached is None or cached["metadata"] is not request.obj["metadata"]:  # it also sets an annotation
+            return False
+        self.wait_ns = worker.ration.reserve(1, worker.kernel.now_ns)
+        if self.wait_ns:
+            worker.reserved.add(self.key)
+            worker.queue.add(self.key)
+        else:
+            self.reports -= 1
+        return self.wait_ns > 0
 
     def _next_batch(self, burst: Burst) -> None:
         """Send the next 1, 2, 4, ... requests; after a failure, or at the end, close the burst."""
@@ -405,9 +429,11 @@ class _Job:
             queue.forget(key)
             # Earlier delays were for what was known earlier.
             queue.set_after(key, None if again is None else again.delay_ns, again is not None and again.is_standing)
-        busy_ns = worker.manager.busy_ns if self.wrote else 0
-        if self.reports:
-            busy_ns = max(busy_ns, worker.ration.reserve(self.reports, worker.kernel.now_ns))
+        now_ns = worker.kernel.now_ns
+        wait_ns = worker.ration.reserve(self.reports, now_ns) if self.reports > 0 else self.wait_ns
+        if wait_ns > TURN_NS:
+            wait_ns += -(now_ns + wait_ns) % TURN_NS
+        busy_ns = max(wait_ns, worker.manager.busy_ns if self.wrote else 0)
         if busy_ns:
             worker.kernel.after(busy_ns, queue.done, key)
         else:

@@ -34,3 +34,14 @@ def test_under_load_the_status_lags_and_the_pods_do_not() -> None:
     world.run_until(lambda: all(found["status"].get("availableReplicas") == 20 for found in world.all(REPLICA_SETS)))
     times = [now_ns for now_ns, user, _, what in world.writes if user == "replicaset-controller" and what.endswith("/status")]
     assert len(times) <= 100 + 100 * (times[-1] - times[0]) // SECOND + 1
+
+
+def test_a_status_beyond_the_limit_is_written_once_and_fresh():
+    world = World([ReplicaSetController()])
+    world.create("serviceaccounts", {"kind": "ServiceAccount", "apiVersion": "v1", "metadata": {"name": "default", "namespace": "default"}})
+    for index in range(400):
+        world.create(REPLICA_SETS, replica_set(f"web-{index}", 1))
+    world.run(10)
+    assert all(found["status"].get("availableReplicas") == 1 for found in world.all(REPLICA_SETS))
+    times = [now_ns for now_ns, user, _, what in world.writes if user == "replicaset-controller" and what.endswith("/status")]
+    assert times.count(times[0]) == 100 and len(times) < 2 * 400

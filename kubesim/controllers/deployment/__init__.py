@@ -104,6 +104,7 @@ class DeploymentController(ControllerBase):
     derives: Sequence[Callable[[Any], Any]] = (OwnedPods,)
     only_deleted = frozenset(("pods",))
     rationed = frozenset((DEPLOYMENTS,))
+    defers_status = True
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Take the next step of a Deployment."""
