@@ -4,8 +4,11 @@ The hook notes times and keeps a reference to the stored object. Everything else
 are read. The recorder sends no request and schedules no event, so it cannot change a run.
 """
 
+import json
+import zlib
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
+from operator import attrgetter
 from typing import Any, NamedTuple
 
 from kubesim._core.support.tally import WriteObserver
@@ -13,6 +16,8 @@ from kubesim.apiserver.requests import Request
 from kubesim.observe.pod_outcome import FINISHED, PodOutcome, outcome_of
 from kubesim.observe.summary import condition_is_true
 from kubesim.types import Object
+
+ARCHIVED_TOGETHER = 256
 
 
 @dataclass(slots=True)
@@ -27,10 +32,14 @@ class PodRecord:
     ended_ns: int | None = None
     unbound_status: Object | None = None  # the last status without a node: it says why the Pod waited
     resizes: tuple[tuple[int, Object], ...] = ()  # (time, the Pod until then)
+    number: int = 0  # in order of creation
 
     def outcome(self) -> PodOutcome:
         """Return what is known about the Pod now."""
         return self.state if self.ended_ns is not None else outcome_of(self.state, self.unbound_status, ended=False)
+
+
+_values_of = attrgetter(*(field.name for field in fields(PodRecord)))
 
 
 class NodeState(NamedTuple):
@@ -59,9 +68,26 @@ class Recorder(WriteObserver):
         self.nodes: dict[str, list[NodeState]] = {}
         self.on_pod_end: list[Callable[[PodOutcome], object]] = []
         self._objects = objects
+        self._removed: dict[str, None] = {}  # uids among ``pods``, oldest first
+        self._archives: list[bytes] = []  # records of Pods that were removed long ago
         self.resync(start_ns)
         for record in self.pods.values():
             record.initial = record.bound_ns is not None or record.ended_ns is not None
+
+    def records(self) -> list[PodRecord]:
+        """Return the record of every Pod, in order of creation."""
+        rows = (row for archive in self._archives for row in json.loads(zlib.decompress(archive)))
+        archived = (PodRecord(PodOutcome(*outcome), *times) for outcome, *times in rows)
+        return sorted((*archived, *self.pods.values()), key=attrgetter("number"))
+
+    def _archive(self, uid: str) -> None:
+        """Compress the records of removed Pods. The latest stay, because another apiserver may still audit an earlier write."""
+        self._removed[uid] = None
+        if len(self._removed) == 2 * ARCHIVED_TOGETHER:
+            uids = list(self._removed)
+            rows = [_values_of(self.pods.pop(each)) for each in uids[:ARCHIVED_TOGETHER]]
+            self._archives.append(zlib.compress(json.dumps(rows).encode()))
+            self._removed = dict.fromkeys(uids[ARCHIVED_TOGETHER:])
 
     def resync(self, now_ns: int) -> None:
         """Catch up with the store: with objects older than the recorder, and writes whose apiserver crashed before auditing them."""
@@ -78,7 +104,10 @@ class Recorder(WriteObserver):
         """Record one write."""
         resource = request.resource
         if resource == "pods":
-            self._pod_written(time_ns, obj, is_removal(request, obj, revision), request.subresource == "resize")
+            removed = is_removal(request, obj, revision)
+            self._pod_written(time_ns, obj, removed, request.subresource == "resize")
+            if removed:
+                self._archive(obj["metadata"]["uid"])
         elif resource == "nodes" and is_removal(request, obj, revision):
             self.nodes.get(obj["metadata"]["name"], []).append(NodeState(time_ns, None, False))
         elif resource == "nodes":
@@ -88,7 +117,7 @@ class Recorder(WriteObserver):
         uid, status = pod["metadata"]["uid"], pod.get("status") or {}
         record = self.pods.get(uid)
         if record is None:
-            record = self.pods[uid] = PodRecord(pod, time_ns)
+            record = self.pods[uid] = PodRecord(pod, time_ns, number=len(self.pods) + ARCHIVED_TOGETHER * len(self._archives))
         elif record.ended_ns is not None:
             return
         if record.bound_ns is not None:

@@ -33,7 +33,7 @@ def tabulate(recorder: Recorder, now_ns: int, faults: Iterable[Entry], warnings:
 class _Tables:
     def __init__(self, recorder: Recorder, end_ns: int) -> None:
         self._start_ns, self._end_ns, self._states = recorder.start_ns, end_ns, recorder.nodes
-        self._records = list(recorder.pods.values())
+        self._records = recorder.records()
         self._pods = [record.outcome() for record in self._records]
         self._nodes = [next(state.node for state in reversed(states) if state.node) for states in self._states.values()]
         self._resources = [CPU, MEMORY, *sorted({name for pod in self._pods for name in pod.amounts} - {CPU, MEMORY, PODS})]

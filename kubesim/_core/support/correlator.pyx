@@ -22,6 +22,7 @@ cdef enum:
 cdef int64_t SIMILAR_INTERVAL_NS = 600_000_000_000
 cdef int64_t SERIES_INTERVAL_NS = 360_000_000_000
 cdef int64_t REFILL_NS = 300_000_000_000
+cdef int64_t IDLE_NS = 21_600_000_000_000  # six hours: the Events have expired, and the spam filter has refilled
 
 COMBINED = "(combined from similar events): "
 
@@ -33,7 +34,7 @@ cdef class Recorder:
     cdef readonly str user
     cdef dict cache, blank, templates
     cdef tuple fields
-    cdef int64_t offset_ns, last_ns
+    cdef int64_t offset_ns, last_ns, swept_ns
     cdef EventSink sink
     cdef object obj  # the last involved object, with its field path and reference
     cdef str field_path
@@ -48,7 +49,17 @@ cdef class Recorder:
     cdef int64_t begin(self) except -1:
         """Look up the link's sink, which is absent while the link is paused, and return the time."""
         self.sink = getattr(self.link, "event_sink", None)
-        return self.link.now_ns if self.sink is None else self.sink.clock.now_ns
+        cdef int64_t now_ns = self.link.now_ns if self.sink is None else self.sink.clock.now_ns
+        if now_ns - self.swept_ns >= IDLE_NS:
+            self.sweep(now_ns)
+        return now_ns
+
+    cdef int sweep(self, int64_t now_ns) except -1:
+        """Drop the entries that were not used since the last sweep: those before the key None. Every kubelet has such a cache."""
+        if None in self.cache:
+            self.cache = dict(islice(self.cache.items(), list(self.cache).index(None) + 1, None))
+        self.cache[None], self.swept_ns = None, now_ns
+        return 0
 
     cdef int remember(self, key, value) except -1:
         """Put an entry into the LRU cache."""

@@ -1,0 +1,29 @@
+"""What a cluster keeps about Pods that are long gone."""
+
+import gc
+
+from bench.test_cluster_jobs import JOB
+from kubesim import Cluster
+from kubesim._core.support.events import LazyEvent
+
+
+def hourly(**options):
+    cluster = Cluster(nodes=1, **options)
+    spec = {"schedule": "@hourly", "jobTemplate": {"spec": JOB}}
+    cluster.apply({"apiVersion": "batch/v1", "kind": "CronJob", "metadata": {"name": "report"}, "spec": spec})
+    return cluster
+
+
+def test_expectations_and_event_history_do_not_pile_up():
+    cluster = hourly().run_for("150h")
+    assert max(len(worker.expectations) for worker in cluster.parts.controllers.workers) <= 64
+    caches = [each for each in gc.get_referents(cluster.parts.controllers.worker("job-controller").recorder) if isinstance(each, dict)]
+    assert 0 < sum(isinstance(entry, tuple) and isinstance(entry[0], LazyEvent) for cache in caches for entry in cache.values()) <= 13
+
+
+def test_archived_pods_give_the_same_results(monkeypatch):
+    whole = hourly().run_for("20h").results()
+    monkeypatch.setattr("kubesim.observe.recorder.ARCHIVED_TOGETHER", 2)
+    cluster = hourly().run_for("20h")
+    assert len(cluster.recorder.pods) < 10
+    assert list(cluster.results().pods) == list(whole.pods) and len(whole.pods) >= 19
