@@ -15,6 +15,7 @@ from kubesim.types import Object
 
 FOREGROUND, ORPHAN = "foregroundDeletion", "orphan"
 POLICIES = ("Foreground", "Background", "Orphan")
+GRACE_SECONDS_MAX = 100 * 365 * 86_400  # keeps the deletion time within the range of the clock
 
 
 class Grace(NamedTuple):
@@ -69,7 +70,7 @@ def begin(resource: Resource, obj: Object, options: Mapping[str, Any], now_ns: i
     finished = (obj.get("status") or {}).get("phase") in ("Succeeded", "Failed")
     if finished or not obj["spec"].get("nodeName"):
         grace = 0
-    return Grace(True, False, marked(obj, now_ns, 1 if grace < 0 else grace))
+    return Grace(True, False, marked(obj, now_ns, 1 if grace < 0 else min(grace, GRACE_SECONDS_MAX)))
 
 
 def _shorten(obj: Object, asked: int | None) -> Grace:

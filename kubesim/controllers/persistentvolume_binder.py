@@ -77,7 +77,7 @@ def volume_to_keys(view: View, old: Object | None, new: Object | None) -> Iterab
     keys = [f"{VOLUME}{volume['metadata']['name']}"] if new is not None else []
     reference = volume["spec"].get("claimRef")
     if reference is not None:
-        keys.append(f"{CLAIM}{reference['namespace']}/{reference['name']}")
+        keys.append(f"{CLAIM}{reference.get('namespace', '')}/{reference.get('name', '')}")
     elif new is not None and (new.get("status") or {}).get("phase") == "Available":
         keys += [f"{CLAIM}{key}" for key in view.indexed(CLAIMS, "unbound", class_of(new))]
     return keys
@@ -285,7 +285,7 @@ def sync_volume(volume: Object, view: View) -> Sequence[Intent]:
     reference = volume["spec"].get("claimRef")
     if reference is None or not reference.get("uid"):
         return _volume_phase(volume, "Available", "")
-    claim = view.get(CLAIMS, f"{reference['namespace']}/{reference['name']}")
+    claim = view.get(CLAIMS, f"{reference.get('namespace', '')}/{reference.get('name', '')}")
     if claim is not None and claim["metadata"]["uid"] != reference["uid"]:
         claim = None
     if claim is None:

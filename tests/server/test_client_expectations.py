@@ -241,3 +241,17 @@ def test_an_extended_resource_in_capacity_becomes_allocatable(live):
         live.ok("PATCH", "/api/v1/nodes/node-1/status", {"status": {"capacity": {"example.com/foo": amount}}})
         live.advance("10s")
         assert live.ok("GET", "/api/v1/nodes/node-1")["status"]["allocatable"].get("example.com/foo") == amount
+
+
+def test_controllers_cope_with_sparse_and_extreme_objects(live):
+    live.create("/apis/policy/v1/namespaces/default/poddisruptionbudgets", "bare")
+    live.create("/api/v1/persistentvolumes", "bare", **spoiled(GOOD["persistentvolumes"], {"spec.claimRef": {"name": "c"}}))
+    live.create(f"{CORE}/pods", "slow", spec={"containers": [CONTAINER], "terminationGracePeriodSeconds": 2**63 - 1})
+    cron_jobs = "/apis/batch/v1/namespaces/default/cronjobs"
+    live.create(cron_jobs, "bare", **GOOD["cronjobs.batch"])
+    live.ok("PATCH", f"{cron_jobs}/bare/status", {"status": {"active": [{}]}})
+    live.advance("30s")
+    live.ok("DELETE", f"{CORE}/pods/slow")
+    live.advance("30s")
+    assert live.ask("GET", f"{CORE}/pods/slow").status == 404
+    assert live.ok("GET", "/api/v1/persistentvolumes/bare")["status"]["phase"] == "Available"

@@ -13,7 +13,7 @@ from kubesim.api.kinds.parts.condition_list import condition_list_errors
 from kubesim.api.kinds.parts.counts import int_or_percent_errors, not_above_all_errors
 from kubesim.api.kinds.parts.label_selector import label_selector_errors
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.shape import get_in, keep_all_but_status, keep_status
+from kubesim.api.kinds.parts.shape import fill, get_in, keep_all_but_status, keep_status
 from kubesim.types import Object
 
 _COUNTS = ("disruptionsAllowed", "currentHealthy", "desiredHealthy", "expectedPods")
@@ -67,6 +67,7 @@ KIND = Kind(
     short_names=("pdb",),
     schema="io.k8s.api.policy.v1.PodDisruptionBudget",
     subresources=("status",),
+    default=lambda budget: fill(budget, {"spec": {}}),
     prepare_create=_prepare_create,
     prepare_update=keep_status,
     prepare_status=keep_all_but_status,

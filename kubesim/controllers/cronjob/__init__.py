@@ -75,7 +75,7 @@ class _Sync:
         self.now_ns = now_ns
         self.now = now_ns // SECOND
         self.status: Object = {**(cronjob.get("status") or {})}
-        self.active: list[Object] = list(self.status.get("active") or ())
+        self.active: list[Object] = [each for each in self.status.get("active") or () if each.keys() >= {"namespace", "name", "uid"}]
         self.intents: list[Intent] = []
         self.wait_ns: int | None = None
 
