@@ -6,7 +6,7 @@ A held Pod does nothing by itself, so a node whose Pods are all held makes their
 from collections.abc import Container, Iterable
 from typing import Any
 
-from kubesim.api.meta import uid_of
+from kubesim.api.meta import uid_of, with_annotations
 from kubesim.kubelet import recovery
 from kubesim.kubelet.doors.csi import SOURCES, CsiDoor
 from kubesim.kubelet.node_agent import TERMINAL, NodeAgent
@@ -16,6 +16,8 @@ from kubesim.kubelet.static_pods import HASH, MIRROR, StaticPodWorker, is_mirror
 from kubesim.kubelet.worker.running import run_container
 from kubesim.types import Object
 
+# The behaviour of work whose length is unknown: it does not finish, and fails when it is interrupted.
+ENDLESS = {"kubesim.dev/run-for": "never", "kubesim.dev/stop-exit-code": "143"}
 _SOURCES = frozenset(SOURCES)
 
 
@@ -65,7 +67,8 @@ class AdoptingAgent(NodeAgent):
             worker.pod, worker.api_uid = pod, uid_of(pod)
             self.mirrors[worker.api_uid] = self.static[worker.namespace, worker.name] = worker
         else:
-            worker = PodWorker(self, pod, facts, self.adopt_behaviour(pod))
+            is_endless = is_held and facts.restart_policy != "Always"
+            worker = PodWorker(self, pod, facts, self.adopt_behaviour(with_annotations(pod, ENDLESS) if is_endless else pod))
         workers[worker.uid] = worker
         recovery.recover(worker.state, pod, self.kernel.now_ns, is_held)
         self.resources.take(facts)

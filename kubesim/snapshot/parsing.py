@@ -19,7 +19,7 @@ HEAD_BYTES = 4096
 FALSE_CUTS_MAX = 64
 LOG_START, LOG_END = b"==== START logs for container ", b"==== END logs for container "
 _JSON_ITEMS = re.compile(rb'"items": ?\[(\s*\{\s*"\w+")')
-_YAML_ITEMS = re.compile(rb"^items:\n(?=- )", re.MULTILINE)
+_YAML_ITEMS = re.compile(rb"^items:\n(?=( *- ))", re.MULTILINE)
 _YAML_END = re.compile(rb"\n(?:[^ \n#-]|---)")
 _YAML_ANCHOR = re.compile(rb"&(?<=[:-] &)[\w-]+\s")
 _YAML_KIND = re.compile(rb"^kind: (\w*List)$", re.MULTILINE)
@@ -41,7 +41,8 @@ def documents(content: bytes, source: str) -> Iterator[Any]:
         except ManifestError as error:
             problem = error.problems[0]
             line = problem.line + lines + part.count(b"\n") - rest.count(b"\n")
-            raise SnapshotError(f"{source}: {f'line {line}: ' if problem.line else ''}{problem.message}") from None
+            what = "the JSON is truncated or malformed" if is_json else problem.message
+            raise SnapshotError(f"{source}: {f'line {line}: ' if problem.line else ''}{what}") from None
         lines += 0 if part is content else part.count(b"\n")
 
 
@@ -102,7 +103,7 @@ def _json_or_none(text: bytes | str) -> Any:
 
 
 def _yaml_batches(content: bytes) -> Generator[Any, None, bytes]:
-    """In kubectl's layout each item starts with a dash in the first column."""
+    """Each item starts with a dash in the same column."""
     found = _YAML_ITEMS.search(content, 0, HEAD_BYTES)
     if found is None or len(content) < BATCH_BYTES:
         return content
@@ -112,7 +113,7 @@ def _yaml_batches(content: bytes) -> Generator[Any, None, bytes]:
     envelope = content[:position] + content[end : end + HEAD_BYTES]
     kind, version = _YAML_KIND.search(envelope), _YAML_VERSION.search(envelope)
     header = {"kind": kind[1].decode() if kind else "List", "apiVersion": version[1].decode() if version else "v1"}
-    while (cut := content.find(b"\n- ", position + BATCH_BYTES, end) + 1) and (items := _yaml_items(content[position:cut])):
+    while (cut := content.find(b"\n" + found[1], position + BATCH_BYTES, end) + 1) and (items := _yaml_items(content[position:cut])):
         yield {**header, "items": items}
         position = cut
     return content[: found.end()] + content[position:]
@@ -126,6 +127,8 @@ def _yaml_items(batch: bytes) -> Any:
         tree = ryml.parse_in_arena(batch)
         if _YAML_ANCHOR.search(batch) and any(tree.has_anchor(node) for node in range(tree.size())):
             return None
-        return _json_or_none(ryml.emit_json(tree)) or _whole(batch, "")[0]  # rapidyaml does not escape control characters
+        text = ryml.emit_json(tree)
+        is_faithful = '.inf"' not in text and '.nan"' not in text  # rapidyaml takes the words inf and nan for numbers
+        return (is_faithful and _json_or_none(text)) or _whole(batch, "")[0]  # and it does not escape control characters
     except (ryml.ExceptionBasic, ValueError):
         return None

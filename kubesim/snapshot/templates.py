@@ -8,9 +8,9 @@ from kubesim.controllers.deployment.revisions import revision_of
 from kubesim.controllers.deployment.rollout import DEPLOYMENTS, REPLICA_SETS, equal_ignoring_hash
 from kubesim.controllers.revision_history import POD_LABEL, by_revision, new_revision, next_number, patch_of
 from kubesim.controllers.revision_history import RESOURCE as REVISIONS
+from kubesim.kubelet.adoption import ENDLESS
 from kubesim.snapshot.model import Snapshot
 from kubesim.snapshot.owners import DAEMON_SETS, JOBS, POD_OWNERS, STATEFUL_SETS, PodsByOwner
-from kubesim.snapshot.replacer import ENDLESS
 from kubesim.types import Object
 
 TEMPLATE, POD_SPEC = ("spec", "template"), ("spec", "template", "spec")

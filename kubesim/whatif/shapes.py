@@ -11,7 +11,8 @@ from kubesim.cluster.cluster import Cluster, Source
 from kubesim.cluster.decode import Decoded, Decoder
 from kubesim.controllers.daemonset.template import pinned_to
 from kubesim.drive.render import render
-from kubesim.snapshot.replacer import ENDLESS, template_from
+from kubesim.kubelet.adoption import ENDLESS
+from kubesim.snapshot.replacer import template_from
 from kubesim.types import Object
 from kubesim.workload.exported import SERVER_FIELDS, without
 from kubesim.workload.manifests import Item, Manifest

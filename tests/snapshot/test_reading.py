@@ -1,0 +1,99 @@
+"""The forms of a dump, and bad ones."""
+
+import gzip
+import io
+import json
+import tarfile
+from pathlib import Path
+
+import pytest
+import yaml
+
+from kubesim.snapshot import SnapshotError, parsing, read_snapshot
+from tests.snapshot.objects import obj
+
+TEXTS = ["yes", "1e5", "0644", "1.2.3", "", "null", "é\t\x1b", 'a,{"kind":1}', "two\n- lines\n---\n", "x: &y z", "10.0.0.1", "nan", "-"]
+ITEMS = [obj("v1", "ConfigMap", f"c{index}", data={"text": text}) for index, text in enumerate(TEXTS)]
+ITEMS += json.loads((Path(__file__).parents[2] / "examples/whatif/cluster.json").read_text())["items"]
+LIST = {"apiVersion": "v1", "items": ITEMS, "kind": "List"}
+JSON = json.dumps(LIST, indent=4).encode()
+YAML = yaml.dump(LIST, Dumper=yaml.CSafeDumper).replace("text: 1e5", "text: '1e5'").encode()
+LOGS = b"\n==== START logs for container a of pod b/c ====\n{\n}\n---\n\xff no line end==== END logs for container a of pod b/c ====\n"
+
+
+def typed_lists():
+    lists = {"Job": {"kind": "JobList", "apiVersion": "batch/v1", "items": None}}
+    for item in ITEMS:
+        own = lists.setdefault(item["kind"], {"kind": item["kind"] + "List", "apiVersion": item["apiVersion"], "items": []})
+        own["items"].append({key: value for key, value in item.items() if key not in ("kind", "apiVersion")})
+    return {f"dump/{kind}.json": json.dumps(each, indent=4).encode() for kind, each in lists.items()}
+
+
+def tar(files):
+    content = io.BytesIO()
+    with tarfile.open(fileobj=content, mode="w") as archive:
+        for name, data in files.items():
+            member = tarfile.TarInfo(name)
+            member.size = len(data)
+            archive.addfile(member, io.BytesIO(data))
+    return content.getvalue()
+
+
+FOLDER = {**typed_lists(), "dump/pod/logs.txt": b"{", "dump/._Node.json": b"\0\5"}
+FORMS = {
+    "json": JSON,
+    "compact": json.dumps(LIST, separators=(",", ":")).encode(),
+    "array": json.dumps(ITEMS).encode(),
+    "json lines": "\n".join(map(json.dumps, ITEMS)).encode(),
+    "yaml": YAML,
+    "indented": YAML.replace(b"\n ", b"\n   ").replace(b"\n- ", b"\n  - "),
+    "anchors": YAML.replace(b"kind: Pod\n", b"kind: *p\n").replace(b"*p\n", b"&p Pod\n", 1),
+    "powershell": YAML.decode().replace("\n", "\r\n").encode("utf-16"),
+    "gzip": gzip.compress(JSON),
+    "tar.gz": gzip.compress(tar(FOLDER)),
+    "cluster-info on stdout": LOGS.join(typed_lists().values()),
+}
+
+
+@pytest.fixture(autouse=True)
+def small_batches(monkeypatch):
+    monkeypatch.setattr(parsing, "BATCH_BYTES", 50)
+
+
+@pytest.mark.parametrize("form", FORMS)
+def test_every_form_gives_the_same_objects(tmp_path, form):
+    (tmp_path / "dump").write_bytes(FORMS[form])
+    assert read_snapshot(tmp_path / "dump").objects == read_snapshot(ITEMS).objects
+
+
+def test_a_folder_is_read_with_its_subfolders_and_an_empty_list_counts_as_dumped(tmp_path):
+    for name, data in FOLDER.items():
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).write_bytes(data)
+    snapshot = read_snapshot(tmp_path)
+    assert snapshot.objects == read_snapshot(ITEMS).objects
+    assert (snapshot.lacks("Job"), snapshot.lacks("CronJob")) == (False, True)
+
+
+BAD = [
+    (FORMS["tar.gz"][:-4], "truncated"),
+    (FORMS["gzip"][:2000], "truncated"),
+    (tar(FOLDER)[:1024], "truncated"),
+    (YAML[: YAML.rindex(b"\n- ")], "truncated"),
+    (b"\n".join(JSON.splitlines()[:900]) + b"\n", "line 901: the JSON is truncated"),
+    (YAML + YAML, "several lists"),
+    (b"", "no Nodes"),
+    (json.dumps(ITEMS[:2]).encode(), "no Nodes"),
+    (b"NAME   STATUS\nnode-1 Ready\n", "not a Kubernetes object"),
+    (JSON.replace(b'"replicas": 5', b'"replicas": "5"'), "Deployment shop/web: spec.replicas"),
+    (JSON.replace(b'"500m"', b'"lots"'), "quantity"),
+    (gzip.compress(bytes(3 << 20)), "at most 2 MiB"),
+]
+
+
+@pytest.mark.parametrize(("content", "words"), BAD, ids=[words for _, words in BAD])
+def test_a_bad_dump_is_one_sentence(tmp_path, content, words):
+    (tmp_path / "dump").write_bytes(content)
+    with pytest.raises(SnapshotError) as refused:
+        read_snapshot(tmp_path / "dump", bytes_max=2 << 20)
+    assert words in str(refused.value).removeprefix(str(tmp_path)) and "\n" not in str(refused.value)

@@ -1,0 +1,71 @@
+"""Saved clusters."""
+
+from pathlib import Path
+
+import pytest
+
+from kubesim import Cluster, SnapshotError
+from kubesim.kubelet.config import KubeletConfig
+from tests.snapshot.objects import deployment, dump, job, obj, placements, pod, service, stateful_set
+
+FORMAT_1 = Path(__file__).with_name("saved-format-1.json.gz")  # mid_rollout() as the first release with save() wrote it; never regenerate
+
+
+def mid_rollout(**options):
+    cluster = Cluster(3, seed=5, **options)
+    cluster.fail_node("node-3")
+    cluster.run_for("1m").apply(Path(__file__).parents[2] / "examples/behaviors.yaml")
+    cluster.apply(deployment("site", 4), service("site"), stateful_set("store", 1), job("work", annotations={"kubesim.dev/run-for": "5m"}))
+    cluster.apply(pod("waiting", volumes=[{"name": "v", "secret": {"secretName": "later"}}]))
+    cluster.run_for("1m").apply(deployment("site", 4, cpu="200m", annotations={"kubesim.dev/ready-after": "10s"}))
+    return cluster.run_for("5s")
+
+
+def assert_goes_on(cluster):
+    cluster.run_until("Job work complete")
+    assert 235 < cluster.virtual_seconds < 250  # the rest of its five minutes
+    assert [each["spec"]["containers"][0]["resources"]["requests"]["cpu"] for each in cluster.list("Pod", "", "app=site")] == ["200m"] * 4
+    assert "node-3" not in placements(cluster).values()
+    assert cluster.list("Behavior") and cluster.get("Pod", "waiting")["status"]["phase"] == "Pending"
+    cluster.apply(obj("v1", "Secret", "later"))
+    cluster.run_until("Pod waiting Ready")
+
+
+@pytest.mark.parametrize("options", [{}, {"control_planes": 3}])
+def test_a_loaded_cluster_has_the_same_objects_and_goes_on(tmp_path, options):
+    cluster = mid_rollout(**options)
+    digest = cluster.digest
+    cluster.save(tmp_path / "saved")
+    loaded = Cluster.load(tmp_path / "saved")
+    assert (loaded.now, loaded.config.seed, cluster.digest) == (cluster.now, 5, digest)
+    for kind in cluster.apiserver.registry.by_name.keys() - {"leases.coordination.k8s.io", "events"}:
+        assert loaded.list(kind) == cluster.list(kind)
+    assert Cluster.load(tmp_path / "saved").digest == loaded.digest
+    assert_goes_on(loaded)
+
+
+def test_format_1_opens():
+    cluster = Cluster.load(FORMAT_1)
+    assert (cluster.now, len(cluster.list("Node")), len(cluster.list("ReplicaSet", "", "app=site"))) == ("2026-01-01T00:02:05Z", 3, 2)
+    assert_goes_on(cluster)
+
+
+def test_a_saved_dump_keeps_its_assumptions(tmp_path):
+    cluster = Cluster.from_snapshot(dump(mid_rollout(), "Node", "Pod"))
+    cluster.save(tmp_path / "saved.gz")
+    loaded = Cluster.load(tmp_path / "saved.gz").run_for("1h")
+    assert loaded.list("Pod") == cluster.list("Pod")
+    assert [each.message for each in loaded.warnings] == [each.message for each in cluster.warnings]
+
+
+def test_what_cannot_be_loaded_is_refused(tmp_path):
+    path = tmp_path / "saved"
+    Cluster(0, kubelet=KubeletConfig()).save(path)
+    with pytest.raises(SnapshotError, match="cluster's kubelet; pass"):
+        Cluster.load(path)
+    assert Cluster.load(path, kubelet=KubeletConfig()).list("Node") == []
+    path.write_text(path.read_text().replace('"format":1', '"format":2'))
+    with pytest.raises(SnapshotError, match="format 2"):
+        Cluster.load(path)
+    with pytest.raises(SnapshotError, match="cannot be written"):
+        Cluster(0).save(tmp_path / "absent" / "saved")

@@ -1,0 +1,69 @@
+"""Drains and outages."""
+
+import random
+from collections import Counter
+from itertools import combinations
+
+import pytest
+
+from kubesim import Cluster, whatif
+from tests.snapshot.objects import budget, daemon_set, deployment, dump, node, placements, pod, service, stateful_set
+
+ZONE = "topology.kubernetes.io/zone"
+
+
+def loaded(nodes, *objects, seed=0):
+    cluster = Cluster(nodes, seed)
+    cluster.apply(objects)
+    return Cluster.from_snapshot(dump(cluster.run_until_converged()))
+
+
+def test_a_full_pool_cannot_be_drained_but_can_be_replaced():
+    nodes = [node(name, labels={"pool": "x"}) for name in "abc"]
+    web = deployment("web", 3, cpu="3", nodeSelector={"pool": "x"})
+    cluster = loaded(nodes, web, service("web"), budget("web", maxUnavailable=1), daemon_set("logs"))
+    digest, at_once, rolling = cluster.digest, whatif.drain(cluster, selector="pool=x"), whatif.drain(cluster, selector="pool=x", rolling=2)
+    assert (at_once.blocked_by, at_once.pending, at_once.harmful) == (["default/web"], {"default/Deployment/web": 1}, True)
+    assert [(step["nodes"], step["evicted"]) for step in rolling.steps] == [(["a", "b"], 2), (["c"], 1)]
+    assert {move["to"] for move in rolling.moved} == {"replacement-1", "replacement-2", "replacement-3"}
+    assert (rolling.harmful, rolling.services, cluster.digest) == (False, {}, digest)
+
+
+def test_a_lost_pod_is_harmful_only_when_strict():
+    cluster = loaded(2, pod("bare", nodeName="node-1", volumes=[{"name": "v", "emptyDir": {}}]), service("bare"))
+    answer = whatif.drain(cluster, "node-1")
+    assert (answer.lost, answer.lost_data, answer.services) == (["default/bare"], ["default/bare"], {"default/bare": None})
+    assert (answer.harmful, whatif.drain(cluster, "node-1", strict=True).harmful) == (False, True)
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_every_outage_of_a_small_cluster_agrees_with_the_rules(seed):
+    """A Service fails if all its Pods were on lost nodes. Only a Deployment recovers, and only if one of its nodes is left."""
+    draw, zones = random.Random(seed), dict(zip("abcd", "xxyy"))
+    allowed = {"any": "abcd", "one": "abcd", "zonal": "ab", "db": "", "bare": ""}
+    workloads = [deployment("any", draw.randint(2, 3)), deployment("one", 1), stateful_set("db", draw.randint(1, 2)), pod("bare")]
+    workloads.append(deployment("zonal", draw.randint(1, 2), nodeSelector={ZONE: "x"}))
+    cluster = loaded([node(name, labels={ZONE: zone}) for name, zone in zones.items()], *workloads, *map(service, allowed), seed=seed)
+    places = {app: [where for name, where in placements(cluster).items() if name.startswith(app)] for app in allowed}
+    failures = {}
+    for lost in (set(each) for size in (1, 2, 3) for each in combinations(zones, size)):
+        (found,) = whatif.outage(cluster, *sorted(lost)).scenarios
+        recovers = {app: bool(set(nodes) - lost) for app, nodes in allowed.items()}
+        failed = failures["".join(sorted(lost))] = {f"default/{app}": recovers[app] for app in allowed if set(places[app]) <= lost}
+        assert {name: seconds is not None for name, seconds in found.services.items()} == failed
+        assert all(340 < seconds < 390 for seconds in filter(None, found.services.values()))  # 50 s to notice, 300 s of toleration
+        missing = {name.rpartition("/")[2]: count for name, count in (found.degraded | Counter(found.lost)).items()}
+        assert missing == Counter(app for app in allowed for where in places[app] if where in lost and not recovers[app])
+    for each, groups in (("node", dict(zip(zones, zones))), ("zone", {"x": "ab", "y": "cd"})):
+        answer = whatif.outage(cluster, each=each)
+        assert sorted(answer.single_points_of_failure) == [name for name, nodes in groups.items() if failures[nodes]]
+        assert None in answer.scenarios[0].services.values()
+
+
+def test_a_volume_follows_a_drain_but_stays_attached_to_a_lost_node():
+    claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", **stateful_set("x", 1)["spec"]["volumeClaimTemplates"][0]}
+    cluster = loaded(2, claim, deployment("db", 1, volumes=[{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]), service("db"))
+    (where,) = placements(cluster).values()
+    assert whatif.drain(cluster, where).services["default/db"] < 20
+    (found,) = whatif.outage(cluster, where).scenarios
+    assert found.services == {"default/db": None} and "Multi-Attach" in found.reasons["default/Deployment/db"]
