@@ -7,6 +7,7 @@ from typing import Any
 import click
 
 from kubesim.apiserver.admission import OFF_BY_DEFAULT
+from kubesim.cli.dumps import from_option
 from kubesim.cli.main import EXIT_BAD_INPUT
 from kubesim.server.apiserver.flags import BadFlags, Flags
 
@@ -24,6 +25,7 @@ def _flag(name: str, metavar: str, help_text: str) -> Callable[[Command], Comman
 
 @click.command("serve", context_settings={"help_option_names": ["-h", "--help"]})
 @click.argument("manifests", nargs=-1)
+@from_option()
 @_flag("nodes", "N|FILE", "Number of nodes, or a file of Node objects.")
 @_flag("zones", "N", "Spread the nodes that have no zone label over this many zones.")
 @click.option("-R", "--recursive", is_flag=True, help="Also read the subfolders of a folder of manifests.")
@@ -76,6 +78,8 @@ def serve(manifests: tuple[str, ...], as_json: bool, **given: Any) -> None:
             raise
         print(f'kubesim serve needs the package {error.name}; run pip install ".[server]" in the checkout', file=sys.stderr)
         raise SystemExit(EXIT_BAD_INPUT) from None
+    if given["dumps"] and click.get_current_context().get_parameter_source("nodes") is click.core.ParameterSource.DEFAULT:
+        given["nodes"] = "0"
     try:
         run(Flags(**given), manifests, as_json)
     except (BadFlags, CannotStart) as error:

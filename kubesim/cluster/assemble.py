@@ -130,10 +130,13 @@ def assemble(config: ClusterConfig, audit: Sequence[Audit] = ()) -> ControlPlane
 
         return HAControlPlane(config, list(audit))
     snapshot = config.snapshot
-    kernel = Kernel(restore.kernel_seed(snapshot, config.seed) if snapshot else config.seed, config.start_ns, config.shuffle_ties)
-    etcd = LocalEtcd(kernel)
     if snapshot:
-        restore.fill_store(snapshot, etcd.store, config.kinds, config.debug)
+        kernel, etcd = restore.restored_store(
+            snapshot, config.seed, config.start_ns, config.kinds, shuffle_ties=config.shuffle_ties, frozen=config.debug
+        )
+    else:
+        kernel = Kernel(config.seed, config.start_ns, config.shuffle_ties)
+        etcd = LocalEtcd(kernel)
     service_cidr = snapshot.service_cidr if snapshot else SERVICE_CIDR
     apiserver = ApiServer(kernel, etcd, kinds=config.kinds, debug=config.debug, service_cidr=service_cidr)
     apiserver.audit.extend(audit)

@@ -15,6 +15,8 @@ from kubesim.controllers.contract import Controller
 from kubesim.controllers.disruption import DisruptionController
 from kubesim.controllers.garbage_collector import GarbageCollector
 from kubesim.controllers.runner import ControllerManager
+from kubesim.etcd.local import LocalEtcd
+from kubesim.kernel.loop import Kernel
 from kubesim.snapshot.model import DEFINITIONS, Snapshot
 from kubesim.snapshot.replacer import PodReplacer
 
@@ -28,13 +30,23 @@ HELD = frozenset(
 )  # fmt: skip
 
 
-def kernel_seed(snapshot: Snapshot, seed: int) -> int:
+def restored_store(
+    snapshot: Snapshot, seed: int, start_ns: int, kinds: Iterable[Kind], *, shuffle_ties: bool = False, frozen: bool = False
+) -> tuple[Kernel, LocalEtcd]:
+    """A kernel, and an etcd that has the snapshot's objects."""
+    kernel = Kernel(_kernel_seed(snapshot, seed), start_ns, shuffle_ties)
+    etcd = LocalEtcd(kernel)
+    _fill(snapshot, etcd.store, kinds, frozen)
+    return kernel, etcd
+
+
+def _kernel_seed(snapshot: Snapshot, seed: int) -> int:
     """A seed that does not draw the snapshot's uids again, even if a simulation with this seed made it."""
     uids = "".join(sorted(map(uid_of, snapshot.all(*snapshot.objects))))
     return int.from_bytes(blake2b(f"{seed}/{uids}".encode(), digest_size=8).digest())
 
 
-def fill_store(snapshot: Snapshot, store: RevisionStore, kinds: Iterable[Kind], frozen: bool = False) -> None:
+def _fill(snapshot: Snapshot, store: RevisionStore, kinds: Iterable[Kind], frozen: bool) -> None:
     """Load the objects into an empty store. A saved cluster keeps its resourceVersions; a dump's are renumbered."""
     registry = Registry(kinds)
     for definition in snapshot.all(DEFINITIONS):

@@ -71,6 +71,7 @@ class Flags:
     default_storage_class: bool = True
     zones: int = 0
     recursive: bool = False
+    dumps: tuple[str, ...] = ()
 
     def check(self) -> None:
         """Raise BadFlags for the first flag that cannot be."""
@@ -80,6 +81,8 @@ class Flags:
             raise BadFlags(f"--time-scale is {self.time_scale}; expected a number above 0 and at most {TIME_SCALE_MAX:,}")
         if not 0 <= self.port <= 65535:
             raise BadFlags(f"--port is {self.port}; expected a number from 0 (any free one) to 65535")
+        if self.dumps and (self.data_dir or self.etcd_servers):
+            raise BadFlags("--from serves a copy in memory; expected no --data-dir or --etcd-servers")
         self.chosen_components()
         self._check_etcd()
         self.compaction_ns()

@@ -74,6 +74,8 @@ from kubesim.server.apiserver.storage.journal import BadJournal, Journal, Saved
 from kubesim.server.apiserver.storage.remote import Remote, RemoteServer
 from kubesim.server.apiserver.storage.resume import simulated_nodes, start_nodes
 from kubesim.server.etcd.client import RemoteEtcd
+from kubesim.snapshot import Snapshot, read_snapshot
+from kubesim.snapshot.restore import restored_store
 from kubesim.workload.nodes import not_ready_warnings
 from kubesim.workload.sources import load
 
@@ -145,24 +147,26 @@ class Process:
             tokens = read_token_file(flags.token_auth_file) if flags.token_auth_file else {}
             policy = read_policy(flags.audit_policy_file) if flags.audit_policy_file else None
             nodes = int(flags.nodes) if flags.nodes.removeprefix("-").isdecimal() else flags.nodes
-            config = configure(nodes, flags.seed, zones=flags.zones)
+            snapshot = self._read_dumps()
+            config = configure(nodes, flags.seed, zones=flags.zones, snapshot=snapshot)
             manifest = load(*self._sources, render=render, recursive=flags.recursive)
         except ValueError as error:
             raise BadFlags(str(error)) from None
         remote = await self._connect() if flags.etcd_servers else None
         with _file_errors():
             saved = self._journal.read() if self._journal is not None else None
-            kernel, etcd = self._start_store(saved)
+            kernel, etcd = self._start_store(saved) if snapshot is None else restored_store(snapshot, flags.seed, snapshot.now_ns, KINDS)
         server = await self._start_apiserver(kernel, etcd, loop)
         modes = flags.authorization_mode.split(",")
         authorizer = AlwaysAllow() if "AlwaysAllow" in modes else Rbac(server) if "RBAC" in modes else AlwaysDeny(server)
         kubelets = self._start_components(config, etcd, server, authorizer)
         has_storage = any(item.object.get("kind") == "StorageClass" for item in manifest.items)
+        has_storage |= snapshot is not None and not snapshot.lacks("StorageClass")
         if flags.default_storage_class and self.cluster_parts is not None and saved is None and not has_storage:
             add_storage(config, kernel, server)
         is_stepped = flags.time == "stepped"
         if remote is None:
-            if saved is None:
+            if saved is None and snapshot is None:
                 virtual.run(kernel, kernel.now_ns + BOOT_NS_MAX, until_quiet=True)
                 kernel.run_due(EPOCH_NS + BOOT_NS_MAX if is_stepped else max(kernel.now_ns, time.time_ns()))
             self.guest = Stepped(kernel, loop) if is_stepped else Guest(kernel, loop, flags.time_scale)
@@ -174,8 +178,17 @@ class Process:
             raise CannotStart(error.message if isinstance(error, ApiError) else str(error)) from None
         self._start_outbound(server, kubelets is not None)
         self._start_app(server, authorizer, kubelets, tokens, policy)
-        if saved is not None:  # only now, so that the components' writes reach stored webhooks
+        if saved is not None or snapshot is not None:  # only now, so that the components' writes reach stored webhooks
             await self.guest.advance(RESUME_NS)
+
+    def _read_dumps(self) -> Snapshot | None:
+        """The snapshot of ``--from``, whose Service CIDR replaces that of the flags."""
+        if not self.flags.dumps:
+            return None
+        snapshot = read_snapshot(*self.flags.dumps)
+        self.flags = replace(self.flags, service_cluster_ip_range=snapshot.service_cidr)
+        _warn(snapshot.warnings)
+        return snapshot
 
     def _start_store(self, saved: Saved | None) -> tuple[Kernel, LocalEtcd]:
         """The kernel and the store, where the last run left them: the clock never goes back, and no UID is drawn twice."""
@@ -237,6 +250,8 @@ class Process:
         return kubelets
 
     def _start_kubelets(self, config: ClusterConfig, server: ApiServer, links: list[DirectLink]) -> Kubelets:
+        if config.snapshot is not None:
+            return start_kubelets(config, server.kernel, server, links)
         stored = simulated_nodes(server.peek_all("nodes"), server.peek_all("leases.coordination.k8s.io"))
         if self._remote is not None:  # the others may belong to another server
             names = set(map(name_of, config.nodes))
