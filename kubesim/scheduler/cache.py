@@ -111,13 +111,7 @@ class Cache:
             self.table.start_log.append(known.row)
         if before.get("labels") is after.get("labels") and before.get("deletionTimestamp") is after.get("deletionTimestamp"):
             return
-        if known.counted_as != known.group_key():
-            row_pods = self.table.pods[known.row]
-            order = list(row_pods)
-            self.table.remove_pod(known)
-            self.table.add_pod(known, known.node_name)
-            for uid in order[order.index(known.uid) + 1 :]:  # it keeps its place in the order
-                row_pods[uid] = row_pods.pop(uid)
+        self.table.regroup(known)
 
     def remove(self, uid: str) -> PodInfo | None:
         """The Pod is gone; what the cache held, None when it held nothing. An assumption of it goes too."""

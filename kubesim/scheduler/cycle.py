@@ -87,7 +87,8 @@ class SignatureState:
     def _current_version(self) -> object:
         table, pod = self.table, self.pod
         versions = [plugin.skip_version(pod) if isinstance(state, Skip) else plugin.version(state) for plugin, state in self._watched]
-        return table.layout, versions, self._reads_cluster and (table.node_log.end, table.pod_log.end, pod.group_key())
+        position = self._reads_cluster and (table.node_log.end, table.pod_log.end, pod.group_key())
+        return table.layout, table.index_of_pods.generation, versions, position
 
     def refresh(self, pod: PodInfo) -> None:
         """Serve this Pod of the signature, in the cluster as it is now."""

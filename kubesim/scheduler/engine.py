@@ -32,11 +32,10 @@ from kubesim.scheduler.nominations import Nominations
 from kubesim.scheduler.nominator import Nominator
 from kubesim.scheduler.objects import Objects
 from kubesim.scheduler.placer import Placer
-from kubesim.scheduler.pod_facts import FactsMemo, PodInfo
+from kubesim.scheduler.pod_facts import HOST_PORTS, STORAGE, FactsMemo, PodInfo
 from kubesim.scheduler.profile import SEEDED, SchedulerConfig, default_profile
 from kubesim.scheduler.runs import is_alike
 from kubesim.scheduler.sampling import ALL, Sampler
-from kubesim.scheduler.volumes import has_storage
 from kubesim.scheduler.waiting_pods import WaitingPod, WaitingPods
 from kubesim.types import Object
 
@@ -89,6 +88,14 @@ class SchedulingEngine:
             for name, framework in self.frameworks.items()
         }
 
+    def _info(self, pod: Object) -> PodInfo:
+        pod = self._own(pod)
+        try:
+            return self.memo.info(pod)
+        except (KeyError, ValueError) as error:
+            problem = f"field {error} is missing" if isinstance(error, KeyError) else error
+            raise ValueError(f"pod {(pod.get('metadata') or NOTHING).get('name', 'without a name')}: {problem}") from error
+
     # ---- the cluster ---------------------------------------------------------------------------------------------------------
 
     def add_node(self, node: Object) -> None:
@@ -109,13 +116,13 @@ class SchedulingEngine:
 
     def add_pod(self, pod: Object) -> None:
         """Add a bound Pod (``spec.nodeName``)."""
-        info = self.memo.info(self._own(pod))
+        info = self._info(pod)
         self.cache.add(info)
         self.gangs.saw(info)
 
     def remove_pod(self, pod: Object) -> None:
         """Take a bound Pod away."""
-        info = self.memo.info(self._own(pod))
+        info = self._info(pod)
         self.cache.remove(info.uid)
         self.gangs.lost(info)
 
@@ -129,13 +136,13 @@ class SchedulingEngine:
 
     def nominate(self, pod: Object, node_name: str) -> None:
         """Promise a node to a Pod that is not bound yet."""
-        self.nominator.add(self.memo.info(self._own(pod)), node_name)
+        self.nominator.add(self._info(pod), node_name)
 
     # ---- decisions -----------------------------------------------------------------------------------------------------------
 
     def schedule(self, pod: Object) -> Decision:
         """Decide about a Pod and, when a node takes it, assume it there."""
-        info = self.memo.info(self._own(pod))
+        info = self._info(pod)
         self.gangs.saw(info)
         return self._schedule(info)
 
@@ -176,7 +183,7 @@ class SchedulingEngine:
 
     def schedule_all(self, pods: Iterable[Object]) -> list[Decision]:
         """``schedule`` for one Pod after the other; runs of Pods of one kind are placed at once, with the same outcome."""
-        infos = [self.memo.info(self._own(pod)) for pod in pods]
+        infos = [self._info(pod) for pod in pods]
         for info in infos:
             self.gangs.saw(info)
         decisions: list[Decision] = []
@@ -240,13 +247,11 @@ class SchedulingEngine:
         """Find nodes for the first Pods of a run (``run_of``) and assume them, one after the other in compiled code; for how many.
 
         Nothing acts on these before their bind. Stops where a Pod fits nowhere. None are placed where that changes more than amounts and
-        counts, or a run is one Pod: ``decide`` does it then.
+        counts, with custom plugins, or if the run is one Pod: ``decide`` does it then.
         """
         facts = run[0].facts
         framework = self.frameworks[facts.scheduler_name]
-        if len(run) < 2 or self.nominator or facts.host_ports or framework.extenders:
-            return 0
-        if (facts.volume_count and has_storage(facts.spec)) or any(map(framework.acts_after, run if framework.custom else run[:1])):
+        if len(run) < 2 or self.nominator or facts.features & (HOST_PORTS | STORAGE) or framework.custom or framework.acts_after(run[0]):
             return 0
         rows = self.placers[facts.scheduler_name].place(run[0], len(run))
         if rows:
@@ -273,7 +278,7 @@ class SchedulingEngine:
 
     def state(self, pod: Object) -> SignatureState:
         """The reasons and scores of a Pod as of now."""
-        info = self.memo.info(self._own(pod))
+        info = self._info(pod)
         state = self._state(info)
         return state.with_diagnosis(self._nominations.diagnosis(state, info))
 
@@ -283,7 +288,7 @@ class SchedulingEngine:
 
     def explanation(self, pod: Object) -> Explanation:
         """The same as an object that answers questions: top N, one node, this node and not that one. A bound Pod is seen without itself."""
-        info = self.memo.info(self._own(pod))
+        info = self._info(pod)
         known = self.cache.get(info.uid)
         if known is None or self.table.find(known.node_name) < 0:
             return Explanation(info, self.state(pod), "")

@@ -281,6 +281,15 @@ class NodeTable:
             np.add.at(self.volume_count_N, rows, facts.volume_count)
         self.pod_log.extend(rows)
 
+    def regroup(self, info: PodInfo) -> None:
+        """Count a Pod by the labels and the deletion timestamp that it has now."""
+        key = info.group_key()
+        if info.counted_as is not None and key != info.counted_as:
+            self.index_of_pods.add(info.row, info.counted_as, NO_TERMS, -1)
+            self.index_of_pods.add(info.row, key, NO_TERMS)
+            info.counted_as = key
+            self.pod_log.append(info.row)
+
     def remove_pod(self, info: PodInfo) -> None:
         """Take a Pod from its node. Raises KeyError if it is not there."""
         row = info.row

@@ -61,11 +61,11 @@ class Placer:
     def place(self, pod: PodInfo, count: int) -> list[int]:
         """Choose rows for up to ``count`` Pods equal to this one, as ``choose`` and an assumption would in turn.
 
-        Amounts and Pod counts are updated, and the caller enters the Pods. No rows if a placement would need Python.
+        Amounts and Pod counts are updated, and the caller enters the Pods. Only for Pods that change nothing else, and built-in plugins.
         """
         index, key, terms = self._table.index_of_pods, pod.group_key(), pod.facts.terms(pod.namespace)
         plan = self._planner.plan(pod)
-        if plan is None or not plan.is_repeatable:
+        if plan is None or plan.late:
             return []
         demand, fitted = self._demands(pod)
         rows = self.scan.place(demand, fitted, plan.filters + self._sampling(plan), plan.scores, index.counted_by(key, terms), count)

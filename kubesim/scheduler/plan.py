@@ -42,18 +42,16 @@ class Plan:
     Attributes:
         late: score plugins that need the feasible rows in Python.
         node_names: the only nodes that PreFilter allows, or None.
-        is_repeatable: the steps stay valid while equal Pods are placed.
         version: what a cached plan was made for.
     """
 
-    __slots__ = ("filters", "is_repeatable", "late", "node_names", "scores", "version")
+    __slots__ = ("filters", "late", "node_names", "scores", "version")
 
     def __init__(self, filters: tuple[Step, ...], scores: tuple[Step, ...], node_names: frozenset[str] | None) -> None:
         self.filters = filters
         self.scores = scores
         self.node_names = node_names
         self.late: tuple[Plugin, ...] = ()
-        self.is_repeatable = True
         self.version: object = None
 
 
@@ -114,6 +112,7 @@ class Planner:
 
     def _of_template(self, pod: PodInfo, by_rules: Stage | None, stage: Stage) -> Plan | None:
         plans = self._domains.plans
+        self._table.index_of_pods.sweep()
         plan: Plan | None = plans.get(pod.facts)
         if plan is None or plan.version != self._version(pod):
             plan = self._extended(self._of_rules(pod, by_rules), pod, stage)
@@ -126,8 +125,9 @@ class Planner:
     def _version(self, pod: PodInfo) -> object:
         """All that the steps of a template depend on, beside its spec."""
         table, labels, owners = self._table, pod.labels, pod.obj["metadata"].get("ownerReferences")
-        term_count = table.index_of_pods.term_count(pod.namespace, labels)
-        return pod.namespace, labels, owners, term_count, table.node_epoch, self._framework.objects.signature_version
+        index, objects = table.index_of_pods, self._framework.objects
+        terms = index.term_count(pod.namespace, labels)
+        return pod.namespace, labels, owners, terms, index.generation, table.node_epoch, objects.signature_version
 
     def _extended(self, base: Plan | None, pod: PodInfo, stage: Stage) -> Plan | None:
         """A new plan with the steps of more plugins."""
@@ -153,7 +153,6 @@ class Planner:
         framework, table = self._framework, self._table
         outcome = plugin.pre_filter(pod) if plugin in framework.pre_filter else Prepared(None)
         if not isinstance(outcome, Prepared) or plugin.may_fail:
-            plan.is_repeatable &= plugin.filter_scope is not Scope.CLUSTER
             return isinstance(outcome, Skip)
         if outcome.node_names is not None:
             plan.node_names = outcome.node_names if plan.node_names is None else plan.node_names & outcome.node_names
@@ -162,7 +161,6 @@ class Planner:
             rejected_N = framework.answers.codes(plugin, pod, outcome.state).values_N != 0
             if type(plugin) not in BY_RULES or rejected_N.any():  # worth checking only for a plan that is cached
                 plan.filters += (Reject(rejected_N),)
-        plan.is_repeatable &= type(plugin) in BY_RULES
         return True
 
     def _add_score(self, plan: Plan, plugin: Plugin, pod: PodInfo) -> None:
@@ -170,7 +168,6 @@ class Planner:
         kind = plugin.normalization
         if plugin.score_scope is Scope.CLUSTER or kind is Normalization.CUSTOM:
             plan.late += (plugin,)
-            plan.is_repeatable = False
             return
         state = plugin.pre_score(pod, self._table.index(None)) if "preScore" in plugin.extends else None
         if isinstance(state, Skip):
@@ -178,7 +175,6 @@ class Planner:
         raw_N, weight = self._framework.answers.scores(plugin, pod, state).values_N, self._framework.weights[plugin.name]
         if type(plugin) not in BY_RULES or raw_N.any():
             plan.scores += (Score(raw_N, -weight if kind is Normalization.REVERSED else weight, kind is not Normalization.NONE),)
-        plan.is_repeatable &= type(plugin) in BY_RULES
 
 
 def _find(plugins: list[Plugin], kind: type[P]) -> P | None:

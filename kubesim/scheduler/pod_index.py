@@ -18,6 +18,7 @@ from kubesim.api.selectors import Requirement, selector_of
 
 Labels = Mapping[str, str]
 Requirements = tuple[Requirement, ...] | None  # None matches nothing
+SWEEP_MIN = 2048  # counters and carriers
 Pair = tuple[str, str]  # a label and its value
 GroupKey = tuple[str, tuple[Pair, ...], bool]
 
@@ -80,7 +81,9 @@ class PodIndex:
     """
 
     def __init__(self) -> None:
-        self.term_epoch = 0  # moves when a term is carried for the first time
+        self.term_epoch = 0  # moves when ``carriers`` changes
+        self.generation = 0  # moves when counters and carriers were dropped: a cache must look its own up again
+        self._sweep_at = SWEEP_MIN
         self.carriers: dict[AffinityTerm, Carrier] = {}
         self._groups: dict[GroupKey, PodGroup] = {}
         self._groups_by_label: dict[str, dict[str, dict[GroupKey, PodGroup]]] = {}  # key -> value, for the keys that questions name
@@ -164,6 +167,22 @@ class PodIndex:
                     group.counters += (counter,)
                     counter.add_all(group)
         return counter
+
+    def sweep(self) -> None:
+        """Before a cycle: drop the counters and carriers without Pods if they are the majority. O(1), amortized."""
+        total = len(self._counters) + len(self.carriers)
+        if total < self._sweep_at:
+            return
+        questions = [question for question, counter in self._counters.items() if not counter.size]
+        terms = [term for term, carrier in self.carriers.items() if not carrier.size]
+        if 2 * (len(questions) + len(terms)) > total:
+            for question in questions:
+                self._asking.remove(self._counters.pop(question))
+            for term in terms:
+                self._meaning.remove(self.carriers.pop(term))
+            self.generation += 1
+            self.term_epoch += 1
+        self._sweep_at = max(SWEEP_MIN, 2 * (len(self._counters) + len(self.carriers)))
 
     def check(self, pods_by_row: list[Any]) -> None:
         """Compare every count with one made anew from ``pods_by_row``: (group key, terms) of each Pod. Raises AssertionError."""

@@ -64,7 +64,8 @@ class SharedAnswers:
         version: Hashable = table.layout
         if scope is Scope.CLUSTER:
             own = plugin.version(state)
-            signature, version = UNSIGNABLE if own is None else signature, (table.layout, table.node_epoch, own)
+            signature = UNSIGNABLE if own is None else signature
+            version = (table.layout, table.node_epoch, table.index_of_pods.generation, own)
         key = (plugin.name, dtype, signature)
         found = self._known.get(key)
         if found is None or found.version != version:

@@ -10,12 +10,12 @@ from typing import Any
 
 import numpy as np
 
+from kubesim.api.selectors import selector_of
 from kubesim.scheduler.affinity_terms import REQUIRED_ANTI, WEIGHTED
 from kubesim.scheduler.contract import Scope
 from kubesim.scheduler.cycle import SignatureState
 from kubesim.scheduler.nominator import Nominator
 from kubesim.scheduler.pod_facts import PodInfo
-from kubesim.scheduler.pod_index import selector_of
 from kubesim.scheduler.spread_constraints import HARD, compiled
 
 VOLUME_FILTERS = ("VolumeRestrictions", "NodeVolumeLimits", "VolumeBinding", "VolumeZone")
@@ -91,7 +91,8 @@ def entangled_rows(state: SignatureState, pod: PodInfo, nominator: Nominator) ->
         return []
     spread = compiled(pod.facts.spec.get("topologySpreadConstraints") or (), HARD, pod.labels)
     known = ("NodeResourcesFit", "NodePorts", "InterPodAffinity", *VOLUME_FILTERS, *(("PodTopologySpread",) if spread else ()))
-    if any(plugin.filter_scope is not Scope.NODE and plugin.name not in known for plugin, _ in state.filters):
+    reading = [plugin for plugin, _ in state.filters if plugin.filter_scope is not Scope.NODE]
+    if any(plugin.name not in known or plugin in state.framework.custom for plugin in reading):
         return None
     selectors = [selector_of(constraint.requirements) for constraint in spread]
     selectors += [selector_of(term.requirements) for term in pod.facts.terms(pod.namespace) if term.kind != WEIGHTED]

@@ -118,10 +118,25 @@ def test_nominated_amounts_agree_with_a_trial_on_each_node(seed):
         assert engine.decide(state.pod).node_name in (fitting or [""])
 
 
-@pytest.mark.parametrize("number", ["0", "007", "250", "999999999", "1234567890", "1.5", "+2", "1e3"])
+@pytest.mark.parametrize("number", ["0", "007", "250", "9999999", "1234567890", "1.5", "+2", "1e3"])
 def test_the_compiled_sum_of_requests_reads_quantities_as_the_api_does(number):
     for suffix in ("",) if "e" in number else ("", "m", "k", "M", "G", "Ki", "Mi", "Gi", "Ti"):
         requests = [dict.fromkeys(names, number + suffix) for names in (["cpu", "memory"], ["cpu", "a/b"], [])]
         spec = {"containers": [{"resources": {"requests": each}} for each in (*requests, {"cpu": 0.5})]}
         scored = pod_scored_requests(spec)
         assert requests_of(spec) == (pod_requests(spec), *[(scored["cpu"], scored["memory"])] * 2)
+
+
+@pytest.mark.parametrize("is_spread", [False, True])
+def test_counts_of_finished_jobs_are_dropped_and_made_again(is_spread, monkeypatch):
+    monkeypatch.setattr("kubesim.scheduler.pod_index.SWEEP_MIN", 8)
+    engine = SchedulingEngine()
+    engine.add_node(node("n1"))
+    for number in range(60):
+        labels = {"job": str(number % 20)}
+        term = {"topologyKey": HOST, "labelSelector": {"matchLabels": labels}}
+        spread = {"topologySpreadConstraints": [{**term, "maxSkew": 1, "minDomains": 2, "whenUnsatisfiable": "DoNotSchedule"}]}
+        template = pod("p", labels=labels, **(spread if is_spread else {"affinity": {"podAntiAffinity": {REQUIRED: [term]}}}))
+        assert [engine.schedule(named(template, name)).node_name for name in "ab"] == ["n1", ""]
+        engine.remove_pod(named(template, "a"))
+        assert len(engine.table.index_of_pods._counters) + len(engine.table.index_of_pods.carriers) <= 10

@@ -46,6 +46,15 @@ def test_allocatable_defaults_to_capacity():
     assert [engine.schedule(pod(name, "1")).node_name for name in "ab"] == ["n1", ""]
 
 
+def test_a_malformed_pod_is_named_and_nothing_is_placed():
+    engine = engine_of()
+    with pytest.raises(ValueError, match="pod b: quantities must match"):
+        engine.schedule_all([pod("a", "1"), pod("b", "two")])
+    with pytest.raises(ValueError, match="pod c: field 'spec' is missing"):
+        engine.schedule({"metadata": {"name": "c"}})
+    assert len(engine.cache) == 0
+
+
 def test_equal_pods_share_their_facts_within_one_engine_only():
     (one, other), (foreign, _) = (engine_of().schedule_all([pod("a", "1"), pod("b", "1")]) for _ in range(2))
     assert one.pod.facts is other.pod.facts

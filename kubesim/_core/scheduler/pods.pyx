@@ -10,7 +10,7 @@ from inspect import signature
 
 cdef enum:
     PARTS_MAX = 32
-    DIGITS_MAX = 9  # times the largest factor below, it fits into int64
+    DIGITS_MAX = 7  # times the largest factor below, it stays under the cap of ``amount_of``
 
 cdef dict MILLICORE_FACTORS = {"m": 1, "": 1000}
 cdef dict UNIT_FACTORS = {"": 1, "k": 10**3, "M": 10**6, "G": 10**9, "Ki": 2**10, "Mi": 2**20, "Gi": 2**30}

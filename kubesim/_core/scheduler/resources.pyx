@@ -163,20 +163,21 @@ cdef class ResourceScores:
 
     cdef int set_allocation(self, Demand demand) except -1:
         cdef Query *query = &self.query
-        cdef Term *term = query.allocation
+        cdef Term *term
         cdef Py_ssize_t column
         cdef int64_t request
         query.is_pair = query.strategy != CAPACITY_RATIO
+        query.allocation_count = 0
         for column, weight in self.allocated:
             request = demand.scored[column] if column < NOMINAL_COLUMNS else demand.amount_of(column)
             if request or column < FIXED_COLUMNS:
+                term = &query.allocation[query.allocation_count]
                 resource = self.set_term(term, column, request, SCORED_MAX)
                 term.weight = weight
                 if resource.nominal_differs:
                     term.used = resource.nominal.values
                 query.is_pair &= resource.is_everywhere and resource.largest < PAIR_MAX
-                term += 1
-        query.allocation_count = term - query.allocation
+                query.allocation_count += 1
         return 0
 
     cdef int set_balance(self, Demand demand) except -1:

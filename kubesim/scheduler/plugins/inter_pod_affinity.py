@@ -46,7 +46,7 @@ from kubesim.scheduler.contract import (
     always,
 )
 from kubesim.scheduler.domains import Domains
-from kubesim.scheduler.pod_facts import FACTS_MAX, NO_LABELS, POD_TERMS, PodInfo
+from kubesim.scheduler.pod_facts import NO_LABELS, POD_TERMS, PodInfo
 from kubesim.scheduler.pod_index import AffinityTerm, Question
 from kubesim.types import ReadOnlyObject
 
@@ -57,6 +57,7 @@ REJECTIONS = {
     EXISTING: Rejection(UNSCHEDULABLE, ("node(s) didn't satisfy existing pods anti-affinity rules",)),
 }
 HARD_WEIGHT_DEFAULT = 1
+PARSED_MAX = 2048
 
 
 class OwnTerms(NamedTuple):
@@ -126,10 +127,10 @@ class InterPodAffinity(Plugin):
         if not pod.facts.has_pod_terms:
             return NO_OWN_TERMS
         affinity = pod.facts.spec["affinity"]
-        key = (id(affinity), pod.namespace, self.objects.version("namespaces"))
+        key = (id(affinity), pod.namespace, self.objects.version("namespaces"), self.table.index_of_pods.generation)
         found = self._own_terms.get(key)
         if found is None:
-            make_room(self._own_terms, FACTS_MAX)
+            make_room(self._own_terms, PARSED_MAX)
             found = self._own_terms[key] = (self._compile(pod), affinity)
         return found[0]
 

@@ -42,7 +42,7 @@ from kubesim.scheduler.contract import (
 )
 from kubesim.scheduler.domains import Domains
 from kubesim.scheduler.plugins.taint_toleration import REJECTING, taints_of
-from kubesim.scheduler.pod_facts import FACTS_MAX, SPREAD, PodInfo
+from kubesim.scheduler.pod_facts import SPREAD, PodInfo
 from kubesim.scheduler.pod_index import PodSelector, Question
 from kubesim.scheduler.spread_constraints import HARD, OWNERS, SOFT, SYSTEM_DEFAULTS, Constraint, compiled, defaults
 from kubesim.scheduler.spread_steps import HOSTNAME, Counted, eligible_N, filter_steps, score_step, with_keys_N
@@ -54,6 +54,7 @@ REJECTIONS = {
     UNLABELLED: Rejection(UNRESOLVABLE, ("node(s) didn't match pod topology spread constraints (missing required label)",)),
 }
 IGNORED = -1  # the raw score of a node that lacks a key
+PARSED_MAX = 2048
 NOTHING_COUNTED = Counted()
 
 
@@ -115,10 +116,10 @@ class PodTopologySpread(Plugin):
         own, version = pod.facts.spec.get("topologySpreadConstraints"), self.objects.signature_version
         if not own and not self.objects.selectors["services"].selectors and (pod.owner() or ("",))[0] not in OWNERS:
             return NOTHING_COUNTED, NOTHING_COUNTED, None
-        key = (pod.group_key(), id(own)) if own else (pod.group_key(), pod.owner(), version)
+        key = (pod.group_key(), self.table.index_of_pods.generation, id(own) if own else (pod.owner(), version))
         found = self._parsed.get(key)
         if found is None:
-            make_room(self._parsed, FACTS_MAX)
+            make_room(self._parsed, PARSED_MAX)
             found = self._parsed[key] = (self._counted(pod, own, HARD), self._counted(pod, own, SOFT), own)
         return found
 
