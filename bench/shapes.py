@@ -82,7 +82,7 @@ def job(name: str, rng: Random, features: Collection[str] = ()) -> Object:
     """A Job of 2 to 7 cores and 1 to 15 minutes. ``features``: "priorities", "gpus", "selectors", "anti-affinity", "spread"."""
     of = template(name, rng, (2000, 7000))
     spec, team = of["spec"], {"team": rng.choice("abc")}
-    behaviour = {"kubesim.dev/run-for": f"{rng.randrange(60, 900)}s", "kubesim.dev/stop-exit-code": "143"}
+    behaviour = {"kubesim.dev/run-for": f"{rng.randrange(60, 900)}s"}
     of["metadata"] = {"labels": {"app": name, **team}, "annotations": behaviour}
     spec["restartPolicy"] = "Never"
     if "priorities" in features:

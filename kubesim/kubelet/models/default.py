@@ -23,6 +23,7 @@ from kubesim.types import Object
 COMMAND_NS = 10 * MILLISECOND  # to start and exit
 MEBIBYTE = 1 << 20
 Range = tuple[int, int]  # from, to; both ends can be drawn
+SIGTERM = 15
 
 
 @dataclass(frozen=True)
@@ -126,10 +127,11 @@ class DefaultModel:
         return None if stays else (stream.between(*self.latencies.work_run_ns), code)
 
     def stop(self, stream: Stream, behaviour: ContainerBehaviour, container: ContainerFacts) -> tuple[int, int, int]:
-        """TERM is obeyed within the range, with exit code 0, unless asked for otherwise."""
+        """TERM is obeyed within the range, unless asked for otherwise. Work of a stated length that is cut short has failed."""
         hook_ns = stream.between(*self.latencies.hook_ns) if container.has_pre_stop else 0
         delay_ns = stream.between(*self.latencies.stop_ns) if behaviour.stop_delay_ns is None else behaviour.stop_delay_ns
-        return hook_ns, delay_ns, behaviour.stop_exit_code or 0
+        code = 0 if behaviour.run_for_ns is None else 128 + SIGTERM
+        return hook_ns, delay_ns, code if behaviour.stop_exit_code is None else behaviour.stop_exit_code
 
     def probe(self, behaviour: ContainerBehaviour, container: ContainerFacts, kind: int, started_ns: int, now_ns: int) -> Answer:
         """Liveness by ``live_for``, the others by ``ready_after``; success otherwise."""
