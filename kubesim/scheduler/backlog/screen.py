@@ -3,7 +3,7 @@
 A Pod is admitted only if the screen itself finds that no node can take it, with or without preemption. From then on only the nodes that
 change are compared with it. The screen may pass a Pod that then fails; it never holds back one that could be placed or could preempt.
 
-Dimension key: S slots, W resources (see room.py).
+Dimension key: S slots, W resources (see scheduler/room.py).
 """
 
 from array import array

@@ -75,7 +75,7 @@ OPERATIONS = {
             "intervalPods": int,
             "namespace": str,
             "templatePaths": list[str],
-            "templates": list[dict],  # type: ignore[type-arg]
+            "templates": list[dict],
         },
         ("mode",),
     ),

@@ -45,7 +45,7 @@ class Testbed:
         self._link = DirectLink(kernel, server, "scheduler-perf")
         self.scheduler = Scheduler(kernel, DirectLink(kernel, server, "kube-scheduler"), config)
         self.scheduler.start()
-        controllers = [GarbageCollector(), PersistentVolumeBinder(), ResourceClaimController(), ResourceClaimReservations()]
+        controllers = (GarbageCollector(), PersistentVolumeBinder(), ResourceClaimController(), ResourceClaimReservations())
         ControllerManager(kernel, DirectLink(kernel, server, "kube-controller-manager"), controllers).start()
         self.pending: dict[str, Object] = {}
         self.bound_to: dict[str, str] = {}
