@@ -9,18 +9,19 @@ import concurrent.futures
 import shutil
 import tempfile
 import threading
-from collections.abc import Callable, Coroutine, Sequence
-from contextlib import AbstractContextManager
+from collections.abc import Callable, Coroutine, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager
 from functools import partial
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Self, TypeVar
 
+import orjson
+
 from kubesim.cluster.cluster import Cluster, NotConverged
-from kubesim.cluster.config import Duration, duration_ns
+from kubesim.cluster.config import Duration, Nodes, duration_ns, make_nodes
 from kubesim.drive.stepped import Stepped
 from kubesim.kernel.time import format_duration
-from kubesim.server import kopf_operator
 from kubesim.server.apiserver.auth import kubeconfig
 from kubesim.server.apiserver.auth.certificates import make_client
 from kubesim.server.apiserver.control import condition
@@ -33,6 +34,7 @@ T = TypeVar("T")
 START_SECONDS_MAX = 60.0
 PATIENCE_SECONDS = 20.0
 POLL_SECONDS = 0.002
+OPERATOR_POLL_SECONDS = 0.02
 REACTION_SECONDS = 0.005
 
 
@@ -46,7 +48,7 @@ class Embedded:
 
     def __init__(
         self,
-        nodes: int | str = 2,
+        nodes: Nodes = 2,
         seed: int = 0,
         *,
         time: str = "stepped",
@@ -54,8 +56,12 @@ class Embedded:
         home: Path | None = None,
         **flags: Any,
     ) -> None:
+        listed = None if isinstance(nodes, int | str | Path) else make_nodes(nodes)
         self._own_home = home is None
         self.home = Path(tempfile.mkdtemp(prefix="kubesim-")) if home is None else home
+        if listed is not None:
+            (self.home / "nodes.json").write_bytes(orjson.dumps(listed))
+            nodes = self.home / "nodes.json" if listed else 0
         values = {"port": 0, "cert_dir": str(self.home / "pki"), "kubeconfig": str(self.home / "kubeconfig"), **flags}
         self._process = Process(Flags(nodes=str(nodes), seed=seed, time=time, **values), manifests)
         self._loop: asyncio.AbstractEventLoop
@@ -93,13 +99,22 @@ class Embedded:
 
     def call(self, function: Callable[..., T], *arguments: Any, **options: Any) -> T:
         """Call a function in the server's thread and return what it returns."""
+        if threading.current_thread() is self._thread:  # from a condition of ``wait_for``
+            return function(*arguments, **options)
 
         async def called() -> T:
             result = function(*arguments, **options)
+            if self._has_controllers:  # here, so that the caller gets their errors
+                kernel = self._process.guest.kernel
+                kernel.run_due(kernel.now_ns)
             self._process.guest.wake()
             return result
 
         return self.wait(called())
+
+    @property
+    def _has_controllers(self) -> bool:
+        return "cluster" in vars(self._process) and bool(self._process.cluster.supervisor.controllers)
 
     def wait(self, coroutine: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine in the server's loop and return what it returns."""
@@ -133,8 +148,38 @@ class Embedded:
         return path
 
     def kopf(self, path: Path | str, user: str = "operator") -> AbstractContextManager[threading.Thread]:
-        """Run an operator written with kopf against this cluster: ``with served.kopf("operator.py"): ...``, as a user of its own."""
-        return kopf_operator.running(path, self.kubeconfig_for(user))
+        """Run a kopf operator for all namespaces, as a user of its own: ``with served.kopf("operator.py"): ...``.
+
+        Its timers and back-offs follow the cluster's clock, unless that is real time or the cluster has a data directory or lacks
+        components. Raises RuntimeError if it does not start.
+        """
+        process = self._process
+        if isinstance(process.guest, Stepped) and process.cluster_parts is not None and not process.flags.data_dir:
+            return self._stepped_kopf(path, user)
+        from kubesim.server.kopf_operator import running
+
+        return running(path, self.kubeconfig_for(user))
+
+    @contextmanager
+    def _stepped_kopf(self, path: Path | str, user: str) -> Iterator[Any]:
+        from kubesim.server.operators.kopf_operator import KopfOperator
+
+        supervisor = self._cluster.supervisor
+        operator = self.call(KopfOperator, supervisor, supervisor.free_name(None, user), path, START_SECONDS_MAX / 2, self._process.app)
+
+        def poll() -> None:  # for what it does over real sockets while the clock stands, such as serving a webhook
+            if operator in supervisor.controllers.values():
+                operator.wakeup.set()
+                self._process.guest.wake()
+                self._loop.call_later(OPERATOR_POLL_SECONDS, poll)
+
+        try:
+            self.call(supervisor.add, operator)
+            self.call(poll)
+            yield operator.thread
+        finally:
+            self.call(operator.stop)
+            self.call(supervisor.remove, operator.name)
 
     def wait_for(self, what: str | Callable[[Cluster], bool], timeout: Duration = "1h", patience: float = PATIENCE_SECONDS) -> Self:
         """Wait until a condition holds: let the clients under test work, and move the clock when they and the cluster have come to rest.
@@ -156,10 +201,10 @@ class Embedded:
         end_ns = kernel.now_ns + timeout_ns
         deadline = self._loop.time() + patience
         while not test():
-            if kernel.now_ns >= end_ns:
+            if kernel.now_ns >= end_ns and not isinstance(driver, Stepped):
                 return False
             next_ns = kernel.next_time()
-            if isinstance(driver, Stepped) and not kernel.quiet and next_ns <= end_ns:
+            if isinstance(driver, Stepped) and (self._has_controllers or not kernel.quiet) and 0 <= next_ns <= end_ns:
                 await driver.advance(max(next_ns - kernel.now_ns, 0), test)
                 if app.is_telling:
                     await self._calm(deadline)
@@ -189,12 +234,19 @@ class Embedded:
         """Close."""
         self.close()
 
+    @property
+    def is_running(self) -> bool:
+        """Whether the server has not been closed."""
+        return self._thread.is_alive()
+
     def close(self) -> None:
         """Stop the server and its thread. Can be called twice."""
         for close in self._clients:
             close()
         self._clients = []
         if self._thread.is_alive():
+            if self._has_controllers:
+                self.call(self._process.cluster.supervisor.close)
             self._loop.call_soon_threadsafe(self._process.server.end)
             self._thread.join()
         self._clean()

@@ -1,19 +1,17 @@
-"""An operator written with kopf, running in a thread against a served cluster: ``with kubesim.kopf("operator.py"): ...``.
+"""A kopf operator on the real clock, in a free-running thread: for served clusters that ``operators.kopf_operator`` cannot step.
 
-The operator's file is run as ``kopf run`` runs it, in a registry of its own, so that each test begins anew. Its waits after errors are
-shortened to hundredths of a second: they are of the real clock, which no test should wait for.
+Its waits after errors are shortened to hundredths of a second, so that no test has to wait for them.
 """
 
 import asyncio
 import gc
-import os
-import sys
 import threading
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from runpy import run_path
 from typing import Any
+
+from kubesim.server.operators.patches import patched
 
 READY_SECONDS_MAX = 30.0
 STOP_SECONDS_MAX = 10.0
@@ -34,21 +32,20 @@ def impatient(settings: Any) -> Any:
 
 
 @contextmanager
-def running(path: Path | str, kubeconfig: Path, namespaces: tuple[str, ...] = ("default",)) -> Iterator[threading.Thread]:
+def running(path: Path | str, kubeconfig: Path, namespaces: tuple[str, ...] = ()) -> Iterator[threading.Thread]:
     """Run an operator's file until the end of the ``with``. Raises ImportError without kopf, RuntimeError when it does not start."""
     import kopf
 
-    registry, former = kopf.OperatorRegistry(), kopf.get_default_registry()
-    kopf.set_default_registry(registry)
-    restore = _as_kubeconfig(kubeconfig)
+    from kubesim.server.operators.kopf_thread import load
+
     is_ready, must_stop = threading.Event(), threading.Event()
     problems: list[BaseException] = []
-    how = {"registry": registry, "settings": impatient(kopf.OperatorSettings()), "standalone": True}
+    how = {"clusterwide": not namespaces, "settings": impatient(kopf.OperatorSettings()), "standalone": True}
     loops: list[asyncio.AbstractEventLoop] = []  # its one, once it runs
 
     async def operator() -> None:
         loops.append(asyncio.get_running_loop())
-        await kopf.operator(namespaces=namespaces, ready_flag=is_ready, stop_flag=must_stop, **how)
+        await kopf.operator(registry=registry, namespaces=namespaces, ready_flag=is_ready, stop_flag=must_stop, **how)
 
     def operate() -> None:
         try:
@@ -59,9 +56,11 @@ def running(path: Path | str, kubeconfig: Path, namespaces: tuple[str, ...] = ("
             is_ready.set()
 
     thread = threading.Thread(target=operate, name="kopf", daemon=True)
+    restore = ExitStack()
     try:
+        restore.enter_context(patched(kubeconfig))
+        registry = load(path)
         kopf.on.login(registry=registry)(kopf.login_with_kubeconfig)
-        run_path(str(path), run_name="operator")
         thread.start()
         if not is_ready.wait(READY_SECONDS_MAX):
             problems.append(RuntimeError(f"the operator {path} was not ready within {READY_SECONDS_MAX:g} s"))
@@ -76,31 +75,10 @@ def running(path: Path | str, kubeconfig: Path, namespaces: tuple[str, ...] = ("
                 for loop in loops:
                     loop.call_soon_threadsafe(_cancel_all, loop)
                 thread.join(STOP_SECONDS_MAX)
-        kopf.set_default_registry(former)
-        restore()
+        restore.close()
         gc.collect()  # what the operator has left open is found now, and not in a later test
 
 
 def _cancel_all(loop: asyncio.AbstractEventLoop) -> None:
     for task in asyncio.all_tasks(loop):
         task.cancel()
-
-
-def _as_kubeconfig(path: Path) -> Callable[[], None]:
-    """Make a kubeconfig the default one, also for the official client, which looks at the environment when it is imported only."""
-    old = os.environ.get("KUBECONFIG")
-    os.environ["KUBECONFIG"] = str(path)
-    official: Any = sys.modules.get("kubernetes.config.kube_config")
-    known = getattr(official, "KUBE_CONFIG_DEFAULT_LOCATION", None)
-    if official is not None:
-        official.KUBE_CONFIG_DEFAULT_LOCATION = str(path)
-
-    def restore() -> None:
-        if old is None:
-            del os.environ["KUBECONFIG"]
-        else:
-            os.environ["KUBECONFIG"] = old
-        if official is not None:
-            official.KUBE_CONFIG_DEFAULT_LOCATION = known
-
-    return restore

@@ -14,6 +14,7 @@ pytest imports this module at every start, so nothing else is imported before a 
 """
 
 from collections.abc import Callable, Iterator
+from functools import partial, wraps
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -43,6 +44,7 @@ def kubesim_factory(tmp_path_factory: pytest.TempPathFactory, _kubesim_certifica
 
     def start(**arguments: Any) -> Embedded:
         home = tmp_path_factory.mktemp("kubesim")
+        running[:] = [served for served in running if served.is_running]
         running.append(Embedded(**{"home": home, "cert_dir": str(_kubesim_certificates), **arguments}))
         return running[-1]
 
@@ -52,11 +54,33 @@ def kubesim_factory(tmp_path_factory: pytest.TempPathFactory, _kubesim_certifica
 
 
 @pytest.fixture
-def kubesim(request: pytest.FixtureRequest, kubesim_factory: Callable[..., "Embedded"]) -> "Embedded":
-    """A served cluster for this test alone."""
+def kubesim(request: pytest.FixtureRequest, kubesim_factory: Callable[..., "Embedded"]) -> Iterator["Embedded"]:
+    """A served cluster for this test alone; under hypothesis' ``@given``, for each example."""
     marker = request.node.get_closest_marker("kubesim")
-    if marker is None:
-        return kubesim_factory()
-    if marker.args:
+    if marker is not None and marker.args:
         raise pytest.UsageError(f"the marker kubesim has {marker.args!r}; expected named arguments, such as nodes=5")
-    return kubesim_factory(**marker.kwargs)
+    start = partial(kubesim_factory, **({} if marker is None else marker.kwargs))
+    with pytest.MonkeyPatch.context() as patch:
+        if hasattr(request.function, "hypothesis"):
+            _renew_for_each_example(request, start, patch)
+        yield start()
+
+
+def _renew_for_each_example(request: pytest.FixtureRequest, start: Callable[[], "Embedded"], patch: pytest.MonkeyPatch) -> None:
+    """Unless the test has chosen to share its fixtures, or another fixture has prepared the cluster."""
+    from hypothesis import HealthCheck, settings
+
+    test = getattr(request.function, "__func__", request.function)
+    chosen, inner = test._hypothesis_internal_use_settings, test.hypothesis.inner_test
+    is_prepared = any("kubesim" in each[-1].argnames for each in request.node._fixtureinfo.name2fixturedefs.values())
+    if is_prepared or HealthCheck.function_scoped_fixture in chosen.suppress_health_check:
+        return
+
+    @wraps(inner)
+    def example(*arguments: Any, **named: Any) -> Any:
+        with start() as served:
+            return inner(*arguments, **{**named, "kubesim": served})
+
+    suppressed = [*chosen.suppress_health_check, HealthCheck.function_scoped_fixture]
+    patch.setattr(test, "_hypothesis_internal_use_settings", settings(chosen, suppress_health_check=suppressed, deadline=None))
+    patch.setattr(test.hypothesis, "inner_test", example)

@@ -1,9 +1,10 @@
 """The methods of ``Cluster`` that add the user's own controllers."""
 
 from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
 from typing import Any
 
-from kubesim.cluster.custom.contract import Controller
+from kubesim.cluster.custom.contract import Controller, OperatorError
 from kubesim.cluster.custom.reconciler import Mapper, Reconciler
 from kubesim.cluster.custom.supervisor import Supervisor
 from kubesim.cluster.journal import recorded
@@ -41,5 +42,40 @@ class Hosting:
             TypeError: ``reconcile`` does not take these three arguments.
         """
         controller = Reconciler(self.supervisor, name, kind, reconcile, owns, watches or {})
+        self.supervisor.add(controller)
+        return controller
+
+    def add_operator(
+        self,
+        operator: str | Path | Callable[[], object] | Sequence[str | Path],
+        *,
+        name: str | None = None,
+        timeout: float = 30,
+        patience: float = 5,
+    ) -> Controller:
+        """Run an unchanged operator against this cluster until the end of its ``with`` block. Needs the ``server`` extra.
+
+        Args:
+            operator: The file of a kopf operator, or a function that declares kopf handlers: it runs on the cluster's clock.
+                Or a command as a list: it runs as a process, with KUBECONFIG set.
+            name: The name in the timeline and in faults; ``operator`` by default.
+            timeout: After so many real seconds, an operator that has not started or is still busy counts as hanging.
+            patience: The real seconds that a process may sleep before it retries a request or polls again.
+
+        Raises:
+            OperatorError: It does not start. The ``run_*`` methods raise this too, if it exits or hangs.
+        """
+        controller: Controller
+        try:
+            if isinstance(operator, str | Path) or callable(operator):
+                from kubesim.server.operators.kopf_operator import KopfOperator
+
+                controller = KopfOperator(self.supervisor, name, operator, timeout)
+            else:
+                from kubesim.server.operators.process_operator import ProcessOperator
+
+                controller = ProcessOperator(self.supervisor, name, operator, timeout, patience)
+        except ModuleNotFoundError as error:
+            raise OperatorError(f'an operator needs {error.name}; run pip install ".[server,clients]" in the kubesim checkout') from None
         self.supervisor.add(controller)
         return controller

@@ -20,7 +20,7 @@ def candidates(trace: Trace, controllers: Mapping[str, Controller]) -> list[Plan
     steps: dict[int, list[Write]] = {}
     for action in trace.actions:
         steps.setdefault(action.step, []).append(action)
-    plans = [plan for point in writes for plan in _at_write(point)]
+    plans = [plan for point in writes for plan in _at_write(trace, point)]
     plans += [plan for point in trace.points if point.attempt.verb == "event" for plan in _at_event(point)]
     plans += [plan for point in writes for plan in _behind_own_write(trace, point)]
     for name, controller in controllers.items():
@@ -39,11 +39,13 @@ def _at(point: Point, kind: str, seconds: int = 0) -> Injection:
     return Injection(kind, attempt.user, "watch" if attempt.verb == "event" else attempt.verb, attempt.resource, point.after, seconds)
 
 
-def _at_write(point: Point) -> Iterator[Plan]:
+def _at_write(trace: Trace, point: Point) -> Iterator[Plan]:
     yield (_at(point, api.INTERNAL),)
     yield (_at(point, api.LOST_ANSWER),)
-    yield (_at(point, api.CRASH_BEFORE, SHORT_SECONDS),)
-    yield (_at(point, api.CRASH_AFTER, SHORT_SECONDS),)
+    for kind, last in ((api.CRASH_BEFORE, point.number - 1), (api.CRASH_AFTER, point.number)):
+        # kopf marks a handler as done before it stores the handler's status. A crash between loses that in every kopf operator.
+        if not any(last in span for span in trace.split_patches):
+            yield (_at(point, kind, SHORT_SECONDS),)
     if point.attempt.verb == "update":  # not ``conflict``: a real 409 comes with a change, and so with a watch event
         yield (_at(point, api.CONCURRENT),)
 

@@ -23,6 +23,7 @@ class Point(NamedTuple):
     events: int  # earlier events of the same user and resource
     step: int
     revision: int
+    number: int  # among all requests and events
 
 
 class Write(NamedTuple):
@@ -54,6 +55,7 @@ class Trace:
         writes: Those of the scenario and of the controllers.
         births: The create of each object, by uid.
         step_revisions: The revision at the end of each step.
+        split_patches: The numbers of the requests after which kopf has patched an object, but not yet its status.
         stale_readers: The controllers that accept a list from a lagging apiserver.
     """
 
@@ -68,6 +70,8 @@ class Trace:
         self.first_steps: dict[str, int] = {}  # of each controller
         self.active_ns = 0  # the time of the controllers' last write request
         self.burst_count = 0  # their writes since the last pause
+        self.split_patches: list[range] = []
+        self._kopf_patches: dict[tuple[str, ...], tuple[int | None, bool]] = {}
         self.hit_count = 0
         self.hit_step = -1
         self._cluster = cluster
@@ -100,12 +104,24 @@ class Trace:
             now_ns = self._cluster.kernel.now_ns
             self.burst_count *= now_ns - self.active_ns < SECOND
             self.active_ns = now_ns
+        if verb == "patch" and attempt.agent.startswith("kopf/"):
+            self._on_kopf_patch(attempt, fault)
         if fault:
             self.on_fault(f"{fault} at {verb} {resource} {name}".rstrip())
         elif verb in (*WRITES, "event") and resource not in NOISE and self._is_new(attempt):
-            counts, revision = self.counts, self._cluster.parts.store.revision
-            self.points.append(Point(attempt, counts[user, verb, resource], counts[user, "event", resource], self.step, revision))
+            counts, place = self.counts, (self._cluster.parts.store.revision, self.counts.total())
+            self.points.append(Point(attempt, counts[user, verb, resource], counts[user, "event", resource], self.step, *place))
         self.counts[user, verb, resource] += 1
+
+    def _on_kopf_patch(self, attempt: Attempt, fault: str) -> None:
+        place, number = attempt[1:5], self.counts.total()
+        first, is_retry = self._kopf_patches.pop(place, (None, False))
+        if not attempt.subresource:
+            self._kopf_patches[place] = (first if is_retry else number), bool(fault)
+        elif first is not None:
+            self.split_patches.append(range(first, number))
+            if fault:
+                self._kopf_patches[place] = first, False
 
     def _is_new(self, attempt: Attempt) -> bool:
         is_recent = attempt.verb == "event" and self._cluster.kernel.now_ns - self._progress.time_ns < SECOND // 10

@@ -1,0 +1,75 @@
+"""``kubesim explore``: inject faults into an operator that runs as a process."""
+
+import signal
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from functools import partial
+from operator import methodcaller
+from typing import Any
+
+import click
+import orjson
+
+from kubesim.cli.errors import BadInput
+
+COUNT, SECONDS = click.IntRange(min=0), click.FloatRange(0, 3600, min_open=True)
+
+
+@click.command(context_settings={"show_default": True})
+@click.argument("scenario")
+@click.argument("command", nargs=-1, required=True)
+@click.option("--seed", type=COUNT, default=0, help="Seed of the cluster and of the combinations.")
+@click.option("--replay", metavar="STRING", help="Repeat only the run that a violation named.")
+@click.option("--ignore", metavar="FIELD", multiple=True, help="Leave a field or kind out of the checks: Site:status.attempts.")
+@click.option("--budget", type=COUNT, help="Combinations of faults to try after the systematic runs.  [default: 2]")
+@click.option("--max-runs", type=COUNT, default=2000, help="Run a sample of this size if there are more systematic runs.")
+@click.option("--timeout", type=SECONDS, default=30, help="Real seconds after which the operator counts as hanging.")
+@click.option("--patience", type=SECONDS, default=5, help="Real seconds that the operator may sleep before it retries or polls.")
+@click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
+def explore(scenario: str, command: tuple[str, ...], timeout: float, patience: float, as_json: bool, **options: Any) -> int:
+    """Find bugs in an operator written in any language.
+
+    Starts COMMAND with KUBECONFIG set and plays SCENARIO (an Exploration, or plain manifests), first without faults and then with a
+    fault at each of the operator's writes and watch events. The exit status is 1 if a run fails a check.
+
+    \b
+    Example:
+      kubesim explore examples/operator/scenario.yaml -- python examples/operator/key_operator.py
+    """
+    from kubesim import testing
+    from kubesim.testing.exploration.scenario_file import read_scenario_file
+
+    start = methodcaller("add_operator", command, timeout=timeout, patience=patience)
+    try:
+        file = read_scenario_file(scenario)
+        options["ignore"] = [*file.ignore, *options["ignore"]]
+        with _interrupted_by(signal.SIGTERM, signal.SIGHUP), _progress() as progress:
+            covered = testing.explore(partial(file.play, start), nodes=file.nodes, progress=progress, **options)
+    except (ValueError, testing.OperatorError) as error:
+        raise BadInput(str(error)) from None
+    except testing.Violation as violation:
+        if violation.oracle == "scenario" and not violation.faults:
+            raise BadInput(f"{scenario}: the scenario fails without faults: {violation.__cause__}") from None
+        click.echo(orjson.dumps({"passed": False, "violation": violation.as_dict()}) if as_json else str(violation))
+        return 1
+    click.echo(orjson.dumps({"passed": True, "coverage": covered}) if as_json else str(covered))
+    return 0
+
+
+@contextmanager
+def _interrupted_by(*numbers: int) -> Iterator[None]:
+    """Treat signals as Ctrl-C, so that the operator's process group is killed on the way out."""
+    former = {number: signal.signal(number, signal.default_int_handler) for number in numbers if signal.getsignal(number) != signal.SIG_IGN}
+    try:
+        yield
+    finally:
+        for number, handler in former.items():
+            signal.signal(number, handler)
+
+
+@contextmanager
+def _progress() -> Iterator[Callable[[int, int], object]]:
+    from rich.console import Console
+
+    with Console(stderr=True).status("running without faults") as status:
+        yield lambda done, total: status.update(f"{done} of {total} runs with faults")

@@ -1,0 +1,143 @@
+"""The HTTP API of a cluster for one operator, served from inside the cluster's own events."""
+
+import asyncio
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+import uvicorn
+from uvicorn.server import ServerState
+
+from kubesim.api.limits import BODY_BYTES_MAX
+from kubesim.apiserver.server import ApiServer
+from kubesim.cluster.custom.supervisor import Supervisor
+from kubesim.server.apiserver.app import App, Receive, Scope, Send
+from kubesim.server.apiserver.auth.issuer import Issuer
+from kubesim.server.apiserver.auth.rbac import AlwaysAllow
+from kubesim.server.apiserver.auth.reviews import Reviews
+from kubesim.server.apiserver.auth.users import Authenticator, User, authenticated
+from kubesim.server.apiserver.discovery.custom_routes import CustomRoutes
+from kubesim.server.apiserver.discovery.groups import Groups
+from kubesim.server.apiserver.discovery.openapi import OpenApi
+from kubesim.server.apiserver.discovery.routes import Routes
+from kubesim.server.apiserver.exec.containers import Containers
+from kubesim.server.apiserver.exec.streams import Streams
+from kubesim.server.apiserver.pages import Pages
+from kubesim.server.apiserver.protocol import Protocol, SocketProtocol
+from kubesim.server.operators.endpoint import Endpoint
+from kubesim.server.operators.loop import SteppedLoop
+
+KEEP_ALIVE_SECONDS = 10**8
+
+
+def application(supervisor: Supervisor) -> App:
+    """The HTTP API of a cluster that is not served yet, without RBAC. Raises ValueError for a control plane on several hosts."""
+    server = supervisor.plane.apiserver
+    if not isinstance(server, ApiServer):
+        raise ValueError("add_operator needs a control plane in one process; expected a Cluster without control_planes or etcd_members")
+    routes, issuer = Routes(), Issuer(server, "https://kubernetes.default.svc")
+    CustomRoutes(routes, server.custom_resources)
+    Groups(routes, server)
+    app = App(server, bool, routes, Authenticator({}, anonymous=False), AlwaysAllow())
+    app.faults = supervisor.faults
+    app.channels = Streams(Containers(server, supervisor.plane.kubelets), bool, bool)
+    app.pages = Pages(routes, app.encoder, "", app.failing_checks, app.metrics, OpenApi(routes), issuer)
+    app.reviews = Reviews(server, app.encoder, app.authenticator, app.authorizer, issuer)
+    return app
+
+
+class Gateway:
+    """Serves ``app`` at an endpoint whenever ``loop`` is run.
+
+    Attributes:
+        ordered_ports: Client ports whose requests wait for ``release``, so that their order does not depend on thread scheduling.
+        open_count: How many other requests are not answered in full yet.
+        on_request: Called with the path of each request.
+    """
+
+    def __init__(self, app: App, endpoint: Endpoint, user: str, loop: SteppedLoop) -> None:
+        self.app = app
+        self.endpoint = endpoint
+        self.loop = loop
+        self.is_open = False
+        self.ordered_ports: set[int] = set()
+        self.open_count = 0
+        self.on_request: Callable[[str], object] = bool
+        self.waiting: list[tuple[tuple[Any, ...], asyncio.Event]] = []
+        app.authenticator.tokens[endpoint.token] = authenticated(User(user, ("system:masters",)))
+        config = uvicorn.Config(
+            self, http=Protocol, ws=SocketProtocol, lifespan="off", log_config=None, log_level="critical", access_log=False,
+            timeout_keep_alive=KEEP_ALIVE_SECONDS, interface="asgi3", proxy_headers=False,
+        )  # fmt: skip
+        self._state = ServerState()
+        protocol = partial(_Connection, config, self._state, {}, loop)
+        self._server = loop.create_task(loop.create_server(protocol, sock=endpoint.socket.dup(), ssl=endpoint.tls))
+        loop.run_until_idle()
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        """Serve one request."""
+        is_ordered = scope["type"] == "http" and scope["client"] is not None and scope["client"][1] in self.ordered_ports
+        body, receive = await _read_ahead(receive)
+        if is_ordered:
+            turn = asyncio.Event()
+            self.waiting.append(((scope["path"], scope["method"], scope["query_string"], body), turn))
+            await turn.wait()
+        if not self.is_open:
+            scope.get("kubesim.abort", bool)()
+            return
+        self.on_request(scope["path"])
+        self.open_count += not is_ordered
+        try:
+            await self.app(scope, receive, send)
+        finally:
+            self.open_count -= not is_ordered
+
+    def release(self) -> None:
+        """Answer the waiting requests, sorted by their content."""
+        self.loop.run_until_idle()
+        waiting, self.waiting = self.waiting, []
+        for _, turn in sorted(waiting, key=lambda each: each[0]):
+            self.loop.call_soon_threadsafe(turn.set)
+        self.loop.run_until_idle()
+
+    @property
+    def is_calling_out(self) -> bool:
+        """Whether a request waits for a webhook over HTTP, which takes real time."""
+        return any(task.get_loop() is self.loop for task in getattr(self.app.server.outside, "_tasks", ()))
+
+    def disconnect(self) -> None:
+        """Break all connections, and refuse requests until ``is_open`` is set again."""
+        self.is_open = False
+        self.loop.abort_connections()
+
+    def close(self) -> None:
+        """Stop serving. The endpoint stays open."""
+        self.loop.on_work = bool
+        self.is_open = False
+        self.release()
+        self._server.result().close()
+        self.disconnect()
+        self.loop.run_until_idle()
+        while self.loop.cancel_tasks():
+            self.loop.run_until_idle()
+        self.loop.close()
+        del self.app.authenticator.tokens[self.endpoint.token]
+
+
+async def _read_ahead(receive: Receive) -> tuple[bytes, Receive]:
+    """The body of a request, and a function that receives it once more."""
+    messages = [await receive()]
+    while messages[-1].get("more_body") and sum(len(each["body"]) for each in messages) <= BODY_BYTES_MAX:
+        messages.append(await receive())
+
+    async def receive_again() -> Any:
+        return messages.pop(0) if messages else await receive()
+
+    return b"".join(each.get("body", b"") for each in messages), receive_again
+
+
+class _Connection(Protocol):
+    def connection_lost(self, exc: Exception | None) -> None:
+        if self.client is not None:  # the port may be used again by a blocking client
+            self.app.ordered_ports.discard(self.client[1])
+        super().connection_lost(exc)

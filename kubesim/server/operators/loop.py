@@ -1,0 +1,77 @@
+"""An asyncio event loop that has a given clock and runs only when it is told to."""
+
+import asyncio
+import math
+import selectors
+import time
+from collections.abc import Callable
+from typing import Any
+
+RESOLUTION_SECONDS = 1e-6
+
+
+class _Selector(selectors.DefaultSelector):
+    """Stops its loop where an ordinary selector would sleep."""
+
+    loop: "SteppedLoop"
+
+    def select(self, timeout: float | None = None) -> Any:
+        if time.monotonic() > self.loop.deadline:
+            self.loop.wait_seconds = 0
+        if timeout is not None and timeout < RESOLUTION_SECONDS / 2:
+            return super().select(0)
+        events = super().select(self.loop.wait_seconds)
+        if not events:
+            self.loop.stop()
+        return events
+
+
+class SteppedLoop(asyncio.SelectorEventLoop):
+    """``clock`` gives the time in seconds. ``on_work`` is called when a callback is scheduled while the loop is not running."""
+
+    def __init__(self, clock: Callable[[], float], on_work: Callable[[], object] = bool) -> None:
+        selector = _Selector()
+        selector.loop = self
+        self.clock = clock
+        self.on_work = on_work
+        self.wait_seconds = self.deadline = 0.0
+        super().__init__(selector)
+        self._clock_resolution = RESOLUTION_SECONDS
+        self._transports: dict[int, Any] = {}  # not weak, as asyncio has it: abandoned connections are closed too
+
+    def time(self) -> float:
+        """The time of the loop's clock."""
+        return self.clock()
+
+    def call_soon(self, callback: Any, *arguments: Any, context: Any = None) -> asyncio.Handle:  # type: ignore[override]
+        """Schedule a callback."""
+        if not self.is_running():
+            self.on_work()
+        return super().call_soon(callback, *arguments, context=context)
+
+    def run_until_idle(self, wait_seconds: float = 0.0, deadline: float = math.inf) -> None:
+        """Run until nothing is due and the sockets have been silent for ``wait_seconds`` of real time.
+
+        It does not wait past ``deadline``, a ``time.monotonic``. It may be called from a callback of another loop.
+        """
+        outer = asyncio._get_running_loop()
+        asyncio._set_running_loop(None)
+        self.wait_seconds, self.deadline = wait_seconds, deadline
+        try:
+            self.run_forever()
+        finally:
+            asyncio._set_running_loop(outer)
+
+    def timers(self) -> list[float]:
+        """When the pending timers are due."""
+        return [timer.when() for timer in vars(self)["_scheduled"] if not timer.cancelled()]
+
+    def abort_connections(self) -> None:
+        """Close all sockets that the loop has connected or accepted."""
+        for transport in list(self._transports.values()):
+            if hasattr(transport, "abort") and not transport.is_closing():
+                transport.abort()
+
+    def cancel_tasks(self) -> bool:
+        """Cancel all tasks; return whether there were any."""
+        return bool([task.cancel() for task in asyncio.all_tasks(self)])

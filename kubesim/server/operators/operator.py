@@ -1,0 +1,78 @@
+"""What kopf operators and operator processes share: they take turns with the cluster, and restart if a fault makes them exit."""
+
+from collections.abc import Callable
+
+from kubesim.cluster.custom.contract import Controller, HotLoop, OperatorError
+from kubesim.cluster.custom.supervisor import Supervisor
+from kubesim.kernel.loop import PRIORITY_LATE, PRIORITY_STANDING
+from kubesim.kernel.time import SECOND
+from kubesim.kernel.wake import Wakeup
+from kubesim.server.operators.gateway import Gateway
+
+OUTPUT_LINES_MAX = 30
+TURNS_MAX = 5_000  # in one instant
+EXITS_MAX = 3  # in a row, without a new fault
+RESTART_NS = 10 * SECOND  # the kubelet's first back-off
+
+
+class Operator(Controller):
+    """A controller behind HTTP. The clock stands during its turn."""
+
+    gateway: Gateway
+
+    def __init__(self, supervisor: Supervisor, name: str | None, timeout: float) -> None:
+        if not timeout > 0:
+            raise ValueError(f"timeout is {timeout!r}; expected a number of real seconds above 0")
+        super().__init__(supervisor.free_name(name, "operator"))
+        self.supervisor = supervisor
+        self.kernel = supervisor.kernel
+        self.timeout = timeout
+        self.wakeup = Wakeup(self.kernel, self._on_wakeup, 0, PRIORITY_LATE)
+        self.start_count = 0
+        self._timer: int | None = None
+        self._turns = (0, 0)  # an instant, and the turns in it
+        self._exits = (0, 0)  # the number of faults so far, and the exits since the last of them
+
+    def turn(self) -> None:
+        """Exchange requests and events once; set ``wakeup`` if there is more to do in this instant."""
+        raise NotImplementedError
+
+    def _on_wakeup(self) -> None:
+        if not self.gateway.is_open:
+            return
+        if delay_ns := self.supervisor.throttle_ns():
+            self.kernel.after(delay_ns, self.wakeup.set)
+            return
+        self._turns = _counted(self._turns, self.kernel.now_ns)
+        if self._turns[1] > TURNS_MAX:
+            raise HotLoop(f"hot loop: {self.name} made {TURNS_MAX} round trips to the apiserver without a pause")
+        self.turn()
+        if self.kernel.next_time() != self.kernel.now_ns:
+            self._turns = (0, 0)
+
+    def set_timer(self, time_ns: int | None, function: Callable[[], object] = bool) -> None:
+        """Replace the operator's one background timer."""
+        if self._timer is not None:
+            self.kernel.cancel(self._timer)
+        self._timer = None if time_ns is None else self.kernel.at(max(time_ns, self.kernel.now_ns), function, priority=PRIORITY_STANDING)
+
+    def on_exit(self, how: str) -> None:
+        """Restart after an exit that a fault may have caused, as a Deployment would. Raises OperatorError for any other."""
+        fault_count = len(self.supervisor.faults.log)
+        self._exits = _counted(self._exits, fault_count)
+        if (not fault_count and self.start_count == 1) or self._exits[1] > EXITS_MAX:
+            raise self.failure(how)
+        self.supervisor.restart(self.name, RESTART_NS)
+
+    def failure(self, what: str) -> OperatorError:
+        """Kill the operator, and return the error to raise."""
+        self.kill()
+        return OperatorError(f"{self.name} {what}" + (f"; its output:\n{self.last_error}" if self.last_error else "; it printed nothing"))
+
+    def record(self, output: str) -> None:
+        """Keep the last lines of the operator's output."""
+        self.last_error = "\n".join([*self.last_error.splitlines(), *output.splitlines()][-OUTPUT_LINES_MAX:])
+
+
+def _counted(streak: tuple[int, int], key: int) -> tuple[int, int]:
+    return key, streak[1] + 1 if streak[0] == key else 1
