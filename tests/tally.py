@@ -16,6 +16,12 @@ def passed(duration_ns: int) -> None:
     VIRTUAL_NS[0] += duration_ns
 
 
+def record(cluster) -> None:
+    """Count the faults and the virtual time of a cluster."""
+    FAULTS.update(cluster.faults.counts())
+    passed(cluster.kernel.now_ns - cluster.start_ns)
+
+
 def take() -> tuple[dict[str, int], int]:
     """What was told since the last call."""
     found = dict(FAULTS), VIRTUAL_NS[0]

@@ -12,9 +12,11 @@ if TYPE_CHECKING:
     from kubesim.testing.exploration.explorer import explore as explore
     from kubesim.testing.exploration.report import Coverage as Coverage
     from kubesim.testing.exploration.report import Violation as Violation
+    from kubesim.testing.machine import ClusterMachine as ClusterMachine
 
 _HOMES = {
     "Client": "kubesim.cluster.custom.client",
+    "ClusterMachine": "kubesim.testing.machine",
     "Coverage": "kubesim.testing.exploration.report",
     "OperatorError": "kubesim.cluster.custom.contract",
     "Violation": "kubesim.testing.exploration.report",

@@ -1,6 +1,6 @@
-"""Hypothesis strategies: what users and machines do to a cluster, as data that shrinks.
+"""Hypothesis strategies for nodes, Pods, workloads, custom resources, faults and histories.
 
-Needs hypothesis (``pip install kubesim[test]``). A history is a list of steps; ``play`` performs one on a cluster.
+Needs ``pip install ".[hypothesis]"`` in the checkout. A history is a list of steps; ``play`` performs one on a cluster.
 """
 
 from dataclasses import dataclass
@@ -10,21 +10,34 @@ from hypothesis import strategies as st
 
 from kubesim.api.errors import ApiError
 from kubesim.cluster.cluster import Cluster
-from kubesim.testing.builders import deployment, rolling, service
+from kubesim.testing.builders import deployment, service
+from kubesim.testing.generate.custom import custom_objects
+from kubesim.testing.generate.faults import faults
+from kubesim.testing.generate.objects import (
+    IMAGES,
+    STRATEGIES,
+    cron_jobs,
+    daemon_sets,
+    deployments,
+    jobs,
+    nodes,
+    pods,
+    replica_sets,
+    replication_controllers,
+    rollouts,
+    stateful_sets,
+    workloads,
+)
 from kubesim.testing.scripts import set_image
 
+__all__ = [
+    "IMAGES", "PAUSES", "STRATEGIES", "Step", "cron_jobs", "custom_objects", "daemon_sets", "deployments", "faults", "histories", "jobs",
+    "nodes", "play", "pods", "replica_sets", "replication_controllers", "rollouts", "stateful_sets", "workloads",
+]  # fmt: skip
+
 NAMES = ("a", "b", "c")
-IMAGES = ("docker.io/library/nginx:1.27", "docker.io/library/redis:7.4", "docker.io/library/httpd:2.4")
 REPLICAS_MAX = 6
 PAUSES = ("0s", "1ms", "7ms", "50ms", "1s", "3s", "20s", "50s", "6m")
-STRATEGIES: tuple[dict[str, Any] | None, ...] = (
-    None,
-    {"type": "Recreate"},
-    rolling(1, 0),
-    rolling(0, 1),
-    rolling(2, 2),
-    rolling("50%", "10%"),
-)
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,11 +51,6 @@ class Step:
 
 def _step(operation: str, *arguments: st.SearchStrategy[Any]) -> st.SearchStrategy[Step]:
     return st.builds(Step, st.sampled_from(PAUSES), st.just(operation), st.tuples(*arguments))
-
-
-def rollouts() -> st.SearchStrategy[dict[str, Any] | None]:
-    """Update strategies of a Deployment."""
-    return st.sampled_from(STRATEGIES)
 
 
 def histories(node_count: int, steps_max: int = 12) -> st.SearchStrategy[list[Step]]:

@@ -2,34 +2,32 @@
 
 from typing import Any
 
-from hypothesis import HealthCheck, example, given, settings
+import pytest
+from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
+from hypothesis.stateful import rule
 
 from kubesim import Cluster
+from kubesim.testing import ClusterMachine, strategies
+from kubesim.testing.bugs.lab import job, workload
 from kubesim.testing.builders import deployment, service
+from kubesim.testing.differential import Differential
 from kubesim.testing.invariants import broken
 from kubesim.testing.scripts import set_image
 from kubesim.testing.strategies import IMAGES, Step, histories, play, rollouts
-from kubesim.testing.watchdog import RollingUpdateBounds, Watchdog
+from kubesim.testing.watchdog import RollingUpdateBounds
 from tests import tally
 
-NODES = 3
+NODES = ClusterMachine.nodes
 QUIET = "48h"
-SLOW = settings(deadline=None, suppress_health_check=[HealthCheck.too_slow, HealthCheck.data_too_large])
+SLOW = settings(deadline=None, suppress_health_check=list(HealthCheck), stateful_step_count=8)
 
 
-def watched(seed: int, **options: bool) -> Cluster:
+def watched(seed: int) -> Cluster:
     """A small cluster with a watchdog at every write."""
-    cluster = Cluster(nodes=NODES, seed=seed, **options)
-    cluster.apiserver.audit.append(Watchdog(cluster.apiserver))
-    return cluster
-
-
-def settle(cluster: Cluster) -> None:
-    """Faults end: every node comes back, then time passes until nothing happens any more."""
-    for node in cluster.config.nodes:
-        cluster.restore_node(node["metadata"]["name"])
-    cluster.run_until_converged(QUIET)
+    machine = ClusterMachine()
+    machine.choose_seed(seed, False)
+    return machine.cluster
 
 
 def assert_at_rest(cluster: Cluster) -> None:
@@ -41,19 +39,69 @@ def assert_at_rest(cluster: Cluster) -> None:
     assert cluster.metrics.write_count == before, [str(entry) for entry in cluster.timeline()[-5:]]
 
 
-@settings(SLOW, max_examples=200)
-@given(histories(NODES), st.integers(0, 2**32), st.booleans())
-@example([Step("0s", "create", ("a", 3, None)), Step("3s", "fail", (1,)), Step("6m", "update", ("a", IMAGES[1]))], 0, False)
-@example([Step("0s", "create", ("a", 2, None)), Step("1ms", "delete", ("a",)), Step("0s", "create", ("a", 1, None))], 0, False)
-def test_everything_reaches_the_desired_state(history: list[Step], seed: int, shuffle_ties: bool) -> None:
-    cluster = watched(seed, shuffle_ties=shuffle_ties)
-    for step in history:
-        play(cluster, step)
-        if step.operation == "fail":
-            tally.fault("fail-node")
-    settle(cluster)
-    tally.passed(cluster.kernel.now_ns - cluster.start_ns)
-    assert_at_rest(cluster)
+class Rollouts(ClusterMachine):
+    """Deployments are created, scaled, updated and deleted while nodes fail, come and go."""
+
+    fault_kinds = ()
+
+    @rule(history=histories(NODES, 5))
+    def change(self, history):
+        for step in history:
+            play(self.cluster, step)
+
+    def check_converged(self):
+        tally.record(self.cluster)
+        assert_at_rest(self.cluster)
+
+
+class Faults(Rollouts):
+    """The same beside other workloads, under every fault."""
+
+    fault_kinds = None
+
+    def setup(self):
+        database = workload("StatefulSet", "db", replicas=2, serviceName="db")
+        self.cluster.apply([deployment("web", 3), database, workload("DaemonSet", "agent")])
+
+
+TestRollouts, TestFaults = Rollouts.TestCase, Faults.TestCase
+TestRollouts.settings, TestFaults.settings = settings(SLOW, max_examples=150), settings(SLOW, max_examples=40)
+
+
+@pytest.mark.parametrize(
+    "steps",
+    [
+        [[Step("0s", "create", ("a", 3, None)), Step("3s", "fail", (1,)), Step("6m", "update", ("a", IMAGES[1]))]],
+        [[Step("0s", "create", ("a", 2, None)), Step("1ms", "delete", ("a",)), Step("0s", "create", ("a", 1, None))]],
+        [{"kind": "partition", "duration": "200s", "nodes": ["node-1"]}, "1m", {"kind": "crash", "component": "kube-scheduler"}, "9m"],
+        [{"kind": "image-pull-error", "duration": "314s", "image": "*"}, "10m"],
+    ],
+)
+def test_a_known_schedule_converges(steps):
+    machine = Faults()
+    for step in steps:
+        {list: machine.change, dict: machine.inject, str: machine.pass_time}[type(step)](step)
+    machine.teardown()
+
+
+@settings(SLOW, max_examples=8)
+@given(st.integers(0, 2**32), st.data())
+def test_faults_of_components_leave_no_trace(seed, data):
+    """E14: the same end state and the same numbers of objects as without faults."""
+
+    def run(count):
+        machine = Faults()
+        machine.choose_seed(seed, False)
+        seen = Differential(machine.cluster)
+        machine.cluster.apply(job("work", completions=3, parallelism=2))
+        for _ in range(count):
+            fault = data.draw(strategies.faults(machine.cluster, ("crash", "pause", "slow-disk")))
+            machine.inject({**fault, "at": f"{data.draw(st.integers(0, 90))}s"})
+        machine.pass_time("10m")
+        machine.teardown()
+        return seen.outcome()
+
+    assert run(data.draw(st.integers(1, 5))) == run(0)
 
 
 @settings(SLOW, max_examples=60)

@@ -11,38 +11,20 @@ import os
 from collections.abc import Sequence
 from typing import Any
 
-from hypothesis import event, given, settings
+from hypothesis import settings
 from hypothesis import strategies as st
+from hypothesis.stateful import rule
 
 from kubesim.apiserver.requests import WatchEvent, create
 from kubesim.cluster.cluster import Cluster
-from kubesim.kernel.time import MILLISECOND, SECOND, parse_time
-from kubesim.testing import builders
-from kubesim.testing.masters import UNDO, Prober
+from kubesim.kernel.time import SECOND, parse_time
+from kubesim.testing import ClusterMachine, builders
+from kubesim.testing.masters import Prober
+from tests import tally
 
-EXAMPLES = int(os.environ.get("KUBESIM_MASTERS_EXAMPLES", "6"))  # more for a long run
-HOSTS = ("master-1", "master-2", "master-3", "lb-1", "lb-2")
-PROCESSES = ("kube-apiserver", "kube-scheduler", "kube-controller-manager", "etcd")
-FAULTS = (*UNDO, "slow", "cut", "crash")
-steps = st.lists(st.tuples(st.sampled_from(FAULTS), st.integers(0, 4), st.integers(0, 3), st.integers(1, 12)), min_size=1, max_size=5)
+EXAMPLES = int(os.environ.get("KUBESIM_MASTERS_EXAMPLES", "10"))  # more for a long run
 HEALED_NS_MAX = 2 * 60 * SECOND  # a connection is found dead, a Lease runs out, an event that was lost is asked for: half a minute each
 WRITES_A_STEP = 12
-
-
-def inflict(cluster: Cluster, fault: str, which: int, other: int) -> None:
-    """Let one fault befall a host."""
-    host = cluster.hosts[HOSTS[which]]
-    if fault == "slow":
-        host.slow(80 * MILLISECOND)
-    elif fault == "cut":
-        host.cut(HOSTS[(which + 1 + other) % len(HOSTS)], one_way=bool(other % 2))
-    elif fault == "crash":
-        names = list(host.processes)
-        name = PROCESSES[other] if PROCESSES[other] in names else names[0]
-        host.kill(name)
-        host.restart(name)
-    else:
-        getattr(host, fault)()
 
 
 class History:
@@ -112,23 +94,31 @@ class Reader:
                 self.known[name] = each.revision
 
 
-@settings(max_examples=EXAMPLES)
-@given(seed=st.integers(0, 2**32), schedule=steps)
-def test_faults_lose_nothing_and_everything_heals(seed: int, schedule: list[tuple[str, int, int, int]]) -> None:
-    with Cluster(nodes=2, control_planes=3, seed=seed) as cluster:
-        history, prober, reader = History(cluster), Prober(cluster), Reader()
-        cluster.parts.link("reader").subscribe("configmaps", reader)
-        cluster.parts.link("user").send(create("deployments.apps", "default", builders.deployment("web", 3)))
-        for fault, which, other, seconds in schedule:
-            event(f"fault: {fault}")
-            inflict(cluster, fault, which, other)
-            prober.run(WRITES_A_STEP, seconds * SECOND // WRITES_A_STEP)
-            history.read()
-        cluster.hosts.heal()
-        healed_ns = cluster.kernel.now_ns
-        cluster.run_until_converged("15m")
+class Quorum(ClusterMachine):
+    nodes, control_planes, changes_nodes = 2, 3, False
+    fault_kinds = ("fail-host", "pause-host", "isolate-host", "slow-host", "cut-link", "crash", "lose-quorum")
+
+    def setup(self):
+        self.history, self.prober, self.reader = History(self.cluster), Prober(self.cluster), Reader()
+        self.cluster.parts.link("reader").subscribe("configmaps", self.reader)
+        self.cluster.parts.link("user").send(create("deployments.apps", "default", builders.deployment("web", 3)))
+
+    @rule(seconds=st.integers(1, 12))
+    def pass_time(self, seconds):
+        """Time passes only under load."""
+        self.prober.run(WRITES_A_STEP, seconds * SECOND // WRITES_A_STEP)
+        self.history.read()
+
+    def heal(self):
+        self.pass_time(6)
+        self.healed_ns = self.cluster.kernel.now_ns
+        super().heal()
+
+    def check_converged(self):
+        super().check_converged()
+        cluster, history, prober, reader = self.cluster, self.history, self.prober, self.reader
         history.read()
-        assert cluster.kernel.now_ns - healed_ns <= HEALED_NS_MAX
+        assert cluster.kernel.now_ns - self.healed_ns <= HEALED_NS_MAX
         assert cluster.get("Deployment", "web")["status"]["availableReplicas"] == 3
         assert prober.lost() == []
         assert history.count > 0
@@ -138,4 +128,8 @@ def test_faults_lose_nothing_and_everything_heals(seed: int, schedule: list[tupl
         for process in cluster.parts.apiservers.values():
             assert process.server is not None
             assert process.server.peek_all("configmaps") == stored, f"the copy of {process.host}"
-        event(f"virtual minutes: {int(cluster.virtual_seconds // 60)}")
+        tally.record(cluster)
+
+
+TestQuorum = Quorum.TestCase
+TestQuorum.settings = settings(TestQuorum.settings, max_examples=EXAMPLES, stateful_step_count=8)

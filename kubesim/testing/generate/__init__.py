@@ -1,0 +1,1 @@
+"""The hypothesis strategies that ``kubesim.testing.strategies`` exports."""

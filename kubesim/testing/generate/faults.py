@@ -1,0 +1,79 @@
+"""A strategy for faults that fit a given cluster."""
+
+from collections.abc import Collection
+from typing import Any
+
+from hypothesis import strategies as st
+
+from kubesim.api import meta
+from kubesim.cluster.cluster import Cluster
+from kubesim.faults import api
+from kubesim.faults.contract import CONTROL_PLANE
+from kubesim.types import Object
+
+Table = dict[str, dict[str, st.SearchStrategy[Any]]]  # kind -> the strategies of its parameters
+NODE_KINDS = ("fail-node", "shutdown-node", "lose-lease", "disk-pressure", "memory-pressure")
+API_KINDS = (api.INTERNAL, api.LOST_ANSWER, api.CONCURRENT, api.CRASH_BEFORE, api.CRASH_AFTER, api.DELAY_EVENT, api.COALESCE)
+SHORT = st.integers(1, 40).map("{}s".format)  # may outlast a leader's Lease
+LONG = st.integers(1, 400).map("{}s".format)  # may outlast the toleration of an unreachable node
+
+
+def faults(cluster: Cluster, kinds: Collection[str] | None = None) -> st.SearchStrategy[Object]:
+    """Arguments for ``cluster.inject(**fault)`` that fit the nodes, Pods, hosts and controllers of a cluster. Each fault ends.
+
+    ``kinds`` restricts them; the strategy is empty if none of these fits.
+    """
+    table = _of_components(cluster) | _of_hosts(cluster) | _of_nodes(cluster) | _of_pods(cluster)
+    chosen = [{"kind": st.just(kind), "duration": SHORT, **each} for kind, each in table.items() if kinds is None or kind in kinds]
+    return st.one_of([st.fixed_dictionaries(each).flatmap(lambda fault: _placed(cluster, fault)) for each in chosen])
+
+
+def _placed(cluster: Cluster, fault: Object) -> st.SearchStrategy[Object]:
+    if fault.get("component") == "kubelet":
+        return st.sampled_from([{**fault, "node": name} for name in cluster.parts.kubelets.nodes])
+    hosts = [name for name, host in (cluster.parts.hosts or {}).items() if fault.get("component") in host.processes]
+    if fault["kind"] == "cut-link":
+        return st.sampled_from([{**fault, "to": name} for name in cluster.hosts if name != fault["host"]])
+    return st.sampled_from([{**fault, "host": name} for name in hosts] or [fault])
+
+
+def _of_components(cluster: Cluster) -> Table:
+    own, built_in = list(cluster.supervisor.controllers), [*CONTROL_PLANE, *(["kubelet"] if cluster.parts.kubelets.nodes else [])]
+    table: Table = {
+        "crash": {"component": st.sampled_from([*own, *built_in])},
+        "pause": {"component": st.sampled_from(built_in)},
+        "lose-quorum": {"seed": st.integers(0, 9)},
+    }
+    for kind in API_KINDS if own else ():
+        table[kind] = {"user": st.sampled_from(own), "after": st.integers(0, 3), "times": st.integers(1, 2), "delay": SHORT}
+    return table
+
+
+def _of_hosts(cluster: Cluster) -> Table:
+    if cluster.parts.hosts is None:
+        return {}
+    host = {"host": st.sampled_from(list(cluster.hosts))}
+    table: Table = dict.fromkeys(("fail-host", "pause-host", "isolate-host"), host)
+    return table | {"slow-host": {**host, "latency": st.just("80ms")}, "cut-link": {**host, "oneWay": st.booleans()}}
+
+
+def _of_nodes(cluster: Cluster) -> Table:
+    if not cluster.parts.kubelets.nodes:
+        return {}
+    names = st.sampled_from(list(cluster.parts.kubelets.nodes))
+    node = {"node": names, "duration": LONG}
+    return {
+        **dict.fromkeys(NODE_KINDS, node),
+        "flap-node": {**node, "down": st.just("50s"), "up": st.just("15s")},
+        "slow-disk": {**node, "factor": st.integers(2, 20)},
+        "partition": {"nodes": st.lists(names, min_size=1, max_size=2, unique=True), "duration": LONG},
+        "image-pull-error": {"image": st.just("*"), "duration": LONG},
+    }
+
+
+def _of_pods(cluster: Cluster) -> Table:
+    selectors = sorted({f"{key}={value}" for pod in cluster.objects("pods") for key, value in meta.labels_of(pod).items()})
+    if not selectors:
+        return {}
+    pods = {"selector": st.sampled_from(selectors), "duration": LONG}
+    return {"crash-loop": pods, "oom": pods, "kill-pods": {**pods, "count": st.integers(1, 3)}}

@@ -1,0 +1,126 @@
+"""Strategies for nodes, Pods and workloads. Every drawn object is valid, and each shrinks to the plainest of its kind."""
+
+from typing import Any
+
+from hypothesis import strategies as st
+
+from kubesim.testing import builders
+from kubesim.types import Object
+
+Objects = st.SearchStrategy[Object]
+Names = st.SearchStrategy[str]
+Counts = st.SearchStrategy[int]
+ZONE, HOSTNAME = "topology.kubernetes.io/zone", "kubernetes.io/hostname"
+IMAGES = ("docker.io/library/nginx:1.27", "docker.io/library/redis:7.4", "docker.io/library/httpd:2.4")
+STRATEGIES: tuple[Object | None, ...] = (
+    None, {"type": "Recreate"}, builders.rolling(1, 0), builders.rolling(0, 1), builders.rolling(2, 2), builders.rolling("50%", "10%"),
+)  # fmt: skip
+NAMES = st.text("abcdefgh", min_size=1, max_size=4)
+REPLICAS = st.integers(0, 4)
+
+
+def _any(*values: Any) -> st.SearchStrategy[Any]:
+    return st.sampled_from(values)
+
+
+def _optional(**fields: st.SearchStrategy[Any]) -> Objects:
+    return st.fixed_dictionaries({}, optional=fields)
+
+
+def rollouts() -> st.SearchStrategy[Object | None]:
+    """Update strategies of a Deployment."""
+    return st.sampled_from(STRATEGIES)
+
+
+def nodes(names: Names = NAMES) -> Objects:
+    """Nodes of several sizes in three zones, labelled ``disk: ssd`` or ``hdd``, some with the taint ``dedicated``."""
+    labels = st.fixed_dictionaries({ZONE: _any("zone-a", "zone-b", "zone-c"), "disk": _any("ssd", "hdd")})
+    taints = st.lists(st.builds(dict, key=st.just("dedicated"), effect=_any("PreferNoSchedule", "NoSchedule", "NoExecute")), max_size=1)
+    return st.builds(builders.node, names, labels=labels, taints=taints, cpu=_any("4", "1", "16"), memory=_any("16Gi", "2Gi", "64Gi"))
+
+
+def _constraints(labels: Object) -> Objects:
+    term = {"labelSelector": st.just({"matchLabels": labels}), "topologyKey": _any(HOSTNAME, ZONE)}
+    spread = st.fixed_dictionaries({**term, "maxSkew": st.integers(1, 2), "whenUnsatisfiable": _any("ScheduleAnyway", "DoNotSchedule")})
+    required = st.fixed_dictionaries(term).map(lambda each: {"requiredDuringSchedulingIgnoredDuringExecution": [each]})
+    return _optional(
+        nodeSelector=st.fixed_dictionaries({"disk": _any("ssd", "hdd")}),
+        tolerations=st.builds(lambda: [{"key": "dedicated", "operator": "Exists"}]),
+        topologySpreadConstraints=spread.map(lambda each: [each]),
+        affinity=st.dictionaries(_any("podAntiAffinity", "podAffinity"), required, min_size=1, max_size=1),
+    )
+
+
+@st.composite
+def _templates(draw: st.DrawFn, app: str, constraints: bool, restarts: tuple[str, ...] = ("Always",)) -> Object:
+    extra = draw(_optional(terminationGracePeriodSeconds=_any(30, 1, 60))) | (draw(_constraints({"app": app})) if constraints else {})
+    sizes = {"cpu": draw(_any("100m", "250m", "1")), "memory": draw(_any("64Mi", "256Mi", "1Gi"))}
+    pod = builders.pod(image=draw(_any(*IMAGES)), restartPolicy=draw(_any(*restarts)), **sizes, **extra)
+    return {"metadata": {"labels": {"app": app}}, "spec": pod["spec"]}
+
+
+def _object(version: str, kind: str, name: str, spec: Object, **metadata: Any) -> Object:
+    return {"apiVersion": version, "kind": kind, "metadata": {"name": name, "namespace": "default", **metadata}, "spec": spec}
+
+
+@st.composite
+def pods(draw: st.DrawFn, names: Names = NAMES, *, constraints: bool = False) -> Object:
+    """Pods of the apps ``web`` and ``db``; with ``constraints`` also node selectors, tolerations, affinity and topology spread."""
+    template = draw(_templates(draw(_any("web", "db")), constraints))
+    return _object("v1", "Pod", draw(names), template["spec"], **template["metadata"])
+
+
+@st.composite
+def _selecting(draw: st.DrawFn, kind: str, names: Names, constraints: bool, **fields: st.SearchStrategy[Any]) -> Object:
+    name, is_legacy = draw(names), kind == "ReplicationController"
+    labels = {"app": f"{kind.lower()}-{name}"[:63].rstrip("-.")}
+    spec = {"selector": labels if is_legacy else {"matchLabels": labels}, "template": draw(_templates(labels["app"], constraints))}
+    drawn = draw(st.fixed_dictionaries({**fields, "minReadySeconds": _any(None, 5)}))
+    return _object("v1" if is_legacy else "apps/v1", kind, name, spec | {key: each for key, each in drawn.items() if each is not None})
+
+
+def deployments(names: Names = NAMES, replicas: Counts = REPLICAS, *, constraints: bool = False) -> Objects:
+    """Deployments."""
+    return _selecting("Deployment", names, constraints, replicas=replicas, strategy=rollouts())
+
+
+def replica_sets(names: Names = NAMES, replicas: Counts = REPLICAS, *, constraints: bool = False) -> Objects:
+    """ReplicaSets."""
+    return _selecting("ReplicaSet", names, constraints, replicas=replicas)
+
+
+def replication_controllers(names: Names = NAMES, replicas: Counts = REPLICAS, *, constraints: bool = False) -> Objects:
+    """ReplicationControllers."""
+    return _selecting("ReplicationController", names, constraints, replicas=replicas)
+
+
+def stateful_sets(names: Names = NAMES, replicas: Counts = REPLICAS, *, constraints: bool = False) -> Objects:
+    """StatefulSets."""
+    return _selecting("StatefulSet", names, constraints, replicas=replicas, podManagementPolicy=_any(None, "Parallel"))
+
+
+def daemon_sets(names: Names = NAMES, *, constraints: bool = False) -> Objects:
+    """DaemonSets."""
+    return _selecting("DaemonSet", names, constraints, updateStrategy=_any(None, {"type": "OnDelete"}, builders.rolling(1, 0)))
+
+
+@st.composite
+def jobs(draw: st.DrawFn, names: Names = NAMES, *, constraints: bool = False) -> Object:
+    """Jobs."""
+    spec = {"completions": draw(st.integers(1, 4)), "template": draw(_templates("job", constraints, ("Never", "OnFailure")))}
+    extra = _optional(parallelism=st.integers(1, 3), backoffLimit=st.integers(0, 3), completionMode=_any("Indexed"))
+    return _object("batch/v1", "Job", draw(names), spec | draw(extra))
+
+
+@st.composite
+def cron_jobs(draw: st.DrawFn, names: Names = NAMES, *, constraints: bool = False) -> Object:
+    """CronJobs. A cluster does not converge until they are suspended."""
+    job = draw(jobs(names, constraints=constraints))
+    spec = {"schedule": draw(_any("@hourly", "*/5 * * * *", "* * * * *")), "jobTemplate": {"spec": job["spec"]}}
+    return _object("batch/v1", "CronJob", job["metadata"]["name"], spec | draw(_optional(concurrencyPolicy=_any("Forbid", "Replace"))))
+
+
+def workloads(names: Names = NAMES, *, constraints: bool = False) -> Objects:
+    """Objects of every workload kind."""
+    kinds: tuple[Any, ...] = (deployments, replica_sets, replication_controllers, stateful_sets, daemon_sets, jobs, cron_jobs)
+    return st.one_of([kind(names, constraints=constraints) for kind in kinds])

@@ -1,0 +1,128 @@
+"""A hypothesis state machine over a cluster: faults and time in any order, then healing, then checks."""
+
+import sys
+from collections.abc import Collection, Mapping
+from functools import cached_property
+from typing import Any
+
+from hypothesis import strategies as st
+from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule
+
+from kubesim.api import meta
+from kubesim.apiserver.server import ApiServer
+from kubesim.cluster.cluster import Cluster
+from kubesim.cluster.config import Nodes
+from kubesim.faults.registry import all_kinds
+from kubesim.testing import invariants, strategies
+from kubesim.testing.watchdog import Watchdog
+from kubesim.types import Object
+
+ADDED_NODES_MAX = 3
+
+
+class ClusterMachine(RuleBasedStateMachine):
+    """Subclass it, add rules that change ``self.cluster``, and run ``YourMachine.TestCase``.
+
+    The inherited rules let time pass, inject faults (quorum loss included), and add and remove nodes. Each example ends with ``heal``
+    and ``check_converged``.
+
+    Attributes:
+        nodes: As for ``Cluster``.
+        control_planes: 3 runs etcd with Raft on three hosts, and adds the faults of hosts.
+        cluster_options: Further arguments of ``Cluster``, such as ``scheduler_plugins``.
+        fault_kinds: The kinds of faults to draw; None for all that ``strategies.faults`` has.
+        changes_nodes: Whether nodes are added and removed.
+    """
+
+    nodes: Nodes = 3
+    control_planes = 1
+    cluster_options: Mapping[str, Any] = {}
+    fault_kinds: Collection[str] | None = None
+    changes_nodes = True
+
+    def __init__(self) -> None:
+        super().__init__()
+        for kind in {*(self.fault_kinds or ())} - {*all_kinds()}:
+            raise ValueError(f"fault_kinds has {kind!r}; expected some of {', '.join(all_kinds())}")
+        self._drawn: dict[str, Any] = {}
+        self._added: list[str] = []
+        self._added_count = 0
+        self._outer_error = sys.exception()
+
+    @cached_property
+    def cluster(self) -> Cluster:
+        """The cluster of this example."""
+        options = {"nodes": self.nodes, "control_planes": self.control_planes, **self._drawn, **self.cluster_options}
+        cluster = vars(self)["cluster"] = Cluster(**options)
+        if isinstance(cluster.apiserver, ApiServer):  # several apiservers report their writes out of order
+            cluster.apiserver.audit.append(Watchdog(cluster.apiserver))
+        self.setup()
+        return cluster
+
+    def setup(self) -> None:
+        """Override it to apply CRDs and add controllers."""
+
+    def check_converged(self) -> None:
+        """Extend it with what must hold after the faults. By itself it checks workloads, owners, endpoints and node capacity."""
+        objects = self.cluster.objects
+        problems = [*invariants.dangling(objects), *invariants.endpoints(objects), *invariants.overcommits(objects)]
+        conditions = (each for pod in objects("pods") for each in pod["status"].get("conditions", ()))
+        if not any(each.get("reason") == "Unschedulable" for each in conditions):
+            problems += [*invariants.replica_sets(objects), *invariants.deployments(objects)]
+        if problems:
+            raise AssertionError("\n".join(problems))
+
+    @initialize(seed=st.integers(0, 2**32), shuffle_ties=st.booleans())
+    def choose_seed(self, seed: int, shuffle_ties: bool) -> None:
+        """Build the cluster with this seed, unless it is in use already."""
+        self._drawn = {"seed": seed, "shuffle_ties": shuffle_ties}
+        self.cluster.run_for(0)
+
+    @rule(duration=st.sampled_from(strategies.PAUSES))
+    def pass_time(self, duration: str) -> None:
+        """Run the cluster for a while."""
+        self.cluster.run_for(duration)
+
+    @precondition(lambda self: self.fault_kinds is None or bool(self.fault_kinds))
+    @rule(fault=st.runner().flatmap(lambda self: strategies.faults(self.cluster, self.fault_kinds)))
+    def inject(self, fault: Object) -> None:
+        """Start a fault, which ends by itself."""
+        self.cluster.inject(**fault)
+        self.cluster.run_for(0)
+
+    @precondition(lambda self: self.cluster.config.is_spread and (self.fault_kinds is None or "lose-quorum" in self.fault_kinds))
+    @rule(seconds=st.integers(1, 40), seed=st.integers(0, 9))
+    def lose_quorum(self, seconds: int, seed: int) -> None:
+        """Crash a majority of etcd for a while."""
+        self.inject({"kind": "lose-quorum", "duration": f"{seconds}s", "seed": seed})
+
+    @precondition(lambda self: self.changes_nodes and len(self._added) < ADDED_NODES_MAX)
+    @rule(node=strategies.nodes(st.just("added")))
+    def add_node(self, node: Object) -> None:
+        """Add a node."""
+        self._added_count += 1
+        self._added += self.cluster.add_nodes([meta.with_metadata(node, name=f"added-{self._added_count}")])
+
+    @precondition(lambda self: bool(self._added))
+    @rule()
+    def remove_node(self) -> None:
+        """End the faults, which may refer to it, and remove the oldest of the added nodes."""
+        self.cluster.faults.end_all()
+        self.cluster.run_until(f"Node {self._added[0]} exists").remove_node(self._added.pop(0))
+
+    def heal(self) -> None:
+        """End all faults, suspend CronJobs, and run until the cluster has converged."""
+        cluster = self.cluster
+        cluster.faults.end_all()
+        for name in list(cluster.parts.kubelets.nodes):
+            cluster.parts.kubelets.restore(name)
+        for each in list(cluster.objects("cronjobs.batch")):
+            cluster.patch("CronJob", meta.name_of(each), {"spec": {"suspend": True}}, meta.namespace_of(each))
+        cluster.run_until_converged("2h")
+
+    def teardown(self) -> None:
+        """Heal and check, unless the example has failed or was abandoned already; then close the cluster."""
+        with self.cluster:
+            if sys.exception() is self._outer_error:
+                self.heal()
+                self.check_converged()
