@@ -1,0 +1,119 @@
+"""What exploring costs: ``python -m bench.explore [overhead] [kopf] [memory] [--baseline PYTHON]``.
+
+The baseline interpreter runs this file too, so what a release may lack is imported where it is used.
+"""
+
+import json
+import resource
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import click
+
+from kubesim import Cluster
+
+EXAMPLE = Path(__file__).parents[1] / "examples/operator"
+SITE = {"apiVersion": "example.com/v1", "kind": "Site", "metadata": {"name": "blog"}, "spec": {"image": "builder:1"}}
+
+
+def reconcile(client: Any, namespace: str, name: str) -> None:
+    """Build each Site with one Job, and report the result."""
+    site, job = client.get("Site", name, namespace), client.get("Job", name, namespace)
+    if job is None:
+        owner = {"apiVersion": "example.com/v1", "kind": "Site", "name": name, "uid": site["metadata"]["uid"], "controller": True}
+        spec = {"template": {"spec": {"restartPolicy": "Never", "containers": [{"name": "build", "image": site["spec"]["image"]}]}}}
+        client.create({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": name, "ownerReferences": [owner]}, "spec": spec})
+    elif job["status"].get("succeeded") and "status" not in site:
+        client.update_status({**site, "status": {"built": True}})
+
+
+def scenario(cluster: Cluster) -> None:
+    """Two Sites are built."""
+    cluster.apply(EXAMPLE / "site.yaml")
+    cluster.add_controller("Site", reconcile, owns=["Job"])
+    cluster.apply(SITE, {**SITE, "metadata": {"name": "shop"}})
+    assert [site["status"] for site in cluster.run_until_converged().list("Site")] == [{"built": True}] * 2
+
+
+def timed(function: Callable[[], object], count: int) -> dict[str, float]:
+    """The mean CPU and wall milliseconds of a call, after one to warm up."""
+    function()
+    cpu, wall = time.process_time(), time.perf_counter()
+    for _ in range(count):
+        function()
+    return {"cpu_ms": (time.process_time() - cpu) * 1000 / count, "wall_ms": (time.perf_counter() - wall) * 1000 / count}
+
+
+def overhead(runs: int) -> dict[str, float]:
+    """CPU per explored run, with the fault-free runs counted as overhead, against the scenario on a plain Cluster."""
+    from kubesim.testing import explore
+
+    plain_ms, start = timed(lambda: scenario(Cluster(nodes=3)), runs)["cpu_ms"], time.process_time()
+    covered = explore(scenario, max_runs=runs // 2, budget=runs // 2)
+    explored_ms = (time.process_time() - start) * 1000 / covered.runs
+    assert not covered.unreached
+    return {"runs": covered.runs, "plain_ms": plain_ms, "explored_ms": explored_ms, "ratio": explored_ms / plain_ms}
+
+
+def memory(runs: int) -> dict[str, float]:
+    """The peak resident megabytes after each fifth of a long exploration."""
+    from kubesim.testing import explore
+
+    peaks, unit = {}, 2**20 if sys.platform == "darwin" else 2**10
+
+    def note(done: int, total: int) -> None:
+        if done % (runs // 5) == 0 and done <= runs:
+            peaks[f"mb_after_{done}"] = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / unit
+
+    assert explore(scenario, max_runs=runs, budget=runs, progress=note).runs >= runs
+    return peaks
+
+
+def kopf(runs: int) -> dict[str, float]:
+    """One example: a new cluster, the example operator, and a Site that gets built; by the quickest way that this kubesim has."""
+    from kubesim.server.embedded import Embedded
+
+    def in_process() -> None:
+        with Cluster(nodes=2) as cluster:
+            cluster.apply(EXAMPLE / "site.yaml")
+            cluster.add_operator(EXAMPLE / "site_operator.py")
+            cluster.apply(SITE)
+            assert len(cluster.run_until("Site blog Built").list("Job")) == 1
+
+    def served() -> None:
+        with Embedded(nodes=2, cert_dir=certificates) as server:
+            server.cluster.apply(EXAMPLE / "site.yaml")
+            with server.kopf(EXAMPLE / "site_operator.py"):
+                server.cluster.apply(SITE)
+                assert len(server.wait_for("Site blog Built").cluster.list("Job")) == 1
+
+    with tempfile.TemporaryDirectory() as certificates:
+        fixture = timed(served, runs)
+    quickest = timed(in_process, runs) if hasattr(Cluster, "add_operator") else fixture
+    return quickest | {f"fixture_{name}": value for name, value in fixture.items()}
+
+
+BENCHMARKS = {"memory": (memory, 5000), "overhead": (overhead, 150), "kopf": (kopf, 20)}
+
+
+@click.command()
+@click.argument("names", nargs=-1, type=click.Choice(list(BENCHMARKS)))
+@click.option("--baseline", metavar="PYTHON", help="An interpreter with another kubesim, to compare the kopf examples with.")
+def main(names: tuple[str, ...], baseline: str | None) -> None:
+    """Print one line of JSON for each benchmark."""
+    for name in names or BENCHMARKS:
+        function, runs = BENCHMARKS[name]
+        result = function(runs)
+        if name == "kopf" and baseline:
+            other = json.loads(subprocess.run([baseline, "-P", __file__, name], stdout=subprocess.PIPE, check=True).stdout)[name]
+            result |= {key.replace("_ms", "_speed_up"): other[key] / value for key, value in result.items()}
+        click.echo(json.dumps({name: {key: round(value, 2) for key, value in result.items()}}))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,12 @@
+"""The benchmarks of ``bench.explore`` do their work at a small size."""
+
+import pytest
+
+from bench import explore
+
+
+def test_the_benchmarks_run():
+    assert explore.overhead(4)["runs"] == 4
+    assert len(explore.memory(5)) == 5
+    pytest.importorskip("kopf")
+    assert explore.kopf(1)["cpu_ms"] > 0
