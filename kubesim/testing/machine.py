@@ -108,7 +108,7 @@ class ClusterMachine(RuleBasedStateMachine):
     def remove_node(self) -> None:
         """End the faults, which may refer to it, and remove the oldest of the added nodes."""
         self.cluster.faults.end_all()
-        self.cluster.run_until(f"Node {self._added[0]} exists").remove_node(self._added.pop(0))
+        self.cluster.run_for("15s").remove_node(self._added.pop(0))  # a registration still in flight would bring it back
 
     def heal(self) -> None:
         """End all faults, suspend CronJobs, and run until the cluster has converged."""

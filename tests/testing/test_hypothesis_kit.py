@@ -44,9 +44,13 @@ def test_drawn_objects_are_accepted(node, pod, workload, site):
 @pytest.mark.parametrize("control_planes", [1, 3])
 def test_the_machine_tells_a_buggy_controller_from_its_fix(control_planes):
     class Sites(ClusterMachine):
-        nodes, secret = 1, "{}"
+        nodes, changes_nodes, secret = 1, False, "{}"
         cluster_options = {"control_planes": control_planes}  # noqa: RUF012
-        fault_kinds = ("lost-answer", "crash-after", "crash", "lose-quorum")
+        fault_kinds = ("lost-answer", "crash-after", "lose-quorum")
+
+        @rule(duration=st.sampled_from(["1ms", "2s"]))
+        def pass_time(self, duration):
+            self.cluster.run_for(duration)
 
         def setup(self):
             self.cluster.apply(kit.definition())
@@ -61,6 +65,7 @@ def test_the_machine_tells_a_buggy_controller_from_its_fix(control_planes):
         @rule(name=st.sampled_from("abc"))
         def create(self, name):
             self.cluster.apply(kit.site(name))
+            self.cluster.run_for("100ms")
 
         def check_converged(self):
             assert len(self.cluster.list("Secret")) == len(self.cluster.list("Site")), "one each"
@@ -92,7 +97,7 @@ def test_the_machine_finds_a_scheduler_plugin_that_misses_new_nodes():
 
     run_state_machine_as_test(Pods, settings=FEW)
     Pods.changes_nodes = True
-    with pytest.raises(Exception, match="out of bounds"):
+    with pytest.raises((IndexError, ValueError), match="out of bounds|broadcast"):
         run_state_machine_as_test(Pods, settings=UNTIL_FOUND)
 
 

@@ -49,25 +49,25 @@ class _Stop(BaseException):
 class ExploredCluster(Cluster):
     """The cluster that a scenario gets: it tells its run where each step begins and ends."""
 
-    _run: "Run"
+    _explored: "Run"
 
     def run_for(self, duration: Duration, progress: Callable[[], object] | None = None) -> Self:
         """See ``Cluster.run_for``."""
-        with self._run.step():
+        with self._explored.step():
             return super().run_for(duration, progress)
 
     def run_until(self, condition: Any, timeout: Duration = "1h", progress: Callable[[], object] | None = None) -> Self:
         """See ``Cluster.run_until``."""
-        with self._run.step():
+        with self._explored.step():
             return super().run_until(condition, self._extended(timeout), progress)
 
     def run_until_converged(self, timeout: Duration = "1h", progress: Callable[[], object] | None = None) -> Self:
         """See ``Cluster.run_until_converged``."""
-        with self._run.step():
+        with self._explored.step():
             return super().run_until_converged(self._extended(timeout), progress)
 
     def _extended(self, timeout: Duration) -> int:
-        return duration_ns("timeout", timeout) + (RECOVERY_NS if self._run.plan else 0)
+        return duration_ns("timeout", timeout) + (RECOVERY_NS if self._explored.plan else 0)
 
 
 class Run:
@@ -88,7 +88,7 @@ class Run:
         self.unseen_steps = range(0)
         self.unchecked: dict[int, Exception | None] = dict.fromkeys(range(len(setup.invariants)))  # that never found their objects
         cluster = self.cluster = ExploredCluster(config=replace(setup.config, seed=setup.config.seed ^ setup.variation))
-        cluster._run = self
+        cluster._explored = self
         self._supervisor = cluster.supervisor
         self._supervisor.shuffles_work = setup.shuffles_work
         self._supervisor.progress.relevant = setup.ignore.fields

@@ -89,8 +89,8 @@ def _values(schema: Object) -> st.SearchStrategy[Any]:
 
 def _lazily(schema: Object) -> st.SearchStrategy[Any]:
     """Unlike ``st.deferred``, hypothesis does not unfold this before the first draw."""
-    build = cache(lambda _: _values(schema))
-    return st.none().flatmap(build)
+    build = cache(lambda: _values(schema))
+    return st.none().flatmap(lambda _: build())
 
 
 def _sizes(schema: Object, what: str) -> dict[str, Any]:
