@@ -72,6 +72,7 @@ def test_the_machine_tells_a_buggy_controller_from_its_fix(control_planes):
 
     run_state_machine_as_test(Sites, settings=FEW)
     Sites.secret = "{}-"
+    Sites.fault_kinds = ("lost-answer",)
     with pytest.raises(AssertionError, match="one each"):
         run_state_machine_as_test(Sites, settings=UNTIL_FOUND)
 

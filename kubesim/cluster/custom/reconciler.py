@@ -161,12 +161,13 @@ class Reconciler(Controller):
         if delay_ns := _delay_ns(result):
             self._queue.add_after(key, delay_ns, True)
             if delay_ns <= TIMER_NS_MAX:
-                timer = (now_ns + delay_ns, count if has_fired else -1)
+                timer = (now_ns + delay_ns, count if has_fired and delay_ns >= HOT_GAP_NS else -1)
                 self._timers[key] = min(self._timers.get(key, timer), timer)
 
     def _count_streak(self, key: str) -> None:
         last_ns, count = self._streaks.pop(key, (0, 0))
-        count = count + 1 if self._kernel.now_ns - last_ns < HOT_GAP_NS else 1
+        is_waiting = self._supervisor.faults.held_until_ns > self._kernel.now_ns
+        count = count + 1 if self._kernel.now_ns - last_ns < HOT_GAP_NS and not is_waiting else 1
         if count >= HOT_RECONCILES:
             raise HotLoop(f"hot loop: {self.name} reconciled {key} {count} times without a pause")
         self._streaks[key] = self._kernel.now_ns, count

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator, Mapping
 from itertools import pairwise
+from math import inf
 
-from kubesim.api import meta
 from kubesim.cluster.custom.contract import Controller
 from kubesim.cluster.custom.reconciler import Reconciler
 from kubesim.faults import api
@@ -31,6 +31,7 @@ def candidates(trace: Trace, controllers: Mapping[str, Controller]) -> list[Plan
             plans += [plan for step in later for plan in _time_travel(trace, own, step)]
         if isinstance(controller, Reconciler) and not trace.hit_count:
             plans += _across_steps(name, own, {step: steps[step] for step in later})
+            plans += _hidden_edits(trace, name, steps)
     return list(dict.fromkeys(plans))
 
 
@@ -69,7 +70,11 @@ def _time_travel(trace: Trace, writes: list[Point], step: int) -> Iterator[Plan]
 
     It never goes back before a deletion that ran a finalizer: any controller would provision again for an object that is gone.
     """
-    finalized = [each.revision for each in trace.actions if each.step <= step and meta.is_terminating(each.obj)]
+    finalized = [
+        trace.deletions[each.uid]
+        for each in trace.reactions
+        if each.verb != "delete" and trace.deletions.get(each.uid, inf) <= min(each.revision, trace.step_revisions[step])
+    ]
     for point in writes:
         if max(finalized, default=0) <= point.revision < trace.step_revisions[step]:
             yield (Injection("stale-restart", point.attempt.user, after=step, lag=trace.step_revisions[step] - point.revision),)
@@ -83,3 +88,14 @@ def _across_steps(name: str, writes: list[Point], steps: dict[int, list[Write]])
         if all(each.verb == "delete" for each in steps[following]):
             creates = (point for point in writes if step <= point.step < following and point.attempt.verb == "create")
             yield from ((_at(point, api.CRASH_AFTER)._replace(through=following),) for point in creates)
+
+
+def _hidden_edits(trace: Trace, name: str, steps: dict[int, list[Write]]) -> Iterator[Plan]:
+    """A cache that still lacks the scenario's edit when the next step makes the controller write the same object."""
+    written = {(each.step, each.place) for each in trace.reactions if each.user == name}
+    for step, actions in steps.items():
+        edited = {each.resource for each in actions if each.verb != "create" and (step + 1, each.place) in written}
+        for resource in sorted(edited - {each.resource for each in steps.get(step + 1, actions)}):
+            events = (each for each in trace.points if each.step == step and each.attempt[:2] == ("event", resource))
+            if first := next((each for each in events if each.attempt.user == name), None):
+                yield (_at(first, api.COALESCE, LONG_SECONDS)._replace(through=step + 1),)

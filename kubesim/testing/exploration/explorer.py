@@ -134,7 +134,7 @@ class _Search:
             self._coverage.unreached += 1
         elif not self._judge.is_comparable(run):
             self._coverage.inconclusive += 1
-        elif len(plan) < FAULTS_MAX and not run.unseen_steps:
+        elif len(plan) < FAULTS_MAX and not any(each.through for each in plan):
             self._extend(run)
         if self._progress is not None:
             self._progress(self._coverage.runs, self._total)

@@ -64,6 +64,8 @@ class ExploredCluster(Cluster):
     def run_until_converged(self, timeout: Duration = "1h", progress: Callable[[], object] | None = None) -> Self:
         """See ``Cluster.run_until_converged``."""
         with self._explored.step():
+            if any(each.verb == "watch" and each.through == self._explored.trace.step + 1 for each in self._explored.plan):
+                return super().run_for(SECOND)  # convergence would wait for the held cache
             return super().run_until_converged(self._extended(timeout), progress)
 
     def _extended(self, timeout: Duration) -> int:
@@ -94,7 +96,7 @@ class Run:
         self._supervisor.progress.relevant = setup.ignore.fields
         self._return: End | None = None
         self._prepare()
-        self.trace = Trace(cluster)
+        self.trace = Trace(cluster, {each.kind for each in plan})
         cluster.apiserver.audit.append(self._on_write)
         self._supervisor.faults.observers += [self.trace.on_attempt, self._on_attempt]
 
@@ -206,7 +208,7 @@ class Run:
 
     def _on_attempt(self, attempt: Attempt, kind: str) -> None:
         for each in self.plan:
-            if each.through and each.kind == kind:
+            if each.through and each.kind == kind and each.verb != "watch":
                 self._stay_away(each)
 
     def _stay_away(self, fault: Injection) -> None:

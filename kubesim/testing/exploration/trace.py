@@ -59,7 +59,9 @@ class Trace:
         stale_readers: The controllers that accept a list from a lagging apiserver.
     """
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Cluster, planned: set[str]) -> None:
+        self._planned = planned  # the kinds of faults; any other is part of the scenario
+        self.deletions: dict[str, int] = {}  # uid -> the revision of its first delete
         self.points: list[Point] = []
         self.writes: list[Write] = []
         self.births: dict[str, Write] = {}
@@ -106,7 +108,7 @@ class Trace:
             self.active_ns = now_ns
         if verb == "patch" and attempt.agent.startswith("kopf/"):
             self._on_kopf_patch(attempt, fault)
-        if fault:
+        if fault in self._planned:
             self.on_fault(f"{fault} at {verb} {resource} {name}".rstrip())
         elif verb in (*WRITES, "event") and resource not in NOISE and self._is_new(attempt):
             counts, place = self.counts, (self._cluster.parts.store.revision, self.counts.total())
@@ -144,6 +146,8 @@ class Trace:
         self.burst_count += is_reaction
         if verb == "create" or (request.options.get("patchType") == "apply" and write.uid not in self.births):
             self.births[write.uid] = write
+        elif verb.startswith("delete"):
+            self.deletions.setdefault(write.uid, revision)
         elif verb == "create binding" and not is_reaction:
             self.scheduled.add(write.uid)
         if request.user == USER or (is_change and is_reaction):

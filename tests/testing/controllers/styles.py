@@ -179,3 +179,77 @@ def owns_a_cron_job_and_a_stateful_set(fixed):
             ensure(client, make("StatefulSet", "db", obj, "apps/v1", spec=builders.deployment("db")["spec"]))
 
     return story(reconcile, owns=["StatefulSet"], pause="1m")
+
+
+@case("end-state", "coalesce-events")
+def overwrites_an_edit_that_it_has_not_seen(fixed):
+    @for_site
+    def reconcile(client, obj):
+        child = ensure(client, make("ConfigMap", "blog", obj, data=obj["spec"]))
+        if child["data"] != obj["spec"]:
+            child["metadata"].pop("" if fixed else "resourceVersion", None)
+            client.update({**child, "data": obj["spec"]})
+
+    def label(cluster):
+        cluster.patch("ConfigMap", "blog", {"metadata": {"labels": {"team": "red"}}})
+
+    return story(reconcile, site(a="1"), label, site(a="2"), owns=["ConfigMap"])
+
+
+@case("hot-loop")
+def polls_without_a_pause(fixed):
+    @for_site
+    def reconcile(client, obj):
+        return None if ensure(client, job("build", obj))["status"].get("succeeded" if fixed else "complete") else "40ms"
+
+    return story(reconcile)
+
+
+@case("scenario", "internal-error")
+def two_controllers_and_an_external_system(fixed):
+    def scenario(cluster):
+        buckets = []
+
+        @for_site
+        def reconcile(client, obj):
+            if kit.is_deleted(obj):
+                buckets[:] = [each for each in buckets if each != kit.uid_of(obj)]
+                return kit.set_finalizers(client, obj)
+            obj = kit.set_finalizers(client, obj, FINALIZER)
+            if kit.uid_of(obj) not in buckets if fixed else "status" not in obj:
+                buckets.append(kit.uid_of(obj))
+            return set_status(client, obj, bucket=kit.uid_of(obj))
+
+        def make_site(client, namespace, name):
+            if secret := client.get("Secret", name):
+                ensure(client, make("Site", name, secret, "example.com/v1"))
+
+        cluster.apply(kit.definition(), make("Secret", "blog"))
+        cluster.add_controller("Site", reconcile)
+        cluster.add_controller("Secret", make_site, owns=["Site"])
+        cluster.run_until_converged("1m")
+        assert len(buckets) == 1
+        cluster.delete("Secret", "blog")
+        cluster.run_until("Site blog deleted")
+        assert buckets == []
+
+    return scenario
+
+
+@case("end-state", "lost-answer")
+def restarts_a_deployment_by_server_side_apply(fixed):
+    def reconcile(client, namespace, name):
+        if (source := client.get("Secret", name)) and name == "web":
+            labels, current = source["metadata"]["labels"], client.get("Deployment", name)
+            notes = current["spec"]["template"]["metadata"].get("annotations", {})
+            if notes.get("version") != labels["version"]:
+                spec = {"template": {"metadata": {"annotations": {**labels, "at": client.now}}}}
+                body = make("Deployment", name, version="apps/v1", spec=spec)
+                client.patch("Deployment", name, body, patch_type="apply")
+            elif not fixed:
+                return
+            client.patch("Secret", name, {"metadata": {"annotations": {"rolled-out": labels["version"]}}})
+
+    one, two = (make("Secret", "web", labels={"version": version}) for version in "12")
+    watches = {"Deployment": lambda client, obj: [("default", name_of(obj))]}
+    return story(reconcile, builders.deployment(), one, two, kind="Secret", watches=watches)
