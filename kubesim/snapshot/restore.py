@@ -20,14 +20,14 @@ from kubesim.kernel.loop import Kernel
 from kubesim.snapshot.model import DEFINITIONS, Snapshot
 from kubesim.snapshot.replacer import PodReplacer
 
-# The controllers that create or delete Pods, or would overwrite what a cloud had set.
+# The controllers that create or delete Pods or volumes, or would overwrite what a cloud had set.
 HELD = frozenset(
     f"{name}-controller"
     for name in (
         "cronjob", "daemonset", "deployment", "horizontal-pod-autoscaler", "job", "namespace", "node-ipam", "pod-garbage-collector",
         "replicaset", "replicationcontroller", "service-lb", "statefulset", "taint-eviction", "ttl-after-finished",
     )
-)  # fmt: skip
+) | {"csi-provisioner"}  # fmt: skip
 
 
 def restored_store(
