@@ -2,6 +2,7 @@
 
 from collections import deque
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, Self
 
@@ -109,7 +110,10 @@ class Copies:
 
         Code is not saved: callbacks, controllers, webhook functions and scheduled faults. Raises SnapshotError if it cannot be written.
         """
-        write_cluster(path, _capture(self.parts, self.config))
+        snapshot = _capture(self.parts, self.config)
+        code = {"callbacks": self.callbacks.functions, "added controllers": self.supervisor.controllers, "faults": "faults" in vars(self)}
+        snapshot.warn("a saved cluster has no code, so these do not go on", (name for name, exists in code.items() if exists))
+        write_cluster(path, snapshot)
 
     @classmethod
     def load(cls, path: str | Path, **options: Any) -> Self:
@@ -126,7 +130,7 @@ class Copies:
         if not snapshot.revision:
             raise SnapshotError(f"{path}: not a saved cluster; open a dump with Cluster.from_snapshot")
         if missing := _missing(snapshot, options):
-            raise SnapshotError(f"{path}: the file cannot hold the cluster's {' and '.join(missing)}; pass that to Cluster.load again")
+            raise SnapshotError(f"{path}: the file cannot hold the cluster's {' and '.join(missing)}; pass it to Cluster.load again")
         return cls.from_snapshot(snapshot, **options)
 
 
@@ -137,7 +141,7 @@ def _missing(snapshot: Snapshot, options: dict[str, Any]) -> list[str]:
 def _capture(parts: ControlPlane, config: ClusterConfig) -> Snapshot:
     origin = config.snapshot or Snapshot("")
     objects = {name: {key_of(obj): obj for obj in parts.apiserver.peek_all(name)} for name in parts.apiserver.registry.by_name}
-    snapshot = Snapshot(**{**vars(origin), "objects": objects, "now_ns": parts.kernel.now_ns, "revision": parts.store.revision})
+    snapshot = replace(origin, objects=objects, now_ns=parts.kernel.now_ns, revision=parts.store.revision, warnings=list(origin.warnings))
     snapshot.held = {  # those that nothing has affected
         uid_of(obj)
         for name, before in origin.objects.items()

@@ -17,7 +17,7 @@ from kubesim.kubelet.worker.running import run_container
 from kubesim.types import Object
 
 # The behaviour of work whose length is unknown: it does not finish, and fails when it is interrupted.
-ENDLESS = {"kubesim.dev/run-for": "never", "kubesim.dev/stop-exit-code": "143"}
+ENDLESS = {"kubesim.dev/run-for": "never"}
 _SOURCES = frozenset(SOURCES)
 
 
@@ -52,7 +52,8 @@ class AdoptingAgent(NodeAgent):
         self.workers = {}
         for image in self.node["status"].get("images", ()):
             if image.get("names"):
-                self.images.preload(image["names"][-1], image.get("sizeBytes", 0))
+                name = image["names"][-1].removeprefix("docker.io/").removeprefix("library/")  # as Pods usually write it
+                self.images.preload(name, image.get("sizeBytes", 0))
         held, self._held = self._held, []
         for pod in held:
             self._adopt(pod, is_held=True)

@@ -26,7 +26,7 @@ PROBE_FIELDS = ("startupProbe", "readinessProbe", "livenessProbe")
 PROBE_NAMES = ("Startup", "Readiness", "Liveness")
 RESTART_ALL = "RestartAllContainers"  # an action of a restart rule
 FACTS_MAX = 8192
-SERVED_VOLUMES = frozenset(("emptyDir", "hostPath", "configMap", "secret", "projected", "downwardAPI"))
+SERVED_VOLUMES = frozenset(("emptyDir", "hostPath", "configMap", "secret", "projected", "downwardAPI", "image"))
 
 
 class ProbeFacts:

@@ -66,7 +66,7 @@ def render(state: PodState, pod: Object, host: Host, now_ns: int) -> Object:
         status["containerStatuses"] = state.facts.creating_status
     else:
         _add_containers(state, status)
-    status["qosClass"] = state.facts.qos
+    status["qosClass"] = (pod.get("status") or status).get("qosClass", state.facts.qos)  # immutable, even if a dump was edited
     if "resourceClaims" in state.facts.spec:  # another controller's to write (mergePodStatus in status_manager.go)
         noted = (pod.get("status") or {}).get("resourceClaimStatuses")
         if noted:

@@ -55,7 +55,7 @@ def _times(snapshot: Snapshot) -> Iterator[str]:
 
 
 def _identify(snapshot: Snapshot) -> None:
-    """Give back what a cleaned or hand-written dump lacks. An owner gets the uid by which its dependents know it."""
+    """Give back what a cleaned or hand-written dump lacks. An object gets the uid by which others refer to it."""
     cleaned = [
         (resource, obj)
         for resource, objects in snapshot.objects.items()
@@ -67,6 +67,8 @@ def _identify(snapshot: Snapshot) -> None:
         for obj in (snapshot.all(*snapshot.objects) if cleaned else ())
         for owner in obj["metadata"].get("ownerReferences", ())
     }
+    for claim in filter(None, (volume["spec"].get("claimRef") for volume in snapshot.all("persistentvolumes"))):
+        uids["PersistentVolumeClaim", claim.get("namespace"), claim.get("name")] = claim.get("uid")
     for resource, obj in cleaned:
         uid = uids.get((obj["kind"], obj["metadata"].get("namespace"), name_of(obj)))
         obj = snapshot.identified(resource, {**obj, "metadata": {"uid": uid, **obj["metadata"]}} if uid else obj)
@@ -116,6 +118,8 @@ def _hold(snapshot: Snapshot) -> None:
     snapshot.warn("terminating Pods stay and keep their resources", (key_of(pod) for pod in live if is_terminating(pod)))
     unready = (key_of(pod) for pod in live if not is_true(pod, "Ready") and "startTime" in pod["status"] and not is_terminating(pod))
     snapshot.warn("Pods that are not ready stay so, but their replacements become ready", unready)
+    pending = (pod for pod in snapshot.all("pods") if "nodeName" not in pod["spec"] and not is_terminal(pod))
+    snapshot.warn("pending Pods are scheduled as soon as they fit", map(key_of, pending))
     finite = (key_of(pod) for pod in live if pod["spec"].get("restartPolicy", "Always") != "Always")
     snapshot.warn("Pods that run to completion keep running", finite)
     snapshot.warn("CronJobs start no Jobs until they or their Jobs change", map(key_of, snapshot.all("cronjobs.batch")))

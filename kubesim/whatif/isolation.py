@@ -14,6 +14,8 @@ from contextlib import suppress
 from multiprocessing.connection import Connection, Pipe
 from typing import NoReturn, TypeVar
 
+from kubesim.api.errors import ApiError
+from kubesim.api.meta import name_of, namespace_of
 from kubesim.cluster.cluster import Cluster, NotConverged
 from kubesim.cluster.config import Duration
 from kubesim.cluster.journal import ForkError
@@ -24,13 +26,16 @@ LEAD_IN = "1m"
 
 
 def on_copy(cluster: Cluster, experiment: Callable[[Progress], Result], progress: Progress | None) -> Result:
-    """Run a question's experiment, without the user's callbacks, after work in progress has had a minute to finish."""
+    """Run a question's experiment, without the user's callbacks and CronJobs, after work in progress has had a minute to finish."""
     if cluster.copy_obstacle:
         raise ForkError(f"the cluster cannot be copied: {cluster.copy_obstacle}. Use save() and ask the loaded cluster")
 
     def prepared(show: Progress) -> Result:
         cluster.__enter__()  # a closed cluster can be asked too
         cluster.callbacks.clear()
+        for cron_job in cluster.objects("cronjobs.batch"):  # their Pods would be taken for effects of the experiment
+            with suppress(ApiError):  # it is not valid in v1.36
+                cluster.patch("CronJob", name_of(cron_job), {"spec": {"suspend": True}}, namespace_of(cron_job))
         settle(cluster, LEAD_IN)
         return experiment(show)
 

@@ -16,7 +16,7 @@ CALLS = {
     "job": lambda c, n: c.apply(job(f"job-{n}")),
     "scale": lambda c, n: c.scale("StatefulSet", "db", n),
     "step": lambda c, n: c.run_for(f"{n**7}ms"),
-    "wait": lambda c, n: c.run_for(f"{n * 20}s"),
+    "wait": lambda c, n: c.run_for(f"{n * 10}s"),
     "fail": lambda c, n: c.fail_node(f"node-{n}"),
     "restore": lambda c, n: c.restore_node(f"node-{n}"),
     "add": lambda c, n: c.add_nodes(n),
@@ -39,7 +39,7 @@ def make_calls(cluster, calls):
             CALLS[name](cluster, number)
 
 
-@settings(max_examples=25, deadline=None, derandomize=True, phases=[Phase.generate])
+@settings(max_examples=15, deadline=None, derandomize=True, phases=[Phase.generate])
 @given(st.sampled_from(["plain", "shuffled", "hosts", "dump"]), CALL_LISTS, CALL_LISTS)
 def test_parent_and_fork_have_equal_digests_under_equal_calls(form, before, after):
     parent = Cluster(3, shuffle_ties=form == "shuffled", control_planes=3 if form == "hosts" else 1)

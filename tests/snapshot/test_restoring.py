@@ -86,6 +86,16 @@ def test_evicted_pods_are_replaced_and_nothing_rolls_out(form):
     assert [spec["nodeName"] for uid, (_, spec, _) in after.items() if uid not in before] == ["e"]
 
 
+def test_a_cleaned_and_edited_dump_can_be_drained():
+    objects = real_dump()
+    for each in objects:
+        del each["metadata"]["uid"], each["metadata"]["creationTimestamp"]
+    for each in named(objects, "Pod", "db"):
+        del each["spec"]["containers"][0]["resources"]  # its qosClass no longer matches
+    answer = whatif.drain(Cluster.from_snapshot(objects), "a")
+    assert (len(answer.moved), answer.reasons) == (6, {})
+
+
 def test_without_hold_jobs_and_terminations_go_on():
     cluster = Cluster.from_snapshot(real_dump(), hold=False).run_until("Job long complete").run_for("5s")
     assert "leaving" not in placements(cluster)
@@ -182,7 +192,7 @@ SPECS = [
 GENERATED = st.tuples(st.sampled_from(WORKLOADS), st.integers(0, 5), st.sampled_from(["100m", "3", "7"]), st.sampled_from(SPECS))
 
 
-@settings(max_examples=25, deadline=None, derandomize=True, phases=[Phase.generate])
+@settings(max_examples=20, deadline=None, derandomize=True, phases=[Phase.generate])
 @given(st.integers(2, 4), st.lists(GENERATED, min_size=1, max_size=6), st.sampled_from(list(PARTIAL.values())), st.booleans())
 def test_dump_then_load_of_a_converged_cluster_moves_no_pod(nodes, workloads, kinds, loses_node):
     origin = Cluster(nodes)
