@@ -4,17 +4,23 @@ import click
 
 
 @click.command()
-def definitions() -> None:
+@click.option("--json", "as_json", is_flag=True, help="Print them as one JSON List.")
+def definitions(as_json: bool) -> None:
     """Print the CustomResourceDefinitions of Behaviors, Stages and volume snapshots as YAML.
 
-    Manifests that kubesim applies itself need none of them; kubectl does.
+    "kubesim run" and Cluster.apply install them on first use. Apply them yourself before you create such objects with kubectl.
 
     \b
     Example:
       kubesim definitions | kubectl apply -f -
     """
+    import orjson
     import yaml
 
     from kubesim.cluster.offered import OFFERS
 
-    click.echo(yaml.safe_dump_all([offer.definition for offer in OFFERS.values()], sort_keys=False), nl=False)
+    items = [offer.definition for offer in OFFERS.values()]
+    if as_json:
+        click.echo(orjson.dumps({"apiVersion": "v1", "kind": "List", "items": items}, option=orjson.OPT_INDENT_2))
+    else:
+        click.echo(yaml.safe_dump_all(items, sort_keys=False), nl=False)

@@ -6,63 +6,46 @@ from typing import Any
 import click
 
 from kubesim.cli.errors import BadInput
-
-CONVERGENCE_TIMEOUT = "24h"
-DEFAULT_NODES = 10
+from kubesim.cli.simulation import Simulation, simulation_options
+from kubesim.cli.text import printable
 
 
 @click.command()
 @click.argument("pod", metavar="POD")
 @click.argument("manifests", nargs=-1, required=True, metavar="MANIFEST...")
-@click.option("--nodes", type=int, metavar="N", help=f"Number of nodes, of 8 CPUs and 32 GiB each.  [default: {DEFAULT_NODES}]")
-@click.option("--nodes-file", metavar="FILE", help="Nodes from a YAML or JSON file: Node objects, or {count: N, template: Node}.")
-@click.option("--seed", type=int, default=0, show_default=True, metavar="S", help="Seed of everything that is random.")
-@click.option("--until", default="converged", show_default=True, metavar="converged|DURATION", help='Explain then, for example "90s".')
+@simulation_options
 @click.option("--top", type=int, default=5, show_default=True, metavar="N", help="Show the N best nodes; 0 shows all, rejected ones too.")
-@click.option("--node", metavar="NAME", help="Why this node, in place of the one the Pod has or would get ...")
-@click.option("--versus", metavar="NAME", help="... and not that one.")
-@click.option("--json", "as_json", is_flag=True, help="Print everything about every node as JSON.")
+@click.option("--node", metavar="NAME", help="Explain this node.  [default: the Pod's node]")
+@click.option("--versus", metavar="NAME", help="Compare with this node.  [default: the best other one]")
+@click.option("--json", "as_json", is_flag=True, help="Print every node's scores or rejection as JSON.")
 def explain(
     pod: str,
     manifests: tuple[str, ...],
-    nodes: int | None,
-    nodes_file: str | None,
-    seed: int,
-    until: str,
     top: int,
     node: str | None,
     versus: str | None,
     as_json: bool,
+    **common: Any,
 ) -> None:
-    """Explain where the scheduler puts POD, pending or bound, in a cluster with the MANIFESTs applied.
+    """Show why the scheduler puts POD on its node, or on none.
 
-    POD is "name" or "namespace/name", or the beginning of the name up to a dash: "web" is the first Pod of a Deployment web. A bound Pod is
-    explained as if it came anew.
+    The MANIFESTs are applied and run as with "kubesim run". POD is "name", "namespace/name", or the start of a name up to a dash:
+    "web" is the first Pod of the Deployment web, a pending one if there is any. A bound Pod is explained as if it were scheduled again.
 
     \b
     Examples:
       kubesim explain web shop.yaml --nodes 5000
       kubesim explain shop/web shop.yaml --nodes-file nodes.yaml --node node-3 --versus node-7
     """
-    from kubesim.cluster.cluster import Cluster, NotConverged
-    from kubesim.cluster.config import duration_ns
     from kubesim.drive.session import steady_collector
-    from kubesim.workload.manifests import ManifestError
 
-    if nodes is not None and nodes_file is not None:
-        raise BadInput("--nodes and --nodes-file are both given; expected one of them")
+    simulation = Simulation(**common)
     if top < 0:
         raise BadInput(f"--top is {top}; expected 0 or more")
     try:
-        run_ns = None if until == "converged" else duration_ns("--until", until)
-        where: Any = nodes_file if nodes_file is not None else DEFAULT_NODES if nodes is None else nodes
-        cluster = Cluster(where, seed, timeline_entries_max=0)
-        for source in manifests:
-            cluster.apply(source)
-        if run_ns is None:
-            cluster.run_until_converged(CONVERGENCE_TIMEOUT)
-        else:
-            cluster.run_for(run_ns)
+        cluster = simulation.cluster(record=False)
+        simulation.apply(cluster, manifests)
+        simulation.run(cluster)
         namespace, name = _find(cluster, pod)
         with steady_collector():  # no scan of the whole cluster in the middle of an answer
             started = time.perf_counter()
@@ -70,25 +53,25 @@ def explain(
             answer = found.as_dict() if as_json else None
             seconds = time.perf_counter() - started
         sentence = _sentence(found, node, versus)
-    except NotConverged as error:
-        raise click.ClickException(str(error).splitlines()[0]) from error
-    except (ManifestError, ValueError) as error:
+    except ValueError as error:
         raise BadInput(str(error)) from error
     if answer is not None:
         _print_json(found, answer, sentence, seconds)
     else:
-        click.echo("\n".join(_lines(found, top, sentence)))
+        click.echo("\n".join(map(printable, _lines(found, top, sentence))))
 
 
 def _find(cluster: Any, text: str) -> tuple[str, str]:
     """(namespace, name) of the Pod that is meant."""
     namespace, slash, name = text.rpartition("/")
-    keys = sorted((obj["metadata"]["namespace"], obj["metadata"]["name"]) for obj in cluster.list("Pod"))
+    pods = sorted(cluster.objects("pods"), key=lambda obj: "nodeName" in obj["spec"])
+    keys = [(obj["metadata"]["namespace"], obj["metadata"]["name"]) for obj in pods]
     mine = [key for key in keys if not slash or key[0] == namespace]
     for key in [key for key in mine if key[1] == name] + [key for key in mine if key[1].startswith(f"{name}-")]:
         return key
     known = ", ".join("/".join(key) for key in keys[:5]) + (", ..." if len(keys) > 5 else "")
-    raise BadInput(f'there is no Pod "{text}"; expected one of {known or "none: the cluster has no Pods"}')
+    causes = "".join(f"\n{wait}" for wait in cluster.waits() if wait.object.endswith(f"/{name}"))
+    raise BadInput(f'there is no Pod "{text}"; ' + (f"expected one of {known}" if known else "the cluster has no Pods") + causes)
 
 
 def _sentence(found: Any, node: str | None, versus: str | None) -> str:

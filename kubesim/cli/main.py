@@ -13,6 +13,8 @@ from typing import NoReturn
 
 import click
 
+from kubesim.cli.text import printable
+
 EXIT_FAILED = 1
 EXIT_BAD_INPUT = 2
 EXIT_INTERRUPTED = 130
@@ -118,5 +120,5 @@ def _bad_usage(error: click.UsageError) -> int:
 
 def _complain(message: str, status: int) -> int:
     for line in message.splitlines():
-        click.echo(f"kubesim: {line}", err=True)
+        click.echo(f"kubesim: {printable(line)}", err=True)
     return status

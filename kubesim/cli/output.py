@@ -8,6 +8,8 @@ from rich.console import Console, Group
 from rich.table import Table
 from rich.text import Text
 
+from kubesim.cli.text import printable
+
 ROWS_MAX = 20
 WIDTH = 140
 Summary = dict[str, Any]
@@ -16,7 +18,8 @@ Summary = dict[str, Any]
 def console() -> Console:
     """The console of stdout; a pipe gets lines that do not depend on any terminal's width."""
     is_terminal = sys.stdout.isatty()
-    return Console(width=max(100, shutil.get_terminal_size().columns) if is_terminal else WIDTH, highlight=False, soft_wrap=not is_terminal)
+    width = max(100, shutil.get_terminal_size().columns) if is_terminal else WIDTH
+    return Console(width=width, highlight=False, markup=False, emoji=False, soft_wrap=not is_terminal)
 
 
 def print_flow(flow: Any) -> None:
@@ -28,7 +31,7 @@ def print_flow(flow: Any) -> None:
     out.print(Text(f"The path of Deployment {flow.namespace}/{flow.name}", style="bold"))
     for index, (time, component, name, revision, text) in enumerate(rows):
         columns = (time.rjust(widths[0]), component.ljust(widths[1]), name.ljust(widths[2]), revision.rjust(widths[3]), text)
-        out.print(Text("  ".join(columns), style="bold" if not index else ""), soft_wrap=True)
+        out.print(Text(printable("  ".join(columns)), style="bold" if not index else ""), soft_wrap=True)
     for line in flow.omitted():
         out.print(line)
     out.print()
@@ -115,6 +118,6 @@ def _print_waits(out: Console, waiting: list[Summary]) -> None:
         return
     out.print(Text("what waits for what", style="bold"))
     for each in waiting[:ROWS_MAX]:
-        out.print(f"  {Wait(each['object'], each['waits_for'], each['count'])}", markup=False)
+        out.print(printable(f"  {Wait(each['object'], each['waits_for'], each['count'])}"))
     if len(waiting) > ROWS_MAX:
-        out.print(f"  … and {len(waiting) - ROWS_MAX:,} more")
+        out.print(f"  … and {len(waiting) - ROWS_MAX:,} more (--json lists all)")

@@ -1,6 +1,6 @@
 """``kubesim run``: a cluster, manifests or generated Pods, until it has converged or for a time; then what happened.
 
-The only subcommand's option parsing and order of steps; what is printed is in ``output``, progress in ``progress``.
+``simulation`` has the options and steps shared with ``explain``; ``output`` prints the result.
 """
 
 import resource
@@ -13,97 +13,78 @@ from typing import Any
 import click
 
 from kubesim.cli import study_options as shared
-from kubesim.cli.errors import BadInput, Interrupted
-from kubesim.cli.progress import Progress
+from kubesim.cli.errors import BadInput
 from kubesim.cli.reporting import report_option, write_report
+from kubesim.cli.simulation import Simulation, simulation_options
 
 FLOW_REPLICAS = 2
-CONVERGENCE_TIMEOUT = "24h"
-DEFAULT_NODES = 10
 
 
 @click.command()
 @click.argument("manifests", nargs=-1, metavar="[MANIFEST]...")
-@click.option("--nodes", type=int, metavar="N", help=f"Number of nodes, of 8 CPUs and 32 GiB each.  [default: {DEFAULT_NODES}]")
-@click.option("--nodes-file", metavar="FILE", help="Nodes from a YAML or JSON file: Node objects, or {count: N, template: Node}.")
+@simulation_options
 @click.option("--pods", type=int, metavar="N", help="Generate Deployments with N Pods in all.")
 @click.option(
-    "--control-planes", type=int, default=1, show_default=True, metavar="N", help="Masters; more than 1 are behind a load balancer."
+    "--control-planes", type=int, default=1, show_default=True, metavar="N", help="Number of control plane nodes."
 )
-@click.option("--etcd-members", type=int, default=0, metavar="N", help="Members of an external etcd; 0: one on each master.")
-@click.option("--seed", type=int, default=0, show_default=True, metavar="S", help="Seed of everything that is random.")
-@click.option("--until", default="converged", show_default=True, metavar="converged|DURATION", help='Run until then, for example "90s".')
-@click.option("--flow", is_flag=True, help="Print the path of one Deployment, step by step; without a MANIFEST, of a small one.")
+@click.option("--etcd-members", type=int, default=0, metavar="N", help="Run an external etcd with N members.  [default: stacked]")
+@click.option("--flow", is_flag=True, help="Trace the first Deployment step by step; without a MANIFEST, a sample one.")
 @click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
-@click.option("--scheduler-config", metavar="FILE", help="A KubeSchedulerConfiguration: profiles, plugins, weights, arguments.")
-@shared.plugin_option
 @shared.backlog_option
-@click.option("--faults", metavar="FILE", help="A FaultScenario: what fails, when and for how long (docs/faults.md).")
+@click.option("--faults", metavar="FILE", help="Inject the faults of a FaultScenario file.")
 @shared.output_options
 @report_option
 def run(
     manifests: tuple[str, ...],
-    nodes: int | None,
-    nodes_file: str | None,
     pods: int | None,
     control_planes: int,
     etcd_members: int,
-    seed: int,
-    until: str,
     flow: bool,
     as_json: bool,
-    scheduler_config: str | None,
-    plugins: tuple[str, ...],
     backlog: str | None,
     faults: str | None,
     output: str | None,
     table_format: str,
     report: str | None,
+    **common: Any,
 ) -> None:
     """Apply manifests to a new cluster and run it in virtual time.
 
-    A MANIFEST is a YAML or JSON file, a directory of them, or "-" for standard input. It is checked as a whole before anything of it is
-    applied.
+    A MANIFEST is a YAML or JSON file, a folder of them, a kustomization, a Helm chart, or "-" for standard input. All are checked before
+    any is applied. The result lists whatever does not run, with the cause.
 
     \b
     Examples:
       kubesim run --flow
       kubesim run shop.yaml --nodes 10 --json
+      kubesim run -R deploy/ --zones 3
       kubesim run --control-planes 3 --flow
       kubesim run --nodes 1000 --pods 10000 --report report.html
       kubesim run shop.yaml --nodes-file nodes.yaml --until 90s
       kubesim run shop.yaml --faults examples/faults.yaml
     """
     started = time.perf_counter()
-    duration_ns = _until(until)
-    _check(manifests, nodes, nodes_file, pods, flow)
+    simulation = Simulation(**common)
+    _check(manifests, pods, flow)
     shared.check_output(output, table_format)
     from kubesim._core.support.arenas import use_large_pages
     from kubesim.drive.session import steady_collector
 
     use_large_pages()
     click.get_current_context().with_resource(steady_collector())  # also while modules are read and the result is put together
-    from kubesim.cluster.cluster import Cluster
-    from kubesim.workload.manifests import ManifestError
-
     try:
-        where: Any = nodes_file if nodes_file is not None else DEFAULT_NODES if nodes is None else nodes
-        options: dict[str, Any] = {"backlog": backlog, "control_planes": control_planes, "etcd_members": etcd_members}
-        options |= shared.scheduler_options(scheduler_config, plugins)
-        cluster = Cluster(where, seed, timeline_entries_max=0, record=output is not None or report is not None, **options)
+        record = output is not None or report is not None
+        cluster = simulation.cluster(backlog=backlog, control_planes=control_planes, etcd_members=etcd_members, record=record)
         follower = cluster.follow() if flow else None
-        if faults is not None:
-            cluster.inject_file(faults)
-        _apply(cluster, manifests, pods, flow)
-    except (ManifestError, ValueError) as error:
+        simulation.apply(cluster, manifests, faults)
+        _generate(cluster, manifests, pods, flow)
+    except ValueError as error:
         raise BadInput(str(error)) from error
-    for warning in cluster.warnings:
-        click.echo(f"kubesim: warning: {warning}", err=True)
     if follower is not None and follower.name == "":
-        raise BadInput("--flow follows a Deployment, and the manifests have none; expected one, or no MANIFEST")
-    unfinished = _run(cluster, duration_ns)
+        raise BadInput("--flow follows a Deployment, and the manifests have none; add one, or pass no MANIFEST")
+    simulation.run(cluster)
     result = _result(cluster, time.perf_counter() - started)
-    _print(result, follower, as_json, unfinished)
+    _print(result, follower, as_json)
     if cluster.config.record:
         results = cluster.results()
         shared.save_output(output, table_format, results)
@@ -111,63 +92,20 @@ def run(
             _write_report(report, results.report(" ".join(["kubesim run", *manifests])), result, follower)
 
 
-def _until(text: str) -> int | None:
-    """The duration that ``--until`` names, None for ``converged``."""
-    if text == "converged":
-        return None
-    from kubesim.cluster.config import duration_ns
-
-    try:
-        return duration_ns("--until", text)
-    except ValueError:
-        raise BadInput(f'--until is "{text}"; expected "converged" or a duration such as "90s" or "1h30m"') from None
-
-
-def _check(
-    manifests: tuple[str, ...], nodes: int | None, nodes_file: str | None, pods: int | None, flow: bool
-) -> None:
-    if nodes is not None and nodes_file is not None:
-        raise BadInput("--nodes and --nodes-file are both given; expected one of them")
+def _check(manifests: tuple[str, ...], pods: int | None, flow: bool) -> None:
     if pods is not None and pods < 0:
         raise BadInput(f"--pods is {pods}; expected 0 or more")
-    if nodes is not None and nodes < 0:
-        raise BadInput(f"--nodes is {nodes}; expected 0 or more")
     if not manifests and pods is None and not flow:
         raise BadInput("nothing to run; expected a MANIFEST, --pods N or --flow")
 
 
-def _apply(cluster: Any, manifests: tuple[str, ...], pods: int | None, flow: bool) -> None:
+def _generate(cluster: Any, manifests: tuple[str, ...], pods: int | None, flow: bool) -> None:
     from kubesim.workload import generators
-    from kubesim.workload.manifests import parse
 
-    for source in manifests:
-        if source == "-":
-            cluster.apply_manifest(parse(sys.stdin.read(), "<stdin>"))
-        else:
-            cluster.apply(source)
     if pods:
         cluster.apply(generators.deployments(pods, cluster.config.nodes, cluster.kernel.rng("workload")))
     if flow and not manifests and not pods:
         cluster.apply([generators.deployment("hello", FLOW_REPLICAS, "docker.io/library/nginx:1.27", {"cpu": "100m", "memory": "64Mi"})])
-
-
-def _run(cluster: Any, duration_ns: int | None) -> str:
-    """Run; returns what was not reached, as a sentence."""
-    from kubesim.cluster.cluster import NotConverged
-    from kubesim.kernel.time import format_duration
-
-    with Progress(cluster) as progress:
-        try:
-            if duration_ns is not None:
-                cluster.run_for(duration_ns, progress=progress.update)
-                return ""
-            cluster.run_until_converged(CONVERGENCE_TIMEOUT, progress=progress.update)
-        except NotConverged as error:
-            return str(error).splitlines()[0]
-        except KeyboardInterrupt:
-            passed = format_duration(cluster.kernel.now_ns - cluster.start_ns)
-            raise Interrupted(f"interrupted after {passed} of virtual time, {cluster.metrics.running_count} Pods had started") from None
-    return ""
 
 
 def _result(cluster: Any, wall_seconds: float) -> dict[str, Any]:
@@ -182,6 +120,7 @@ def _result(cluster: Any, wall_seconds: float) -> dict[str, Any]:
         "pods_per_second": round(running / wall_seconds, 1) if wall_seconds else 0.0,
         "peak_memory_bytes": _peak_memory_bytes(),
         **summary,
+        "warnings": list(dict.fromkeys(map(str, cluster.warnings))),
     }
 
 
@@ -193,9 +132,7 @@ def _peak_memory_bytes() -> int:
     return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * (1 if sys.platform == "darwin" else 1024)
 
 
-def _print(result: dict[str, Any], follower: Any, as_json: bool, unfinished: str) -> None:
-    if unfinished:
-        click.echo(f"kubesim: {unfinished}", err=True)
+def _print(result: dict[str, Any], follower: Any, as_json: bool) -> None:
     if as_json:
         import orjson
 

@@ -7,12 +7,12 @@ EXIT_FAILED = 1
 
 @click.command()
 @click.argument("names", nargs=-1)
-@click.option("--list", "only_list", is_flag=True, help="List the scenarios, run none.")
+@click.option("--list", "only_list", is_flag=True, help="List the scenarios without running them.")
 @click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 def scenarios(names: tuple[str, ...], only_list: bool, as_json: bool) -> int:
-    """Run known bugs of Kubernetes: each must trip its rule with the bug, and be silent without it.
+    """Reproduce known Kubernetes bugs and check that they are detected.
 
-    NAMES choose scenarios; without one all are run.
+    Each scenario runs twice: an invariant must fail with the bug and hold without it. NAMES selects scenarios; the default is all.
 
     \b
     Example:
@@ -47,7 +47,7 @@ def _print(rows: list[dict[str, object]], as_json: bool, only_list: bool) -> Non
     for row in rows:
         click.echo(f"{row['id']:<26} {row['rule']:<4} {row['how']:<9} {row['title']}")
         if not only_list:
-            for sentence in row["broken"] or ["the rule was not tripped"]:  # type: ignore[attr-defined]
+            for sentence in row["broken"] or ["no invariant failed"]:  # type: ignore[attr-defined]
                 click.echo(f"    with the bug: {sentence}")
             for sentence in row["mended"]:  # type: ignore[attr-defined]
                 click.echo(f"    WITHOUT the bug: {sentence}")

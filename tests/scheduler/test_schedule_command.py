@@ -141,8 +141,8 @@ profiles:
         weight: 5
 """
 BAD_FILES = {
-    "not YAML": ("a: [", "config.yaml:2: not YAML: "),
-    "no document": ("# nothing\n", "config.yaml: has 0 documents; expected one KubeSchedulerConfiguration"),
+    "not YAML": ("a: [", "config.yaml: document 1, line 2, column 1: not YAML: "),
+    "no document": ("# nothing\n", "config.yaml: has 0 documents; expected one"),
     "another kind": (CONFIG.replace("kind: Kube", "kind: Cube"), 'config.yaml: no kind "CubeSchedulerConfiguration" is registered'),
     "an unknown field": (CONFIG + "leader: 1\n", 'config.yaml:10: strict decoding error: unknown field "leader"'),
     "an unknown field of a profile": (
@@ -176,4 +176,4 @@ def test_a_configuration_file_is_used(tmp_path: Path, capfd: pytest.CaptureFixtu
     pods = json.loads(capfd.readouterr().out)["pods"]
     assert pods["phases"] == {"Pending": 1}, "there is no default-scheduler any more"
     assert main(["run", "--pods", "1", "--nodes", "1", "--scheduler-config", str(tmp_path / "none.yaml")]) == 2
-    assert "none.yaml: cannot be read: No such file or directory; expected a KubeSchedulerConfiguration" in capfd.readouterr().err
+    assert "none.yaml: cannot be read: No such file or directory" in capfd.readouterr().err
