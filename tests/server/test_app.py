@@ -3,6 +3,8 @@
 import orjson
 import pytest
 
+from kubesim.apiserver.requests import create, delete
+from kubesim.apiserver.server import ApiServer
 from kubesim.server.apiserver.encoding.warning_headers import warning_headers
 
 CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
@@ -250,3 +252,13 @@ def test_some_pages_are_only_read(door) -> None:
 def test_a_watch_from_now_has_initial_events_and_so_no_token(door) -> None:
     path = f"{CONFIG_MAPS}?watch=1&timeoutSeconds=1&continue=x&resourceVersion="
     assert [door.ask("GET", path + version).status for version in ("0", "1")] == [422, 200]
+
+
+def test_a_binding_that_another_server_writes_counts_too(door) -> None:
+    door.app.authorizer.watch_other_servers()
+    other = ApiServer(door.kernel, door.server.etcd, name="other")
+    resource, subjects = "clusterrolebindings.rbac.authorization.k8s.io", [{"kind": "User", "name": "alice"}]
+    binding = {"metadata": {"name": "b"}, "roleRef": {"kind": "ClusterRole", "name": "cluster-admin"}, "subjects": subjects}
+    for request, status in ((create(resource, "", binding), 200), (delete(resource, "", "b"), 403)):
+        other.call(request)
+        assert door.ask("GET", CONFIG_MAPS, user="alice").status == status

@@ -95,7 +95,7 @@ class Flags:
         if unknown:
             raise BadFlags(f"--authorization-mode has {unknown[0]!r}; expected one of {', '.join(AUTHORIZATION_MODES)}")
 
-    def warnings(self) -> Iterator[str]:
+    def warnings(self, has_manifests: bool = False) -> Iterator[str]:
         """A sentence for each valid flag that has no effect in this combination."""
         default, running = Flags(), self.chosen_components()
         for name, needs, is_met in (
@@ -104,6 +104,8 @@ class Flags:
             ("audit_policy_file", "--audit-log-path", self.audit_log_path),
             ("controllers", "controller-manager in --components", "controller-manager" in running),
             ("nodes", "kubelet in --components", "kubelet" in running or self.nodes == "0"),
+            ("zones", "kubelet in --components", "kubelet" in running),
+            ("recursive", "MANIFESTS", has_manifests),
             ("etcd_cafile", "https in --etcd-servers", "https:" in self.etcd_servers),
             ("etcd_certfile", "https in --etcd-servers", "https:" in self.etcd_servers),
         ):

@@ -4,11 +4,9 @@ import asyncio
 import contextlib
 import gc
 import json
-import shutil
 import socket
 import ssl
 import sys
-import tempfile
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
@@ -17,7 +15,6 @@ from pathlib import Path
 from typing import Any
 
 from kubesim.api.errors import ApiError
-from kubesim.api.files import read_text
 from kubesim.api.kinds import KINDS
 from kubesim.api.kinds.parts.privileged import forbid_privileged
 from kubesim.api.meta import name_of
@@ -45,7 +42,7 @@ from kubesim.kernel.time import EPOCH_NS, SECOND
 from kubesim.kubelet.kubelets import Kubelets
 from kubesim.server.apiserver.app import App
 from kubesim.server.apiserver.audit import Audit, Policy, read_policy
-from kubesim.server.apiserver.auth import certificates, kubeconfig
+from kubesim.server.apiserver.auth import certificates
 from kubesim.server.apiserver.auth.expression_authorizer import decider
 from kubesim.server.apiserver.auth.issuer import Issuer
 from kubesim.server.apiserver.auth.rbac import AlwaysAllow, AlwaysDeny, Rbac
@@ -63,6 +60,7 @@ from kubesim.server.apiserver.discovery.routes import Routes
 from kubesim.server.apiserver.exec.containers import Containers
 from kubesim.server.apiserver.exec.streams import Streams
 from kubesim.server.apiserver.faults import Faults
+from kubesim.server.apiserver.files import CannotStart, ServerFiles, file_errors
 from kubesim.server.apiserver.flags import BadFlags, Flags
 from kubesim.server.apiserver.flow_control import FlowSchemaStatus
 from kubesim.server.apiserver.identity import IdentityLease
@@ -70,7 +68,7 @@ from kubesim.server.apiserver.listener import BACKLOG, Listener
 from kubesim.server.apiserver.outbound.dialer import Dialer
 from kubesim.server.apiserver.outbound.hooks import HttpHooks
 from kubesim.server.apiserver.pages import Pages
-from kubesim.server.apiserver.storage.journal import BadJournal, Journal, Saved
+from kubesim.server.apiserver.storage.journal import Saved
 from kubesim.server.apiserver.storage.remote import Remote, RemoteServer
 from kubesim.server.apiserver.storage.resume import simulated_nodes, start_nodes
 from kubesim.server.etcd.client import RemoteEtcd
@@ -85,10 +83,6 @@ HOOKS_NS = 2 * SECOND  # that a real server has run, and renewed its Lease, befo
 RESUME_NS = SECOND  # for the components to load a stored cluster
 WATCH_HISTORY_EVENTS_MAX = 10_000
 Authorizer = Rbac | AlwaysAllow
-
-
-class CannotStart(Exception):
-    """Why there will be no server; the message is one sentence for the user."""
 
 
 class Process:
@@ -106,11 +100,9 @@ class Process:
         self._remote: Remote | None = None
         self.certificates: certificates.Directory
         self.cluster_parts: tuple[ClusterConfig, LocalControlPlane] | None = None  # of a cluster that is whole
-        self._temporary: str = ""
         self.kubeconfig_path: Path
-        self._closers: list[Any] = []
-        self._journal: Journal | None = None
-        self._client_authority = ""
+        self._files: ServerFiles
+        self._cleanup = contextlib.ExitStack()
 
     @property
     def url(self) -> str:
@@ -153,8 +145,8 @@ class Process:
         except ValueError as error:
             raise BadFlags(str(error)) from None
         remote = await self._connect() if flags.etcd_servers else None
-        with _file_errors():
-            saved = self._journal.read() if self._journal is not None else None
+        with file_errors():
+            saved = self._files.journal.read() if self._files.journal is not None else None
             kernel, etcd = self._start_store(saved) if snapshot is None else restored_store(snapshot, flags.seed, snapshot.now_ns, KINDS)
         server = await self._start_apiserver(kernel, etcd, loop)
         modes = flags.authorization_mode.split(",")
@@ -203,10 +195,10 @@ class Process:
             start_ns = EPOCH_NS if is_stepped else time.time_ns() - BOOT_NS_MAX - HOOKS_NS
         kernel = Kernel(seed & SEED_MAX, start_ns)
         etcd = LocalEtcd(kernel)
-        if self._journal is not None:
+        if self._files.journal is not None:
             if saved is not None:
-                self._journal.restore(saved, etcd.state, kernel.now_ns)
-            self._journal.attach(etcd.store, kernel)
+                self._files.journal.restore(saved, etcd.state, kernel.now_ns)
+            self._files.journal.attach(etcd.store, kernel)
         return kernel, etcd
 
     async def _start_apiserver(self, kernel: Kernel, etcd: LocalEtcd, loop: asyncio.AbstractEventLoop) -> ApiServer:
@@ -280,27 +272,25 @@ class Process:
         FlowSchemaStatus(server, USER)
         if self._remote is not None and isinstance(authorizer, Rbac):
             authorizer.watch_other_servers()
-        keeps_keys = flags.data_dir or flags.cert_dir
-        key_path = self._certificate_directory(Path(flags.data_dir)) / "sa.key" if keeps_keys else None
-        issuer = Issuer(server, flags.service_account_issuer, key_path)
+        issuer = Issuer(server, flags.service_account_issuer, self.certificates.file("sa.key"))
         authenticator = Authenticator(tokens, issuer.user_of, flags.anonymous_auth)
         server.api_services.start()
         server.dynamic.decide = decider(authorizer)
         app = self.app = App(server, self.guest.wake, routes, authenticator, authorizer)
-        app.journal = self._journal
+        app.journal = self._files.journal
         app.remote = self._remote
         if policy is not None and flags.audit_log_path:
             try:
                 app.audit = Audit(policy, flags.audit_log_path, lambda: server.kernel.now_ns, kernel.rng("kube-apiserver/audit").uuid)
             except OSError as error:
                 raise CannotStart(f"--audit-log-path {flags.audit_log_path}: {error.strerror}") from None
-            self._closers.append(app.audit.close)
+            self._cleanup.callback(app.audit.close)
         faults = app.faults = Faults(kernel.rng, server.store, lambda: kernel.now_ns)
         faults.add(flags.faults())
         app.control = Control(server, self.guest, faults, lambda: self.cluster.faults)
         self.guest.is_watched = lambda: bool(app.streams)
         app.operations.components = flags.chosen_components()
-        app.operations.writes.disabled_plugins = flags.disable_admission_plugins.replace(",", " ").split()
+        app.operations.writes.disabled_plugins = flags.disabled_plugins()
         app.channels = Streams(Containers(server, kubelets), self.guest.wake, lambda: app.is_stopping)
         place = f"{flags.advertise_address}:{flags.advertise_port}"
         app.pages = Pages(routes, app.encoder, place, app.failing_checks, app.metrics, OpenApi(routes), issuer)
@@ -343,7 +333,7 @@ class Process:
         flags = self.flags
         proxy_authority = self.certificates.proxy_authority.certificate.decode()
         place = (flags.service_cluster_ip_range, flags.advertise_address, flags.advertise_port)
-        return served_requests(server.now_text(), self._client_authority, proxy_authority, *place)
+        return served_requests(server.now_text(), self._files.client_authorities, proxy_authority, *place)
 
     def _fall_behind(self) -> None:
         print("kubesim serve: etcd has compacted what this server had not seen yet; it ends, and can be started again", file=sys.stderr)
@@ -351,52 +341,13 @@ class Process:
         if hasattr(self, "server"):
             self.server.end()
 
-    def _certificate_directory(self, home: Path) -> Path:
-        return Path(self.flags.cert_dir) if self.flags.cert_dir else home / "pki"
-
-    def write_files(self) -> ssl.SSLContext:
-        """Lock the data directory and write the certificates; return the TLS context of the listener. Raises CannotStart."""
-        flags = self.flags
-        if flags.data_dir:
-            home = Path(flags.data_dir)
-        else:
-            self._temporary = tempfile.mkdtemp(prefix="kubesim-")
-            home = Path(self._temporary)
-        with _file_errors():
-            self.kubeconfig_path = Path(flags.kubeconfig).expanduser() if flags.kubeconfig else home / "kubeconfig"
-            kubeconfig.read(self.kubeconfig_path)
-            if flags.data_dir:
-                self._journal = Journal(home / "log")
-                self._closers.append(self._journal.close)
-        with _file_errors(f"the certificates in {self._certificate_directory(home)}"):
-            files = self.certificates = certificates.Directory(
-                self._certificate_directory(home), [flags.bind_address, flags.advertise_address]
-            )
-            self._client_authority = files.authority.certificate.decode()
-            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-            context.load_cert_chain(files.file("apiserver.crt"), files.file("apiserver.key"))
-            context.load_verify_locations(files.file("ca.crt"))
-        if flags.client_ca_file:
-            with _file_errors(f"--client-ca-file {flags.client_ca_file}"):
-                trusted = read_text(flags.client_ca_file)
-                context.load_verify_locations(cadata=trusted.encode("ascii", "ignore").decode())
-                self._client_authority += trusted
-        context.verify_mode = ssl.CERT_OPTIONAL
-        context.set_alpn_protocols(["http/1.1"])
-        return context
-
-    def _write_kubeconfig(self) -> None:
-        files = self.certificates
-        with _file_errors(f"--kubeconfig {self.kubeconfig_path}"):
-            kubeconfig.write(self.kubeconfig_path, kubeconfig.kubeconfig(self.url, files.authority.certificate, files.admin))
-
     async def run(self, on_ready: Callable[[], object] | None = None) -> None:
         """Serve until told to stop. Raises CannotStart, BadFlags.
 
         A process of its own says where it is, takes the signals and the collector; in somebody else's, ``on_ready`` is called.
         """
         self.flags.check()
-        _warn(self.flags.warnings())
+        _warn(self.flags.warnings(bool(self._sources)))
         try:
             await self._run(on_ready)
         finally:
@@ -406,10 +357,11 @@ class Process:
     async def _run(self, on_ready: Callable[[], object] | None) -> None:
         self.listen()
         loop = asyncio.get_running_loop()
-        context = self.write_files()
+        files = self._files = ServerFiles(self.flags, self._cleanup)
+        self.certificates, self.kubeconfig_path = files.certificates, files.kubeconfig
         await self.build(loop)
-        self._write_kubeconfig()
-        server = self.server = Listener(self.app, context, takes_signals=on_ready is None)
+        files.write_kubeconfig(self.url)
+        server = self.server = Listener(self.app, files.context, takes_signals=on_ready is None)
         self.guest.wake()
         self.socket.listen(BACKLOG)
         if on_ready is None:
@@ -426,23 +378,9 @@ class Process:
         """Stop the clock, close what is open, take away what was temporary."""
         if hasattr(self, "guest"):
             self.guest.stop()
-        for close in self._closers:
-            close()
+        self._cleanup.close()
         if hasattr(self, "socket"):
             self.socket.close()
-        if self._temporary:
-            shutil.rmtree(self._temporary, ignore_errors=True)
-
-
-@contextlib.contextmanager
-def _file_errors(subject: str = "") -> Iterator[None]:
-    """Turn the errors of unusable files into CannotStart."""
-    try:
-        yield
-    except OSError as error:
-        raise CannotStart(f"{subject or error.filename or '--data-dir'}: {error.strerror or error}") from None
-    except (BadJournal, ValueError) as error:
-        raise CannotStart(f"{subject}: {error}" if subject else str(error)) from None
 
 
 def _warn(messages: Iterable[str]) -> None:

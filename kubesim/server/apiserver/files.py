@@ -1,0 +1,59 @@
+"""The files of a server: its data directory, certificates and kubeconfig."""
+
+import contextlib
+import ssl
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+
+from kubesim.api.files import read_text
+from kubesim.server.apiserver.auth import certificates, kubeconfig
+from kubesim.server.apiserver.flags import Flags
+from kubesim.server.apiserver.storage.journal import BadJournal, Journal
+
+
+class CannotStart(Exception):
+    """Why there will be no server; the message is one sentence for the user."""
+
+
+@contextlib.contextmanager
+def file_errors(subject: str = "") -> Iterator[None]:
+    """Turn the errors of unusable files into CannotStart."""
+    try:
+        yield
+    except OSError as error:
+        raise CannotStart(f"{subject or error.filename or '--data-dir'}: {error.strerror or error}") from None
+    except (BadJournal, ValueError) as error:
+        raise CannotStart(f"{subject}: {error}" if subject else str(error)) from None
+
+
+class ServerFiles:
+    """Locks the data directory before it writes anything; ``cleanup`` releases it. Every method raises CannotStart."""
+
+    def __init__(self, flags: Flags, cleanup: contextlib.ExitStack) -> None:
+        home = Path(flags.data_dir or cleanup.enter_context(tempfile.TemporaryDirectory(prefix="kubesim-"))).expanduser()
+        self.kubeconfig = Path(flags.kubeconfig or home / "kubeconfig").expanduser()
+        with file_errors():
+            kubeconfig.read(self.kubeconfig)
+            self.journal = cleanup.enter_context(contextlib.closing(Journal(home / "log"))) if flags.data_dir else None
+        self.context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        self.context.verify_mode = ssl.CERT_OPTIONAL
+        self.context.set_alpn_protocols(["http/1.1"])
+        self.client_authorities = ""  # PEM
+        directory = Path(flags.cert_dir or home / "pki").expanduser()
+        with file_errors(f"the certificates in {directory}"):
+            self.certificates = certificates.Directory(directory, [flags.bind_address, flags.advertise_address])
+            self.context.load_cert_chain(*self.certificates.pair_files("apiserver"))
+            self._trust(self.certificates.authority.certificate.decode())
+        if flags.client_ca_file:
+            with file_errors("--client-ca-file"):
+                self._trust(read_text(flags.client_ca_file))
+
+    def _trust(self, authorities: str) -> None:
+        self.context.load_verify_locations(cadata=authorities.encode("ascii", "ignore").decode())
+        self.client_authorities += authorities
+
+    def write_kubeconfig(self, url: str) -> None:
+        """Add the administrator's context to the kubeconfig."""
+        with file_errors(f"--kubeconfig {self.kubeconfig}"):
+            kubeconfig.write(self.kubeconfig, kubeconfig.kubeconfig(url, self.certificates.authority.certificate, self.certificates.admin))
