@@ -96,6 +96,7 @@ class PodGarbageCollector(ControllerBase):
         """Ask the apiserver for the node; without it, fail and delete its Pods."""
 
         def missing(_: ApiError) -> Sequence[Intent]:
+            self._missing_ns.pop(node, None)  # Pods that replace these get a quarantine of their own
             intents: list[Intent] = []
             for key in view.derived(PodsByNode).on(node):
                 pod = view.get("pods", key)
