@@ -4,12 +4,22 @@ from typing import Any
 
 import orjson
 
-from kubesim.api.errors import bad_request, too_large
+from kubesim.api import field
+from kubesim.api.documents import value_at
+from kubesim.api.errors import bad_request, invalid, too_large
 from kubesim.api.plain import DEPTH_MAX
 from kubesim.types import Object
 
 BODY_BYTES_MAX = 3 * 1024 * 1024
 FIELDS_DEPTH_MAX = DEPTH_MAX + 8  # managedFields mirror the object, a few levels further down
+PODS_MAX = 1_000_000  # of one workload at a time
+REPLICATED = ("deployments.apps", "replicasets.apps", "replicationcontrollers", "statefulsets.apps")
+POD_COUNTS = {
+    **dict.fromkeys(REPLICATED, "spec.replicas"),
+    "jobs.batch": "spec.parallelism",
+    "cronjobs.batch": "spec.jobTemplate.spec.parallelism",
+    "horizontalpodautoscalers.autoscaling": "spec.minReplicas",
+}
 TOO_DEEP = f"exceeded max depth: limit is {DEPTH_MAX}"
 
 
@@ -21,6 +31,21 @@ def check_size(obj: Object, old: Object | None) -> None:
         raise bad_request(f"the object cannot be stored: {error}") from None
     if size > BODY_BYTES_MAX and size > len(orjson.dumps(old)):
         raise too_large(f"the object has {size} bytes with its defaults and managedFields; limit is {BODY_BYTES_MAX}")
+
+
+def check_pod_count(resource: str, obj: Object, old: Object | None) -> None:
+    """Refuse (422) a workload of ``POD_COUNTS`` that grows to more than ``PODS_MAX`` Pods at a time."""
+    path = POD_COUNTS[resource]
+    count = _pod_count(obj, path)
+    if count > PODS_MAX and count > _pod_count(old, path):
+        error = field.invalid(path, value_at(obj, path), f"kubesim runs at most {PODS_MAX} Pods of one workload")
+        raise invalid(obj["kind"], obj["metadata"]["name"], [error], resource.partition(".")[2])
+
+
+def _pod_count(obj: Object | None, path: str) -> int:
+    count: int = value_at(obj, path) or 0
+    completions = value_at(obj, path.replace("parallelism", "completions")) if path.endswith("parallelism") else None
+    return count if completions is None else min(count, completions)
 
 
 def is_too_deep(value: Any) -> bool:

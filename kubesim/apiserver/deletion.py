@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 from kubesim.api import field
 from kubesim.api.errors import FieldError, bad_request, conflict, invalid
 from kubesim.apiserver.registry import NOT_COLLECTED, ORPHANS_BY_DEFAULT, Resource
-from kubesim.kernel.time import SECOND, format_time, parse_time
+from kubesim.kernel.time import DURATION_NS_MAX, SECOND, format_time, parse_time
 from kubesim.types import Object
 
 FOREGROUND, ORPHAN = "foregroundDeletion", "orphan"
@@ -82,7 +82,7 @@ def _shorten(obj: Object, asked: int | None) -> Grace:
     if asked is None or asked >= current:
         return Grace(False, True, obj)
     due_ns = parse_time(metadata["deletionTimestamp"]) + (asked - current) * SECOND
-    fresh = {**metadata, "deletionTimestamp": format_time(due_ns), "deletionGracePeriodSeconds": asked, "resourceVersion": ""}
+    fresh = {**metadata, "deletionTimestamp": format_time(max(due_ns, 0)), "deletionGracePeriodSeconds": asked, "resourceVersion": ""}
     return Grace(True, False, {**obj, "metadata": fresh})
 
 
@@ -90,7 +90,7 @@ def marked(obj: Object, now_ns: int, grace_seconds: int) -> Object:
     """The object being deleted: deletion time, grace, and a new generation where the object has one."""
     metadata = obj["metadata"].copy()
     metadata["resourceVersion"] = ""
-    metadata["deletionTimestamp"] = format_time(now_ns + grace_seconds * SECOND)
+    metadata["deletionTimestamp"] = format_time(min(now_ns + grace_seconds * SECOND, DURATION_NS_MAX))
     metadata["deletionGracePeriodSeconds"] = grace_seconds
     if metadata.get("generation"):
         metadata["generation"] += 1

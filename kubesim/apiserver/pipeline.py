@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 from kubesim.api.errors import ApiError, already_exists
 from kubesim.api.kinds.event import size_limits
-from kubesim.api.limits import check_size
+from kubesim.api.limits import POD_COUNTS, check_pod_count, check_size
 from kubesim.apiserver.admission.chain import AdmissionChain
 from kubesim.apiserver.admission.contract import CREATE, UPDATE, Attributes, Plugin
 from kubesim.apiserver.deletion import may_vanish
@@ -122,6 +122,8 @@ class Pipeline:
         obj = write.obj = strategy.complete(self, write.resource, write.request, admitted, write.old)
         write.name = obj["metadata"]["name"]
         if strategy.is_whole:
+            if write.resource.name in POD_COUNTS:
+                check_pod_count(write.resource.name, obj, write.old)
             if "warnings" in write.request.options:
                 warn(write.resource, write.request, obj, write.old)
             self.admission.validate(write)

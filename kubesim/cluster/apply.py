@@ -13,7 +13,7 @@ from kubesim.apiserver.dynamic.dispatcher import MUTATING_HOOKS, VALIDATING_HOOK
 from kubesim.apiserver.dynamic.webhooks import posted
 from kubesim.apiserver.outside import Callables
 from kubesim.apiserver.requests import Request
-from kubesim.cluster import applied_nodes
+from kubesim.cluster import applied_nodes, applied_storage
 from kubesim.cluster.decode import Decoded, Decoder, Key
 from kubesim.cluster.front_door import Door
 from kubesim.cluster.offered import DEFINITIONS, await_served, serve_offered
@@ -101,6 +101,8 @@ class Applier:
             try:
                 if each.version.is_pending:
                     problems += _offline_problems(each) if request.verb == "create" else ()
+                elif applied_storage.replaces_built_in(self._apiserver, each):
+                    problems += _offline_problems(each)
                 else:
                     results.append(self._try(each, request, warnings))
             except ApiError as error:
@@ -135,6 +137,8 @@ class Applier:
 
     def _write(self, decoded: Decoded, request: Request, kubelets: Kubelets | None) -> Object:
         resource, _, name = decoded.key
+        if resource == applied_storage.CLASSES:
+            applied_storage.give_way(self._apiserver, decoded)
         live = self._apiserver.peek(*decoded.key) if name else None
         if live is not None or request.verb == "patch":  # an earlier object of the manifest may have changed it
             request = self._request(decoded)

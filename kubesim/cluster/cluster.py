@@ -32,10 +32,9 @@ from kubesim.cluster.custom.supervisor import Supervisor
 from kubesim.cluster.durations import RUN_NS_MAX, YEARS_MAX, unit_warning
 from kubesim.cluster.failing import Failing
 from kubesim.cluster.journal import Journal, recorded
-from kubesim.cluster.names import resource_of
+from kubesim.cluster.names import resource_of, stored_name
 from kubesim.cluster.operations import Operations
 from kubesim.cluster.selecting import select_nodes, stored_object, stored_objects
-from kubesim.cluster.workload_checks import size_errors
 from kubesim.drive import virtual
 from kubesim.drive.render import render
 from kubesim.errors import PicklableError
@@ -207,8 +206,6 @@ class Cluster(Operations, Copies, Hosting, Failing):
     def _call(self, verb: str, kind: str, namespace: str, name: str = "", **rest: Any) -> Any:
         resource = resource_of(self.apiserver, kind)
         namespace, name, rest = self._intern([namespace if resource.namespaced else "", name, rest])
-        for path, message in size_errors(resource.name, rest.get("obj")):
-            raise ValueError(f"{path}: {message}")
         return copy(self.apiserver.call(Request(verb, resource.name, namespace, name, user=USER, **rest)))
 
     @property
@@ -424,7 +421,7 @@ class Cluster(Operations, Copies, Hosting, Failing):
 
         A resource with a group that is not served has none. Raises ValueError for any other unknown name.
         """
-        return self.apiserver.peek_all(resource if "." in resource else resource_of(self.apiserver, resource).name)
+        return self.apiserver.peek_all(stored_name(self.apiserver, resource))
 
     def waits(self) -> Waits:
         """Whatever does not run, with its cause: Pods, workloads, claims and Services. O(objects)."""

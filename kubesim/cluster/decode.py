@@ -11,7 +11,7 @@ from kubesim.cluster.front_door import Door
 from kubesim.cluster.names import unknown_kind
 from kubesim.cluster.offered import wrong_values
 from kubesim.cluster.versions import Version, Versions
-from kubesim.cluster.workload_checks import annotation_mistakes, size_errors
+from kubesim.cluster.workload_checks import annotation_mistakes
 from kubesim.types import Object
 from kubesim.workload.exported import Exports, without
 from kubesim.workload.fields import field_problems
@@ -88,6 +88,6 @@ def _checked(item: Item, version: Version) -> Object:
     """Return the object without nulls and with canonical quantities. Raises ManifestError."""
     resource, obj = version.stored.resource, item.object
     problems = field_problems(item, version.given.schema)
-    if problems := problems or [item.problem(*error) for error in (*wrong_values(resource, obj), *size_errors(resource, obj))]:
+    if problems := problems or [item.problem(*error) for error in wrong_values(resource, obj)]:
         raise ManifestError(problems)
     return schema.clean(obj, version.given.schema)

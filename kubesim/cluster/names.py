@@ -16,10 +16,20 @@ def resource_of(apiserver: Door, word: str) -> Resource:
     lowered = word.lower()
     for resource in (*registry.by_name.values(), *registry.elsewhere.values()):
         kind = resource.kind
-        if lowered in (kind.plural, kind.singular, kind.resource, kind.kind.lower(), *kind.short_names):
+        if lowered.removesuffix(f".{kind.group}") in (kind.plural, kind.singular, kind.kind.lower(), *kind.short_names):
             return resource
     known = {resource.kind.kind for resource in apiserver.registry.by_name.values()}
     raise ValueError(f"there is no kind called {word!r}; expected {_nearest(word, known)}")
+
+
+def stored_name(apiserver: Door, word: str) -> str:
+    """The name of the resource called ``word``. A name with a group may be that of a resource that is not served yet."""
+    try:
+        return resource_of(apiserver, word).name
+    except ValueError:
+        if "." not in word:
+            raise
+        return word
 
 
 def unknown_kind(apiserver: Door, item: Item) -> Problem:

@@ -1,41 +1,19 @@
-"""Checks of a workload that only a simulator needs: its size, and its ``kubesim.dev/`` annotations."""
+"""Find the mistakes in a workload's ``kubesim.dev/`` annotations."""
 
 from collections.abc import Iterator
 from difflib import get_close_matches
-from typing import Any
 
 from kubesim.api.documents import value_at
+from kubesim.api.limits import REPLICATED
 from kubesim.kubelet.models.annotations import PREFIX, behaviour_of
 from kubesim.kubelet.models.settings import SETTINGS
 from kubesim.types import Object
-from kubesim.workload.generators import PODS_MAX
 
-REPLICATED = ("deployments.apps", "replicasets.apps", "replicationcontrollers", "statefulsets.apps")
-POD_COUNTS = {
-    **dict.fromkeys(REPLICATED, "spec.replicas"),
-    "jobs.batch": "spec.parallelism",
-    "cronjobs.batch": "spec.jobTemplate.spec.parallelism",
-    "horizontalpodautoscalers.autoscaling": "spec.minReplicas",
-}
 TEMPLATES = {
     **dict.fromkeys((*REPLICATED, "daemonsets.apps", "jobs.batch"), "spec.template"),
     "cronjobs.batch": "spec.jobTemplate.spec.template",
     "pods": "",
 }
-
-
-def size_errors(resource: str, obj: Any) -> list[tuple[str, str]]:
-    """Return (path, message) if an object or a merge patch asks for more than ``PODS_MAX`` Pods at a time."""
-    path = POD_COUNTS.get(resource)
-    if path is None:
-        return []
-    count = value_at(obj, path)
-    if not isinstance(count, int) or count <= PODS_MAX:
-        return []
-    completions = value_at(obj, path.replace("parallelism", "completions"))
-    if isinstance(completions, int) and completions <= PODS_MAX:
-        return []
-    return [(path, f"Invalid value: {count}: kubesim runs at most {PODS_MAX} Pods of one workload")]
 
 
 def annotation_mistakes(resource: str, obj: Object) -> Iterator[str]:

@@ -35,6 +35,7 @@ from typing import Any
 
 from kubesim.api.documents import value_at
 from kubesim.api.errors import ApiError
+from kubesim.api.files import read_text
 from kubesim.cluster.cluster import Cluster, NotConverged
 from kubesim.kernel.time import format_duration
 from kubesim.types import Object
@@ -86,7 +87,7 @@ def parse_script(text: str) -> tuple[list[Block], list[str]]:
 
 def run_script(path: str | Path, *, rewrite: bool = False) -> int:
     """Run a script and return the number of its commands. Raises AssertionError with a diff where the output differs."""
-    text = Path(path).read_text(encoding="utf-8")
+    text = read_text(path)
     blocks, after = parse_script(text)
     player = _Player()
     lines: list[str] = []

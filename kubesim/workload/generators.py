@@ -8,10 +8,10 @@ Requests are sized so that the sum of all Pods takes at most ``FILL`` of the nod
 from collections.abc import Sequence
 
 from kubesim.api import quantity
+from kubesim.api.limits import PODS_MAX
 from kubesim.kernel.rng import Stream
 from kubesim.types import Object
 
-PODS_MAX = 1_000_000
 REPLICAS = 100  # Pods of one Deployment; the last one takes the rest
 FILL = 0.7
 CPU_MILLI = (5, 10, 20, 25, 50, 100, 200, 250, 500)

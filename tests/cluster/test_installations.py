@@ -2,7 +2,7 @@
 
 import pytest
 
-from kubesim import Cluster, ManifestError
+from kubesim import ApiError, Cluster, ManifestError
 from kubesim.testing import builders
 from tests.cluster.specimens import behaving, definition, kite, named, operator, phases, webhook, workload
 
@@ -141,7 +141,7 @@ def test_a_workload_beyond_the_limit_is_refused():
     with pytest.raises(ManifestError, match="at most 1000000 Pods"):
         cluster.apply(builders.deployment("web", 2_000_000_000))
     cluster.apply(builders.deployment())
-    with pytest.raises(ValueError, match="at most 1000000 Pods"):
+    with pytest.raises(ApiError, match="at most 1000000 Pods"):
         cluster.scale("Deployment", "web", 2_000_000_000)
 
 
@@ -151,3 +151,23 @@ def test_a_huge_request_stays_pending(resource):
     pod["spec"]["containers"].append(pod["spec"]["containers"][0] | {"name": "second"})
     cluster.apply(pod, builders.pod("bound", nodeName="node-1", **{resource: "1e30"}), builders.pod("small"))
     assert phases(cluster.run_until_converged()) == {"Failed": 1, "Pending": 1, "Running": 1}
+
+
+@pytest.mark.parametrize("name", ["standard", "zfs"])
+def test_the_default_storage_class_of_a_manifest_wins_over_the_built_in_one(name):
+    own = named("storage.k8s.io/v1", "StorageClass", name, provisioner="example.com/disk")
+    own["metadata"]["annotations"] = {"storageclass.kubernetes.io/is-default-class": "true"}
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    claim, stored = Cluster(nodes=0).apply(named("v1", "PersistentVolumeClaim", "data", spec=spec), own)
+    assert (claim["spec"]["storageClassName"], stored["provisioner"]) == (name, "example.com/disk")
+
+
+def test_a_stage_can_ask_for_lists_of_addresses():
+    template = 'phase: Running\nhostIP: {{ index (NodeIPsWith .spec.nodeName) 0 }}\n'
+    template += "podIP: {{ index (PodIPsWith .spec.nodeName false .metadata.uid) 0 }}\n"
+    selector = {"matchExpressions": [{"key": ".status.phase", "operator": "In", "values": ["Pending"]}]}
+    spec = {"resourceRef": {"apiGroup": "v1", "kind": "Pod"}, "selector": selector, "next": {"statusTemplate": template}}
+    cluster = Cluster(nodes=1)
+    cluster.apply(named("kwok.x-k8s.io/v1alpha1", "Stage", "start", spec=spec), builders.pod())
+    status = cluster.run_for("1m").get("Pod", "alone")["status"]
+    assert (status["hostIP"], status["podIP"]) == ("172.16.0.1", "10.244.0.2")

@@ -88,3 +88,16 @@ def test_a_run_is_limited_but_a_timeout_is_not():
     job["spec"]["activeDeadlineSeconds"] = 9_999_999_999
     cluster.apply(job)
     assert phases(cluster.run_until_converged("2500000h")) == {"Succeeded": 1}
+
+
+def test_pods_of_a_missing_node_are_collected_once_a_minute():
+    cluster = Cluster(nodes=1)
+    cluster.apply(builders.deployment(pod={"nodeName": "gone"}))
+    assert cluster.run_for("70s").metrics.writes()["pods"]["create"] == 2
+
+
+def test_a_pod_with_a_grace_period_of_centuries_can_be_deleted():
+    cluster = Cluster(nodes=1)
+    cluster.apply(builders.pod(terminationGracePeriodSeconds=2**63 - 1))
+    cluster.run_until_converged().delete("Pod", "alone")
+    assert list(cluster.run_until_converged().objects("pod")) == []
