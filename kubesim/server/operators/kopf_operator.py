@@ -144,10 +144,11 @@ class KopfOperator(Operator):
         thread.loop.call_soon_threadsafe(thread.stopping.set)
         for _ in range(STOP_ROUNDS_MAX):
             if not self._round(thread) or thread.exit is not None:
-                return
+                break
             if not self.gateway.waiting:
                 thread.loop.clock = partial(float, min(thread.loop.timers(), default=thread.loop.time()))
             self.gateway.release()
+        self.kill()
 
     def kill(self) -> None:
         self.gateway.disconnect()
