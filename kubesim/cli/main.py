@@ -28,6 +28,7 @@ COMMANDS = {  # subcommand -> module and name; imported when it is called, or li
     "drain": "kubesim.cli.whatif:drain",
     "etcd": "kubesim.cli.etcd:etcd",
     "explain": "kubesim.cli.explain:explain",
+    "explore": "kubesim.cli.explore:explore",
     "outage": "kubesim.cli.whatif:outage",
     "plan": "kubesim.cli.whatif:plan",
     "replay": "kubesim.cli.replay:replay",
