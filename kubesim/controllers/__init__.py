@@ -8,6 +8,8 @@ import pkgutil
 
 from kubesim.controllers.contract import Controller
 
+_MODULES = sorted(pkgutil.iter_modules(__path__), key=lambda found: found.name)
+
 
 def all_controllers(for_clients: bool = False, for_cloud: bool = False) -> list[Controller]:
     """Make every controller of this folder, in the order of their module names. Raises ValueError when two have one name.
@@ -15,7 +17,7 @@ def all_controllers(for_clients: bool = False, for_cloud: bool = False) -> list[
     ``for_clients``: with those that only write what clients outside can see; ``for_cloud``: with those of a cloud.
     """
     controllers: list[Controller] = []
-    for module in sorted(pkgutil.iter_modules(__path__), key=lambda found: found.name):
+    for module in _MODULES:
         factory = getattr(importlib.import_module(f"{__name__}.{module.name}"), "CONTROLLER", None)
         if factory is None or (factory.is_for_clients and not for_clients) or (factory.is_for_cloud and not for_cloud):
             continue

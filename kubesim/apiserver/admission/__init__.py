@@ -6,6 +6,7 @@ Upstream: apiserver/pkg/admission/chain.go and pkg/kubeapiserver/options/plugins
 import importlib
 import pkgutil
 from collections.abc import Collection, Sequence
+from functools import cache
 
 from kubesim.apiserver.admission.contract import Plugin
 
@@ -57,6 +58,7 @@ def serve_profile(enabled: Collection[str], disabled: Collection[str]) -> tuple[
     return tuple(name for name in ORDER if name not in off and (name in SERVE_PROFILE or name in enabled))
 
 
+@cache
 def find_plugins() -> dict[str, Plugin]:
     """The plugins of this folder by name. Raises ValueError when two files export the same name."""
     found: dict[str, Plugin] = {}
