@@ -18,6 +18,7 @@ import yaml
 
 from kubesim.kernel.time import SECOND, parse_time
 from kubesim.server.apiserver.auth.certificates import make_authority, make_client
+from kubesim.server.apiserver.auth.users import read_token_file
 from kubesim.server.apiserver.flags import BadFlags, Flags
 
 WRITES_MAX = 10_000
@@ -233,3 +234,12 @@ def test_bad_flags_are_one_sentence(flags: list[str], expected: str) -> None:
 def test_a_flag_without_effect_gets_a_warning(given, expected):
     [warning] = Flags(**given).warnings()
     assert warning.startswith(expected)
+
+
+def test_a_token_file_from_a_spreadsheet(tmp_path):
+    path = tmp_path / "tokens.csv"
+    path.write_text("t,ann,1\r\n,,\r\n", "utf-16")
+    assert {token: user.name for token, user in read_token_file(path).items()} == {"t": "ann"}
+    path.write_text("Tokens,,\nt,ann,1\n")
+    with pytest.raises(ValueError, match="line 1"):
+        read_token_file(path)

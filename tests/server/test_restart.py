@@ -5,8 +5,9 @@ import shutil
 import pytest
 
 from kubesim.api.kinds import KINDS
+from kubesim.kernel.time import SECOND, parse_time
 from kubesim.server.apiserver.process import CannotStart
-from tests.api.specimens import GOOD, spoiled
+from tests.api.specimens import GOOD
 from tests.server.live import APPS, CORE, Live
 
 JOBS = "/apis/batch/v1/namespaces/default/jobs"
@@ -26,14 +27,16 @@ def test_objects_addresses_timers_and_the_clock_survive_a_crash(tmp_path):
         live.create(f"{APPS}/deployments", "web", spec=GOOD["deployments.apps"]["spec"] | {"replicas": 4})
         live.create(f"{CORE}/services", "web", **GOOD["services"])
         live.create(f"{CORE}/resourcequotas", "none", spec={"hard": {"secrets": "0"}})
-        live.create(JOBS, "job", **spoiled(GOOD["jobs.batch"], {"spec.template.spec.containers.0.command": ["sleep", "600"]}))
+        slow = {"selector": {"matchLabels": {"job-name": "job"}}, "runFor": "10m"}
+        live.cluster.apply({"apiVersion": "kubesim.dev/v1alpha1", "kind": "Behavior", "metadata": {"name": "slow"}, "spec": slow})
+        live.create(JOBS, "job", **GOOD["jobs.batch"])
         live.ok("PATCH", "/api/v1/nodes/node-1/status", {"status": {"capacity": {"example.com/foo": "5"}}})
         live.advance("8m")
         live.advance("3s")
-        before = everything(live)
+        before, stopped = everything(live), parse_time(live.ok("GET", "/kubesim/time")["now"])
         shutil.copytree(tmp_path / "data", tmp_path / "crashed")
     with Live(1, data_dir=str(tmp_path / "crashed"), home=tmp_path) as live:
-        assert live.ok("GET", "/kubesim/time")["now"] == "2026-01-01T00:09:04.000000Z"
+        assert parse_time(live.ok("GET", "/kubesim/time")["now"]) == stopped + SECOND
         live.advance("90s")
         assert everything(live) == before
         assert live.ask("POST", f"{CORE}/secrets", {"metadata": {"name": "s"}}).status == 403

@@ -71,8 +71,8 @@ def read_token_file(path: str | Path) -> dict[str, User]:
         row = [cell.strip() for cell in cells]
         if not any(row) or row[0].startswith("#"):
             continue
-        if len(row) < 3 or not row[0]:
-            raise ValueError(f"--token-auth-file {path}, line {number}: expected token,user,uid and optionally groups")
+        if len(row) < 3 or not row[0] or not row[1]:
+            raise ValueError(f"--token-auth-file {path}, line {number}: expected token,user,uid and optionally groups, separated by commas")
         groups = tuple(group.strip() for group in row[3].split(",") if group.strip()) if len(row) > 3 else ()
         users[row[0]] = authenticated(User(row[1], groups, row[2]))
     return users
