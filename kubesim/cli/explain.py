@@ -12,7 +12,7 @@ from kubesim.cli.text import printable
 
 @click.command()
 @click.argument("pod", metavar="POD")
-@click.argument("manifests", nargs=-1, required=True, metavar="MANIFEST...")
+@click.argument("manifests", nargs=-1, metavar="[MANIFEST]...")
 @simulation_options
 @click.option("--top", type=int, default=5, show_default=True, metavar="N", help="Show the N best nodes; 0 shows all, rejected ones too.")
 @click.option("--node", metavar="NAME", help="Explain this node.  [default: the Pod's node]")
@@ -36,10 +36,13 @@ def explain(
     Examples:
       kubesim explain web shop.yaml --nodes 5000
       kubesim explain shop/web shop.yaml --nodes-file nodes.yaml --node node-3 --versus node-7
+      kubesim explain shop/postgres-0 --from examples/whatif/cluster.json
     """
     from kubesim.drive.session import steady_collector
 
     simulation = Simulation(**common)
+    if not manifests and not simulation.dumps:
+        raise BadInput("nothing to explain; expected a MANIFEST or --from")
     if top < 0:
         raise BadInput(f"--top is {top}; expected 0 or more")
     try:

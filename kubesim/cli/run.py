@@ -65,7 +65,7 @@ def run(
     """
     started = time.perf_counter()
     simulation = Simulation(**common)
-    _check(manifests, pods, flow)
+    _check((*manifests, *simulation.dumps), pods, flow)
     shared.check_output(output, table_format)
     from kubesim._core.support.arenas import use_large_pages
     from kubesim.drive.session import steady_collector
@@ -96,14 +96,14 @@ def _check(manifests: tuple[str, ...], pods: int | None, flow: bool) -> None:
     if pods is not None and pods < 0:
         raise BadInput(f"--pods is {pods}; expected 0 or more")
     if not manifests and pods is None and not flow:
-        raise BadInput("nothing to run; expected a MANIFEST, --pods N or --flow")
+        raise BadInput("nothing to run; expected a MANIFEST, --pods N or --flow, or a dump with --from")
 
 
 def _generate(cluster: Any, manifests: tuple[str, ...], pods: int | None, flow: bool) -> None:
     from kubesim.workload import generators
 
     if pods:
-        cluster.apply(generators.deployments(pods, cluster.config.nodes, cluster.kernel.rng("workload")))
+        cluster.apply(generators.deployments(pods, cluster.config.nodes or cluster.list("Node"), cluster.kernel.rng("workload")))
     if flow and not manifests and not pods:
         cluster.apply([generators.deployment("hello", FLOW_REPLICAS, "docker.io/library/nginx:1.27", {"cpu": "100m", "memory": "64Mi"})])
 

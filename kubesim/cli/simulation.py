@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from kubesim.cli.dumps import from_option, open_cluster
 from kubesim.cli.errors import BadInput, Interrupted
 from kubesim.cli.progress import Progress
 from kubesim.cli.study_options import plugin_option, scheduler_options
@@ -17,9 +18,10 @@ if TYPE_CHECKING:
 CONVERGENCE_TIMEOUT = "24h"
 DEFAULT_NODES = 10
 _OPTIONS = (
+    from_option(),
     click.option("-R", "--recursive", is_flag=True, help="Also read the subfolders of a folder."),
     click.option("--create-namespaces", is_flag=True, help="Create the namespaces that the manifests use but do not define."),
-    click.option("--nodes", type=int, metavar="N", help=f"Generate N nodes with 8 CPUs and 32 GiB each.  [default: {DEFAULT_NODES}]"),
+    click.option("--nodes", type=int, metavar="N", help=f"Add N nodes of 8 CPUs and 32 GiB.  [default: {DEFAULT_NODES}; 0 with --from]"),
     click.option("--nodes-file", metavar="FILE", help="Read the nodes from a file: Node objects, or {count: N, template: Node}."),
     click.option("--zones", type=int, default=0, metavar="N", help="Spread the nodes that have no zone label over N zones."),
     click.option("--scheduler-config", metavar="FILE", help="Configure the scheduler with a KubeSchedulerConfiguration."),
@@ -55,6 +57,7 @@ class Simulation:
     plugins: Sequence[str]
     seed: int
     until: str
+    dumps: Sequence[str]
 
     def __post_init__(self) -> None:
         from kubesim.cluster.durations import RUN_NS_MAX, YEARS_MAX, duration_ns
@@ -71,11 +74,10 @@ class Simulation:
 
     def cluster(self, **options: Any) -> "Cluster":
         """Build the cluster; ``options`` are further arguments of ``Cluster``."""
-        from kubesim.cluster.cluster import Cluster
-
-        nodes = self.nodes_file if self.nodes_file is not None else DEFAULT_NODES if self.nodes is None else self.nodes
+        default = 0 if self.dumps else DEFAULT_NODES
+        nodes = self.nodes_file if self.nodes_file is not None else default if self.nodes is None else self.nodes
         options |= scheduler_options(self.scheduler_config, self.plugins)
-        return Cluster(nodes, self.seed, zones=self.zones, timeline_entries_max=0, **options)
+        return open_cluster(self.dumps, nodes=nodes, seed=self.seed, zones=self.zones, timeline_entries_max=0, **options)
 
     def apply(self, cluster: "Cluster", paths: Sequence[str], faults: str | None = None) -> None:
         """Apply all manifests as one, and schedule the faults of a scenario file."""
@@ -85,7 +87,7 @@ class Simulation:
 
         manifest = load(*paths, render=render, recursive=self.recursive)
         has_nodes = any(item.object["kind"] == "Node" for item in manifest.items)
-        if self.nodes is None and self.nodes_file is None and has_nodes:
+        if self.nodes is None and self.nodes_file is None and not self.dumps and has_nodes:
             text = f"the manifests' Nodes are added to {DEFAULT_NODES} generated ones; pass --nodes 0 to use only yours"
             cluster.warnings.append(Problem("--nodes", text))
         namespaces = missing_namespaces(manifest, cluster.objects("namespaces")) if self.create_namespaces else []

@@ -94,7 +94,7 @@ class Search:
     def _prune(self) -> None:
         """Drop nodes in batches that double after a success and halve after a failure."""
         units = [index for _, index in sorted((-level, index) for index, count in enumerate(self.best) for level in range(count))]
-        size = 1
+        size = len(units)
         while units and self.calls_left > 0:
             dropped = Counter(units[:size])
             if self._accept(tuple(count - dropped[index] for index, count in enumerate(self.best))):

@@ -16,7 +16,7 @@ from kubesim.snapshot.replacer import template_from
 from kubesim.types import Object
 from kubesim.workload.exported import SERVER_FIELDS, without
 from kubesim.workload.manifests import Item, Manifest
-from kubesim.workload.sources import load
+from kubesim.workload.sources import load, missing_namespaces
 
 COUNTED = frozenset((
     ("v1", "Pod"), ("v1", "ReplicationController"), ("apps/v1", "Deployment"), ("apps/v1", "ReplicaSet"), ("apps/v1", "StatefulSet"),
@@ -42,11 +42,8 @@ def read_manifest(*sources: Source) -> Manifest:
 
 def add_namespaces(cluster: Cluster, manifest: Manifest) -> None:
     """Create the namespaces that a manifest uses and the cluster lacks: a partial dump has no empty ones."""
-    given = {item.object["metadata"].get("name") for item in manifest.items if item.object["kind"] == "Namespace"}
-    for name in sorted({item.object["metadata"].get("namespace") or "default" for item in manifest.items} - given):
-        if cluster.apiserver.peek("namespaces", "", name) is None:
-            cluster.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}})
-            cluster.warnings.append(Problem(manifest.source, f"the namespace {name} does not exist, and is created"))
+    for namespace in cluster.apply(missing_namespaces(manifest, cluster.objects("namespaces"))):
+        cluster.warnings.append(Problem(manifest.source, f"the namespace {namespace['metadata']['name']} does not exist, and is created"))
 
 
 def prepare_shapes(cluster: Cluster, manifest: Manifest) -> list[Shape]:

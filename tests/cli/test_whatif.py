@@ -47,6 +47,15 @@ def test_bad_input_is_one_sentence(capsys, words, message):
     assert message in err and (out, err.count("\n")) == ("", 1)
 
 
+def test_run_and_explain_start_from_a_dump(capsys):
+    assert main(["explain", "shop/postgres-0", "--from", DUMP, "--json"]) == 0
+    explained = json.loads(capsys.readouterr().out)
+    assert (explained["node"], len(explained["rejected"])) == ("data-b-1", 6)
+    for more in ([], ["--pods", "3"]):
+        assert main(["run", "--from", DUMP, "--json", *more]) == 0
+        assert json.loads(capsys.readouterr().out)["now"].startswith("2026-03-02T09:00")
+
+
 @pytest.mark.skipif(not REAL.is_dir(), reason="needs the dump of a real control plane in ../shared")
 def test_the_answers_are_those_of_a_real_control_plane():
     cluster, real = Cluster.from_snapshot(REAL / "full.yaml.gz"), json.loads((REAL / "answers.json").read_text())
