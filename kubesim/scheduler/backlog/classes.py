@@ -36,6 +36,7 @@ class PodClass:
     key: Hashable = None
     number: int = RETRY
     pod_count: int = 0
+    static: tuple[object, Any] = (None, None)  # a version of the nodes, and the rows that passed the static filters then
     computed_at: int = -1  # the clock of ``RowChanges`` when the mask was made
 
 
@@ -125,22 +126,25 @@ class PodClasses:
             self._nodes_version = version
             self._stale = dict.fromkeys(self._by_key.values())
         has_opened = False
+        verdicts: dict[Hashable, Any] = {}
         while self._stale:
             found, _ = self._stale.popitem()
             if found.computed_at != self._changes.clock:
-                has_opened |= self._recompute(found)
+                has_opened |= self._recompute(found, verdicts)
                 found.computed_at = self._changes.clock
         return has_opened
 
-    def _recompute(self, found: PodClass) -> bool:
+    def _recompute(self, found: PodClass, verdicts: dict[Hashable, Any]) -> bool:
         table, before = self._table, self.masks_C[found.number]
-        open_N = table.alive_N[: table.row_count].astype(bool) & passes(found.filters.static, found.pod, table.index(None))
+        if found.static[0] != self._nodes_version:
+            alive_N = table.alive_N[: table.row_count].astype(bool)
+            found.static = (self._nodes_version, alive_N & passes(found.filters.static, found.pod, table.index(None)))
+        open_N = found.static[1]
         if found.topology is None:
             # The first matching node makes the reported reason wrong, so these Pods get an attempt even if that node is full.
             is_outdated = before is not None and 1 not in before and open_N.any()
-        else:
-            is_outdated = not found.topology.is_current()
-            open_N &= found.topology.open_rows(self._changes)
+        elif not (is_outdated := not found.topology.is_current()):
+            open_N = open_N & found.topology.open_rows(self._changes, verdicts)
         if is_outdated:
             self.dissolve(found)
             return True

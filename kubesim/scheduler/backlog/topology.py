@@ -38,7 +38,8 @@ class Topology:
         self.selectors = self._blocking + [Selector(term.selector.requirements) for term in self._near]
         matches_itself = all(term.selector.matches(pod.namespace, pod.labels) for term in self._near)
         spread_key = filters.topology[SPREAD].signature(pod) if spread else None
-        self.key: Hashable = (spread_key, self._near, matches_itself, self._away, frozenset(self.repelling), pod.facts.priority)
+        self._terms: Hashable = (filters, spread_key, self._near, matches_itself, self._away, frozenset(self.repelling))
+        self.key: Hashable = (self._terms, pod.facts.priority)
         self._evictable_N = np.zeros(0, bool)
         self._checked_at_N = np.zeros(0, np.int64)
 
@@ -60,10 +61,15 @@ class Topology:
         """Whether the Pod still stands for its class: a new term or namespace may tell it apart from the others."""
         return self._repelling().keys() <= self.repelling.keys() and self._own_terms() == [self._near, self._away]
 
-    def open_rows(self, changes: RowChanges) -> Any:
-        """False for the rows where neither placing nor preempting can succeed: bool (row_count,)."""
+    def open_rows(self, changes: RowChanges, verdicts: dict[Hashable, Any]) -> Any:
+        """False for the rows where neither placing nor preempting can succeed: bool (row_count,).
+
+        ``verdicts`` shares the filters' results between classes that differ in priority or selectors, while the table does not change.
+        """
         table = self._handle.table
-        open_N = passes(self._plugins, self._pod, table.index(None))
+        if self._terms not in verdicts:
+            verdicts[self._terms] = passes(self._plugins, self._pod, table.index(None))
+        open_N = verdicts[self._terms].copy()
         if self._preempts and table.has_pods_below(self._pod.facts.priority):
             closed = np.flatnonzero(~open_N)
             open_N[closed] = self._evictable(closed, changes)
