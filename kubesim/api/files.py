@@ -21,7 +21,14 @@ INLINE = "<text>"
 CHUNK_BYTES = 1 << 20
 _GZIP = b"\x1f\x8b"
 _NOT_UTF8 = re.compile("[\udc80-\udcff]+")  # what the error handler surrogateescape leaves
-_TEMPLATE = re.compile(r"\{\{.{0,80}\.(?:Values|Release|Chart)\b")
+# The usual causes of a syntax error, as they look in its line or the ones before.
+_HINTS = (
+    (r"\{\{.{0,80}\.(?:Values|Release|Chart)\b|\{\{-", "This looks like a Helm template: pass the chart's folder instead"),
+    (r"^```", "Remove the Markdown fence"),
+    (r"^ *\t", "Indent with spaces, not tabs"),
+    ("\u00a0", "Replace the no-break space (U+00A0) with a space"),
+    (r"^ *//", "Comments start with #, not //"),
+)
 
 
 def source_name(path: str | Path) -> str:
@@ -79,7 +86,8 @@ def parse_documents(text: str, source: str = INLINE) -> list[Document]:
     try:
         return [document for document in read_documents(text) if document.value is not None]
     except TextError as error:
-        hint = ". This looks like a Helm template: pass the chart's folder instead" if _TEMPLATE.search(text) else ""
+        nearby = "\n".join(text.split("\n", error.line)[max(error.line - 3, 0) : error.line])
+        hint = next((f". {advice}" for pattern, advice in _HINTS if re.search(pattern, nearby, re.MULTILINE)), "")
         raise ManifestError([Problem(source, f"{error}{hint}", error.document, "", error.line, error.column)]) from None
 
 

@@ -51,5 +51,5 @@ def unknown_kind(apiserver: Door, item: Item) -> Problem:
 
 
 def _nearest(word: str, known: set[str]) -> str:
-    close = get_close_matches(word, sorted(known), 3, 0.6)
+    close = [kind for kind in sorted(known) if kind.lower() == word.lower()] or get_close_matches(word, sorted(known), 3, 0.6)
     return " or ".join(close) if close else "a kind of Kubernetes v1.36 such as Deployment"

@@ -42,6 +42,12 @@ def test_damaged_and_oversized_archives_are_refused(monkeypatch):
         files.decode(packed, "a.gz")
 
 
+@pytest.mark.parametrize(("text", "hint"), [("```yaml\na: 1", "fence"), ("a:\n\tb: 1", "not tabs"), ("a:\u00a01\nb: 2", "no-break")])
+def test_a_syntax_error_from_pasting_names_its_cause(text, hint):
+    with pytest.raises(ManifestError, match=hint):
+        files.parse_documents(text)
+
+
 def test_generators_streams_and_one_line_json_are_sources():
     line = '{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "d"}}'
     assert names((config_map(name) for name in "ab"), io.StringIO(config_map("c")), line) == list("abcd")

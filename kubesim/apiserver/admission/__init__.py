@@ -41,8 +41,8 @@ SERVE_PROFILE = tuple(name for name in ORDER if name not in OFF_BY_DEFAULT)
 DEFAULT_PROFILE = tuple(name for name in SERVE_PROFILE if name not in FOR_CLIENTS)
 # Upstream's plugins that are implemented outside this folder; ``AdmissionChain.disabled`` switches them off.
 BUILT_IN = (
-    "CertificateApproval", "CertificateSigning", "MutatingAdmissionPolicy", "MutatingAdmissionWebhook", "ResourceQuota",
-    "ValidatingAdmissionPolicy", "ValidatingAdmissionWebhook",
+    "CertificateApproval", "CertificateSigning", "CertificateSubjectRestriction", "MutatingAdmissionPolicy", "MutatingAdmissionWebhook",
+    "ResourceQuota", "ValidatingAdmissionPolicy", "ValidatingAdmissionWebhook",
 )  # fmt: skip
 IMPLIED = ("AlwaysAdmit", "NamespaceExists")  # they add nothing to the default plugins
 
