@@ -1,6 +1,7 @@
 # Needs --plugin examples/gpu_study/fragmentation.py:LeastFragmentation.
 apiVersion: kubescheduler.config.k8s.io/v1
 kind: KubeSchedulerConfiguration
+percentageOfNodesToScore: 100
 profiles:
 - schedulerName: default-scheduler
   plugins:

@@ -1,6 +1,7 @@
 # The emptiest node, by CPU and GPU.
 apiVersion: kubescheduler.config.k8s.io/v1
 kind: KubeSchedulerConfiguration
+percentageOfNodesToScore: 100
 profiles:
 - schedulerName: default-scheduler
   plugins:

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from kubesim.report.units import time_unit
+from kubesim.report.units import number, time_unit
 
 BUCKETS = 400
 BLIP_SECONDS = 0.01  # a long run does not show the milliseconds between one Pod's end and the next one's binding
@@ -78,5 +78,9 @@ def _marks(spans: Sequence[Span], end: float) -> dict[str, Any]:
 def bar_chart(title: str, categories: Sequence[str], groups: Mapping[str, Sequence[float]]) -> Chart:
     """One bar per category and group."""
     names = [label(category) for category in categories]
-    data = [{"type": "bar", "name": label(name), "x": names, "y": list(values)} for name, values in groups.items()]
-    return Chart(title, data, {"xaxis": {"type": "category"}, "hovermode": "x unified"})
+    bar = {"type": "bar", "x": names, "textposition": "outside", "cliponaxis": False, "hoverinfo": "y+name"}
+    data = [
+        {**bar, "name": label(name), "y": list(values), "text": [number(value) if value else "" for value in values]}
+        for name, values in groups.items()
+    ]
+    return Chart(title, data, {"xaxis": {"type": "category"}, "legend": {"y": 1.08}, "hovermode": "x unified"})

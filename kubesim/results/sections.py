@@ -33,7 +33,7 @@ def answer(pods: Table, nodes: Table, metrics: Mapping[str, Any]) -> str:
     troubles |= {"failed": metrics["pods_failed"], "preempted": metrics["preemptions"], "evicted": metrics["evictions"]}
     if any(troubles.values()):
         sentences[0] += "; " + ", ".join(f"{count:,} {what}" for what, count in troubles.items() if count)
-    if queued := sum(wait is not None and wait >= 1 for wait in pods["wait"]):
+    if queued := sum(wait is not None and (wait >= 1 or bool(reason)) for wait, reason in zip(pods["wait"], pods["wait_reason"])):
         sentences.append(f"{queued:,} queued before being scheduled, for up to {duration(metrics['wait_max_seconds'])}")
     if metrics["makespan_seconds"] is not None:
         sentences.append(f"The last Pod finished after {duration(metrics['makespan_seconds'])}")

@@ -1,6 +1,7 @@
 """``compare``: one workload on several variants of a cluster, with the same seeds."""
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -16,6 +17,7 @@ from kubesim.studies.workload import Workload, nodes_of, read_workload
 from kubesim.types import Object
 
 VARIANTS_MAX = 32
+ADAPTIVE = 0  # percentageOfNodesToScore when a configuration leaves it out
 
 
 def compare(
@@ -91,7 +93,20 @@ def _checked(workload: Workload, variants: Mapping[str, Any], shared: Mapping[st
             workload.start(configs[str(name)], seed, nodes_of(next(iter(configs.values()))))
         except ValueError as error:
             raise ValueError(f"variant {name}: {error}") from error
-    return configs
+    return _with_equal_sampling(configs, [str(name) for name in variants if {**shared, **variants[name]}.get("scheduler_config")])
+
+
+def _with_equal_sampling(configs: dict[str, Any], configured: Sequence[str]) -> dict[str, ClusterConfig]:
+    """Give the variants without a scheduler configuration the node sampling of those with one, if that is upstream's default.
+
+    Without a configuration kubesim scores every node. Above 100 nodes, that difference would pass for an effect of the policy.
+    """
+    if not any(configs[name].scheduler.percentage == ADAPTIVE for name in configured):
+        return configs
+    return {
+        name: config if name in configured else replace(config, scheduler=replace(config.scheduler, percentage=ADAPTIVE))
+        for name, config in configs.items()
+    }
 
 
 def _run(workload: Workload, reference_nodes: Sequence[Object], first_seed: int, variant: ClusterConfig, seed: int) -> dict[str, Any]:

@@ -73,6 +73,15 @@ def test_a_dump_is_placed_again_by_each_scheduler_and_on_other_pools():
     assert means(kept, "pods_unscheduled") == [1, 1, 1], "the dump's Pods stay, so no node is empty"
 
 
+def test_the_default_samples_nodes_as_the_configuration_beside_it_does():
+    """Only a scheduler that looks past its first 100 nodes finds the large one, and puts both Pods there."""
+    nodes = [{"name": "a", "count": 200, "cpu": 2, "memory": "8Gi"}, {"name": "b", "cpu": 64, "memory": "64Gi"}]
+    empty = {"apiVersion": "kubescheduler.config.k8s.io/v1", "kind": "KubeSchedulerConfiguration"}
+    variants = {"default": {}, "empty": {"scheduler_config": empty}, "all": {"scheduler_config": empty | {"percentageOfNodesToScore": 100}}}
+    table = compare(variants, trace=[{"arrival": 0, "duration": 60, "cpu": 1}] * 2, nodes=nodes, seeds=1, executor="serial").table
+    assert means(table, "nodes_in_use") == approx([2, 2, 1], rel=0.01)
+
+
 def test_a_profile_with_another_name_schedules_the_workload():
     Path("named.yaml").write_text(Path(PACKING).read_text().replace("default-scheduler", "bin-packing"))
     assert replay(TRACE, limit=9, scheduler_config="named.yaml").metrics == replay(TRACE, limit=9, scheduler_config=PACKING).metrics
