@@ -30,7 +30,8 @@ class AdoptingAgent(NodeAgent):
         """Take over the Pods that are bound to the node. Those whose uid is in ``held`` stay as they are until they are changed."""
         self._held: list[Object] = []
         del self.workers  # see __getattr__
-        resumed, new = [], []
+        resumed: list[Object] = []
+        new: list[Object] = []
         for pod in pods:
             status, is_held = pod["status"], uid_of(pod) in held
             if status.get("phase") in TERMINAL:

@@ -26,8 +26,7 @@ def complete(snapshot: Snapshot, hold: bool, replace_pods: bool) -> None:
     """Make all assumptions, each with its warning. Raises SnapshotError for a dump without Nodes."""
     if not snapshot.all("nodes"):
         raise SnapshotError(f"{snapshot.source}: the dump has no Nodes; include them, as in kubectl get nodes,all -A -o json")
-    if latest := max(_times(snapshot)):
-        snapshot.now_ns = parse_time(latest)
+    snapshot.now_ns = max(map(parse_time, sorted(set(_times(snapshot)) - {""})), default=snapshot.now_ns)
     _identify(snapshot)
     _disconnect(snapshot)
     _check_nodes(snapshot)
@@ -44,7 +43,7 @@ def complete(snapshot: Snapshot, hold: bool, replace_pods: bool) -> None:
 
 
 def _times(snapshot: Snapshot) -> Iterator[str]:
-    """Times that had passed when the dump was made. Servers write them in UTC, so they sort as text."""
+    """Times that had passed when the dump was made."""
     for obj in snapshot.all(*snapshot.objects):
         yield obj["metadata"].get("creationTimestamp", "")
     for obj in snapshot.all("nodes", "pods"):

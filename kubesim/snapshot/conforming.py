@@ -75,7 +75,7 @@ class Conformer:
             return value
         if type(value) is not (list if at.code == "a" else dict):
             raise Misfit
-        if at.code == "a":
+        if isinstance(value, list):
             fitted: Any = [self._part(item, at.item) for item in value]
         else:
             fitted = {key: self._part(item, at.item) for key, item in value.items() if item is not None}

@@ -2,11 +2,11 @@
 
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
-from uuid import NAMESPACE_URL, uuid5
 
 from kubesim.api.kinds import KINDS
 from kubesim.api.meta import key, key_of
 from kubesim.apiserver.allocators import SERVICE_CIDR
+from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import EPOCH_NS, format_time
 from kubesim.types import Object
 
@@ -84,7 +84,7 @@ class Snapshot:
 
     def identified(self, resource: str, obj: Object) -> Object:
         """The object with a uid and a creation time, if it lacks them."""
-        made = {"uid": str(uuid5(NAMESPACE_URL, f"{resource}/{key_of(obj)}")), "creationTimestamp": format_time(self.now_ns)}
+        made = {"uid": Stream(0, f"snapshot/{resource}/{key_of(obj)}").uuid(), "creationTimestamp": format_time(self.now_ns)}
         return {**obj, "metadata": {**made, **obj["metadata"]}}
 
     def warn(self, assumption: str, names: Iterable[str]) -> None:

@@ -18,6 +18,7 @@ BATCH_BYTES = 1 << 16
 HEAD_BYTES = 4096
 FALSE_CUTS_MAX = 64
 LOG_START, LOG_END = b"==== START logs for container ", b"==== END logs for container "
+_BOOLEANS = (b": True\n", b": False\n", b": TRUE\n", b": FALSE\n")  # strings to rapidyaml
 _JSON_ITEMS = re.compile(rb'"items": ?\[(\s*\{\s*"\w+")')
 _YAML_ITEMS = re.compile(rb"^items:\n(?=( *- ))", re.MULTILINE)
 _YAML_END = re.compile(rb"\n(?:[^ \n#-]|---)")
@@ -40,7 +41,8 @@ def documents(content: bytes, source: str) -> Iterator[Any]:
             yield from _whole(rest, source)
         except ManifestError as error:
             problem = error.problems[0]
-            line = problem.line + lines + part.count(b"\n") - rest.count(b"\n")
+            is_after_batches = problem.line > rest.count(b"\n", 0, rest.find(b"items")) + 1
+            line = lines + problem.line + (part.count(b"\n") - rest.count(b"\n") if is_after_batches else 0)
             what = "the JSON is truncated or malformed" if is_json else problem.message
             raise SnapshotError(f"{source}: {f'line {line}: ' if problem.line else ''}{what}") from None
         lines += 0 if part is content else part.count(b"\n")
@@ -128,7 +130,7 @@ def _yaml_items(batch: bytes) -> Any:
         if _YAML_ANCHOR.search(batch) and any(tree.has_anchor(node) for node in range(tree.size())):
             return None
         text = ryml.emit_json(tree)
-        is_faithful = '.inf"' not in text and '.nan"' not in text  # rapidyaml takes the words inf and nan for numbers
-        return (is_faithful and _json_or_none(text)) or _whole(batch, "")[0]  # and it does not escape control characters
+        is_faithful = not any(word in batch for word in _BOOLEANS) and '.inf"' not in text and '.nan"' not in text  # from inf and nan
+        return (is_faithful and _json_or_none(text)) or _whole(batch, "")[0]  # rapidyaml does not escape control characters
     except (ryml.ExceptionBasic, ValueError):
         return None

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from os import PathLike, fspath
+from pathlib import Path
 from typing import Any
 
 from kubesim.snapshot import saved
@@ -12,7 +12,7 @@ from kubesim.snapshot.collecting import Collector
 from kubesim.snapshot.model import Snapshot, SnapshotError
 from kubesim.snapshot.parsing import documents
 
-DumpSource = str | PathLike[str] | Mapping[str, Any] | Sequence[Mapping[str, Any]]
+DumpSource = str | Path | Mapping[str, Any] | Sequence[Mapping[str, Any]]
 
 
 def read_snapshot(
@@ -35,14 +35,16 @@ def read_snapshot(
         SnapshotError: The dump is unreadable, too large or has no Nodes.
     """
     show = progress or (lambda text: None)
-    snapshot = Snapshot(", ".join(fspath(each) for each in sources if isinstance(each, str | PathLike)) or "<objects>")
+    snapshot = Snapshot(", ".join(str(each) for each in sources if isinstance(each, str | Path)) or "<objects>")
     collector, files = Collector(snapshot), DumpFiles(bytes_max, show)
     with malformed_as_error(snapshot):
         for source in sources:
-            if not isinstance(source, str | PathLike):
+            if not isinstance(source, str | Path):
                 collector.add(dict(source) if isinstance(source, Mapping) else list(source), "<objects>")
                 continue
-            for name, content in files.read(fspath(source)):
+            for name, content in files.read(source):
+                if not content:  # what a redirection leaves when kubectl fails
+                    snapshot.warnings.append(f"{name} is empty")
                 for document in documents(content, name):
                     collector.add(document, name)
                     show(f"reading {name}: {collector.count:,} objects")

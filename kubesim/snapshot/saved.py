@@ -4,10 +4,10 @@
 """
 
 import gzip
-import os
-from collections.abc import Iterable, Sequence
-from contextlib import nullcontext
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager, nullcontext
 from pathlib import Path
+from tempfile import NamedTemporaryFile
 from typing import Any
 
 import orjson
@@ -37,21 +37,30 @@ def write_list(path: str | Path, objects: Iterable[Object], header: Object) -> N
     ``header`` is written last, so ``objects`` may fill it in. Raises SnapshotError.
     """
     place = Path(path).expanduser()
-    is_special = place.exists() and not place.is_file()  # a pipe or a device must not be replaced
-    temporary = place if is_special else place.with_name(f".{place.name}.{os.getpid()}.tmp")
     try:
-        with temporary.open("wb") as raw, gzip.GzipFile("", "wb", 4, raw, 0) if place.suffix == ".gz" else nullcontext(raw) as file:
+        with _replacing(place) as raw, gzip.GzipFile("", "wb", 4, raw, 0) if place.suffix == ".gz" else nullcontext(raw) as file:
             file.write(b'{"apiVersion":"v1","kind":"List","items":[')
             for index, obj in enumerate(objects):
                 file.write((b",\n" if index else b"\n") + orjson.dumps({"kind": obj["kind"], **obj}))
             file.write(b'\n],"%b":%b}\n' % (HEADER.encode(), orjson.dumps({"format": FORMAT, "version": VERSION, **header})))
-        if not is_special:
-            temporary.replace(place)
     except OSError as error:
         raise SnapshotError(f"{path}: cannot be written: {error.strerror}") from None
-    finally:
-        if not is_special and temporary.exists():
-            temporary.unlink()
+
+
+@contextmanager
+def _replacing(place: Path) -> Iterator[Any]:
+    """A file, readable only by its owner, that takes the place of another once it is complete."""
+    if place.exists() and not place.is_file():  # a pipe or a device must not be replaced
+        with place.open("wb") as special:
+            yield special
+        return
+    with NamedTemporaryFile(dir=place.resolve().parent, prefix=".kubesim-", suffix=".tmp", delete=False) as file:
+        try:
+            yield file
+            file.close()
+            Path(file.name).replace(place.resolve())
+        finally:
+            Path(file.name).unlink(missing_ok=True)
 
 
 def read_headers(snapshot: Snapshot, headers: Sequence[Any], kinds: set[str]) -> bool:

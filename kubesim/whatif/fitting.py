@@ -66,7 +66,7 @@ class Capacity(Answer):
 
     def sections(self) -> Sequence[Section]:
         """What runs out, and where the Pods go."""
-        reasons = list(self.runs_out.items()) or ([(self.message, "all")] if self.message else [])
+        reasons: list[tuple[str, object]] = list(self.runs_out.items()) or ([(self.message, "all")] if self.message else [])
         return [
             Section(f"Why the next Pod of {self.stopped_at} does not fit", ("Reason", "Nodes"), reasons),
             Section("What fits", ("Workload", "Pods"), list(self.workloads.items()) if self.unit == "set" else []),
@@ -136,7 +136,7 @@ class _Filler:
 
     def _place_set(self, shapes: Sequence[Shape], limit: int) -> Iterator[tuple[Shape, Object]]:
         """Place one unit, as far as it goes."""
-        own = []
+        own: list[tuple[Shape, Object]] = []
         for shape in (each for each in shapes for _ in range(min(each.replicas, limit) if len(shapes) > 1 else 1)):
             try:
                 pod, preempts = self._outcome(self._create(shape))

@@ -4,24 +4,16 @@ The copy is a child process (``os.fork``): unlike ``Cluster.fork`` it does not c
 makes hundreds of them.
 """
 
-import gc
-import os
-import signal
-import traceback
-import warnings
 from collections.abc import Callable
 from contextlib import suppress
-from multiprocessing.connection import Connection, Pipe
-from typing import NoReturn, TypeVar
 
 from kubesim.api.errors import ApiError
 from kubesim.api.meta import name_of, namespace_of
 from kubesim.cluster.cluster import Cluster, NotConverged
 from kubesim.cluster.config import Duration
 from kubesim.cluster.journal import ForkError
+from kubesim.drive.child_process import Progress, Result, in_child
 
-Result = TypeVar("Result")
-Progress = Callable[[str], object]
 LEAD_IN = "1m"
 
 
@@ -60,45 +52,3 @@ def settle(cluster: Cluster, timeout: Duration) -> None:
     """Run until the cluster is idle, or for ``timeout``."""
     with suppress(NotConverged):
         cluster.run_until_converged(timeout)
-
-
-def in_child(function: Callable[[Progress], Result], progress: Progress | None = None) -> Result:
-    """Call a function in a child process; pass on its progress, and its result or exception."""
-    reader, writer = Pipe(duplex=False)
-    with warnings.catch_warnings():
-        warnings.simplefilter("ignore", DeprecationWarning)  # about other threads, whose locks the child does not use
-        pid = os.fork()
-    if pid == 0:
-        reader.close()
-        _serve(function, writer)
-    writer.close()
-    try:
-        while isinstance(message := reader.recv(), str):
-            if progress is not None:
-                progress(message)
-    except EOFError:
-        raise RuntimeError("the process that ran the simulation died; the machine may be out of memory") from None
-    finally:
-        reader.close()
-        with suppress(ProcessLookupError, ChildProcessError):  # the host program may reap children itself
-            os.kill(pid, signal.SIGKILL)
-            os.waitpid(pid, 0)
-    if isinstance(message, BaseException):
-        raise message
-    result: Result = message[0]
-    return result
-
-
-def _serve(function: Callable[[Progress], object], writer: Connection) -> NoReturn:
-    try:
-        gc.disable()  # a collection would copy every page of the parent, and run its finalizers
-        writer.send((function(writer.send),))
-    except BaseException as error:
-        trace = traceback.format_exc()
-        try:
-            error.add_note(trace)
-            writer.send(error)
-        except Exception:  # it cannot be pickled
-            writer.send(RuntimeError(trace))
-    finally:
-        os._exit(0)

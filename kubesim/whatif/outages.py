@@ -8,12 +8,13 @@ from kubesim.api.meta import labels_of, name_of
 from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.config import Duration, duration_ns
 from kubesim.cluster.selecting import select_nodes
+from kubesim.drive.child_process import in_child
 from kubesim.kernel.time import format_duration
 from kubesim.report import Section
 from kubesim.snapshot.model import some
 from kubesim.whatif.answer import Answer, counted, warnings_for
 from kubesim.whatif.impact import Impact, Observer, downtime
-from kubesim.whatif.isolation import Progress, in_child, on_copy, settle
+from kubesim.whatif.isolation import Progress, on_copy, settle
 from kubesim.workload.nodes import ZONE
 
 OLD_ZONE = "failure-domain.beta.kubernetes.io/zone"

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from math import isfinite
-from os import PathLike, fspath
+from pathlib import Path
 from typing import Any
 
 from kubesim.api import files, quantity, selectors
@@ -16,7 +16,7 @@ from kubesim.workload.node_pool import POOL_LABEL, PRICE_ANNOTATION, pool_of
 from kubesim.workload.nodes import NODES_MAX, ZONE, from_entries
 
 POOLS_MAX = 100
-PoolSource = str | PathLike[str] | Mapping[str, Any] | Sequence[Mapping[str, Any]]
+PoolSource = str | Path | Mapping[str, Any] | Sequence[Mapping[str, Any]]
 
 
 @dataclass(frozen=True)
@@ -73,8 +73,8 @@ def _is_selector(value: Any) -> bool:
         return False
 
 
-def _each(container: type, test: Callable[[Any], bool]) -> Callable[[Any], bool]:
-    return lambda value: type(value) is container and all(map(test, value.values() if container is dict else value))
+def _each(container: Any, test: Callable[[Any], bool]) -> Callable[[Any], bool]:
+    return lambda value: type(value) is container and all(map(test, value.values() if isinstance(value, dict) else value))
 
 
 _COUNT = (lambda value: type(value) is int and 0 <= value <= NODES_MAX, f"a whole number from 0 to {NODES_MAX}")
@@ -95,8 +95,8 @@ _FIELDS: dict[str, tuple[Callable[[Any], bool], str]] = {
 def read_pools(source: PoolSource) -> list[Pool]:
     """The pools of a file, of ``{"pools": [...]}``, or of that list. Raises ManifestError with the line of each problem."""
     document, name = None, "<pools>"
-    if isinstance(source, str | PathLike):
-        document, name = files.load_document(fspath(source)), files.source_name(fspath(source))
+    if isinstance(source, str | Path):
+        document, name = files.load_document(source), files.source_name(source)
     value = Interner()(source if document is None else document.value)
     entries, prefix = (value["pools"], "pools") if isinstance(value, dict) and value.keys() == {"pools"} else (value, "")
     if not _each(list, lambda each: isinstance(each, dict))(entries) or not 0 < len(entries) <= POOLS_MAX:
