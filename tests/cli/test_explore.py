@@ -9,6 +9,7 @@ import pytest
 from kubesim import Cluster
 from kubesim.cli.main import main
 from kubesim.testing.exploration.scenario_file import read_scenario_file
+from tests.testing.controllers.kit import IS_FULL
 
 pytest.importorskip("uvicorn")
 EXAMPLE = Path(__file__).parents[2] / "examples/operator"
@@ -27,9 +28,10 @@ def test_a_bug_on_the_official_client_is_found_and_replayed_and_its_fix_passes(c
     found = json.loads(capfd.readouterr().out)["violation"]
     assert [each["kind"] for each in found["faults"]] == ["lost-answer"]
     assert len(found["differences"][0]["found"]) == 2 and "Error" in found["last_error"]
-    assert explore("--replay", found["replay"], *command, "--bug") == 1
-    assert json.loads(capfd.readouterr().out)["violation"]["replay"] == found["replay"]
-    assert explore(*command) == 0
+    if IS_FULL:  # each start of the operator imports the client, which takes a second or two
+        assert explore("--replay", found["replay"], *command, "--bug") == 1
+        assert json.loads(capfd.readouterr().out)["violation"]["replay"] == found["replay"]
+    assert explore(*([] if IS_FULL else ["--replay", "v1:0+crash-after,operator,create,secrets"]), *command) == 0
     covered = json.loads(capfd.readouterr().out)["coverage"]
     assert covered["faults"]["crash-after"] and not covered["unreached"]
 

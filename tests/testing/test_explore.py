@@ -1,7 +1,6 @@
 """explore finds, shrinks and replays the bug of each sample controller, and passes its corrected version."""
 
 import itertools
-import os
 import pickle
 import subprocess
 import sys
@@ -11,9 +10,7 @@ import pytest
 from kubesim.testing import Violation, explore
 from kubesim.testing.exploration.fields import Ignore
 from tests.testing.controllers import classic, styles
-from tests.testing.controllers.kit import CASES, ensure, for_site, make, set_status, site, story
-
-SAMPLE = {} if os.environ.get("KUBESIM_EXPLORE_FULL") else {"max_runs": 10, "budget": 2}
+from tests.testing.controllers.kit import CASES, SAMPLE, ensure, for_site, make, set_status, site, story
 
 
 def violation(*arguments, **options):

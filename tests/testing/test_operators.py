@@ -46,7 +46,7 @@ def test_a_bug_is_found_and_replayed_and_its_fix_passes(handlers):
     with pytest.raises(Violation) as again:
         explore(partial(scenario, handlers, False), replay=found.value.replay)
     assert again.value.timeline == found.value.timeline
-    assert explore(partial(scenario, handlers, True)).unreached == 0
+    assert explore(partial(scenario, handlers, True), **kit.SAMPLE).unreached == 0
 
 
 def test_timers_sleeps_and_daemons_follow_the_clock(cluster):

@@ -11,6 +11,7 @@ import traceback
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
+from threading import Thread
 
 from kubesim.cluster.custom.contract import TIMER_NS_MAX
 from kubesim.cluster.custom.supervisor import Supervisor
@@ -111,7 +112,8 @@ class KopfOperator(Operator):
 
     def _abandon(self, thread: KopfThread) -> None:
         self.thread, thread.loop.is_dead = None, True
-        for each in list(thread.loop.running) or [thread]:
+        hanging: list[Thread] = [*thread.loop.running]
+        for each in hanging or [thread]:
             self.record("".join(traceback.format_stack(sys._current_frames().get(each.ident or 0), 4)))
             interrupt(each)
         thread.loop.running.clear()

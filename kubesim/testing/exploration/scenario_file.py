@@ -95,6 +95,7 @@ class _Reader:
         return scenario
 
     def _action(self, step: Any) -> Action:
+        argument: Any
         verb, argument = next(iter(step.items())) if isinstance(step, dict) and len(step) == 1 else ("", None)
         if verb == "apply" and argument:
             return methodcaller("apply", *map(self._source, _listed(argument)))

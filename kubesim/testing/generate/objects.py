@@ -35,7 +35,7 @@ def rollouts() -> st.SearchStrategy[Object | None]:
 def nodes(names: Names = NAMES) -> Objects:
     """Nodes of several sizes in three zones, labelled ``disk: ssd`` or ``hdd``, some with the taint ``dedicated``."""
     labels = st.fixed_dictionaries({ZONE: _any("zone-a", "zone-b", "zone-c"), "disk": _any("ssd", "hdd")})
-    taints = st.lists(st.builds(dict, key=st.just("dedicated"), effect=_any("PreferNoSchedule", "NoSchedule", "NoExecute")), max_size=1)
+    taints = st.lists(_any("PreferNoSchedule", "NoSchedule", "NoExecute").map(lambda how: {"key": "dedicated", "effect": how}), max_size=1)
     return st.builds(builders.node, names, labels=labels, taints=taints, cpu=_any("4", "1", "16"), memory=_any("16Gi", "2Gi", "64Gi"))
 
 

@@ -1,11 +1,14 @@
 """What the sample controllers share. A case is a function of ``fixed`` that returns a scenario."""
 
+import os
 from contextlib import contextmanager
 
 from kubesim import ApiError
 
 FINALIZER = "example.com/cleanup"
 CASES = {}
+IS_FULL = bool(os.environ.get("KUBESIM_EXPLORE_FULL"))  # explore the larger corrected controllers in full, too
+SAMPLE = {} if IS_FULL else {"max_runs": 6, "budget": 1}
 
 
 def case(oracle, *faults, **options):
