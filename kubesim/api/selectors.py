@@ -84,8 +84,13 @@ def _compile(requirements: tuple[Requirement, ...] | None) -> Matcher:
     """One closure for the whole selector; exact terms, by far the most, are one pass over pairs."""
     if requirements is None:
         return _nothing
-    pairs = {(key, values[0]) for key, operator, values in requirements if _is_exact(operator, values)}
-    rest = tuple(_matcher(requirement) for requirement in requirements if not _is_exact(requirement.operator, requirement.values))
+    pairs, rest = set(), []
+    for requirement in requirements:
+        key, operator, values = requirement
+        if _is_exact(operator, values):
+            pairs.add((key, values[0]))
+        else:
+            rest.append(_matcher(requirement))
     exact = _exact(tuple(sorted(pairs)))
     if not rest:
         return exact
@@ -300,6 +305,8 @@ def _selector_of_object(selector: Mapping[str, Any]) -> Selector:
     labels, expressions = selector.get("matchLabels") or {}, selector.get("matchExpressions") or ()
     if not labels and not expressions:
         return EVERYTHING
+    if not expressions and not names.label_errors(labels, ""):
+        return _selector_of_labels(labels)
     terms = [_requirement(key, EQUALS, [value]) for key, value in labels.items()]
     for expression in expressions:
         operator = expression.get("operator", "")

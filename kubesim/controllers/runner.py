@@ -153,7 +153,7 @@ class _Worker:
         self.queue = WorkQueue(manager.kernel, self.wakeup.set)
         self._informers: dict[str, Informer] = {}  # of the watched resources
         self.reads_own_writes = manager.mode == MODES[0]
-        self.reserved: set[str] = set()  # keys whose next reconcile has a turn for its deferred status; for membership only
+        self.reserved: set[str] = set()  # keys that wait for a turn, and may then write a status; for membership only
         self.expectations = Expectations(self._informers.get, patient=self.reads_own_writes)
         self.ration = manager.new_ration()
         self.reconcile_count = 0
@@ -261,6 +261,7 @@ class _Job:
         "burst",
         "burst_error",
         "error",
+        "has_turn",
         "intents",
         "key",
         "outstanding",
@@ -281,7 +282,8 @@ class _Job:
         self.outstanding = 0
         self.wrote = False
         self.written: dict[str, int] = {}  # resource -> the highest revision of an answer
-        self.reports = -int(has_turn)  # rationed writes that have no reservation yet
+        self.has_turn = has_turn
+        self.reports = 0  # rationed writes to reserve a turn for when the job ends
         self.wait_ns = 0  # until the turn of a deferred status
         self.error: ApiError | None = None  # the first failure: the key is tried again
         self.stepping = False
@@ -322,14 +324,13 @@ class _Job:
     def _defer(self, request: Request) -> bool:
         """Reserve a turn for the status update that ends a reconcile; whether that is later, when this status would be outdated."""
         worker = self.worker
-        if self.reports < 0 or self.intents or self.error is not None or request.subresource != "status":
+        if self.has_turn or self.intents or self.error is not None or request.subresource != "status":
             return False
         cached = worker.manager.caches.get(request.resource, self.key)
         if cached is None or cached["metadata"] is not request.obj["metadata"]:  # it also sets an annotation
             return False
         self.wait_ns = worker.ration.reserve(1, worker.kernel.now_ns)
         if self.wait_ns:
-            worker.reserved.add(self.key)
             worker.queue.add(self.key)
         else:
             self.reports -= 1
@@ -418,6 +419,16 @@ class _Job:
             if revision > self.written.get(resource, 0):
                 self.written[resource] = revision
 
+    def _next_turn_ns(self) -> int:
+        """Charge the job's reports to the rate limiter; how long the key must wait. A throttled key also reserves its next status."""
+        worker, now_ns = self.worker, self.worker.kernel.now_ns
+        wait_ns = worker.ration.reserve(self.reports, now_ns) if self.reports else self.wait_ns
+        if wait_ns and worker.controller.defers_status:
+            worker.reserved.add(self.key)
+            if not self.has_turn and not self.wait_ns:
+                wait_ns = worker.ration.reserve(1, now_ns)
+        return wait_ns + -(now_ns + wait_ns) % TURN_NS if wait_ns > TURN_NS else wait_ns
+
     def _finish(self) -> None:
         worker, queue, key = self.worker, self.worker.queue, self.key
         for resource, revision in self.written.items():
@@ -429,11 +440,7 @@ class _Job:
             queue.forget(key)
             # Earlier delays were for what was known earlier.
             queue.set_after(key, None if again is None else again.delay_ns, again is not None and again.is_standing)
-        now_ns = worker.kernel.now_ns
-        wait_ns = worker.ration.reserve(self.reports, now_ns) if self.reports > 0 else self.wait_ns
-        if wait_ns > TURN_NS:
-            wait_ns += -(now_ns + wait_ns) % TURN_NS
-        busy_ns = max(wait_ns, worker.manager.busy_ns if self.wrote else 0)
+        busy_ns = max(self._next_turn_ns(), worker.manager.busy_ns if self.wrote else 0)
         if busy_ns:
             worker.kernel.after(busy_ns, queue.done, key)
         else:

@@ -26,8 +26,10 @@ def summarize(objects: Lister, metrics: Metrics, waiting: Sequence[Wait]) -> Obj
 
 def condition_is_true(obj: Object, type_: str) -> bool:
     """Whether the condition of this type has the status True."""
-    conditions = (obj.get("status") or {}).get("conditions") or ()
-    return any(condition["type"] == type_ and condition["status"] == "True" for condition in conditions)
+    for condition in (obj.get("status") or {}).get("conditions") or ():
+        if condition["type"] == type_:
+            return bool(condition["status"] == "True")
+    return False
 
 
 def _pods(pods: list[Object], node_count: int) -> Object:

@@ -44,7 +44,7 @@ def revision_of(obj: Object) -> int:
 
 def next_revision(old: Iterable[Object]) -> int:
     """One more than the highest revision of the old ReplicaSets."""
-    return max((revision_of(replica_set) for replica_set in old), default=0) + 1
+    return max([0, *map(revision_of, old)]) + 1
 
 
 def int_annotation(replica_set: Object, name: str) -> int | None:

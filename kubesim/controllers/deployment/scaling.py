@@ -49,8 +49,10 @@ def resize_intents(deployment: Object, replica_set: Object, replicas: int) -> li
 def is_scaling_event(rollout: Rollout) -> bool:
     """Whether an active ReplicaSet remembers another number of desired replicas than the Deployment has."""
     desired = str(replicas_of(rollout.deployment))
-    remembered = (annotations_of(replica_set).get("deployment.kubernetes.io/desired-replicas") for replica_set in active(rollout.all))
-    return any(text is not None and text != desired for text in remembered)
+    for replica_set in rollout.all:
+        if annotations_of(replica_set).get("deployment.kubernetes.io/desired-replicas", desired) != desired and replicas_of(replica_set):
+            return True
+    return False
 
 
 def scale(rollout: Rollout) -> list[Intent]:

@@ -121,8 +121,7 @@ def progressed(rollout: Rollout) -> Written:
     else:
         conditions = _progress(rollout, status, conditions)
     failure = _replica_failure(rollout)
-    conditions = with_condition(conditions, failure) if failure else without(conditions, REPLICA_FAILURE)
-    status["conditions"] = conditions
+    status["conditions"] = with_condition(conditions, failure) if failure else without(conditions, REPLICA_FAILURE)
     if status == deployment.get("status"):
         return Written(None, _next_look_ns(rollout, status))
     return Written(status, None)

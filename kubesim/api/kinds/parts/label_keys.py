@@ -33,8 +33,8 @@ def with_own_labels(spec: Object, labels: Mapping[str, str]) -> Object:
 def _says_keys(part: Any) -> bool:
     """Whether there are such keys anywhere in a part of a spec."""
     if isinstance(part, dict):
-        return any(part.get(name) for name, _ in _OPERATORS) or any(_says_keys(value) for value in part.values())
-    return isinstance(part, list) and any(_says_keys(value) for value in part)
+        return bool(part.get("matchLabelKeys") or part.get("mismatchLabelKeys")) or any(map(_says_keys, part.values()))
+    return isinstance(part, list) and any(map(_says_keys, part))
 
 
 _has_keys: IdentityMemo[bool] = IdentityMemo(_says_keys)
