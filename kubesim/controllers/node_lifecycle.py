@@ -16,7 +16,7 @@ from kubesim.api.memo import IdentityMemo
 from kubesim.apiserver.requests import Request, patch, update
 from kubesim.client.informer import looks_at
 from kubesim.client.link import STANDING_ANNOTATION
-from kubesim.controllers.contract import DONE, Burst, ControllerBase, EventIntent, Intent, Mapper, Result, View, own_key
+from kubesim.controllers.contract import DONE, Again, Burst, ControllerBase, EventIntent, Intent, Mapper, Result, View, own_key
 from kubesim.controllers.pods_by_node import PodsByNode
 from kubesim.kernel.time import SECOND, format_time, parse_time
 from kubesim.types import Object
@@ -51,12 +51,6 @@ def lease_to_node(view: View, old: Object | None, new: Object | None) -> Iterabl
     """The node of a heartbeat."""
     lease = new if new is not None else old
     return (lease["metadata"]["name"],) if lease is not None and lease["metadata"]["namespace"] == LEASE_NAMESPACE else ()
-
-
-@looks_at("metadata.labels", "spec", "status.conditions")
-def node_to_key(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-    """A node about which there is something new: not its images or volumes."""
-    return own_key(view, old, new)
 
 
 class Health(NamedTuple):
@@ -115,13 +109,19 @@ class NodeLifecycleController(ControllerBase):
     name = "node-lifecycle-controller"
     component = "node-controller"
     resource = "nodes"
-    watches: Mapping[str, Mapper] = {"nodes": node_to_key, LEASES: lease_to_node}
     derives: Sequence[Callable[[Any], Any]] = (PodsByNode,)
 
     def __init__(self) -> None:
         self._zones = Zones()
         self._ready: dict[str, str] = {}  # node -> status of Ready when last looked at
         self._known: dict[str, Object] = {}  # node -> itself when last looked at
+        self._halted: dict[str, None] = {}  # nodes whose eviction only a change of another node can resume
+        self.watches: Mapping[str, Mapper] = {"nodes": self._node_to_keys, LEASES: lease_to_node}
+
+    @looks_at("metadata.labels", "spec", "status.conditions")
+    def _node_to_keys(self, view: View, old: Object | None, new: Object | None) -> Iterable[str]:
+        halted, self._halted = self._halted, {}
+        return (*own_key(view, old, new), *halted)
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Note a silent node, tell its Pods, bring the taints to what the conditions say."""
@@ -146,6 +146,9 @@ class NodeLifecycleController(ControllerBase):
         labels = old_labels(node)
         if labels:
             intents.append(patch("nodes", "", key, {"metadata": {"labels": labels}}, "strategic"))
+        if deadline_ns is None and wait_ns is not None and self._zones.is_halted(key):
+            self._halted[key] = None
+            return Result([*intents, Again(wait_ns, is_standing=True)])
         if deadline_ns is not None:
             wait_ns = deadline_ns - now_ns if wait_ns is None else min(wait_ns, deadline_ns - now_ns)
         return Result(intents, wait_ns)
@@ -283,6 +286,10 @@ class Zones:
             return allowed_ns - now_ns
         self._allowed_ns[zone] = now_ns + interval_ns
         return None
+
+    def is_halted(self, name: str) -> bool:
+        """Whether evictions have stopped in this node's zone."""
+        return self._interval_ns(self._node[name][0]) is None
 
     def _interval_ns(self, zone: str) -> int | None:
         """The time between two nodes of a zone; None for never."""

@@ -27,3 +27,18 @@ def test_archived_pods_give_the_same_results(monkeypatch):
     cluster = hourly().run_for("20h")
     assert len(cluster.recorder.pods) < 10
     assert list(cluster.results().pods) == list(whole.pods) and len(whole.pods) >= 19
+
+
+def test_a_zone_whose_evictions_are_halted_is_idle_until_nodes_return():
+    cluster = Cluster(5)
+    names = [node["metadata"]["name"] for node in cluster.list("Node")]
+
+    def is_evicting():
+        return "NoExecute" in [taint["effect"] for taint in cluster.run_until_converged().get("Node", names[3])["spec"]["taints"]]
+
+    for name in names[:4]:
+        cluster.fail_node(name)
+    assert not is_evicting()
+    for name in names[:2]:
+        cluster.restore_node(name)
+    assert is_evicting()
