@@ -29,7 +29,14 @@ class FieldError(NamedTuple):
 
 
 class ApiError(PicklableError):
-    """An expected failure of a request; ``status`` is the Status object that a client gets."""
+    """A failed API request.
+
+    Attributes:
+        code (int): The HTTP status code, such as 409.
+        reason (str): The machine-readable reason, such as ``"Conflict"``.
+        message (str): The apiserver's message.
+        status (Object): The Status object that an HTTP client would receive.
+    """
 
     def __init__(self, code: int, reason: str, message: str, details: dict[str, Any] | None = None) -> None:
         super().__init__(message)

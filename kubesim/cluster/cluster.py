@@ -70,7 +70,11 @@ Entries = list[Entry]
 
 
 class NotConverged(PicklableError, TimeoutError):
-    """A run ended before what it was to reach; ``waits`` says what waits for what."""
+    """A run did not reach convergence or its condition. This is a ``TimeoutError``.
+
+    Attributes:
+        waits (tuple[Wait, ...]): The objects that do not run, each with its cause.
+    """
 
     def __init__(self, message: str, waiting: Sequence[Wait]) -> None:
         super().__init__("\n".join([message, *(f"  {wait}" for wait in waiting[:20])]))
@@ -78,19 +82,56 @@ class NotConverged(PicklableError, TimeoutError):
 
 
 class Cluster(Operations, Copies, Hosting, Failing):
-    """A control plane with nodes, up: the nodes are registered and ready, nothing else has happened.
+    """A control plane with ready nodes, in this process and in virtual time.
 
-    ``nodes`` is a number, ``{"count": 3, "template": Node}``, a list of these and of Node objects, or a file of them. ``seed`` decides
-    everything that is random; equal seeds and equal calls give equal digests.
-    ``parts`` are those of a cluster that somebody else runs. Further arguments are those of
-    ``kubesim.cluster.config.configure``. Raises ValueError that names the argument, its value and what was expected.
+    Arguments and results are copies. The clock is paused between calls. After a ``with`` block the cluster can be read but not run.
 
-    >>> with Cluster(nodes=3) as cluster:
-    ...     _ = cluster.apply({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "one"},
-    ...                        "spec": {"containers": [{"name": "main", "image": "nginx:1.27"}]}})
-    ...     _ = cluster.run_until_converged()
-    ...     cluster.get("Pod", "one")["status"]["phase"]
-    'Running'
+    Args:
+        nodes: A number of nodes with 8 CPUs and 32 GiB, ``{"count": 3, "template": Node}``, a list of such groups and Node objects,
+            or a file of them.
+        seed: Seeds all random choices. The same seed and calls give the same ``digest``.
+        config: A complete configuration. If given, ``nodes``, ``seed`` and the options are not used.
+        parts: For internal use: a running control plane to attach to.
+        **options: The options below.
+
+    Other Parameters:
+        zones (int): Spread the nodes that have no zone label over ``zone-1`` to ``zone-N``. Default: 0, no zones.
+        start_time (str | datetime): When the clock starts; UTC unless it has an offset. Default: ``"2026-01-01T00:00:00Z"``.
+        start_ns (int): The same in nanoseconds since 1970.
+        watch_latency (Duration): The delay from a write to its watch events, at most a minute. Default: ``"1ms"``.
+        scheduler_config (SchedulerSource): A KubeSchedulerConfiguration as a dict or a file, or a ``SchedulerConfig``.
+        scheduler_plugins (Iterable[type[Plugin]]): Custom plugin classes. Without ``scheduler_config`` they join the default profile;
+            with it, only those that it enables run.
+        scheduler_door (Callable): The transport to scheduler extenders: ``(url, body, timeout_ns)`` returns the decoded response or
+            raises ``OSError``. By default every call fails.
+        backlog (str): ``"screened"`` (default) skips scheduling retries that are certain to fail; ``"upstream"`` makes all of them.
+        model (Model): How containers behave. Overrides the model in ``kubelet``. Default: ``DefaultModel``.
+        kubelet (KubeletConfig): Eviction, image garbage collection and shutdown settings of all nodes.
+        proxy_mode (str): kube-proxy's mode: ``"iptables"`` (default), ``"ipvs"`` or ``"nftables"``.
+        control_planes (int): Control plane nodes, 1 (default) to 9. Several run on a simulated network; see ``hosts``.
+        etcd_members (int): Members of an external etcd, at most 7. Default: 0, one member on each control plane node.
+        balancing (str): The apiserver load balancer's algorithm: ``"round-robin"`` (default), ``"least-connections"`` or ``"source-hash"``.
+        election (ElectionSettings): Leader election timing of the scheduler and the controller manager.
+        shuffle_ties (bool): Run simultaneous events in an order drawn from the seed, to expose races. Default: False.
+        debug (bool): Freeze stored objects, so that code that modifies one raises an error. Default: False.
+        record (bool): Collect the data for ``results``. Default: True.
+        timeline_entries_max (int): How many writes ``timeline`` keeps; 0 turns it off. Default: 100,000.
+        snapshot (Snapshot): The initial objects; set by ``from_snapshot`` and ``load``.
+
+    Attributes:
+        config (ClusterConfig): The validated configuration.
+        warnings (list[Problem]): Input that was skipped, was completed by assumptions, or has no effect.
+
+    Raises:
+        ValueError: An argument is invalid. The message names it and the expected values.
+
+    Examples:
+        >>> with Cluster(nodes=3) as cluster:
+        ...     _ = cluster.apply({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "one"},
+        ...                        "spec": {"containers": [{"name": "main", "image": "nginx:1.27"}]}})
+        ...     _ = cluster.run_until_converged()
+        ...     cluster.get("Pod", "one")["status"]["phase"]
+        'Running'
     """
 
     @virtual.POSTPONEMENT.during_call()
@@ -147,7 +188,7 @@ class Cluster(Operations, Copies, Hosting, Failing):
         objects that need them. A new Node gets a kubelet. Whatever is skipped or has no effect is added to ``warnings``.
 
         Args:
-            sources: Files, folders, kustomizations, charts, YAML or JSON texts, dicts, client models, or iterables of these.
+            sources: Files, folders, kustomizations, charts, YAML or JSON strings, dicts, client models, or iterables of these.
             recursive: Also read the subfolders of a folder.
 
         Raises:
@@ -186,9 +227,9 @@ class Cluster(Operations, Copies, Hosting, Failing):
         return resource in self.apiserver.registry.by_name and self.parts.is_serving
 
     def delete(self, kind: str, name: str, namespace: str = "default", **options: Any) -> None:
-        """Delete an object as kubectl does: in the background, with its own grace period. Options are those of a delete request.
+        """Delete an object as kubectl does: in the background, with its own grace period. Raises ApiError 404.
 
-        Raises ApiError 404.
+        ``options`` are fields of DeleteOptions, such as ``gracePeriodSeconds=0`` or ``propagationPolicy="Foreground"``.
         """
         self._call("delete", kind, namespace, name, options={"propagationPolicy": "Background", **options})
 
@@ -224,7 +265,7 @@ class Cluster(Operations, Copies, Hosting, Failing):
 
     @property
     def hosts(self) -> "Hosts":
-        """The machines of the control plane: ``cluster.hosts["master-1"].kill()``. Raises RuntimeError for one in this process."""
+        """The control plane's hosts: ``cluster.hosts["master-1"].kill()``. Raises RuntimeError unless it has several."""
         if self.parts.hosts is None:
             raise RuntimeError("Cluster.hosts requires a multi-host control plane; create one with Cluster(control_planes=3)")
         for name, host in self.parts.hosts.items():
@@ -233,7 +274,7 @@ class Cluster(Operations, Copies, Hosting, Failing):
 
     @recorded
     def fail_node(self, name: str) -> None:
-        """Cut the power of a node: its kubelet and its containers stop, nobody is told. Raises ValueError for an unknown node."""
+        """Power off a node: its kubelet and containers stop without notice. Raises ValueError for an unknown node."""
         self._known_node(name)
         self.parts.kubelets.fail(name)
 
@@ -245,13 +286,13 @@ class Cluster(Operations, Copies, Hosting, Failing):
 
     @recorded
     def shutdown_node(self, name: str) -> None:
-        """Shut a node down, gracefully if its kubelet is configured so (``KubeletConfig.shutdown_grace_ns``). Raises ValueError."""
+        """Shut a node down, gracefully if ``KubeletConfig.shutdown_grace_ns`` is set. Raises ValueError for an unknown node."""
         self._known_node(name)
         self.parts.kubelets.shut_down(name)
 
     @recorded
     def add_static_pod(self, node: str, pod: Object) -> None:
-        """Give a node a Pod to run by itself, as from a file; its mirror appears in the API. Raises ValueError."""
+        """Run a static Pod on a node; its mirror Pod appears in the API. Raises ValueError for an unknown node or an invalid Pod."""
         self._known_node(node)
         self.parts.kubelets.add_static_pod(node, self._intern(pod))
 
@@ -262,7 +303,7 @@ class Cluster(Operations, Copies, Hosting, Failing):
 
     @cached_property
     def network(self) -> "Networking":
-        """The Pod network: links between nodes, kube-proxies, DNS. Watches what it needs from the first use on."""
+        """The Pod network: ``links`` between nodes, kube-proxy rules (``proxies``) and DNS (``resolve``). Started on first use."""
         from kubesim.cluster.networking import Networking  # most runs never ask
 
         network: Networking = self.journal.record(attrgetter("network"), partial(Networking, self.parts, self.config.proxy_mode))
@@ -270,9 +311,15 @@ class Cluster(Operations, Copies, Hosting, Failing):
         return self.journal.track(network, attrgetter("network"), "connect", "can_connect", "resolve")
 
     def connect(self, pod: str | None, url: str) -> "Connection":
-        """Try to connect from a Pod (``None``: from outside) to ``http://service:port``; says who answered, or what stopped it.
+        """Try a connection, and return the Pod that accepted it or the reason for the failure.
 
-        Raises ApiError 404 for an unknown Pod, ValueError for a URL that is none or a Pod without an address.
+        Args:
+            pod: The client, as ``name`` or ``namespace/name``; None for a client outside the cluster.
+            url: ``http://host[:port]``, ``https://host[:port]``, ``tcp://host:port`` or ``udp://host:port``.
+
+        Raises:
+            ApiError: 404 for an unknown Pod.
+            ValueError: The URL is invalid, or the Pod has no IP address yet.
         """
         return self.network.connect(pod, url)
 
@@ -284,21 +331,21 @@ class Cluster(Operations, Copies, Hosting, Failing):
 
     @property
     def now(self) -> str:
-        """The virtual time, as Kubernetes writes it."""
+        """The virtual time in RFC 3339 format."""
         self._clock_reads += 1
         return format_time(self.kernel.now_ns)
 
     @property
     def virtual_seconds(self) -> float:
-        """The virtual time since the cluster was up."""
+        """The virtual seconds since the cluster finished starting."""
         self._clock_reads += 1
         return (self.kernel.now_ns - self.start_ns) / SECOND
 
     @property
     def converged(self) -> bool:
-        """Whether nothing more happens by itself: only timers that are always there are left in the agenda. O(1).
+        """Whether the cluster is idle: only background timers remain. Pods may still be pending; see ``waits``.
 
-        With several masters also: etcd and both managers have their leaders, and nobody waits for an answer.
+        A multi-host control plane must also have elected its leaders and have no request in flight.
         """
         return self.parts.is_settled and self.supervisor.is_idle
 
@@ -309,7 +356,15 @@ class Cluster(Operations, Copies, Hosting, Failing):
             self._drive(until_ns, progress, predicate=lambda: self.parts.is_settled)
 
     def run_for(self, duration: Duration, progress: Callable[[], object] | None = None) -> Self:
-        """Let virtual time pass: a string such as ``"30s"``, a ``timedelta``, or integer nanoseconds."""
+        """Advance virtual time, and return the cluster.
+
+        Args:
+            duration: A string such as ``"30s"``, a ``timedelta``, or integer nanoseconds.
+            progress: Called without arguments from time to time, as in the other ``run_*`` methods.
+
+        Raises:
+            ValueError: The duration is invalid, negative or too long.
+        """
         until_ns = self._after("duration", duration)
         if until_ns < self.kernel.now_ns + duration_ns("duration", duration):
             raise ValueError(f"the duration is too long; a cluster runs for at most {YEARS_MAX} years of virtual time")
@@ -342,7 +397,7 @@ class Cluster(Operations, Copies, Hosting, Failing):
         return self
 
     def run_until_converged(self, timeout: Duration = "1h", progress: Callable[[], object] | None = None) -> Self:
-        """Run until nothing more happens by itself. A Pod that fails in the same way at every try does not keep it running.
+        """Run until the cluster is idle. A Pod that fails in the same way on every attempt does not keep it running.
 
         Raises:
             NotConverged: ``timeout`` of virtual time has passed, or a kubelet rejects a controller's Pods without end.
@@ -362,7 +417,7 @@ class Cluster(Operations, Copies, Hosting, Failing):
 
     def _drive(self, until_ns: int, progress: Callable[[], object] | None, **how: Any) -> str:
         if self._closed:
-            raise RuntimeError("the cluster is closed; expected it to be run inside its with block")
+            raise RuntimeError("the cluster is closed; run it inside its with block")
         try:
             return self.supervisor.drive(partial(self._run, progress=progress), until_ns, **how)
         except HotLoop as error:
@@ -391,26 +446,27 @@ class Cluster(Operations, Copies, Hosting, Failing):
     # -- what can be seen --
 
     def explain(self, name: str, namespace: str = "default") -> Object:
-        """Why a Pod is, or would be, where: the scheduler's view of every node as of now.
+        """Filter and score every node for a Pod, in the current state. A bound Pod is treated as if it were scheduled again.
 
-        Returns ``rejected`` (node -> (plugin, rejection)), ``scores`` (node -> plugin -> points), ``totals`` and ``best``. A bound Pod is
-        seen as if it came anew. O(nodes). Raises ApiError 404, and ValueError for another scheduler's Pod.
+        Returns:
+            A dict with ``rejected`` (node -> (plugin, rejection)), ``scores`` (node -> plugin -> score), ``totals`` and ``best``.
+
+        Raises:
+            ApiError: 404 for an unknown Pod.
+            ValueError: The Pod names another scheduler.
         """
         return self.explanation(name, namespace).as_dict()
 
     def explanation(self, name: str, namespace: str = "default") -> Explanation:
-        """The same as an object that answers questions: the best nodes, one node, why this node and not that one."""
+        """Like ``explain``, but return an object that can rank and compare nodes."""
         return self.parts.scheduler.engine.explanation(self.get("Pod", name, namespace))
 
     @property
     def digest(self) -> str:
-        """A digest of everything that happened and of the state it led to: 32 hexadecimal digits. O(objects that are no Events).
-
-        Events, most of all objects, are in the trace as they were written: at the end they would have to be found all over the memory.
-        """
+        """A hash of the run's history and the current state, as 32 hexadecimal digits. Equal runs have equal digests."""
         state = Fingerprint()
         state.update(self.kernel.trace.digest().encode())
-        start, stop = self.apiserver.registry.resource("events").range("")
+        start, stop = self.apiserver.registry.resource("events").range("")  # skipped: numerous, and already in the trace
         for pair in chain(*(self.parts.store.range(*bounds).kvs for bounds in ((b"\0", start), (stop, b"\0")))):
             state.add(pair.key)
             state.add(pair.value)
@@ -419,12 +475,12 @@ class Cluster(Operations, Copies, Hosting, Failing):
     def objects(self, resource: str) -> Iterable[Object]:
         """The stored objects of a kind (``Pod``, ``deployments.apps``) without copying: read them, never change them.
 
-        A resource with a group that is not served has none. Raises ValueError for any other unknown name.
+        An unknown name with an API group gives an empty result. Raises ValueError for any other unknown name.
         """
         return self.apiserver.peek_all(stored_name(self.apiserver, resource))
 
     def waits(self) -> Waits:
-        """Whatever does not run, with its cause: Pods, workloads, claims and Services. O(objects)."""
+        """Return the Pods, workloads, claims and Services that do not run, each with its cause."""
         return self._waits(self.objects)
 
     def _waits(self, objects: Lister) -> Waits:
@@ -451,7 +507,7 @@ class Cluster(Operations, Copies, Hosting, Failing):
         return tabulate(self.recorder, self.kernel.now_ns, self.faults.log if "faults" in vars(self) else (), self.warnings)
 
     def summary(self) -> Object:
-        """The state in figures, JSON-shaped: nodes, Pods, placements, Deployments, Services, waits, writes, latencies. O(objects)."""
+        """Return a JSON-serialisable overview: nodes, Pods, placements, Deployments, Services, waits, writes and latencies."""
         objects = cache(self.objects)  # listed once
         return {
             "now": self.now,

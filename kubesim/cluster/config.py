@@ -37,27 +37,31 @@ LATENCY_NS_MAX = 60 * SECOND
 
 @dataclass(frozen=True, slots=True)
 class ClusterConfig:
-    """The parts of a cluster. ``nodes`` are Node objects; ``configure`` makes one from friendlier arguments."""
+    """The validated, immutable configuration of a cluster. ``Cluster`` builds it from its options, and documents them.
+
+    The fields differ from the options in three ways: ``nodes`` are complete Node objects, times are nanoseconds, and ``scheduler``
+    is the parsed ``scheduler_config``. An invalid value raises ValueError.
+    """
 
     nodes: tuple[Object, ...] = ()
     seed: int = 0
-    watch_latency_ns: int = MILLISECOND  # from a write to the components that watch
+    watch_latency_ns: int = MILLISECOND
     timeline_entries_max: int = 100_000
-    proxy_mode: str = "iptables"  # how kube-proxy balances: iptables, ipvs or nftables
-    model: Model | None = None  # how containers behave (kubelet/models/contract.py); None: by annotations
-    kubelet: KubeletConfig | None = None  # of every node: eviction, image collection, shutdown; ``model`` counts before its own
-    control_planes: int = 1  # masters; more than one, or an external etcd, makes a control plane of hosts on a network
-    etcd_members: int = 0  # of an external etcd; 0: one member on each master
-    balancing: str = ROUND_ROBIN  # how the load balancers choose: round-robin, least-connections or source-hash
-    election: ElectionSettings | None = None  # of scheduler and controller manager; None: upstream's 15, 10 and 2 s
-    shuffle_ties: bool = False  # run simultaneous events in an order drawn from the seed
-    debug: bool = False  # freeze stored objects and catch who writes into one
+    proxy_mode: str = "iptables"
+    model: Model | None = None
+    kubelet: KubeletConfig | None = None
+    control_planes: int = 1
+    etcd_members: int = 0
+    balancing: str = ROUND_ROBIN
+    election: ElectionSettings | None = None
+    shuffle_ties: bool = False
+    debug: bool = False
     scheduler: SchedulerConfig | None = None
-    scheduler_plugins: tuple[type[Plugin], ...] = ()  # the user's own
-    scheduler_door: Door = nobody  # to the scheduler's HTTP extenders (scheduler/extender.py)
-    record: bool = True  # keep what Cluster.results() needs
-    start_ns: int = EPOCH_NS  # when the clock starts
-    snapshot: Snapshot | None = None  # the objects that the store starts with
+    scheduler_plugins: tuple[type[Plugin], ...] = ()
+    scheduler_door: Door = nobody
+    record: bool = True
+    start_ns: int = EPOCH_NS
+    snapshot: Snapshot | None = None
 
     def __post_init__(self) -> None:
         _number("the number of nodes", len(self.nodes), 0, NODE_COUNT_MAX)
@@ -106,15 +110,7 @@ def configure(
     start_time: str | datetime | None = None,
     **rest: Any,
 ) -> ClusterConfig:
-    """A ClusterConfig from a number of nodes, ``{"count": 3, "template": …}``, Node objects, or a file of these.
-
-    ``scheduler_config`` is a KubeSchedulerConfiguration or a file of one. ``scheduler_plugins`` are plugin classes of one's own: without a
-    configuration they join the default profile, with one they do what it says. ``backlog`` is "screened" (the default: retries that
-    are certain to fail are skipped) or "upstream" (all are made and reported).
-    ``start_time`` is when the clock starts, such as "2026-03-01T08:00:00Z"; a datetime without a zone is UTC.
-    ``zones`` spreads the nodes that have no zone label over ``zone-1`` to ``zone-N``.
-    Durations are nanoseconds, timedeltas or strings such as ``"1ms"``. Raises ValueError (a ManifestError for a file) that names the field.
-    """
+    """Build a ClusterConfig from the options of ``Cluster``. Raises ValueError (ManifestError for a file) that names the option."""
     if start_time is not None:
         rest["start_ns"] = time_ns("start_time", start_time)
     plugins = tuple(scheduler_plugins)

@@ -124,7 +124,7 @@ class Copies:
             options: Those of ``Cluster``. ``scheduler_config``, ``scheduler_plugins``, ``model`` and ``kubelet`` must be given again.
 
         Raises:
-            SnapshotError: The file is damaged, is no saved cluster, is from a later release, or needs an option.
+            SnapshotError: The file is damaged, is not a saved cluster, is from a later release, or needs an option.
         """
         snapshot = read_snapshot(path)
         if not snapshot.revision:

@@ -26,33 +26,46 @@ class Failing:
 
     @cached_property
     def faults(self) -> Injector:
-        """What has been made to fail; ``cluster.faults.log`` has every beginning and end."""
+        """The injected faults: ``log`` lists each start and end, ``end(number)`` ends one fault and ``end_all()`` all of them."""
         return self.journal.track(Injector(self._target), attrgetter("faults"), "schedule", "begin", "end", "end_all")
 
     def inject(self, kind: str, *, at: Duration = 0, duration: Duration | None = None, seed: int = 0, **parameters: Any) -> int:
-        """Have a fault (``kubesim.faults``) happen ``at`` this time from now on and end after ``duration``; returns its number.
+        """Schedule a fault: ``cluster.inject("partition", nodes=["node-1"], at="30s", duration="2m")``.
 
-        ``cluster.inject("partition", nodes=["node-1"], at="30s", duration="2m")``; ``cluster.faults.end(number)`` ends it. Raises
-        ScenarioError that names field, value and what was expected.
+        Args:
+            kind: A kind from the reference of faults.
+            at: The delay from now.
+            duration: How long it lasts; by default until it is ended.
+            seed: Seeds the fault's random choices.
+            **parameters: The fields of this kind.
+
+        Returns:
+            The fault's number, for ``cluster.faults.end``.
+
+        Raises:
+            ScenarioError: The kind or a field is invalid.
         """
         times = {"at": at, **({} if duration is None else {"duration": duration})}
         return self.faults.schedule(make_fault(self._target, kind, seed=seed, **times, **parameters))
 
     def inject_file(self, path: str | Path) -> list[int]:
-        """Have the faults of a scenario file happen, from now on. Raises ScenarioError for a file that cannot be."""
+        """Schedule the faults of a FaultScenario file, relative to now, and return their numbers. Raises ScenarioError if invalid."""
         return [self.faults.schedule(fault) for fault in read_scenario(path, self._target)]
 
     def _begin(self, kind: str, **parameters: Any) -> int:
         return self.faults.begin(make_fault(self._target, kind, **parameters))
 
     def partition(self, *nodes: str) -> int:
-        """Cut nodes off from the apiserver and from all others, until ``cluster.faults.end(number)``. Raises ScenarioError."""
+        """Disconnect nodes from the apiserver and the other nodes. Returns and raises as ``inject`` does."""
         return self._begin("partition", nodes=list(nodes))
 
     def crash(self, component: str, **where: str) -> int:
-        """Kill kube-scheduler, kube-controller-manager, kube-apiserver, etcd (``host=``) or a kubelet (``node=``) until the fault ends."""
+        """Kill a component until the fault is ended. Returns and raises as ``inject`` does.
+
+        ``component`` is kube-scheduler, kube-controller-manager, kube-apiserver, etcd (with ``host=``) or kubelet (with ``node=``).
+        """
         return self._begin("crash", component=component, **where)
 
     def slow_disk(self, node: str, factor: float = 10) -> int:
-        """Everything that a node does on its disk takes so many times longer, until the fault ends."""
+        """Make a node's disk operations ``factor`` times slower. Returns and raises as ``inject`` does."""
         return self._begin("slow-disk", node=node, factor=factor)

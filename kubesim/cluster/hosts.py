@@ -27,7 +27,7 @@ class Process:
 
 
 class Host:
-    """One machine. All of these can be called at any time and twice."""
+    """One machine of the control plane. Its methods are idempotent and can be called in any state."""
 
     def __init__(self, hosts: "Hosts", name: str, processes: Iterable[Process]) -> None:
         self.name = name
@@ -48,7 +48,7 @@ class Host:
         return [self.processes[process]]
 
     def kill(self, process: str | None = None) -> None:
-        """Take the power: nobody is told, and what was not synced is lost. With a process: kill -9, connections are reset."""
+        """Power off the host, losing unsynced data. With ``process``, kill only that one (SIGKILL), which resets its connections."""
         power_lost = process is None
         if power_lost:
             self.is_up = False
@@ -58,7 +58,7 @@ class Host:
             each.stop(power_lost)
 
     def restart(self, process: str | None = None) -> None:
-        """Power on, or start one process: what runs already goes on."""
+        """Power on the host, or start one process. Running processes are not affected."""
         if process is None:
             self.is_up = True
             for place in self.places:
@@ -67,17 +67,17 @@ class Host:
             each.start()
 
     def pause(self, process: str | None = None) -> None:
-        """Stop it where it is (SIGSTOP): what it is sent waits."""
+        """Suspend the host or one process (SIGSTOP). Incoming messages are queued."""
         for each in self._chosen(process):
             each.pause()
 
     def resume(self, process: str | None = None) -> None:
-        """Let it go on."""
+        """Undo ``pause``."""
         for each in self._chosen(process):
             each.resume()
 
     def isolate(self) -> None:
-        """Cut it off from all other hosts."""
+        """Disconnect the host from all others."""
         self._hosts.isolated[self.name] = None
         self._hosts.draw_groups()
 
@@ -87,18 +87,18 @@ class Host:
         self._hosts.draw_groups()
 
     def slow(self, latency: Duration) -> None:
-        """Make every message from or to it take so long: ``"50ms"``, or nanoseconds. Raises ValueError."""
+        """Set the latency of all links of the host, such as ``"50ms"``. Raises ValueError for an invalid duration."""
         for other in self._hosts.values():
             if other is not self:
                 self.slow_link(other.name, latency)
 
     def slow_link(self, other: str, latency: Duration) -> None:
-        """Make every message between two hosts take so long. Raises ValueError for an unknown host, too."""
+        """Set the latency to and from another host. Raises ValueError for an unknown host or an invalid duration."""
         profile = replace(self._hosts.usual, latency_ns=duration_ns("latency", latency))
         self._hosts.for_links(self, other, lambda a, b: self._hosts.set_link(a, b, profile))
 
     def cut(self, other: str, *, one_way: bool = False) -> None:
-        """Let nothing pass to another host, and nothing back unless ``one_way``. Raises ValueError for an unknown host."""
+        """Drop traffic to another host, and from it unless ``one_way``. Raises ValueError for an unknown host."""
         self._hosts.for_links(self, other, lambda a, b: self._hosts.network.cut(a, b, one_way=one_way))
 
     def mend(self, other: str) -> None:
@@ -113,7 +113,7 @@ class Host:
 
 
 class Hosts(Mapping[str, Host]):
-    """The hosts by name, in the order of masters, etcd members and balancers."""
+    """A mapping from name to ``Host``: control plane nodes, etcd members and load balancers, in this order."""
 
     def __init__(self, network: Network, usual: LinkProfile) -> None:
         self.network = network
@@ -144,7 +144,7 @@ class Hosts(Mapping[str, Host]):
         return len(self._hosts)
 
     def partition(self, *groups: Iterable[str]) -> None:
-        """Let hosts talk only inside their group; who is in none is in one more. Raises ValueError for an unknown host."""
+        """Allow traffic only within each group; unlisted hosts form one more group. Raises ValueError for an unknown host."""
         self._groups = [tuple(group) for group in groups]
         for group in self._groups:
             for name in group:
@@ -152,7 +152,7 @@ class Hosts(Mapping[str, Host]):
         self.draw_groups()
 
     def heal(self) -> None:
-        """End every fault of links and hosts: what is down starts, what is paused goes on."""
+        """Repair all links, restart killed hosts and resume paused ones."""
         self._groups = []
         self.isolated.clear()
         self.network.heal()

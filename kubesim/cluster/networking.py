@@ -29,7 +29,16 @@ OUTSIDE_LATENCY_NS = MILLISECOND
 
 @dataclass(frozen=True, slots=True)
 class Connection:
-    """What became of an attempt: ``outcome`` is connected, refused, timed out or no such host; ``hops`` are sentences, in order."""
+    """The result of ``Cluster.connect``.
+
+    Attributes:
+        outcome: ``"connected"``, ``"refused"``, ``"timed out"`` or ``"no such host"``.
+        hops: A description of each step, in order.
+        ip: The address that accepted the connection.
+        port: Its port.
+        pod: Its Pod, as ``namespace/name``.
+        latency_ns: The network latency.
+    """
 
     outcome: str
     hops: tuple[str, ...]
@@ -105,7 +114,7 @@ class Networking:
         if all(part.isdigit() for part in host.split(".")):
             return host
         if peer.pod is None:
-            raise _End(NO_SUCH_HOST, f"{host}: names of the cluster are not known outside it")
+            raise _End(NO_SUCH_HOST, f"{host}: cluster DNS names do not resolve outside the cluster")
         try:
             answer = self.resolve(host, peer.namespace)
         except NameNotFound as error:
@@ -188,7 +197,7 @@ class Networking:
         for key, service in self._services.objects.items():
             if service["spec"].get("clusterIP") == ip:
                 return f"{ip} is the address of Service {key}, which has no port {port}"
-        return f"nobody has the address {ip}"
+        return f"no Pod, Service or node has the address {ip}"
 
     # -- who is where --
 
@@ -199,7 +208,7 @@ class Networking:
             raise not_found("pods", key.partition("/")[2])
         ip = (pod.get("status") or {}).get("podIP")
         if not ip:
-            raise ValueError(f"pod: {key!r}: it has no address yet; expected a Pod that runs")
+            raise ValueError(f"pod: {key!r}: it has no address yet; expected a running Pod")
         return Peer(ip, None if pod["spec"].get("hostNetwork") else pod, pod["spec"]["nodeName"])
 
     def _listener(self, ip: str, port: int, protocol: str) -> Peer:

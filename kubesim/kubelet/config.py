@@ -21,27 +21,53 @@ class VolumePlugin(Protocol):
 
 @dataclass(frozen=True)
 class KubeletConfig:
-    """The defaults are upstream's. ``model`` None: the default model with the kernel's seed."""
+    """Settings of all kubelets, for ``Cluster(kubelet=...)``. Intervals and thresholds default to upstream's.
+
+    Attributes:
+        model: How containers behave; None for ``DefaultModel`` with the cluster's seed.
+        serialize_image_pulls: Pull one image at a time on each node.
+        report_images: List pulled images in the node's status.
+        node_status_images_max: The limit on that list.
+        node_status_period_ns: The interval of node status updates.
+        lease_duration_seconds: The duration of the node's Lease.
+        lease_renew_ns: The interval of its renewals.
+        node_capacity: The capacity of a node that registers without one. ``Cluster`` takes capacities from ``nodes`` instead.
+        volume_plugins: Handlers by volume source, such as ``persistentVolumeClaim``.
+        version: The kubelet version that nodes report.
+        eviction_hard: The amount that must stay available for each signal: ``{"memory.available": "100Mi"}``, or a percentage.
+        eviction_soft: The same for soft thresholds.
+        eviction_soft_grace: The grace period of each soft threshold, such as ``"90s"``.
+        eviction_reclaim: How much to free beyond each threshold.
+        eviction_pod_grace_ns_max: The longest termination grace period in a soft eviction.
+        eviction_transition_ns: How long a pressure condition stays after the pressure ends.
+        eviction_monitor_ns: The interval of threshold checks.
+        shutdown_grace_ns: The total time for a graceful shutdown; 0 powers off immediately.
+        shutdown_critical_grace_ns: The part of it reserved for critical Pods.
+        image_gc_high_percent: The disk usage at which image garbage collection starts.
+        image_gc_low_percent: The disk usage at which it stops.
+        image_gc_age_ns_min: Younger images are not collected.
+        image_gc_period_ns: The interval of image garbage collection.
+    """
 
     model: Model | None = None
     serialize_image_pulls: bool = True
-    report_images: bool = True  # in node status, within 10 s after a pull
+    report_images: bool = True
     node_status_images_max: int = 50
     node_status_period_ns: int = 10 * SECOND
     lease_duration_seconds: int = 40
     lease_renew_ns: int = 10 * SECOND
     node_capacity: Mapping[str, str] = field(default_factory=lambda: DEFAULT_CAPACITY)
-    volume_plugins: Mapping[str, VolumePlugin] = field(default_factory=dict)  # by the name of the source: persistentVolumeClaim
+    volume_plugins: Mapping[str, VolumePlugin] = field(default_factory=dict)
     version: str = "v1.36.2"
-    eviction_hard: Mapping[str, str] = field(default_factory=lambda: HARD_DEFAULT)  # signal -> what is to be left, "100Mi" or "10%"
+    eviction_hard: Mapping[str, str] = field(default_factory=lambda: HARD_DEFAULT)
     eviction_soft: Mapping[str, str] = field(default_factory=dict)
-    eviction_soft_grace: Mapping[str, str] = field(default_factory=dict)  # signal -> duration
-    eviction_reclaim: Mapping[str, str] = field(default_factory=dict)  # signal -> how much more than the threshold is to be freed
-    eviction_pod_grace_ns_max: int = 0  # of Pods that a soft threshold evicts
-    eviction_transition_ns: int = 5 * MINUTE  # a condition of pressure stays this long after it was last observed
+    eviction_soft_grace: Mapping[str, str] = field(default_factory=dict)
+    eviction_reclaim: Mapping[str, str] = field(default_factory=dict)
+    eviction_pod_grace_ns_max: int = 0
+    eviction_transition_ns: int = 5 * MINUTE
     eviction_monitor_ns: int = 10 * SECOND
-    shutdown_grace_ns: int = 0  # of a graceful shutdown in all; 0: the power is cut
-    shutdown_critical_grace_ns: int = 0  # the part of it that is kept for critical Pods
+    shutdown_grace_ns: int = 0
+    shutdown_critical_grace_ns: int = 0
     image_gc_high_percent: int = 85
     image_gc_low_percent: int = 80
     image_gc_age_ns_min: int = 2 * MINUTE

@@ -25,9 +25,10 @@ def require(module: str, extra: str) -> Any:
 class Table:
     """Named columns of equal length; None is a missing value.
 
-    >>> table = Table({"name": ["a", "b"], "wait": [0.5, None]})
-    >>> table["wait"], table[0], [row["name"] for row in table]
-    ([0.5, None], {'name': 'a', 'wait': 0.5}, ['a', 'b'])
+    Examples:
+        >>> table = Table({"name": ["a", "b"], "wait": [0.5, None]})
+        >>> table["wait"], table[0], [row["name"] for row in table]
+        ([0.5, None], {'name': 'a', 'wait': 0.5}, ['a', 'b'])
     """
 
     columns: dict[str, list[Any]]

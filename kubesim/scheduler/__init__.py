@@ -1,4 +1,4 @@
-"""The scheduler room: kube-scheduler as a library (``SchedulingEngine``) and in a cluster (``Scheduler``)."""
+"""kube-scheduler as a library (``SchedulingEngine``) and in a cluster (``Scheduler``)."""
 
 from kubesim.scheduler.contract import Plugin
 from kubesim.scheduler.engine import Decision, SchedulingEngine

@@ -38,24 +38,37 @@ ERROR = "Error"  # of Reserve, Permit, PreBind and Bind: something went wrong, n
 
 
 class Scope(Enum):
-    """What an answer about a row depends on, beside the Pod: how much is asked again after a change."""
+    """What a plugin's result for a node depends on besides the Pod. This decides when a cached result is recomputed.
 
-    NODE = "node"  # the row's own Node object only
-    ROW = "row"  # the row's Node and the Pods on it
-    CLUSTER = "cluster"  # anything: asked again for every row when ``version`` moves
+    Attributes:
+        NODE: Only the Node object.
+        ROW: The Node and the Pods on it.
+        CLUSTER: Anything. All nodes are recomputed when ``Plugin.version`` changes.
+    """
+
+    NODE = "node"
+    ROW = "row"
+    CLUSTER = "cluster"
 
 
 class Normalization(Enum):
-    """How the scores of the feasible rows become 0..100."""
+    """How the raw scores of the feasible nodes are scaled to the range 0 to 100.
 
-    NONE = "none"  # they are already
-    BY_MAX = "by-max"  # 100 * s / max, all 0 when max is 0
-    REVERSED = "reversed"  # 100 - 100 * s / max, all 100 when max is 0
-    CUSTOM = "custom"  # the plugin's own ``normalize``
+    Attributes:
+        NONE: They are already in that range.
+        BY_MAX: ``100 * score // max``; all 0 if the maximum is 0.
+        REVERSED: ``100 - 100 * score // max``; all 100 if the maximum is 0.
+        CUSTOM: By ``Plugin.normalize``.
+    """
+
+    NONE = "none"
+    BY_MAX = "by-max"
+    REVERSED = "reversed"
+    CUSTOM = "custom"
 
 
 class Rejection(NamedTuple):
-    """Why a row, or a Pod, is rejected: upstream's status without its plugin."""
+    """Why a node or a Pod is rejected. ``code`` is ``UNSCHEDULABLE`` (preemption may help), ``UNRESOLVABLE`` or ``ERROR``."""
 
     code: str  # UNSCHEDULABLE or UNRESOLVABLE; ERROR after the choice, and of plugins that may fail
     reasons: tuple[str, ...]
@@ -90,7 +103,7 @@ UNSIGNABLE = _Unsignable()  # a signature part of a Pod that must not share anyt
 
 
 class Prepared(NamedTuple):
-    """A passed PreFilter: the plugin's own state, and the names of the only nodes that can do (None: any)."""
+    """A successful PreFilter: the state for ``filter``, and optionally the names of the only eligible nodes."""
 
     state: Any
     node_names: frozenset[str] | None = None
@@ -172,10 +185,20 @@ class Handle:
 
 
 class Plugin:
-    """A plugin that says nothing; subclasses override the extension points that they have.
+    """Base class of a vectorised scheduler plugin. Subclasses override the methods of their extension points.
 
-    ``extends`` names them (upstream's: "preEnqueue", "queueSort", "preFilter", "filter", "postFilter", "preScore", "score",
-    "reserve", "permit", "preBind", "bind", "postBind"); what is not named there is never called.
+    A row is a node's index in the node table. ``rows`` is an int64 array of K rows, or None for all rows.
+
+    Attributes:
+        name: The name in scheduler configurations.
+        weight: The weight of its score, unless a configuration gives one.
+        extends: The extension points to call: preEnqueue, queueSort, preFilter, filter, postFilter, preScore, score, reserve, permit,
+            preBind, bind, postBind.
+        filter_scope: What its filter depends on.
+        score_scope: What its score depends on.
+        normalization: How its scores are scaled.
+        arguments (Mapping): Its arguments from the configuration.
+        handle (Handle): The node ``table``, other API ``objects``, and the Pods ``waiting`` at Permit.
     """
 
     name: ClassVar[str] = ""
@@ -200,35 +223,35 @@ class Plugin:
         self.handle = handle
 
     def signature(self, pod: "PodInfo") -> Hashable:
-        """What of the Pod this plugin looks at; UNSIGNABLE when it must be asked for each Pod anew."""
+        """Return the parts of the Pod that the plugin reads. Pods with equal signatures share results; ``UNSIGNABLE`` prevents that."""
         return None
 
     def version(self, state: Any) -> Hashable:
-        """A token that moves whenever a CLUSTER-scoped answer, or a PreFilter's, may have changed; None: ask for every Pod."""
+        """Return a token that changes whenever a PreFilter or ``CLUSTER``-scoped result may change. None recomputes it for each Pod."""
         return None
 
     def skip_version(self, pod: "PodInfo") -> Hashable:
-        """A token that moves whenever a CLUSTER-scoped plugin that skipped this Pod may not skip it any more."""
+        """Return a token that changes whenever a ``CLUSTER``-scoped plugin may stop skipping this Pod."""
         return None
 
     def pre_enqueue(self, pod: "PodInfo") -> str | None:
-        """The message of a Pod that must not enter the queue yet, or None."""
+        """Return a message to keep the Pod out of the queue, or None to admit it."""
         return None
 
     def sort_key(self, pod: "PodInfo", timestamp_ns: int) -> Any:
-        """Its place among the Pods to be tried, the smallest first; ``timestamp_ns``: since when the Pod waits."""
+        """Return the Pod's sort key in the queue, smallest first. ``timestamp_ns`` is when it was queued."""
         raise NotImplementedError(f"{self.name}: sort_key")
 
     def pre_filter(self, pod: "PodInfo") -> Prepared | Rejection | Skip:
-        """Look at the Pod once; SKIP leaves this plugin's filter out."""
+        """Compute the state for ``filter``, reject the Pod, or return ``SKIP`` to skip this plugin's filter."""
         return Prepared(None)
 
     def filter(self, state: Any, rows: Any) -> Any:
-        """Reason codes (K,), 0 = fits."""
+        """Return an int64 array of K reason codes; 0 means that the Pod fits."""
         raise NotImplementedError(f"{self.name}: filter")
 
     def filter_row(self, state: Any, row: int) -> int:
-        """The same for one row, in plain Python."""
+        """Return the reason code of one row. This is the reference implementation of ``filter``."""
         raise NotImplementedError(f"{self.name}: filter_row")
 
     def row_counts(self, state: Any, row: int) -> Any:
@@ -248,19 +271,19 @@ class Plugin:
         return None
 
     def rejection(self, state: Any, code: int) -> Rejection:
-        """What a code means."""
+        """Return the rejection for a non-zero reason code."""
         raise NotImplementedError(f"{self.name}: rejection")
 
     def pre_score(self, pod: "PodInfo", feasible_rows: Any) -> Any:
-        """The state of a score, or SKIP. Only a CLUSTER-scoped score may look at the feasible rows."""
+        """Return the state for ``score``, or ``SKIP``. Only a ``CLUSTER``-scoped score may read ``feasible_rows``."""
         return None
 
     def score(self, state: Any, rows: Any) -> Any:
-        """Raw scores int64 (K,)."""
+        """Return an int64 array of K raw scores."""
         raise NotImplementedError(f"{self.name}: score")
 
     def score_row(self, state: Any, row: int) -> int:
-        """The same for one row, in plain Python."""
+        """Return the raw score of one row. This is the reference implementation of ``score``."""
         raise NotImplementedError(f"{self.name}: score_row")
 
     def score_kernel(self, state: Any) -> None:
@@ -271,30 +294,30 @@ class Plugin:
         return None
 
     def normalize(self, state: Any, scores: Any) -> Any:
-        """Scores 0..100 of the raw scores of the feasible rows (CUSTOM only)."""
+        """Scale the raw scores of the feasible rows to 0 to 100. Called only with ``Normalization.CUSTOM``."""
         raise NotImplementedError(f"{self.name}: normalize")
 
     def post_filter(self, pod: "PodInfo", diagnosis: Any, state: Any) -> "PostFilterResult":
-        """What to do, or say, about a Pod that fits nowhere; ``state`` is its SignatureState."""
+        """Handle a Pod that fits on no node, for example by nominating one. ``state`` is its ``SignatureState``."""
         raise NotImplementedError(f"{self.name}: post_filter")
 
     def concerns(self, pod: "PodInfo") -> bool:
-        """Whether Reserve, Permit and PreBind have anything to do for this Pod; a plain Pod that concerns nobody is bound at once."""
+        """Return whether Reserve, Permit and PreBind apply to this Pod. A Pod that concerns no plugin is bound directly."""
         return True
 
     def reserve(self, pod: "PodInfo", row: int) -> Rejection | None:
-        """Take what the Pod needs beside resources; a rejection undoes the placement."""
+        """Reserve plugin state for the Pod on the chosen node. A rejection undoes the placement."""
         return None
 
     def unreserve(self, pod: "PodInfo", row: int) -> None:
-        """Give it back; must do for a Pod that was never reserved."""
+        """Undo ``reserve``. May be called for a Pod that was never reserved."""
 
     def permit(self, pod: "PodInfo", row: int) -> Rejection | Wait | None:
-        """Say no at the last moment, or hold the Pod back."""
+        """Return None to allow the binding, a rejection to deny it, or ``Wait(timeout_ns)`` to delay it."""
         return None
 
     def pre_bind(self, pod: "PodInfo", row: int) -> Steps | None:
-        """What must be written, and waited for, before the Pod is bound; None when there is nothing."""
+        """Return a generator of the requests to send and the ``Until`` conditions to await before binding, or None."""
         return None
 
     def bind(self, pod: "PodInfo", row: int) -> Request | None:
@@ -302,10 +325,10 @@ class Plugin:
         return None
 
     def post_bind(self, pod: "PodInfo", row: int) -> None:
-        """The Pod is bound."""
+        """Called after the Pod is bound."""
 
     def events(self) -> Mapping[ClusterEvent, Hint]:
-        """The events that may make a Pod schedulable that this plugin rejected, each with its hint."""
+        """Return the events that may make a Pod rejected by this plugin schedulable, each with its queueing hint."""
         return {}
 
 

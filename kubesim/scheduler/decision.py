@@ -12,7 +12,15 @@ FAILED = "error"  # no verdict about the Pod: it is tried again after back-off
 
 
 class Decision:
-    """What the scheduler decided about one Pod, at the time it did."""
+    """The result of one scheduling cycle.
+
+    Attributes:
+        pod (PodInfo): The Pod: ``pod.obj`` is its dict and ``pod.key`` its ``namespace/name``.
+        result (str): ``"scheduled"``, ``"unschedulable"``, ``"gated"``, ``"waiting"`` (at Permit), ``"ignored"`` or ``"error"``.
+        node_name (str): The chosen node, or an empty string.
+        message (str): Why the Pod was not scheduled.
+        unschedulable_plugins (tuple[str, ...]): The plugins that rejected it.
+    """
 
     __slots__ = ("diagnosis", "is_nominated", "message", "node_name", "pod", "post_filter", "result", "unschedulable_plugins")
 

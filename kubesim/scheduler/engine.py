@@ -43,11 +43,14 @@ CHECKED_PODS_MAX = 16
 
 
 class SchedulingEngine:
-    """Table, cache, plugins and cycle of one scheduler; every profile has its framework over the one table.
+    """The scheduler without a cluster: add nodes, then schedule Pods. It has no queue, apiserver or clock.
 
-    ``plugins`` are the user's own: without a ``config`` they join the default profile, with one they do what it says. ``door`` leads to the
-    extenders of the ``config``. Objects are copied on input, so the caller may change or reuse them; ``copies_input=False`` is for objects
-    that are read-only already, as those of a cluster are.
+    Args:
+        config: The profiles and settings; by default upstream's default profile.
+        stream: The random stream that breaks ties: ``kubesim.kernel.rng.Stream(seed, "scheduler")``. The default seed is 0.
+        plugins: Custom plugin classes. Without ``config`` they join the default profile; with it, only those that it enables run.
+        door: The transport to extenders, as ``scheduler_door`` of ``Cluster``.
+        copies_input: Copy objects on input. Pass False only if they are never modified afterwards.
     """
 
     def __init__(
@@ -109,7 +112,7 @@ class SchedulingEngine:
             self._sampler.order.set(node["metadata"]["name"], node["metadata"].get("labels") or {})
 
     def remove_node(self, name: str) -> None:
-        """Take a node away; its Pods stay known until they are removed."""
+        """Remove a node. Its Pods stay in the cache until ``remove_pod``."""
         self.table.remove_node(name)
         if self._samples:
             self._sampler.order.remove(name)
@@ -121,27 +124,27 @@ class SchedulingEngine:
         self.gangs.saw(info)
 
     def remove_pod(self, pod: Object) -> None:
-        """Take a bound Pod away."""
+        """Remove a bound Pod and free its resources."""
         info = self._info(pod)
         self.cache.remove(info.uid)
         self.gangs.lost(info)
 
     def set_object(self, resource: str, obj: Object) -> None:
-        """Add or replace an object beside nodes and Pods, such as a "services" or a "persistentvolumeclaims"."""
+        """Add or replace another object that plugins read. ``resource`` is its plural name, such as ``"persistentvolumeclaims"``."""
         self.objects.set(resource, self._own(obj))
 
     def remove_object(self, resource: str, obj: Object) -> None:
-        """Take it away."""
+        """Undo ``set_object``."""
         self.objects.remove(resource, self._own(obj))
 
     def nominate(self, pod: Object, node_name: str) -> None:
-        """Promise a node to a Pod that is not bound yet."""
+        """Nominate a pending Pod to a node, as preemption does."""
         self.nominator.add(self._info(pod), node_name)
 
     # ---- decisions -----------------------------------------------------------------------------------------------------------
 
     def schedule(self, pod: Object) -> Decision:
-        """Decide about a Pod and, when a node takes it, assume it there."""
+        """Choose a node for a Pod and, if one fits, count the Pod on it. Raises ValueError for a malformed Pod."""
         info = self._info(pod)
         self.gangs.saw(info)
         return self._schedule(info)
@@ -182,7 +185,7 @@ class SchedulingEngine:
         return taken_back
 
     def schedule_all(self, pods: Iterable[Object]) -> list[Decision]:
-        """``schedule`` for one Pod after the other; runs of Pods of one kind are placed at once, with the same outcome."""
+        """Schedule Pods in order, with the same results as ``schedule``. Consecutive Pods of one template are placed as a batch."""
         infos = [self._info(pod) for pod in pods]
         for info in infos:
             self.gangs.saw(info)
@@ -283,11 +286,11 @@ class SchedulingEngine:
         return state.with_diagnosis(self._nominations.diagnosis(state, info))
 
     def explain(self, pod: Object) -> dict[str, Any]:
-        """Why where: ``rejected`` node -> (plugin, rejection), ``scores`` node -> plugin -> points, ``totals``, ``best``."""
+        """Filter and score every node without placing the Pod. Returns the same dict as ``Cluster.explain``."""
         return self.explanation(pod).as_dict()
 
     def explanation(self, pod: Object) -> Explanation:
-        """The same as an object that answers questions: top N, one node, this node and not that one. A bound Pod is seen without itself."""
+        """Like ``explain``, but return an object that can rank and compare nodes. A bound Pod does not count against its own node."""
         info = self._info(pod)
         known = self.cache.get(info.uid)
         if known is None or self.table.find(known.node_name) < 0:
@@ -318,7 +321,7 @@ class SchedulingEngine:
                     self.placers[name].check(info)
 
     def overcommitted(self) -> list[str]:
-        """The names of nodes that hold more than they have: must be empty unless Pods were added as bound."""
+        """Return the names of nodes whose Pods request more than is allocatable. Scheduling alone never causes this."""
         table = self.table
         count = table.row_count
         over_N = (table.used_NR[:count] > table.allocatable_NR[:count]).any(axis=1) | (

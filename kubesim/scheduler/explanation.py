@@ -17,7 +17,7 @@ TOP_DEFAULT = 5
 
 
 class Explanation:
-    """One Pod against all nodes. ``bound_to`` is where it is, "" for a pending Pod."""
+    """The filter results and scores of one Pod on all nodes. ``bound_to`` is its node, or empty for a pending Pod."""
 
     def __init__(self, pod: PodInfo, state: SignatureState, bound_to: str) -> None:
         self.pod = pod.key
@@ -52,7 +52,7 @@ class Explanation:
         return [self._name(row) for row in self._feasible[self._totals == self._totals.max()].tolist()]
 
     def top(self, count: int = TOP_DEFAULT) -> list[tuple[str, int, dict[str, int]]]:
-        """(node, total, plugin -> points) of the best nodes, equals in the table's order."""
+        """Return (node, total, scores by plugin) for the best nodes. Ties keep the order of the node table."""
         order = np.argsort(-self._totals, kind="stable")[:count].tolist()
         return [(self._name(int(self._feasible[place])), int(self._totals[place]), self._points_at(place)) for place in order]
 
@@ -76,7 +76,7 @@ class Explanation:
         return [(*found, count) for found, count in sorted(counts.items(), key=lambda item: -item[1])]
 
     def as_dict(self) -> dict[str, Any]:
-        """``rejected`` node -> (plugin, rejection), ``scores`` node -> plugin -> points, ``totals``, ``best``."""
+        """Return the dict that ``Cluster.explain`` describes."""
         names = [self._name(row) for row in self._feasible.tolist()]
         columns = zip(*[points.tolist() for points in self._points.values()]) if self._points else [()] * len(names)
         return {
@@ -89,7 +89,7 @@ class Explanation:
     # ---- one node ------------------------------------------------------------------------------------------------------------
 
     def node(self, name: str) -> tuple[str, Rejection] | tuple[int, dict[str, int]]:
-        """(plugin, rejection), or (total, plugin -> points). Raises ValueError for a node that does not exist."""
+        """Return (plugin, rejection) for a rejected node, else (total, scores by plugin). Raises ValueError for an unknown node."""
         row = self._table.find(name)
         if row < 0:
             raise ValueError(f"there is no node {name!r}; expected one of {self._table.node_count} nodes")
@@ -100,7 +100,7 @@ class Explanation:
         return int(self._totals[place]), self._points_at(place)
 
     def why(self, name: str, other: str) -> str:
-        """Why a node and not another one, in a sentence."""
+        """Compare two nodes in one sentence."""
         mine, theirs = self.node(name), self.node(other)
         if isinstance(mine[0], str):
             return f"{name} is rejected by {_told(mine)}" + (f", and {other} by {_told(theirs)}" if isinstance(theirs[0], str) else "")

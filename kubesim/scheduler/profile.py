@@ -19,7 +19,7 @@ SCREENED, UPSTREAM = "screened", "upstream"
 
 @dataclass(frozen=True, slots=True)
 class PluginConfig:
-    """One enabled plugin; ``weight`` counts for its score (0 means 1)."""
+    """An enabled plugin, with the weight of its score (0 means 1) and its arguments."""
 
     name: str
     weight: int = 1
@@ -51,15 +51,19 @@ DEFAULT_PLUGINS = (
 
 @dataclass(frozen=True, slots=True)
 class Profile:
-    """The plugins of the Pods that name this scheduler, in their order.
+    """The plugins that schedule the Pods with one ``spec.schedulerName``.
 
-    ``points``: extension point -> the names there, in order, where that differs from ``plugins``.
+    Attributes:
+        scheduler_name: That name.
+        plugins: The enabled plugins, in order.
+        points: Plugin names by extension point, where they differ from ``plugins``.
+        percentage: Overrides ``SchedulerConfig.percentage``.
     """
 
     scheduler_name: str = DEFAULT_SCHEDULER_NAME
     plugins: tuple[PluginConfig, ...] = DEFAULT_PLUGINS
     points: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    percentage: int | None = None  # in place of the scheduler's
+    percentage: int | None = None
 
 
 def default_profile(own: Iterable[type["Plugin"]] = ()) -> Profile:
@@ -69,20 +73,35 @@ def default_profile(own: Iterable[type["Plugin"]] = ()) -> Profile:
 
 @dataclass(frozen=True, slots=True)
 class SchedulerConfig:
-    """Everything about one scheduler. Durations in ns."""
+    """The settings of a scheduler. An invalid value raises ValueError.
+
+    Attributes:
+        profiles: One per scheduler name.
+        extenders: ``kubesim.scheduler.extender.Extender`` entries.
+        tie_break: Which of equally good nodes wins: ``"seeded"`` for a random one, or ``"first"``.
+        tries_all_nodes: Preemption considers all candidate nodes, instead of upstream's 10 % (at least 100).
+        percentage: ``percentageOfNodesToScore``: 100 scores all nodes, 0 uses upstream's adaptive formula.
+        cycle_ns: The virtual time that one scheduling cycle takes.
+        batch_max: The most Pods scheduled in one simulation event when ``cycle_ns`` is 0.
+        backoff_initial_ns: A Pod's back-off after its first failed attempt.
+        backoff_max_ns: The longest back-off.
+        unschedulable_max_ns: An unschedulable Pod is retried after this time even without an event.
+        unschedulable_flush_ns: The interval of the check for such Pods.
+        backlog: As for ``Cluster``.
+    """
 
     profiles: tuple[Profile, ...] = (Profile(),)
-    extenders: tuple[Any, ...] = ()  # extender.Extender
-    tie_break: str = SEEDED  # among nodes with the highest total: FIRST in the table, or SEEDED by a random stream
-    tries_all_nodes: bool = False  # preemption looks at every node that it may help; else upstream's tenth, at least 100
-    percentage: int = 100  # of the nodes that are looked for: 100 is all, 0 upstream's adaptive formula (sampling.py)
-    cycle_ns: int = 0  # how long one Pod's cycle takes
-    batch_max: int = 256  # Pods per agenda event when a cycle takes no time
+    extenders: tuple[Any, ...] = ()
+    tie_break: str = SEEDED
+    tries_all_nodes: bool = False
+    percentage: int = 100
+    cycle_ns: int = 0
+    batch_max: int = 256
     backoff_initial_ns: int = SECOND
     backoff_max_ns: int = 10 * SECOND
-    unschedulable_max_ns: int = 5 * MINUTE  # how long a Pod waits for an event before it is tried anyway
+    unschedulable_max_ns: int = 5 * MINUTE
     unschedulable_flush_ns: int = 30 * SECOND
-    backlog: str = SCREENED  # SCREENED skips retries that are certain to fail; UPSTREAM makes and reports every one
+    backlog: str = SCREENED
 
     def __post_init__(self) -> None:
         names = [profile.scheduler_name for profile in self.profiles]

@@ -1,17 +1,4 @@
-"""A plugin in plain Python: one Pod and one node at a time, no arrays. The simplest way to write one's own.
-
-    class Tidy(ScalarPlugin):
-        name = "Tidy"
-
-        def filter_node(self, pod, node):
-            return None if len(node.pods) < 5 else "node(s) had five Pods already"
-
-        def score_node(self, pod, node):
-            return 10 * len(node.pods)
-
-Which extension points it has follows from the methods that it defines. Its answers about a node may depend on the Pod and on the node with
-the Pods on it; one that looks at other nodes sets ``filter_scope`` or ``score_scope`` to ``Scope.CLUSTER`` and has a ``version``.
-"""
+"""Scheduler plugins in plain Python, called with one Pod and one node at a time."""
 
 from collections.abc import Hashable, Mapping
 from typing import Any
@@ -71,7 +58,7 @@ class _Metadata(dict[str, Any]):
 
 
 class NodeView:
-    """One node as a plugin sees it; read only."""
+    """A read-only view of one node."""
 
     __slots__ = ("_row", "_table")
 
@@ -86,32 +73,36 @@ class NodeView:
 
     @property
     def name(self) -> str:
-        """Its name."""
+        """The node's name."""
         return self._table.names[self._row] or ""
 
     @property
     def labels(self) -> Mapping[str, str]:
-        """Its labels."""
+        """The node's labels."""
         return self._table.labels[self._row]
 
     @property
     def pods(self) -> list[Object]:
-        """The Pods on it, assumed ones too, in the order they came."""
+        """The bound and assumed Pods on the node, in the order they were added."""
         return [info.obj for info in self._table.pods[self._row].values()]
 
     def allocatable(self, resource: str) -> int:
-        """What it has: cpu in millicores, everything else in units."""
+        """Return the allocatable amount: millicores of cpu, bytes of memory and storage, units of other resources."""
         column = self._table.column(resource)  # a new one may come with another array
         return int(self._table.allocatable_NR[self._row, column])
 
     def free(self, resource: str) -> int:
-        """What its Pods leave of it."""
+        """Return the allocatable amount minus the requests of the node's Pods, in the same units."""
         column = self._table.column(resource)
         return int(self._table.allocatable_NR[self._row, column] - self._table.used_NR[self._row, column])
 
 
 class ScalarPlugin(Plugin):
-    """See the module. ``handle`` has the node table, other objects and the Pods that a Permit holds back."""
+    """Base class of a plugin in plain Python: set ``name``, and define ``filter_node``, ``score_node`` or other methods of ``Plugin``.
+
+    Its extension points follow from the methods that it defines. Results are cached, so they may depend only on the Pod, the node and
+    the Pods on that node. To read other nodes, set ``filter_scope`` or ``score_scope`` to ``Scope.CLUSTER`` and define ``version``.
+    """
 
     filter_scope = Scope.ROW
     score_scope = Scope.ROW
@@ -128,11 +119,11 @@ class ScalarPlugin(Plugin):
         self._read = {"namespace", "labels", "ownerReferences"}  # the fields of metadata that are in the signature
 
     def filter_node(self, pod: Object, node: NodeView) -> str | Rejection | None:
-        """Why the node cannot take the Pod, or None. A text is a reason that fewer Pods on the node might cure."""
+        """Return None if the Pod fits, else the reason. A string counts as a rejection that preemption may resolve."""
         raise NotImplementedError(f"{self.name}: filter_node")
 
     def score_node(self, pod: Object, node: NodeView) -> int:
-        """How good the node is: 0 to 100, or any number from 0 on with ``normalization`` BY_MAX or REVERSED."""
+        """Return a score from 0 to 100, or any non-negative integer if ``normalization`` is ``BY_MAX`` or ``REVERSED``."""
         raise NotImplementedError(f"{self.name}: score_node")
 
     def signature(self, pod: PodInfo) -> Hashable:

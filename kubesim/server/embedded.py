@@ -39,11 +39,26 @@ REACTION_SECONDS = 0.005
 
 
 class Embedded:
-    """A served cluster. ``time`` is "stepped" (the clock stands until ``cluster.advance``) or "real"; ``flags`` are those of serve.
+    """A cluster served over HTTPS from a background thread, for tests of clients and operators. Needs the ``server`` extra.
 
-    >>> with Embedded(nodes=2) as served:
-    ...     served.cluster.advance("5m").now
-    '2026-01-01T00:06:00Z'
+    Args:
+        nodes: As for ``Cluster``.
+        seed: As for ``Cluster``.
+        time: ``"stepped"`` pauses the clock until the test advances it; ``"real"`` follows the wall clock.
+        manifests: Files to apply at startup.
+        home: The directory for the kubeconfig and certificates; by default a temporary one.
+        **flags: Options of ``kubesim serve``, with underscores: ``time_scale=10``.
+
+    Attributes:
+        kubeconfig (Path): An administrator's kubeconfig file, for kubectl or any other client.
+        url (str): The server's URL.
+        cluster (ClusterInThread): The cluster behind the server.
+        faults (FaultsInThread): Fault injection.
+
+    Examples:
+        >>> with Embedded(nodes=2) as served:
+        ...     served.cluster.advance("5m").now
+        '2026-01-01T00:06:00Z'
     """
 
     def __init__(
@@ -141,14 +156,14 @@ class Embedded:
         return self._api_client
 
     def kubeconfig_for(self, user: str, groups: Sequence[str] = ("system:masters",)) -> Path:
-        """A kubeconfig for another user, so that faults can be told to befall only that one: ``faults.add(..., user=user)``."""
+        """Write a kubeconfig for another user and return its path. ``faults.add(..., user=user)`` then affects only that user."""
         authority = self._process.certificates.authority
         path = self.home / f"kubeconfig-{user.replace('/', '_').replace(':', '_')}"
         kubeconfig.write(path, kubeconfig.kubeconfig(self.url, authority.certificate, make_client(authority, user, groups)))
         return path
 
     def kopf(self, path: Path | str, user: str = "operator") -> AbstractContextManager[threading.Thread]:
-        """Run a kopf operator for all namespaces, as a user of its own: ``with served.kopf("operator.py"): ...``.
+        """Run a kopf operator for all namespaces, authenticated as ``user``: ``with served.kopf("operator.py"): ...``.
 
         Its timers and back-offs follow the cluster's clock, unless that is real time or the cluster has a data directory or lacks
         components. Raises RuntimeError if it does not start.
@@ -182,10 +197,17 @@ class Embedded:
             self.call(supervisor.remove, operator.name)
 
     def wait_for(self, what: str | Callable[[Cluster], bool], timeout: Duration = "1h", patience: float = PATIENCE_SECONDS) -> Self:
-        """Wait until a condition holds: let the clients under test work, and move the clock when they and the cluster have come to rest.
+        """Wait for a condition, advancing the clock whenever the cluster has work and the clients under test are idle.
 
-        After each instant that watching clients are told of they have a few milliseconds to ask for something, and go on until they do not.
-        Where the cluster has nothing to do the clock stands. After ``patience`` real seconds it goes to ``timeout``. Raises NotConverged.
+        After each watch event, clients get a few real milliseconds to react, and more while they keep sending requests.
+
+        Args:
+            what: A condition, as for ``Cluster.run_until``.
+            timeout: The limit in virtual time.
+            patience: Real seconds to wait for clients. After that, the clock of an idle cluster advances to ``timeout``.
+
+        Raises:
+            NotConverged: The condition does not hold by then.
         """
         cluster = self._cluster
         test = self.call(condition, cluster.apiserver, what) if isinstance(what, str) else partial(what, cluster)
@@ -257,17 +279,16 @@ class Embedded:
 
 
 class ClusterInThread:
-    """The in-process ``Cluster`` behind a server: every call happens in the server's thread.
+    """A proxy with all methods and properties of ``Cluster``, which it calls in the server's thread.
 
-    Has all methods and properties of ``kubesim.Cluster``. Time passes by ``advance`` (and ``run_for``, which is the same) while clients
-    are told what happens; ``run_until`` and ``run_until_converged`` do not wait for clients: ``Embedded.wait_for`` does.
+    ``run_for`` is the same as ``advance``. ``run_until`` and ``run_until_converged`` do not wait for clients; ``Embedded.wait_for`` does.
     """
 
     def __init__(self, served: Embedded) -> None:
         self._served = served
 
     def advance(self, duration: Duration) -> Self:
-        """Move the clock: ``"5m"``, or nanoseconds. What is due happens, and clients that watch are told in the order of time."""
+        """Advance the clock by a duration such as ``"5m"``. Clients receive their watch events in time order."""
         served = self._served
         served.wait(served._process.guest.advance(duration_ns("duration", duration)))
         return self
@@ -295,7 +316,7 @@ class FaultsInThread:
         return self.read({"kind": kind, **fields})[0]
 
     def read(self, document: Any) -> list[Fault]:
-        """Add the faults of a document, such as a YAML file has. Raises ValueError."""
+        """Add the faults of a parsed ``--api-faults`` file. Raises ValueError if it is invalid."""
         return self._served.call(self._control.add_faults, document)
 
     def random(self, rate: float = 0.1, **fields: Any) -> list[Fault]:
@@ -303,12 +324,12 @@ class FaultsInThread:
         return self.read({"random": {"rate": rate, **fields}})
 
     def clear(self) -> None:
-        """Take all faults back."""
+        """Remove all faults."""
         self._served.call(self._control.clear_faults)
 
     @property
     def log(self) -> list[tuple[int, str, str, str, str, str]]:
-        """What was hit: when, by what, verb, resource, namespace, name."""
+        """The affected requests, as (time in nanoseconds, fault kind, verb, resource, namespace, name)."""
         return self._served.call(list, self._faults.log)
 
     @property

@@ -42,9 +42,10 @@ def replay(
     Raises:
         ValueError: For bad input, before the run starts.
 
-    >>> pods = [{"arrival": 0, "duration": 60, "cpu": 8}] * 2
-    >>> round(replay(pods, nodes=1).metrics["makespan_seconds"])
-    120
+    Examples:
+        >>> pods = [{"arrival": 0, "duration": 60, "cpu": 8}] * 2
+        >>> round(replay(pods, nodes=1).metrics["makespan_seconds"])
+        120
     """
     workload = read_workload(trace, limit=limit, saturate=saturate, faults=faults, until=until)
     run = workload.start(workload.configure({"nodes": nodes, **options}), seed)

@@ -1,4 +1,4 @@
-"""Build objects for tests: every argument that a test does not care about has a default. Plain dicts, not validated."""
+"""Builders of objects for tests. Each returns a plain dict with defaults, and does not validate it."""
 
 from typing import Any
 
@@ -71,7 +71,7 @@ def config_map(name: str = "settings", *, namespace: str = "default", **data: st
 
 
 def node(name: str = "node-1", *, labels: Object | None = None, taints: list[Object] | None = None, **capacity: str) -> Object:
-    """A Node; ``capacity`` (cpu, memory, pods, ...) replaces the defaults of kubesim.workload.nodes."""
+    """A Node; ``capacity`` (cpu, memory, pods, ...) replaces the default 8 CPUs, 32 GiB and 110 Pods."""
     result: Object = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": name, "labels": labels or {}}}
     if taints:
         result["spec"] = {"taints": taints}

@@ -1,6 +1,6 @@
-"""What holds in a cluster that has come to rest: each function returns the rules that are broken, as sentences.
+"""Invariants of a converged cluster: ``assert not invariants.broken(cluster.objects)``.
 
-E1 what is desired is there; E10 nothing is left of owners that are gone; P1 EndpointSlices are the ready Pods of their Service.
+Each function returns one message per violation, prefixed with the rule's code.
 """
 
 from collections.abc import Callable, Iterable
@@ -12,12 +12,12 @@ Lister = Callable[[str], Iterable[Object]]  # resource -> its objects, in all na
 
 
 def broken(objects: Lister) -> list[str]:
-    """Every rule of this module that does not hold. O(objects)."""
+    """Check all rules of this module."""
     return [*replica_sets(objects), *deployments(objects), *dangling(objects), *endpoints(objects), *overcommits(objects)]
 
 
 def replica_sets(objects: Lister) -> list[str]:
-    """E1: a ReplicaSet's live Pods, its status and its spec agree; all its Pods are available."""
+    """E1: a ReplicaSet's active Pods, status and spec agree, and all its Pods are available."""
     pods: dict[str, int] = {}
     for pod in objects("pods"):
         if not is_over(pod) and "deletionTimestamp" not in pod["metadata"]:
@@ -33,7 +33,7 @@ def replica_sets(objects: Lister) -> list[str]:
 
 
 def deployments(objects: Lister) -> list[str]:
-    """E1: exactly one ReplicaSet of a Deployment has Pods, it is the one of the present template, and the status says so."""
+    """E1: only the ReplicaSet of a Deployment's current template has Pods, and the Deployment's status agrees."""
     replica_set_list = list(objects("replicasets.apps"))
     result = []
     for each in objects("deployments.apps"):
@@ -89,7 +89,7 @@ def endpoints(objects: Lister) -> list[str]:
 
 
 def overcommits(objects: Lister) -> list[str]:
-    """C1: no node has given away more than it has."""
+    """C1: the Pods on a node request no more than it can allocate."""
     by_node: dict[str, list[Object]] = {}
     for pod in objects("pods"):
         if pod["spec"].get("nodeName") and not is_over(pod):

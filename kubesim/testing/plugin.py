@@ -1,16 +1,6 @@
-"""The pytest plugin: the fixture ``kubesim``, a served cluster of two nodes whose clock stands until the test moves it.
+"""The pytest plugin with the fixtures ``kubesim`` and ``kubesim_factory``.
 
-::
-
-    def test_a_deployment_becomes_available(kubesim):
-        kubesim.cluster.apply("web.yaml")
-        kubesim.cluster.run_until("Deployment web available")
-
-``kubesim.kubeconfig`` is a file for kubectl and any client, ``kubesim.client`` a small client, ``kubesim.api_client`` the official one,
-``kubesim.cluster`` the in-process ``Cluster`` with ``advance("5m")``, ``kubesim.faults`` the faults of its API. The marker
-``@pytest.mark.kubesim(nodes=5, seed=1, time="real", ...)`` has other arguments of ``kubesim.server.embedded.Embedded``.
-
-pytest imports this module at every start, so nothing else is imported before a test asks for the fixture.
+pytest imports this module at every start, so the rest of kubesim is imported only when a test uses a fixture.
 """
 
 from collections.abc import Callable, Iterator
@@ -26,7 +16,7 @@ if TYPE_CHECKING:
 
 def pytest_configure(config: pytest.Config) -> None:
     """Make the marker known."""
-    config.addinivalue_line("markers", "kubesim(nodes, seed, time, **flags): what the cluster of the fixture `kubesim` is like")
+    config.addinivalue_line("markers", "kubesim(nodes, seed, time, **flags): configure the cluster of the `kubesim` fixture")
 
 
 @pytest.fixture(scope="session")
@@ -37,7 +27,7 @@ def _kubesim_certificates(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture
 def kubesim_factory(tmp_path_factory: pytest.TempPathFactory, _kubesim_certificates: Path) -> Iterator[Callable[..., "Embedded"]]:
-    """Start served clusters; they end with the test. The arguments are those of ``kubesim.server.embedded.Embedded``."""
+    """A function that starts a served cluster from the arguments of ``Embedded``. The clusters are closed when the test ends."""
     from kubesim.server.embedded import Embedded
 
     running: list[Embedded] = []
@@ -55,7 +45,11 @@ def kubesim_factory(tmp_path_factory: pytest.TempPathFactory, _kubesim_certifica
 
 @pytest.fixture
 def kubesim(request: pytest.FixtureRequest, kubesim_factory: Callable[..., "Embedded"]) -> Iterator["Embedded"]:
-    """A served cluster for this test alone; under hypothesis' ``@given``, for each example."""
+    """A new served cluster (``Embedded``) for each test, or for each example under hypothesis' ``@given``.
+
+    It has two nodes, and its clock is paused until the test advances it. ``@pytest.mark.kubesim(nodes=5, seed=1, time="real")``
+    passes other arguments to ``Embedded``.
+    """
     marker = request.node.get_closest_marker("kubesim")
     if marker is not None and marker.args:
         raise pytest.UsageError(f"the marker kubesim has {marker.args!r}; expected named arguments, such as nodes=5")

@@ -42,7 +42,7 @@ PAUSES = ("0s", "1ms", "7ms", "50ms", "1s", "3s", "20s", "50s", "6m")
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """One thing that happens: ``operation`` with its arguments, after a pause."""
+    """One step of a history: wait for ``pause``, then perform ``operation`` with ``arguments``."""
 
     pause: str
     operation: str
@@ -69,7 +69,7 @@ def histories(node_count: int, steps_max: int = 12) -> st.SearchStrategy[list[St
 
 
 def play(cluster: Cluster, step: Step) -> None:
-    """Let the pause pass, then do it. What the apiserver refuses (a missing object, ...) has simply not happened."""
+    """Run the cluster for the step's pause, then perform its operation. A request that the apiserver refuses is ignored."""
     cluster.run_for(step.pause)
     try:
         _OPERATIONS[step.operation](cluster, *step.arguments)

@@ -29,7 +29,7 @@ class Writes(NamedTuple):
 
 
 class Answer(NamedTuple):
-    """A probe's answer; it stays the same until ``until_ns`` (None: for ever)."""
+    """A probe result, valid until ``until_ns`` (None: forever)."""
 
     success: bool
     message: str
@@ -45,7 +45,7 @@ class Crashes(NamedTuple):
 
 
 class ContainerBehaviour:
-    """How one container behaves. None means the model's default, except for ``ready_after_ns``: never."""
+    """The parsed ``kubesim.dev`` settings of one container. None selects the model's default; in ``ready_after_ns`` it means never."""
 
     __slots__ = (
         "crashes", "exit_codes", "given", "live_for_ns", "ready_after_ns", "run_for_ns", "start_delay_ns", "stop_delay_ns",
@@ -86,7 +86,7 @@ class ContainerBehaviour:
 
 
 class PodBehaviour:
-    """The behaviours of a Pod's containers: ``default`` for those without their own. ``is_plain``: nothing but the model's defaults."""
+    """The behaviour of a Pod's containers: ``by_container`` by name, ``default`` for the others. ``problems`` lists invalid settings."""
 
     __slots__ = ("by_container", "default", "is_plain", "problems")
 
@@ -111,30 +111,34 @@ class PodBehaviour:
 
 
 class Model(Protocol):
-    """Answers of a behaviour model."""
+    """Decides how containers behave and how long operations on a node take. All nodes share one model.
+
+    Durations are nanoseconds. To keep runs deterministic, a method has no side effects and draws random numbers only from ``stream``,
+    for example with ``stream.between(low, high)``.
+    """
 
     def behaviour(self, pod: Object) -> PodBehaviour:
-        """How a Pod's containers behave; asked when a node admits it."""
+        """Return the behaviour of a Pod's containers. Called when a kubelet admits the Pod."""
 
     def sandbox_ns(self, stream: Stream) -> int:
-        """How long a sandbox takes, its network included."""
+        """Return the time to create a sandbox and its network."""
 
     def start_ns(self, stream: Stream, behaviour: ContainerBehaviour, container: ContainerFacts) -> int:
-        """How long creating and starting a container takes."""
+        """Return the time to create and start a container."""
 
     def image(self, image: str) -> Image:
-        """An image as the registry has it."""
+        """Look up an image in the registry."""
 
     def pull_ns(self, stream: Stream, image: Image, is_present: bool) -> int:
-        """How long a pull takes once it is its turn; of an image that the node has, only the question to the registry."""
+        """Return the time to pull an image, without queueing. If ``is_present``, the node only has to resolve the tag."""
 
     def run(
         self, stream: Stream, behaviour: ContainerBehaviour, container: ContainerFacts, restarts: int, stays: bool
     ) -> tuple[int, int] | None:
-        """(how long, exit code) of a container that ends by itself, or None. ``stays``: it is expected to run for ever."""
+        """Return (run time, exit code), or None if the container keeps running. ``stays`` is true if it is expected to keep running."""
 
     def stop(self, stream: Stream, behaviour: ContainerBehaviour, container: ContainerFacts) -> tuple[int, int, int]:
-        """(preStop hook's duration, time from TERM to the end, exit code) of a container that is stopped."""
+        """Return (duration of the preStop hook, time from SIGTERM to exit, exit code) for a container that is stopped."""
 
     def probe(self, behaviour: ContainerBehaviour, container: ContainerFacts, kind: int, started_ns: int, now_ns: int) -> Answer:
-        """Answer a probe."""
+        """Return a probe's result. ``kind`` is ``STARTUP``, ``READINESS`` or ``LIVENESS`` of ``kubesim.kubelet.facts``."""

@@ -28,15 +28,26 @@ SIGTERM = 15
 
 @dataclass(frozen=True)
 class Latencies:
-    """Ranges in ns, and the bandwidth of a node in bytes per second."""
+    """The (low, high) ranges in nanoseconds from which ``DefaultModel`` draws. An invalid range raises ValueError.
+
+    Attributes:
+        sandbox_ns: Creating a sandbox.
+        start_ns: Starting a container.
+        resolve_ns: Resolving an image tag.
+        stop_ns: From SIGTERM to exit.
+        hook_ns: A postStart or preStop hook.
+        init_run_ns: The run time of an init container.
+        work_run_ns: The run time of a container that is expected to finish.
+        bandwidth_bytes: A node's image pull rate, in bytes per second.
+    """
 
     sandbox_ns: Range = (150 * MILLISECOND, 400 * MILLISECOND)
     start_ns: Range = (80 * MILLISECOND, 250 * MILLISECOND)
-    resolve_ns: Range = (150 * MILLISECOND, 450 * MILLISECOND)  # asking the registry what a tag means
+    resolve_ns: Range = (150 * MILLISECOND, 450 * MILLISECOND)
     stop_ns: Range = (50 * MILLISECOND, 300 * MILLISECOND)
     hook_ns: Range = (50 * MILLISECOND, 200 * MILLISECOND)
     init_run_ns: Range = (500 * MILLISECOND, 2 * SECOND)
-    work_run_ns: Range = (2 * SECOND, 10 * SECOND)  # of a container that is not expected to run for ever
+    work_run_ns: Range = (2 * SECOND, 10 * SECOND)
     bandwidth_bytes: int = 100 * MEBIBYTE
 
     def __post_init__(self) -> None:
@@ -53,7 +64,13 @@ _known: IdentityMemo[dict[str, PodBehaviour]] = IdentityMemo(lambda annotations:
 
 @dataclass
 class DefaultModel:
-    """``images`` overrides the registry, by name or pattern (``*/broken:*``), the first match counts; ``seed`` decides the other sizes."""
+    """The default ``Model``: containers start, pass their probes and obey SIGTERM, unless annotations or their command say otherwise.
+
+    Attributes:
+        seed: Seeds the sizes, 8 to 264 MiB, of the images that ``images`` does not list.
+        latencies: How long operations take.
+        images: Images by name or pattern (``*/broken:*``). The first match is used.
+    """
 
     seed: int = 0
     latencies: Latencies = field(default_factory=Latencies)

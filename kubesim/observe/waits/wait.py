@@ -10,7 +10,13 @@ Lister = Callable[[str], Iterable[Object]]  # resource -> its objects, in all na
 
 @dataclass(frozen=True, slots=True)
 class Wait:
-    """``count`` Pods of (or simply) ``object`` wait for something."""
+    """An object that does not run, with the cause.
+
+    Attributes:
+        object: Its kind and name.
+        waits_for: The cause.
+        count: How many of its Pods share this cause.
+    """
 
     object: str  # 'Pod default/web' or 'Deployment default/web'
     waits_for: str
