@@ -109,6 +109,18 @@ def test_modules_beside_the_operator_are_loaded_anew_after_a_crash(cluster, tmp_
     assert cluster.run_for("1s").get("Site", "shop")["status"] == {"seen": 1}
 
 
+def test_a_sleep_until_a_time_between_two_ticks_ends(cluster):
+    async def wait(**_):
+        loop = asyncio.get_running_loop()
+        end = loop.time() + 1.0000001
+        while loop.time() < end:
+            await asyncio.sleep(end - loop.time())
+        return 1
+
+    cluster.add_operator(lambda: kopf.on.create("sites", id="wait")(wait))
+    assert cluster.run_for("2s").get("Site", "blog")["status"] == {"wait": 1}
+
+
 def spin(**_):
     while True:
         time.monotonic()

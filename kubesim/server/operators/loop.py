@@ -18,7 +18,7 @@ class _Selector(selectors.DefaultSelector):
     def select(self, timeout: float | None = None) -> Any:
         if time.monotonic() > self.loop.deadline:
             self.loop.wait_seconds = 0
-        if timeout is not None and timeout < RESOLUTION_SECONDS / 2:
+        if self.loop.reach_next_timer() or timeout == 0:
             return super().select(0)
         events = super().select(self.loop.wait_seconds)
         if not events:
@@ -34,14 +34,22 @@ class SteppedLoop(asyncio.SelectorEventLoop):
         selector.loop = self
         self.clock = clock
         self.on_work = on_work
-        self.wait_seconds = self.deadline = 0.0
+        self.wait_seconds = self.deadline = self._reached = 0.0
         super().__init__(selector)
         self._clock_resolution = RESOLUTION_SECONDS
         self._transports: dict[int, Any] = {}  # not weak, as asyncio has it: abandoned connections are closed too
 
     def time(self) -> float:
         """The time of the loop's clock."""
-        return self.clock()
+        return max(self.clock(), self._reached)
+
+    def reach_next_timer(self) -> bool:
+        """Round the time up to a timer that is due within the resolution. Code that sleeps "for the rest" would spin otherwise."""
+        heap = vars(self)["_scheduled"]
+        is_due = bool(heap) and heap[0].when() < self.time() + RESOLUTION_SECONDS
+        if is_due:
+            self._reached = max(self._reached, heap[0].when())
+        return is_due
 
     def call_soon(self, callback: Any, *arguments: Any, context: Any = None) -> asyncio.Handle:  # type: ignore[override]
         """Schedule a callback."""
