@@ -12,7 +12,7 @@ from typing import Any
 import orjson
 import pytest
 
-pytest.importorskip("uvicorn", reason="kubesim[server] is not installed")
+pytest.importorskip("uvicorn", reason="the server extra is not installed")
 
 from bench.http_load import Server, exchange, request, run
 

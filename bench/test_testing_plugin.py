@@ -2,7 +2,7 @@
 
 import pytest
 
-pytest.importorskip("cryptography", reason="kubesim[server] is not installed")
+pytest.importorskip("cryptography", reason="the server extra is not installed")
 from kubesim.server.embedded import Embedded
 from kubesim.testing import builders
 

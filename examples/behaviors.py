@@ -1,4 +1,4 @@
-"""How containers behave, said by custom resources: a Behavior of kubesim.dev, then Stages of kwok."""
+"""Set container behaviour with custom resources: a kubesim.dev Behavior, then kwok Stages."""
 
 from pathlib import Path
 
@@ -8,7 +8,7 @@ HERE = Path(__file__).parent
 
 
 def main() -> None:
-    """Let three containers leak until they are killed; then start Pods by kwok's rules."""
+    """Run three containers that leak memory until they are killed, then start Pods with kwok Stages."""
     with Cluster(nodes=2, seed=1) as cluster:
         cluster.apply(HERE / "behaviors.yaml")
         cluster.run_for("2m")

@@ -1,4 +1,4 @@
-# What containers do, for many Pods at once (docs/cri.md). A Behavior's fields are the settings of the kubesim.dev/... annotations.
+# A Behavior applies the settings of the kubesim.dev annotations to many Pods (docs/reference/annotations.md).
 apiVersion: kubesim.dev/v1alpha1
 kind: Behavior
 metadata:

@@ -1,4 +1,4 @@
-"""The Pod network: addresses from each node's range, a NetworkPolicy, and a cut between two nodes."""
+"""The Pod network: addresses from each node's range, a NetworkPolicy, and a partition between two nodes."""
 
 from ipaddress import ip_address, ip_network
 
@@ -14,7 +14,7 @@ DENY = {
 
 
 def main() -> None:
-    """Who may speak to whom, and what a partition does."""
+    """Check which Pods can connect, before and during a partition."""
     with Cluster(nodes=2, seed=1) as cluster:
         places = {"front": "node-1", "db": "node-2", "x": "node-1"}
         pods = [builders.pod(name, labels={"app": name}, nodeName=node) for name, node in places.items()]

@@ -1,4 +1,4 @@
-"""The controller-manager: each controller drives one kind towards its spec, whatever happens to what it owns."""
+"""The controller manager: each controller reconciles one kind with its spec."""
 
 from kubesim import Cluster
 from kubesim.testing import builders
@@ -20,7 +20,7 @@ spec:
 
 
 def main() -> None:
-    """Delete a Pod behind a Deployment's back, roll it out anew, and finish a Job."""
+    """Delete a Deployment's Pod, roll out a new image, and complete a Job."""
     with Cluster(nodes=3, seed=1) as cluster:
         cluster.apply(builders.deployment("web", 3), JOB)
         cluster.run_until("Deployment web available")

@@ -1,4 +1,4 @@
-"""The CRI door: a runtime whose behaviour is decided by a model in Python. Here images have sizes and a registry that fails."""
+"""A custom container model in Python: large images, a slow registry, and a pull that fails."""
 
 from kubesim import Cluster
 from kubesim.kernel.rng import Stream
@@ -11,16 +11,16 @@ BYTES_PER_SECOND = 50_000_000
 
 
 class SlowRegistry(DefaultModel):
-    """Images of a gigabyte over a line of 50 MB/s; one of them does not exist."""
+    """Serves 1 GB images at 50 MB/s. An image with "missing" in its name does not exist."""
 
     def image(self, image: str) -> Image:
-        """An image as the registry has it."""
+        """Look up an image in the registry."""
         if "missing" in image:
             return Image(0, "manifest unknown")
         return Image(1_000_000_000)
 
     def pull_ns(self, stream: Stream, image: Image, is_present: bool) -> int:
-        """A pull takes its bytes' time; an image that the node has, none."""
+        """Return size / bandwidth, or 0 for an image that the node already has."""
         return 0 if is_present else image.size_bytes * SECOND // BYTES_PER_SECOND
 
 

@@ -1,4 +1,4 @@
-"""CSI: a claim is provisioned in the zone of its Pod, outlives it, grows, is copied by a snapshot, and waits while its driver fails."""
+"""CSI volumes: provisioning in the Pod's zone, reuse, expansion, restoring a snapshot, and a failing driver."""
 
 from typing import Any
 
@@ -46,20 +46,20 @@ def claim(name: str, size: str, **spec: Any) -> dict[str, Any]:
     return {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name}, "spec": full}
 
 
-def user(name: str, of: str) -> dict[str, Any]:
+def pod_with_claim(name: str, claim_name: str) -> dict[str, Any]:
     """A Pod that uses a claim."""
-    return builders.pod(name, volumes=[{"name": "data", "persistentVolumeClaim": {"claimName": of}}])
+    return builders.pod(name, volumes=[{"name": "data", "persistentVolumeClaim": {"claimName": claim_name}}])
 
 
 def main() -> None:
-    """Use one claim from two Pods, let it grow, copy it, and see what a failure looks like."""
+    """Use one claim from two Pods, expand it, restore its snapshot, and make an attachment fail."""
     with Cluster(nodes=[builders.node(f"node-{zone}", labels={ZONE: zone}) for zone in "ab"], seed=1) as cluster:
-        cluster.apply(STORAGE, claim("data", "1Gi"), user("first", "data"))
+        cluster.apply(STORAGE, claim("data", "1Gi"), pod_with_claim("first", "data"))
         cluster.run_until("Pod first Running")
         node = cluster.get("Pod", "first")["spec"]["nodeName"]
         cluster.delete("Pod", "first")
         cluster.run_until("Pod first deleted")
-        cluster.apply(user("second", "data"))
+        cluster.apply(pod_with_claim("second", "data"))
         cluster.run_until("Pod second Running")
         assert cluster.get("Pod", "second")["spec"]["nodeName"] == node
         print(f"the second Pod has the same volume, in the zone of {node}")
@@ -74,16 +74,16 @@ def main() -> None:
         cluster.apply(SNAPSHOT)
         cluster.run_until_converged()
         source = {"apiGroup": "snapshot.storage.k8s.io", "kind": "VolumeSnapshot", "name": "yesterday"}
-        cluster.apply(claim("restored", "4Gi", dataSource=source), user("third", "restored"))
+        cluster.apply(claim("restored", "4Gi", dataSource=source), pod_with_claim("third", "restored"))
         cluster.run_until("Pod third Running")
         print("a third Pod has the volume as it was when the snapshot was taken")
 
-        cluster.patch("CSIDriver", "zonal.example.com", {"metadata": {"annotations": {"kubesim.dev/attach-error": "out of cables"}}})
-        cluster.apply(claim("late", "1Gi"), user("fourth", "late"))
+        cluster.patch("CSIDriver", "zonal.example.com", {"metadata": {"annotations": {"kubesim.dev/attach-error": "backend offline"}}})
+        cluster.apply(claim("late", "1Gi"), pod_with_claim("fourth", "late"))
         cluster.run_for("1m")
         (why,) = [event["message"] for event in cluster.list("Event") if event["reason"] == "FailedAttachVolume"]
         print(why)
-        assert why.endswith("out of cables")
+        assert why.endswith("backend offline")
         cluster.patch("CSIDriver", "zonal.example.com", {"metadata": {"annotations": {"kubesim.dev/attach-error": None}}})
         cluster.run_until("Pod fourth Running")
 

@@ -1,11 +1,11 @@
-"""Follow one Deployment from kubectl to running containers: every write, with who made it and the revision it got."""
+"""Follow one Deployment from kubectl to running containers: every write, with its component and revision."""
 
 from kubesim import Cluster
 from kubesim.testing import builders
 
 
 def main() -> None:
-    """Apply a Deployment and print its way through the components."""
+    """Apply a Deployment and print its path through the components."""
     with Cluster(nodes=2, seed=1) as cluster:
         flow = cluster.follow()
         cluster.apply(builders.deployment("hello", 1))

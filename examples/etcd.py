@@ -1,4 +1,4 @@
-"""The quorum of etcd: how many members of 1 to 7 may fail, what a client sees of it, and who leads when the leader is gone."""
+"""etcd quorum: how many failures a cluster of 1 to 7 members tolerates, and what happens when the leader is partitioned."""
 
 from typing import Any
 
@@ -7,7 +7,7 @@ from kubesim.kernel import SECOND, Kernel, Network
 
 
 def main() -> None:
-    """The majority table, measured; then a partition of three members."""
+    """Measure the failure tolerance of each size, then partition a cluster of three."""
     print("members  majority  may fail")
     for member_count in range(1, 8):
         may_fail = measured(member_count)
@@ -17,20 +17,20 @@ def main() -> None:
 
 
 def measured(member_count: int) -> int:
-    """Kill one member after the other; how many were gone when the last put was answered."""
+    """Kill members one by one, and return how many were down at the last successful put."""
     kernel = Kernel(seed=member_count)
     cluster = EtcdCluster(kernel, Network(kernel), member_count)
     client = cluster.client("app")
     for gone, host in enumerate([*cluster.hosts, None]):
-        answers = [put(kernel, client, gone), put(kernel, client, gone)]  # the first may have gone to a leader that was dying
+        answers = [put(kernel, client, gone), put(kernel, client, gone)]  # the first may have gone to the killed leader
         if "error" in answers[1] or host is None:
             return gone - 1
         cluster.kill(host)
-    raise AssertionError("without members nothing is written")
+    raise AssertionError("a put succeeded without members")
 
 
 def partition() -> None:
-    """A leader that is cut off from both others: it answers nothing, the others go on, and what was written is everywhere in the end."""
+    """Isolate the leader. Its writes fail, the others elect a new leader, and all members agree once the partition heals."""
     kernel = Kernel(seed=1)
     cluster = EtcdCluster(kernel, Network(kernel), 3)
     kernel.run_due(kernel.now_ns + 3 * SECOND)
@@ -39,7 +39,7 @@ def partition() -> None:
     alone = cluster.client("alone", [leader.name])
     others = cluster.client("others", [host for host in cluster.hosts if host != leader.name])
     cluster.partition([leader.name, "alone"])
-    print(f"{leader.name} leads and is cut off: {put(kernel, alone, 'lost')}")
+    print(f"{leader.name} is the leader and is isolated: {put(kernel, alone, 'lost')}")
     print(f"the others, with {cluster.leader.name} in term {cluster.leader.node.raft.term}: {put(kernel, others, 'kept')}")
     cluster.network.heal()
     kernel.run_due(kernel.now_ns + 3 * SECOND)
@@ -49,7 +49,7 @@ def partition() -> None:
 
 
 def put(kernel: Kernel, client: Any, value: Any) -> dict[str, Any]:
-    """Write a key and let virtual time pass until there is an answer."""
+    """Write a key and run until the response arrives."""
     found: dict[str, Any] = {}
 
     def done(revision: int | None, error: Exception | None) -> None:

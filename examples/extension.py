@@ -1,9 +1,8 @@
-"""An API that another server serves, and a webhook that has a say in what is stored: both are Python functions here."""
+"""An aggregated API and a validating admission webhook, both as Python functions."""
 
 from typing import Any
 
-from kubesim import Cluster
-from kubesim.api.errors import ApiError
+from kubesim import ApiError, Cluster
 from kubesim.testing import builders
 
 Object = dict[str, Any]
@@ -44,13 +43,13 @@ def gauges(request: Object) -> Object:
 
 
 def refuse(review: Object) -> Object:
-    """The webhook: nothing is changed any more."""
+    """The webhook: deny every request."""
     response = {"uid": review["request"]["uid"], "allowed": False, "status": {"message": "the books are closed"}}
     return {"kind": "AdmissionReview", "apiVersion": "admission.k8s.io/v1", "response": response}
 
 
 def main() -> None:
-    """Read from the one, and be refused by the other."""
+    """Read from the aggregated API, then try a delete that the webhook denies."""
     with Cluster(nodes=0) as cluster:
         cluster.webhooks.register("default/water", gauges)
         cluster.webhooks.register("https://frozen.example/", refuse)

@@ -1,8 +1,8 @@
-"""A scenario of faults: a node is lost, the scheduler dies meanwhile, and everything is there again at the end."""
+"""A fault scenario: nodes fail, the scheduler crashes meanwhile, and the workloads recover."""
 
 from pathlib import Path
 
-from kubesim.cluster.cluster import Cluster
+from kubesim import Cluster
 
 HERE = Path(__file__).parent
 

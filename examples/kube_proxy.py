@@ -1,4 +1,4 @@
-"""kube-proxy: a Service spreads connections over its Pods, keeps a client with session affinity, and leaves out what is not ready."""
+"""kube-proxy: a Service balances connections over its Pods, and session affinity pins a client to one Pod."""
 
 from collections import Counter
 

@@ -1,4 +1,4 @@
-"""The kubelet: init containers in order, a crash loop with its back-off, a probe that keeps a Pod out of its Service, graceful deletion."""
+"""The kubelet: init containers in order, a crash loop with its back-off, a readiness probe, graceful deletion."""
 
 from kubesim import Cluster
 from kubesim.testing import builders
@@ -26,12 +26,12 @@ def main() -> None:
         cluster.run_for("5m")
         state = cluster.get("Pod", "crashing")["status"]["containerStatuses"][0]
         print(f"after 5 min: {state['restartCount']} restarts, {state['state']}")
-        assert state["restartCount"] == 6, "at once, then after 10, 20, 40, 80 and 160 seconds"
+        assert state["restartCount"] == 6, "immediately, then after 10, 20, 40, 80 and 160 seconds"
         assert _ready(cluster.get("Pod", "late"))
 
         cluster.delete("Pod", "careful")
         cluster.run_for("1s")
-        print([event["reason"] for event in cluster.list("Event") if event["involvedObject"]["name"] == "careful"])
+        print([event["reason"] for event in cluster.events("Pod", "careful")])
         cluster.run_until("Pod careful deleted", timeout="31s")
 
 

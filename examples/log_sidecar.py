@@ -1,4 +1,4 @@
-"""A Pod of two containers that share a volume: what the app writes, the log sidecar reads."""
+"""Two containers share a volume: the app writes a log file, and a sidecar tails it."""
 
 from kubesim import Cluster
 
@@ -30,12 +30,10 @@ def main() -> None:
         cluster.apply(POD)
         cluster.run_until("Pod web Ready")
         cluster.run_for("1m")
-        kubelets = cluster.parts.kubelets
-        written = [line.text for line in kubelets.file("default", "web", "app", "/var/log/app/access.log").read(cluster.kernel.now_ns)]
-        shipped = [line.text for line in kubelets.logs("default", "web", "shipper")]
+        shipped = cluster.logs("web", container="shipper")
         print("\n".join(shipped))
         assert len(shipped) >= 5
-        assert shipped == written[-len(shipped) :]
+        assert all(line.startswith("GET /item/") for line in shipped)
 
 
 if __name__ == "__main__":

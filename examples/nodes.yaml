@@ -1,4 +1,4 @@
-# Two groups of nodes and one that stands alone; what is left out is 8 CPUs, 32 GiB, 110 Pods.
+# Two groups of nodes and a single node. Capacity defaults to 8 CPUs, 32 GiB, 110 Pods.
 - count: 4
   template:
     metadata:

@@ -4,6 +4,7 @@
 
 FOLDER holds openb_node_list_all_node.csv and openb_pod_list_default.csv (or .csv.gz), of github.com/alibaba/clusterdata
 (cluster-trace-gpu-v2023). Writes allocation.csv and allocation.svg, and prints a summary.
+This script shows the low-level API; ``kubesim replay FOLDER`` replays the same trace with a full report.
 """
 
 import argparse
@@ -45,7 +46,7 @@ def main() -> None:
         sys.exit(2)
     cluster, allocation = run(trace)
     totals = totals_of(trace.nodes, COLUMNS, node_amounts)
-    picture = allocation.svg(totals, "openb: what the Pods of a production cluster hold", cluster.start_ns)
+    picture = allocation.svg(totals, "openb: resources allocated in a production cluster", cluster.start_ns)
     arguments.out.mkdir(parents=True, exist_ok=True)
     (arguments.out / "allocation.csv").write_text(allocation.csv(cluster.start_ns), encoding="utf-8")
     (arguments.out / "allocation.svg").write_text(picture, encoding="utf-8")
@@ -82,14 +83,14 @@ def run(trace: Trace) -> tuple[Cluster, Allocation]:
 
 
 def pod_amounts(pod: Object) -> dict[str, int]:
-    """What a bound Pod holds."""
+    """The resources that a Pod requests."""
     requests = pod["spec"]["containers"][0]["resources"]["requests"]
     gpu_milli = int(requests.get(GPU, 0)) * WHOLE + int(pod["metadata"].get("labels", {}).get(SHARE_LABEL, 0))
     return {**amounts(requests), "gpu_milli": gpu_milli}
 
 
 def node_amounts(node: Object) -> dict[str, int]:
-    """What a node has."""
+    """The capacity of a node."""
     capacity = node["status"]["capacity"]
     return {**amounts(capacity), "gpu_milli": int(capacity.get(GPU, 0)) * WHOLE}
 

@@ -1,4 +1,4 @@
-"""The scheduler: why a Pod is where it is, why another one is nowhere, and who goes when somebody more important comes."""
+"""The scheduler: placement, the message for an unschedulable Pod, and preemption."""
 
 from kubesim import Cluster
 from kubesim.testing import builders
@@ -7,7 +7,7 @@ URGENT = {"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "metada
 
 
 def main() -> None:
-    """Place, explain, refuse, preempt."""
+    """Fill two nodes, add a Pod that does not fit, then one with a higher priority."""
     nodes = [builders.node(name, cpu="4", memory="8Gi", pods="110") for name in ("node-1", "node-2")]
     with Cluster(nodes=nodes, seed=1) as cluster:
         cluster.apply(URGENT, [builders.pod(f"small-{index}", cpu="1500m") for index in range(4)])
@@ -24,7 +24,7 @@ def main() -> None:
         cluster.run_until("Pod first-aid Running")
         left = [pod["metadata"]["name"] for pod in cluster.list("Pod") if pod["metadata"]["name"].startswith("small")]
         print(f"left: {left}")
-        assert len(left) == 2, "the two on its node made room"
+        assert len(left) == 2, "the two on its node were preempted"
 
 
 if __name__ == "__main__":

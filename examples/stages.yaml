@@ -1,4 +1,4 @@
-# Stages of kwok: they say how objects go on, here Pods. The nodes' kubelets leave Pods to them as long as one of them is about Pods.
+# kwok Stages that define the Pod lifecycle. While any Stage targets Pods, the Stages run them in place of the kubelets.
 apiVersion: kwok.x-k8s.io/v1alpha1
 kind: Stage
 metadata:

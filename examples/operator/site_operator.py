@@ -1,7 +1,7 @@
-"""An operator written with kopf: each Site is built by one Job; when the Job is complete, the Site says so.
+"""A kopf operator: one Job builds each Site, and the Site's status reports when it is complete.
 
-The Job is named after its Site, so one that is there already was made by an earlier try. With ``generateName`` in its place, which looks as
-good, a try whose answer gets lost has made one Job too many: ``test_site_operator.py`` shows it.
+The Job is named after its Site, which makes retries idempotent. With ``generateName``, a retry after a lost response would create a
+second Job, as ``test_site_operator.py`` shows.
 """
 
 import kopf
@@ -18,7 +18,7 @@ def job(name: str, image: str) -> dict:
 
 @kopf.on.create(GROUP, VERSION, PLURAL)
 def build(name, namespace, spec, **_):
-    """Make the Job, unless an earlier try has made it."""
+    """Create the Job, unless an earlier attempt did."""
     body = job(name, spec["image"])
     kopf.adopt(body)
     with config.new_client_from_config() as api:
@@ -31,7 +31,7 @@ def build(name, namespace, spec, **_):
 
 @kopf.on.field("batch", "v1", "jobs", labels={"site": kopf.PRESENT}, field="status.succeeded", value=kopf.PRESENT)
 def built(body, namespace, **_):
-    """Say that a Site is built when its Job is complete. Not ``on.event``, which does not try again when the API refuses."""
+    """Mark the Site as built when its Job completes. ``on.event`` would not retry after an API error."""
     condition = {"type": "Built", "status": "True", "reason": "JobComplete", "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z"}
     with config.new_client_from_config() as api:
         client.CustomObjectsApi(api).patch_namespaced_custom_object_status(

@@ -1,36 +1,36 @@
-"""How to test an operator: a cluster in virtual time, faults at its API, and a bug that they find. Needs ``kubesim[server,clients]``."""
+"""Test an operator in virtual time, and find a bug with API faults. Needs ``pip install ".[server,clients]"`` in the checkout."""
 
 from pathlib import Path
 
 import pytest
 
-pytest.importorskip("cryptography", reason="kubesim[server] is not installed")
-pytest.importorskip("kopf", reason="kubesim[clients] is not installed")
-pytest.importorskip("kubernetes", reason="kubesim[clients] is not installed")
-# kopf leaves a connection to the collector now and then when it is stopped; that is no fault of the operator.
+pytest.importorskip("cryptography", reason="the server extra is not installed")
+pytest.importorskip("kopf", reason="the clients extra is not installed")
+pytest.importorskip("kubernetes", reason="the clients extra is not installed")
+# kopf sometimes leaves a connection unclosed when it stops; this is not a bug in the operator.
 pytestmark = pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
 HERE = Path(__file__).parent
 OPERATOR = HERE / "site_operator.py"
-BUG = ('"name": f"build-{name}"', '"generateName": f"build-{name}-"')  # one word, and every test without faults still passes
+BUG = ('"name": f"build-{name}"', '"generateName": f"build-{name}-"')  # tests without faults do not catch this
 HANDLED = "kopf.zalando.org/last-handled-configuration"
 SITE = {"apiVersion": "example.com/v1", "kind": "Site", "metadata": {"name": "blog"}, "spec": {"image": "builder:1"}}
 
 
 @pytest.fixture
 def operator_with_a_bug(tmp_path: Path) -> Path:
-    """The operator as its first author wrote it."""
+    """A copy of the operator that uses generateName."""
     path = tmp_path / "operator.py"
     path.write_text(OPERATOR.read_text().replace(*BUG))
     return path
 
 
 def is_handled(cluster) -> bool:
-    """Whether the operator is done with the Site: kopf notes what it has handled, after all its tries."""
+    """Whether the operator has finished with the Site: kopf sets this annotation after its last retry."""
     return HANDLED in cluster.get("Site", "blog")["metadata"].get("annotations", {})
 
 
 def jobs_of_a_site(kubesim, operator: Path) -> int:
-    """Run the operator, create a Site, wait until it is built; how many Jobs that took."""
+    """Run the operator until a new Site is built, and return the number of Jobs."""
     kubesim.cluster.apply(HERE / "site.yaml")
     with kubesim.kopf(operator):
         kubesim.cluster.apply(SITE)

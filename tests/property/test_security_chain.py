@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-pytest.importorskip("cryptography", reason="kubesim[server] is not installed")
+pytest.importorskip("cryptography", reason="the server extra is not installed")
 
 from kubesim.server.apiserver.audit import Audit, policy_of
 from tests.server.door import Door

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-pytest.importorskip("uvicorn", reason="kubesim[server] is not installed")
+pytest.importorskip("uvicorn", reason="the server extra is not installed")
 from kubesim.api import conditions
 from kubesim.api.errors import ApiError, not_found
 from kubesim.server.apiserver.auth.certificates import make_authority

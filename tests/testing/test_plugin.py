@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-pytest.importorskip("cryptography", reason="kubesim[server] is not installed")
+pytest.importorskip("cryptography", reason="the server extra is not installed")
 from kubesim.api.errors import ApiError
 from kubesim.cluster.cluster import NotConverged
 from kubesim.testing import builders
