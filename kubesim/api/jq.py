@@ -308,7 +308,7 @@ def _compare(operator: str, left: Any, right: Any) -> bool:
 
 def _unquote(text: str) -> str:
     if "\\(" in text:
-        raise JqError(f"{text}: texts with expressions inside are not understood; expected a plain text")
+        raise JqError(f"{text}: string interpolation is not supported; expected a plain string")
     return re.sub(
         r"\\(?:u([0-9a-fA-F]{4})|(.))", lambda match: chr(int(match[1], 16)) if match[1] else _ESCAPES.get(match[2], match[2]), text[1:-1]
     )

@@ -15,7 +15,7 @@ from kubesim.types import Object
 
 
 def _refuse(self: Any, *arguments: Any, **named: Any) -> NoReturn:
-    raise TypeError("this value stands for the text it came in: it is read-only")
+    raise TypeError("this value is read-only, because its serialized form is cached")
 
 
 class Verbatim(dict[str, Any]):

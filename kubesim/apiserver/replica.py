@@ -33,7 +33,7 @@ class Replica:
         if request[0] in READS:
             return execute(self.state, 0, request)
         if request[0] != "compact":
-            raise ValueError(f"{request[0]!r} is for etcd; a copy answers {', '.join(sorted(READS))}")
+            raise ValueError(f"{request[0]!r} must go to etcd; a replica serves only {', '.join(sorted(READS))}")
         execute(self.state, 0, request)
         self._pass_on(request)
         return None

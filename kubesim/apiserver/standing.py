@@ -1,4 +1,4 @@
-"""Standing renewals: a lease that renews itself without a write per renewal while nobody looks (ARCHITECTURE.md, Heartbeats).
+"""Standing renewals: a lease that renews itself without a write per renewal while nobody looks (ARCHITECTURE.md, Components).
 
 A Lease with the annotation ``kubesim.dev/standing-renewal: <period>`` was renewed at its ``renewTime`` and counts as renewed every period
 since. Who reads it through the apiserver sees the renewal that was due last, as a real write at the moment of reading.

@@ -36,7 +36,7 @@ def bench() -> None:
 @click.option("--labels", default="", metavar="A,-B", help="Only workloads with label A and without label B.")
 @click.option("--scale", type=float, default=1.0, show_default=True, metavar="X", help="Multiply every count of nodes and Pods.")
 @click.option("--batch", type=int, default=256, show_default=True, metavar="N", help="Pods popped at a time; 1 decides one by one.")
-@click.option("--seed", type=int, default=0, show_default=True, metavar="S", help="Seed of the draws among equal nodes.")
+@click.option("--seed", type=int, default=0, show_default=True, metavar="S", help="Random seed for ties between nodes.")
 @click.option("--cpu", "is_cpu", is_flag=True, help="Measure the process's CPU time, not wall time: for a busy machine.")
 @click.option("--list", "only_list", is_flag=True, help="Print the names of the workloads.")
 @click.option("--json", "as_json", is_flag=True, help="Print the figures as JSON.")

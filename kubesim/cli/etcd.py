@@ -88,18 +88,18 @@ def _print_version(context: click.Context, parameter: click.Parameter, is_wanted
 @_flag("listen-client-urls", "Where to serve clients.")
 @_flag("advertise-client-urls", "The URLs advertised to clients; the listen URLs if not given.")
 @_flag("listen-peer-urls", "Where to listen for other members.")
-@_flag("initial-cluster-state", "new, or existing to join a cluster that runs.")
+@_flag("initial-cluster-state", "new, or existing to join a running cluster.")
 @_flag("quota-backend-bytes", "The size at which writes are refused; 0 is 2 GiB, a negative number no limit.")
 @_flag("max-txn-ops", "Maximum number of operations in a transaction.")
 @_flag("max-request-bytes", "Maximum size of a request.")
 @_flag("auto-compaction-mode", "periodic or revision.")
-@_flag("auto-compaction-retention", "Hours, a duration, or revisions to keep; 0 compacts nothing by itself.")
-@_flag("unsafe-no-fsync", "Answer before data is on the disk: a crash of the machine may lose it.")
+@_flag("auto-compaction-retention", "Hours, a duration, or revisions to keep; 0 disables automatic compaction.")
+@_flag("unsafe-no-fsync", "Acknowledge writes without fsync; a machine crash may lose them.")
 @_flag("auth-token-ttl", "Lifetime of an unused token, in seconds.")
 @_flag("bcrypt-cost", "Cost of password hashing, 4 to 31.")
 @_flag("heartbeat-interval", "Milliseconds between heartbeats.")
 @_flag("election-timeout", "Milliseconds without a heartbeat before an election.")
-@_flag("snapshot-count", "Entries of the log between snapshots.")
+@_flag("snapshot-count", "Log entries between snapshots.")
 @_flag("watch-progress-notify-interval", "Interval of progress notifications on idle watches.")
 @_tls("")
 @_tls("peer-")
@@ -132,11 +132,16 @@ def etcd(context: click.Context, **given: object) -> None:
 
 @etcd.group("snapshot")
 def snapshot() -> None:
-    """Inspect or restore a file written by etcdctl snapshot save."""
+    """Inspect or restore a file written by etcdctl snapshot save.
+
+    \b
+    Example:
+      kubesim etcd snapshot status saved.db
+    """
 
 
 FILE = click.argument("file", type=click.Path(path_type=Path))
-SKIP_HASH_CHECK = click.option("--skip-hash-check", is_flag=True, help="Take a copy of the file that has no hash at its end.")
+SKIP_HASH_CHECK = click.option("--skip-hash-check", is_flag=True, help="Accept a snapshot without an integrity hash.")
 
 
 @snapshot.command("restore")
@@ -162,14 +167,20 @@ def snapshot_restore(file: Path, skip_hash_check: bool, **given: Any) -> None:
 @snapshot.command("status")
 @FILE
 @SKIP_HASH_CHECK
-@click.option("--write-out", "-w", type=click.Choice(["simple", "json"]), default="simple", show_default=True, help="How to print it.")
-def snapshot_status(file: Path, skip_hash_check: bool, write_out: str) -> None:
-    """Print hash, revision, records and size of FILE."""
+@click.option("--write-out", "-w", type=click.Choice(["simple", "json"]), default="simple", show_default=True, help="Output format.")
+@click.option("--json", "as_json", is_flag=True, help="The same as --write-out json.")
+def snapshot_status(file: Path, skip_hash_check: bool, write_out: str, as_json: bool) -> None:
+    """Print the hash, revision, number of records and size of FILE.
+
+    \b
+    Example:
+      kubesim etcd snapshot status saved.db --json
+    """
     from kubesim.server.etcd.restore import status
 
     with _told(f"kubesim etcd snapshot status {file}"):
         found = status(file, not skip_hash_check)
-        if write_out == "json":
+        if as_json or write_out == "json":
             print(json.dumps({"hash": found.hash, "revision": found.revision, "totalKey": found.total_key, "totalSize": found.total_size}))
         else:
             print(f"{found.hash:x}, {found.revision}, {found.total_key}, {found.total_size:,} B")

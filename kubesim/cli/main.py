@@ -70,7 +70,8 @@ def cli(context: click.Context) -> None:
 
 
 @cli.command()
-def version() -> None:
+@click.option("--json", "as_json", is_flag=True, help="Print it as JSON.")
+def version(as_json: bool) -> None:
     """Print the version.
 
     \b
@@ -79,7 +80,7 @@ def version() -> None:
     """
     from kubesim.version import VERSION
 
-    click.echo(f"kubesim {VERSION}")
+    click.echo(f'{{"version": "{VERSION}"}}' if as_json else f"kubesim {VERSION}")
 
 
 def main(arguments: Sequence[str] | None = None) -> int:

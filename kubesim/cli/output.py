@@ -116,7 +116,7 @@ def _print_waits(out: Console, waiting: list[Summary]) -> None:
 
     if not waiting:
         return
-    out.print(Text("what waits for what", style="bold"))
+    out.print(Text("not running, and why", style="bold"))
     for each in waiting[:ROWS_MAX]:
         out.print(printable(f"  {Wait(each['object'], each['waits_for'], each['count'])}"))
     if len(waiting) > ROWS_MAX:

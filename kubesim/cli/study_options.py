@@ -33,13 +33,15 @@ backlog_option = click.option(
 )
 output_options = option_group(
     click.option("--output", metavar="DIR", is_eager=True, help="Write the result tables to this folder."),
-    click.option("--format", "table_format", type=click.Choice(["csv", "parquet"]), default="csv", help="Of those tables.  [default: csv]"),
+    click.option(
+        "--format", "table_format", type=click.Choice(["csv", "parquet"]), default="csv", help="Format of the tables.  [default: csv]"
+    ),
 )
 trace_options = option_group(
     click.option("--tie-break", type=click.Choice(["seeded", "first"]), help="Which of equally good nodes wins.  [default: seeded]"),
     click.option("--limit", type=click.IntRange(1), metavar="N", help="Use only the first N Pods of the trace."),
     click.option(
-        "--saturate", type=float, metavar="PERCENT", help="Submit the trace's Pods at random, for good, up to this share of the cluster."
+        "--saturate", type=float, metavar="PERCENT", help="Fill this share of the cluster with random, endless trace Pods."
     ),
     click.option("--faults", metavar="FILE", help="A FaultScenario: what fails, when and for how long."),
     click.option("--until", metavar="DURATION", help='Stop after this virtual time, such as "12h".  [default: when nothing more happens]'),
@@ -65,7 +67,7 @@ def check_output(output: str | None, table_format: str) -> None:
         folder.check_format(table_format)
         folder.check_unused(Path(output))
     if not os.access(next(filter(Path.exists, Path(output, "file").resolve().parents)), os.W_OK):
-        raise BadInput(f'--output is "{output}"; expected a folder that you may write to')
+        raise BadInput(f'--output is "{output}"; expected a writable folder')
 
 
 def scheduler_options(config: str | None, plugins: Sequence[str]) -> dict[str, Any]:

@@ -2,7 +2,7 @@
 
 The changes of one subscription travel in batches: the first one starts the journey, what is written until it arrives rides
 along, and a batch is one event in the agenda. A watch that breaks (410: compacted) is listed and watched again by itself.
-A standing lease is the heartbeat that costs nothing while nobody looks (ARCHITECTURE.md, Heartbeats).
+A standing lease is the heartbeat that costs nothing while nobody looks (ARCHITECTURE.md, Components).
 """
 
 from collections.abc import Callable, Sequence

@@ -1,7 +1,7 @@
 """The node lifecycle controller: a node whose heartbeats stop becomes Unknown; taints follow the conditions.
 
 A heartbeat is a renewal of the node's Lease or of its Ready condition. Upstream looks at all nodes every 5 s; here each node is looked at
-when its own deadline has come, at the same 5 s marks, and a standing Lease (ARCHITECTURE.md, Heartbeats) has none. NoExecute taints are
+when its own deadline has come, at the same 5 s marks, and a standing Lease (ARCHITECTURE.md, Components) has none. NoExecute taints are
 rationed per zone: one per 10 s; fewer when most of a zone is not ready, none when every zone is down. The labels for operating system and
 architecture are kept under their old names, too.
 

@@ -15,4 +15,4 @@ def post_json(url: str, body: dict[str, Any], timeout_ns: int) -> Any:
         with urlopen(request, timeout=timeout_ns / SECOND) as answer:
             return json.load(answer)
     except ValueError as error:
-        raise OSError(f'Post "{url}": the answer is not JSON: {error}') from error
+        raise OSError(f'Post "{url}": the response is not JSON: {error}') from error

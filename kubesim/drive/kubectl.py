@@ -51,7 +51,7 @@ class Dumper:
                     self.counts[obj["kind"]] += 1
                     yield obj
         if not self.counts:
-            raise SnapshotError("kubectl may list nothing in all namespaces; expected a context with read access to the cluster")
+            raise SnapshotError("kubectl cannot list any resource across namespaces; expected a context with read access to the cluster")
 
     def _get(self, resource: str) -> bytes:
         command = [*self._command, "get", "--all-namespaces", "--output=json", f"--request-timeout={REQUEST_TIMEOUT}", "--", resource]

@@ -56,7 +56,7 @@ def read_file(file: bytes, checks_hash: bool = True) -> SnapshotData:
     except DecodeError as error:
         raise BadSnapshot(f"is damaged: {error}") from None
     if not isinstance(found, SnapshotData) or not isinstance(found.state, StateDump):
-        raise BadSnapshot("holds something else than a snapshot")
+        raise BadSnapshot("does not contain a snapshot")
     return found
 
 
@@ -73,14 +73,14 @@ def _value_of(file: bytes, checks_hash: bool) -> bytes:
     if file[: head - 1] == MAGIC[:-1] and file[head - 1 : head] > MAGIC[-1:]:
         raise BadSnapshot("was written by a newer version")
     if file[:head] != MAGIC:
-        raise BadSnapshot("is no snapshot of etcd")
+        raise BadSnapshot("is not an etcd snapshot")
     has_hash = len(file) % SECTOR_BYTES == HASH_BYTES
     blob = file[:-HASH_BYTES] if has_hash else file
     if checks_hash:
         if not has_hash:
-            raise BadSnapshot("is cut off, or a copy without its hash (--skip-hash-check takes such a copy)")
+            raise BadSnapshot("is truncated or has no hash (--skip-hash-check accepts a missing hash)")
         if sha256(blob).digest() != file[-HASH_BYTES:]:
-            raise BadSnapshot("is damaged: it does not fit its SHA-256")
+            raise BadSnapshot("is damaged: it does not match its SHA-256")
     start = head + LENGTH_BYTES
     stop = start + int.from_bytes(file[head:start], "big")
     if stop > len(blob):

@@ -1,4 +1,4 @@
-r"""The write-ahead log as bytes: records behind check sums; a torn tail is dropped, corruption is refused. Pure: no files.
+r"""The write-ahead log as bytes: records behind checksums; a torn tail is dropped, corruption is refused. Pure: no files.
 
 A segment is a header of 16 bytes and records. A record is 12 bytes and its payload::
 
@@ -123,7 +123,7 @@ def _fault(data: bytes, offset: int, crc: int) -> str:
     if start + length > len(data):
         return "a record is cut off"
     if stored != _crc(word & 0xFF, data[start : start + length], crc):
-        return "a record does not fit its check sum"
+        return "a record does not match its checksum"
     return ""
 
 

@@ -139,7 +139,7 @@ def read_fault(document: Any) -> Fault:
         if key in SINGLE or key in LISTS:
             texts = [value] if isinstance(value, str) else value
             if not isinstance(texts, Sequence) or not all(isinstance(text, str) for text in texts):
-                raise ValueError(f"{key} is {value!r}; expected a text or a list of texts")
+                raise ValueError(f"{key} is {value!r}; expected a string or a list of strings")
             values[SINGLE.get(str(key), str(key))] = tuple(texts)
         elif key == "delay":
             try:

@@ -68,7 +68,7 @@ class Kubelets(Shared):
         full = self._completed(node)
         name = full["metadata"]["name"]
         if name in self.nodes:
-            raise ValueError(f"node: metadata.name: {name!r}: this node is here already")
+            raise ValueError(f"node: metadata.name: {name!r}: this node already exists")
         if is_down(node):
             full["status"]["conditions"] = node["status"]["conditions"]
         agent = self.nodes[name] = (AdoptingAgent if name in self._orphans else NodeAgent)(self, full)

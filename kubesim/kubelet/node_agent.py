@@ -168,7 +168,7 @@ class NodeAgent:
         """The file of a static Pod is gone: it stops, and its mirror goes. Raises ValueError when there is none of this name."""
         key = (namespace, f"{name}-{self.name}")
         if key not in self.static:
-            raise ValueError(f"static Pod {name!r}: node {self.name!r} has none of this name")
+            raise ValueError(f"static Pod {name!r}: node {self.name!r} has no such static Pod")
         self.static.pop(key).remove()
 
     def _under_pressure(self, conditions: tuple[str, ...], facts: TemplateFacts, worker: PodWorker) -> Refusal | None:

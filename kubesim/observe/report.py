@@ -10,7 +10,7 @@ from kubesim.observe.waits import Wait
 from kubesim.report import Report, Section
 from kubesim.types import Object
 
-WAITS = "What waits for what"
+WAITS = "Not running, and why"
 Table = tuple[str, Sequence[str], list[Sequence[str]]]  # heading, columns, rows
 
 

@@ -48,7 +48,7 @@ class Report:
         from kubesim.report.rendering import render
 
         if form not in FORMATS:
-            raise ValueError(f"the form of a report is {form!r}; expected {' or '.join(FORMATS)}")
+            raise ValueError(f"the report format is {form!r}; expected {' or '.join(FORMATS)}")
         return render(f"report.{form}", report=self)
 
     def write(self, path: str | Path) -> None:

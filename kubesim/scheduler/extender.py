@@ -161,4 +161,4 @@ def named_plugin(number: int, extender: Extender) -> type[ExtenderPlugin]:
 
 def nobody(url: str, body: Object, timeout_ns: int) -> Any:
     """The door where none was given."""
-    raise OSError(f'Post "{url}": no door leads out of this simulation')
+    raise OSError(f'Post "{url}": no extender transport is configured')

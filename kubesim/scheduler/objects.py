@@ -48,7 +48,7 @@ class Objects:
     def set(self, resource: str, obj: Object) -> None:
         """Add an object or replace it. Raises ValueError for a resource that no plugin looks at."""
         if resource not in RESOURCES:
-            raise ValueError(f"resource {resource!r}: the scheduler looks at {', '.join(RESOURCES)}")
+            raise ValueError(f"resource {resource!r}: expected one of {', '.join(RESOURCES)}")
         known = self._by_resource.setdefault(resource, {})
         key = key_of(resource, obj)
         before = known.get(key)

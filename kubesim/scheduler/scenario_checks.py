@@ -47,7 +47,7 @@ def problems(scenario: Mapping[str, Any]) -> list[str]:
         found.append(f'preemption: "{mode}"; expected one of {", ".join(MODES)}')
     config = scenario.get("config")
     if config is not None and not isinstance(config, str):
-        found.append(f"config: a {type(config).__name__}; expected a KubeSchedulerConfiguration as a JSON text")
+        found.append(f"config: a {type(config).__name__}; expected a KubeSchedulerConfiguration as a JSON string")
     for field, resource in KIND_OF.items():
         objects = scenario.get(field)
         if objects is None:

@@ -15,7 +15,7 @@ class Prober:
     """A client that creates one ConfigMap after the other, each once, and remembers what it was told."""
 
     def __init__(self, cluster: Cluster, name: str = "prober") -> None:
-        assert isinstance(cluster.parts, HAControlPlane), "expected a cluster of several masters"
+        assert isinstance(cluster.parts, HAControlPlane), "expected a multi-host control plane"
         self.cluster = cluster
         self.name = name
         self.link = cluster.parts.link(name)

@@ -65,7 +65,7 @@ def _flattened(sources: Iterable[Any]) -> Iterator[Any]:
         elif isinstance(source, Iterable):
             yield from _flattened(each for each in source if each is not None)  # yaml.safe_load_all gives None for an empty document
         else:
-            raise ValueError(f"a source is {source!r:.60}; expected a path, a text, an object or a list of objects")
+            raise ValueError(f"a source is {source!r:.60}; expected a path, YAML or JSON, an object or a list of objects")
 
 
 class _Reader:

@@ -146,6 +146,8 @@ def test_a_forgotten_separator_is_a_warning(tmp_path: Path, capsys: pytest.Captu
 
 
 def test_version_and_help(capsys: pytest.CaptureFixture[str]) -> None:
+    assert main(["version", "--json"]) == 0
+    assert json.loads(capsys.readouterr().out) == {"version": VERSION}
     assert main(["version"]) == 0
     assert capsys.readouterr().out == f"kubesim {VERSION}\n"
     for arguments in ([], ["--help"], ["run", "--help"], ["version", "--help"]):

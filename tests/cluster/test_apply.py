@@ -31,7 +31,7 @@ def test_sources_may_be_mixed(cluster: Cluster, tmp_path) -> None:
     text = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: c}\n"
     stored = cluster.apply(tmp_path, text, config_map("d"), [config_map("e"), config_map("f")], [str(tmp_path / "a.yaml"), config_map("g")])
     assert [obj["metadata"]["name"] for obj in stored] == ["a", "b", "c", "d", "e", "f", "a", "g"]
-    with pytest.raises(ValueError, match="expected a path, a text, an object or a list of objects"):
+    with pytest.raises(ValueError, match="expected a path, YAML or JSON, an object or a list of objects"):
         cluster.apply(3)  # type: ignore[arg-type]
 
 

@@ -40,8 +40,8 @@ def test_hops_tell_the_way(cluster: Cluster) -> None:
     [
         ("client", "http://nobody", "no such host", "'nobody': no such host"),
         ("client", "http://web:81", "timed out", "is the address of Service default/web, which has no port 81"),
-        (None, "http://web", "no such host", "not known outside"),
-        (None, "http://192.0.2.7", "timed out", "nobody has the address 192.0.2.7"),
+        (None, "http://web", "no such host", "do not resolve outside"),
+        (None, "http://192.0.2.7", "timed out", "no Pod, Service or node has the address 192.0.2.7"),
         (None, "tcp://172.16.0.1:22", "refused", "nothing on node-1 listens on 172.16.0.1:22"),
         (None, "http://172.16.0.1:30080", "connected", "answers"),
         ("client", "http://172.16.0.3:30080", "connected", "answers"),
@@ -91,7 +91,7 @@ def test_a_stopped_kube_proxy_keeps_its_old_rules(cluster: Cluster) -> None:
     cluster.run_until_converged()
     stale = cluster.connect("client", "http://web")
     assert stale.outcome == "timed out"
-    assert f"nobody has the address {stale.hops[-1].rpartition(' ')[2]}" == stale.hops[-1]
+    assert f"no Pod, Service or node has the address {stale.hops[-1].rpartition(' ')[2]}" == stale.hops[-1]
     assert stale.hops[-1].rpartition(" ")[2] in old
     cluster.network.proxies.restart(home)
     assert cluster.connect("client", "http://web").outcome == "refused"

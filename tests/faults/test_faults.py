@@ -145,7 +145,7 @@ def test_a_kubelet_that_is_away(kind: str) -> None:
     made.run_until_converged()
     assert is_ready(made, "node-1") == "True" and restarts(made) == 0
     made.inject(kind, component="kubelet")
-    with pytest.raises(ValueError, match="node: missing: expected the node whose kubelet is meant"):
+    with pytest.raises(ValueError, match="node: missing: expected the name of the kubelet's node"):
         made.run_for("1s")
 
 

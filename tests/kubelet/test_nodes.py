@@ -45,7 +45,7 @@ def test_a_kubelet_takes_over_an_existing_node() -> None:
     ("node", "message"),
     [
         ({}, "node: metadata.name: missing: expected the name of the node"),
-        ({"metadata": {"name": "node-0"}}, "node: metadata.name: 'node-0': this node is here already"),
+        ({"metadata": {"name": "node-0"}}, "node: metadata.name: 'node-0': this node already exists"),
         ({"metadata": {"name": "x"}, "spec": {"podCIDR": "10.0.0.0"}}, "podCIDR: '10.0.0.0': expected an IPv4 range"),
     ],
 )

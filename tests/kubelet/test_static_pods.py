@@ -88,7 +88,7 @@ def test_a_static_pod_goes_with_its_file() -> None:
     agent.remove_static("proxy")
     world.run(5)
     assert not world.has("proxy-node-0") and not agent.workers and not agent.mirrors
-    with pytest.raises(ValueError, match="has none of this name"):
+    with pytest.raises(ValueError, match="has no such static Pod"):
         agent.remove_static("proxy")
 
 

@@ -199,7 +199,7 @@ def test_the_real_door() -> None:
     try:
         url = f"http://127.0.0.1:{server.server_port}"
         assert post_json(f"{url}/filter", {"nodenames": ["a", "b"]}, 5_000_000_000) == {"nodenames": ["a"]}
-        with pytest.raises(OSError, match="the answer is not JSON"):
+        with pytest.raises(OSError, match="the response is not JSON"):
             post_json(f"{url}/bad", {"nodenames": []}, 5_000_000_000)
     finally:
         server.shutdown()

@@ -77,7 +77,7 @@ BAD_LINES = {
     ),
     "a missing PriorityClass": (scenario(pending=[pod("p", priorityClassName="none")]), "pod p: no PriorityClass with name none was found"),
     "an unknown way to preempt": (scenario(preemption="maybe"), 'preemption: "maybe"; expected one of record, nominate, evict'),
-    "a configuration that is no text": (scenario(config={}), "config: a dict; expected a KubeSchedulerConfiguration as a JSON text"),
+    "a configuration that is no text": (scenario(config={}), "config: a dict; expected a KubeSchedulerConfiguration as a JSON string"),
     "a configuration that is not JSON": (scenario(config="{"), "scenario: config: not JSON: "),
     "an unknown field of the configuration": (
         scenario(config=json.dumps({"profile": 1})),

@@ -116,7 +116,7 @@ def test_writes_fail_while_the_disk_is_full_and_resume_after(tmp_path, monkeypat
 @pytest.mark.parametrize(
     ("damage", "message"),
     [
-        (lambda path: path.write_bytes(path.read_bytes().replace(b'"revision":1', b'"revision":3')), "check sum"),
+        (lambda path: path.write_bytes(path.read_bytes().replace(b'"revision":1', b'"revision":3')), "checksum"),
         (lambda path: Directory(path.parents[1]).save_snapshot(9, b'{"format":2}'), "newer version"),
         (Path.unlink, "no snapshot"),
     ],

@@ -233,7 +233,7 @@ class _Parser:
             self.at += 1
             commands.append(self.command())
         if any(len(command) == 1 and command[0].kind != FUNCTION for command in commands[1:]):
-            raise self.error("only a function can stand behind |")
+            raise self.error("only a function can follow |")
         return Node(PIPE, self.line, tuple(commands))
 
     def command(self) -> tuple[Node, ...]:
@@ -243,7 +243,7 @@ class _Parser:
         if not operands:
             raise self.error("a value is missing")
         if len(operands) > 1 and operands[0].kind != FUNCTION:
-            raise self.error("arguments are given to something that is no function")
+            raise self.error("arguments are given to something that is not a function")
         return tuple(operands)
 
     def operand(self) -> Node:

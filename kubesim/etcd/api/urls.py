@@ -19,7 +19,7 @@ def check_url(url: str) -> str:
         parts = urlsplit(url)
         port = parts.port
     except ValueError:
-        raise ValueError(f"{url!r} is no URL; expected one like http://127.0.0.1:2379") from None
+        raise ValueError(f"{url!r} is not a URL; expected one like http://127.0.0.1:2379") from None
     if parts.scheme not in SCHEMES:
         raise ValueError(f"the scheme of {url!r} is {parts.scheme!r}; expected http, https, unix or unixs")
     if parts.scheme in ("http", "https") and (port is None or "@" in parts.netloc):

@@ -168,7 +168,7 @@ class Raft:
         if not progress.recently_active:
             return False
         snapshot = self.log.unstable_snapshot or self.log.storage.snapshot()
-        assert snapshot.index, "a snapshot is needed and there is none"
+        assert snapshot.index, "a snapshot is needed, but none exists"
         progress.become_snapshot(snapshot.index)
         self.send(Message(messages.SNAPSHOT, to=member, snapshot=snapshot))
         return True

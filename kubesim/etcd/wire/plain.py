@@ -88,7 +88,7 @@ def _pack(out: list[bytes], value: Any) -> None:
         for part in value:
             _pack(out, part)
     else:
-        raise TypeError(f"{kind.__name__} is no plain value: {value!r}")
+        raise TypeError(f"{kind.__name__} cannot be encoded: {value!r}")
 
 
 def _pack_record(out: list[bytes], record: KeyValue) -> None:
@@ -109,9 +109,9 @@ def unpack(data: bytes) -> Any:
     try:
         value, at = _unpack(data, 0, 0)
     except (IndexError, TypeError, UnicodeDecodeError) as error:
-        raise DecodeError(f"these bytes are no plain value: {error}") from None
+        raise DecodeError(f"cannot decode the value: {error}") from None
     if at != len(data):
-        raise DecodeError("bytes are left over after a plain value")
+        raise DecodeError("trailing bytes after an encoded value")
     return value
 
 
@@ -134,13 +134,13 @@ def _sized(data: bytes, at: int) -> tuple[bytes, int]:
     size, at = _number(data, at)
     stop = at + size
     if stop > len(data):
-        raise DecodeError("a plain value is cut off")
+        raise DecodeError("an encoded value is truncated")
     return data[at:stop], stop
 
 
 def _unpack(data: bytes, at: int, depth: int) -> tuple[Any, int]:
     if depth > DEPTH_MAX:
-        raise DecodeError("a plain value is nested too deeply")
+        raise DecodeError("an encoded value is nested too deeply")
     kind = data[at]
     at += 1
     if kind == BYTES:
@@ -172,7 +172,7 @@ def _unpack(data: bytes, at: int, depth: int) -> tuple[Any, int]:
         return _unpack_record(data, at, depth)
     if kind in (FALSE, TRUE):
         return kind == TRUE, at
-    raise DecodeError(f"no plain value has kind {kind}")
+    raise DecodeError(f"unknown value kind {kind}")
 
 
 def _unpack_parts(data: bytes, at: int, depth: int) -> tuple[list[Any], int]:

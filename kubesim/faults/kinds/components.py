@@ -28,7 +28,7 @@ def _stale_restart(target: Target, parameters: Parameters, stream: Stream) -> No
 
 def _the_node(parameters: Parameters) -> str:
     if parameters["node"] is None:
-        raise ValueError("node: missing: expected the node whose kubelet is meant")
+        raise ValueError("node: missing: expected the name of the kubelet's node")
     return str(parameters["node"])
 
 

@@ -48,7 +48,7 @@ def parse_span(text: str) -> int:
 def parse_code(text: str) -> int:
     """An exit code from 0 to 255. Raises ValueError."""
     if not text.strip().isdecimal() or int(text) > 255:
-        raise ValueError(f"{text!r} is no exit code; expected a number from 0 to 255")
+        raise ValueError(f"{text!r} is not an exit code; expected a number from 0 to 255")
     return int(text)
 
 
@@ -80,7 +80,7 @@ def _crashes(text: str) -> Crashes:
     if not 2 <= len(words) <= 3:
         raise ValueError('expected "COUNT AFTER [CODE]"')
     if words[0] != "always" and not (words[0].isdecimal() and int(words[0]) <= COUNT_MAX):
-        raise ValueError(f"{words[0]!r} is no count; expected a number from 0 to {COUNT_MAX}, or always")
+        raise ValueError(f"{words[0]!r} is not a count; expected a number from 0 to {COUNT_MAX}, or always")
     count = COUNT_MAX if words[0] == "always" else int(words[0])
     code = parse_code(words[2]) if len(words) == 3 else 1
     return Crashes(count, parse_span(words[1]), code)

@@ -74,7 +74,7 @@ class Control:
 
     async def _advance(self, document: Any) -> Answer:
         if not isinstance(document, dict) or not {"duration"} <= document.keys() <= {"duration", "until"}:
-            raise ValueError(f'the body is {document!r:.60}; expected {{"duration": "5m"}}, perhaps with "until"')
+            raise ValueError(f'the body is {document!r:.60}; expected {{"duration": "5m"}}, optionally with "until"')
         until = condition(self._server, str(document["until"])) if "until" in document else None
         span_ns = duration_ns("duration", document["duration"])
         if span_ns > ADVANCE_DAYS_MAX * DAY:
@@ -122,7 +122,7 @@ def _document(call: Call) -> Any:
     try:
         return orjson.loads(call.body)
     except orjson.JSONDecodeError as error:
-        raise bad_request(f"the body is no JSON: {error}") from None
+        raise bad_request(f"the body is not JSON: {error}") from None
 
 
 def _answer(document: Any, status: int = 200) -> Answer:

@@ -133,7 +133,7 @@ class Flags:
         if not 0 < self.advertise_port <= 65535:
             raise BadFlags(f"--advertise-port is {self.advertise_port}; expected a number from 1 to 65535")
         if not self.service_account_issuer:
-            raise BadFlags("--service-account-issuer is ''; expected a URL, or a text without a colon")
+            raise BadFlags("--service-account-issuer is ''; expected a URL, or a string without a colon")
 
     def _check_names(self) -> None:
         for flag, text in (("disable", self.disable_admission_plugins), ("enable", self.enable_admission_plugins)):
@@ -151,7 +151,7 @@ class Flags:
         if not self.etcd_servers:
             for name in ("cafile", "certfile", "keyfile"):
                 if getattr(self, f"etcd_{name}"):
-                    raise BadFlags(f"--etcd-{name} is {getattr(self, f'etcd_{name}')!r}; expected --etcd-servers beside it")
+                    raise BadFlags(f"--etcd-{name} is {getattr(self, f'etcd_{name}')!r}; it requires --etcd-servers")
             return
         try:
             self.endpoints()

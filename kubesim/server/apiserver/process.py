@@ -114,7 +114,7 @@ class Process:
     def cluster(self) -> Cluster:
         """The served cluster as a ``Cluster``. Raises RuntimeError if some of its components do not run here."""
         if self.cluster_parts is None:
-            raise RuntimeError("--components leaves some out; expected all of them for a cluster at hand")
+            raise RuntimeError("--components omits a component; the Cluster API needs all of them")
         config, parts = self.cluster_parts
         cluster = Cluster(config=config, parts=parts)
         cluster.supervisor = Supervisor(parts, self.app.faults)
@@ -336,7 +336,7 @@ class Process:
         return served_requests(server.now_text(), self._files.client_authorities, proxy_authority, *place)
 
     def _fall_behind(self) -> None:
-        print("kubesim serve: etcd has compacted what this server had not seen yet; it ends, and can be started again", file=sys.stderr)
+        print("kubesim serve: exiting because etcd compacted revisions that this server had not read; restart it", file=sys.stderr)
         self.has_fallen_behind = True
         if hasattr(self, "server"):
             self.server.end()

@@ -86,7 +86,7 @@ class Directory:
         if data[: head - 1] == SNAPSHOT_MAGIC[:-1] and data[head - 1 : head] > SNAPSHOT_MAGIC[-1:]:
             raise BadDataDir(f"the snapshot {path} was written by a newer version")
         if data[:head] != SNAPSHOT_MAGIC or crc32(data[head + 4 :]).to_bytes(4, "big") != data[head : head + 4]:
-            raise BadDataDir(f"the snapshot {path} is damaged: it does not fit its check sum")
+            raise BadDataDir(f"the snapshot {path} is damaged: it does not match its checksum")
         return data[head + 4 :]
 
     def prune(self, first_segment: int) -> None:

@@ -238,7 +238,7 @@ class FileDisk:
         except AssertionError as error:
             raise BadDataDir(f"the log in {self._directory.wal} has a gap: {error}") from None
         if recovered.entries and recovered.entries[0].index > recovered.snapshot.index + 1:
-            raise BadDataDir(f"the log in {self._directory.wal} begins at entry {recovered.entries[0].index}, and no snapshot leads there")
+            raise BadDataDir(f"the log in {self._directory.wal} begins at entry {recovered.entries[0].index} with no snapshot before it")
         self._written_hard_state = recovered.hard_state
         self.storage = DiskStorage()
         self.storage.start_from(recovered.snapshot._replace(data=None), recovered.entries, recovered.hard_state)

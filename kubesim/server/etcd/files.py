@@ -22,7 +22,7 @@ class DataDir(Directory):
         path = self.path / "kubesim-etcd.json"
         if not path.exists():
             if self.segments():
-                raise BadDataDir(f"{self.path} has a log but no {path.name} that says whose it is")
+                raise BadDataDir(f"{self.path} has a log but no {path.name} that identifies its member")
             return None
         try:
             found = json.loads(path.read_text())

@@ -97,7 +97,7 @@ class Flags:
                 if name.startswith("listen_"):
                     _check_bound(found, name.replace("_", "-"))
         if not self.name:
-            raise BadFlags("--name is empty; expected a name, which no other member has")
+            raise BadFlags("--name is empty; expected a unique member name")
         if self.initial_cluster_state not in ("new", "existing"):
             raise BadFlags(f"--initial-cluster-state is {self.initial_cluster_state!r}; expected new or existing")
         if self.auto_compaction_mode not in (PERIODIC, REVISION):

@@ -71,7 +71,7 @@ def huffman_decode(data: bytes) -> bytes:
                 symbol = codes.get((length, code))
                 if symbol is not None:
                     if symbol == END:
-                        raise HpackError("the end of the string inside it")
+                        raise HpackError("EOS symbol inside a string")
                     out.append(symbol)
                     code = length = 0
     if length > 7 or code != (1 << length) - 1:
@@ -98,7 +98,7 @@ class Decoder:
         try:
             headers, has_changed = self._decode(block)
         except IndexError:
-            raise HpackError("a header block is cut off") from None
+            raise HpackError("a header block is truncated") from None
         if has_changed:
             self._blocks.clear()
         elif len(self._blocks) < 64:
@@ -116,7 +116,7 @@ class Decoder:
             elif byte & 0xE0 == 0x20:
                 self._table_bytes_max, at = _integer(block, at, 5)
                 if self._table_bytes_max > TABLE_BYTES_MAX:
-                    raise HpackError("the table is larger than it may be")
+                    raise HpackError("the table size exceeds the limit")
                 self._shrink(self._table_bytes_max)
                 has_changed = True
                 continue
@@ -181,7 +181,7 @@ def _string(data: bytes, at: int) -> tuple[str, int]:
     size, at = _integer(data, at, 7)
     text = data[at : at + size]
     if len(text) < size:
-        raise HpackError("a string is cut off")
+        raise HpackError("a string is truncated")
     return (huffman_decode(text) if is_coded else text).decode("latin-1"), at + size
 
 

@@ -304,7 +304,7 @@ class Connection:
 
     def _take(self, kind: int, flags: int, number: int, payload: bytes) -> None:
         if self._block is not None and (kind != CONTINUATION or number != self._block[0]):
-            raise ConnectionError_(PROTOCOL_ERROR, "headers that do not go on")
+            raise ConnectionError_(PROTOCOL_ERROR, "expected a CONTINUATION frame")
         if kind == DATA:
             self._take_data(flags, number, payload)
         elif kind == HEADERS:

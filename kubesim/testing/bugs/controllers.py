@@ -39,7 +39,7 @@ def swallowed_timeout(faulty: bool) -> list[str]:
     return [f"E1: StatefulSet db wants 1 Pod and has {count} a minute later"] if count != 1 else []
 
 
-@scenario("k8s-131116", "a kubelet that rejects what it is given: the ReplicaSet makes Pods without bound", "E1", "design")
+@scenario("k8s-131116", "a kubelet rejects every Pod, so the ReplicaSet creates Pods without bound", "E1", "design")
 def rejected_for_ever(faulty: bool) -> list[str]:
     """The template names its node and asks for more than the node has, so no scheduler stands in between."""
     lab = Lab()
@@ -117,7 +117,7 @@ class _CarelessCollector(GarbageCollector):
         )
 
 
-@scenario("k8s-88097", "a garbage collector that trusts its cache deletes objects whose owner lives", "E10", "bug")
+@scenario("k8s-88097", "a garbage collector that trusts its cache deletes objects whose owner exists", "E10", "bug")
 def careless_collector(faulty: bool) -> list[str]:
     """A ConfigMap belongs to another one that the collector's cache does not show yet."""
     lab = Lab(faulty=[_CarelessCollector()] if faulty else [])
@@ -191,7 +191,7 @@ def _evict(lab: Lab, name: str) -> bool:
     return True
 
 
-@scenario("k8s-54368", "the Pod of a StatefulSet on a dead node is not replaced: at most one comes before liveness", "E1", "design")
+@scenario("k8s-54368", "the Pod of a StatefulSet on a dead node is not replaced: at-most-one overrides liveness", "E1", "design")
 def stuck_on_a_dead_node(faulty: bool) -> list[str]:
     """The node dies; its Pod is deleted after five minutes, but only a kubelet may say that it has stopped."""
     lab = Lab()

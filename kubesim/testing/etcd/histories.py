@@ -126,7 +126,7 @@ class LinearRecorder:
         for recorded in self.operations:
             if recorded.is_serializable and recorded.output is not None and recorded.output != ABSENT:
                 revision, value = recorded.output
-                text = f"a local read of {recorded.input[1]!r} answers {recorded.output}, which never was"
+                text = f"a local read of {recorded.input[1]!r} answers {recorded.output}, a state that never existed"
                 require(records.get((recorded.input[1], revision)) == value, "K11", text)
         for recorded in self.operations:
             if isinstance(recorded.error, Exception):
@@ -164,9 +164,9 @@ class RecordedWatch:
         self.watch: Watch = client.watch(key, range_end, self.start_revision, self._told, self._end)
 
     def _told(self, changes: Sequence[Change], revision: int) -> None:
-        require(revision >= self.revision, "W5", f"a watch at {self.revision} is told of {revision}")
+        require(revision >= self.revision, "W5", f"a watch at {self.revision} received {revision}")
         for change in changes:
-            text = f"a watch at {self.revision} is told of {change!r} up to {revision}"
+            text = f"a watch at {self.revision} received {change!r} up to {revision}"
             require(self.revision < change.revision <= revision, "W2", text)
         self.changes += changes
         self.revision = revision
@@ -181,10 +181,10 @@ class RecordedWatch:
     def check(self, reference: Reference) -> int:
         """Check the events against the history; return how many there were."""
         expected = [change for change in reference.changes if self._covers(change)]
-        require(len(self.changes) == len(expected), "W7", f"a watch was told of {self.changes}, expected {expected}")
+        require(len(self.changes) == len(expected), "W7", f"a watch received {self.changes}, expected {expected}")
         before = previous_of(reference.changes)
         for change, wanted in zip(self.changes, expected, strict=True):
-            require(plain(change) == plain(wanted), "W7", f"a watch was told of {plain(change)}, expected {plain(wanted)}")
+            require(plain(change) == plain(wanted), "W7", f"a watch received {plain(change)}, expected {plain(wanted)}")
             previous, right = plain(change.previous), before[wanted.revision, wanted.sub]
             rule = "W8" if right is not None else "W9"  # None also: it has been compacted
             require(previous in (None, right), rule, f"{change!r} comes with {previous} before it, expected {right}")

@@ -268,7 +268,7 @@ class RaftRules:
             known = committed[index - 1][0]
             require(known == term, "S1", f"{member.name} commits entry {index} of term {term}, which was committed with term {known}")
         else:
-            require(index == len(committed) + 1, "S1", f"{member.name} commits {index}, and nobody has committed {len(committed) + 1}")
+            require(index == len(committed) + 1, "S1", f"{member.name} commits {index}, and no member has committed {len(committed) + 1}")
             committed.append((term, member.node.raft.term))
 
     def _halves(self, member: Member) -> quorum.Voters:

@@ -2,7 +2,7 @@
 
 Steps drawn one by one seldom form what history's bugs needed: a compaction *at* a delete and a watch *from* it, a vote while a disk hangs,
 a power cut while the commit index is known to one member only. A scene draws its own targets and keys, and the steps around it are drawn
-as ever; so it makes such situations frequent and demands nothing of them. Each is a class of faults of correctness.md (section 2), none
+as ever; so it makes such situations frequent and demands nothing of them. Each is a class of faults, none
 is about one bug.
 """
 

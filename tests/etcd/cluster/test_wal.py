@@ -70,7 +70,7 @@ def test_a_sector_that_was_never_written_is_a_torn_tail() -> None:
     torn = full[:1024] + bytes(512) + full[1536:]
     decoded = wal.decode(torn)
     assert (decoded.records, decoded.size, decoded.torn) == (records[:1], starts[1], True)
-    with pytest.raises(Corrupt, match="does not fit its check sum"):
+    with pytest.raises(Corrupt, match="does not match its checksum"):
         wal.decode(full[:1100] + b"?" + full[1101:])
     with pytest.raises(Corrupt):
         wal.decode(torn, is_last=False)

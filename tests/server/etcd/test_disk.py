@@ -335,7 +335,7 @@ def test_a_changed_byte_is_refused_or_harmless(tmp_path_factory, at: float, flip
 
 DAMAGES: dict[str, tuple[Callable[[DataDir], object], str]] = {
     "a lost segment": (lambda directory: directory.segments()[1][1].unlink(), "does not follow the segment before it"),
-    "a lost first segment": (lambda directory: directory.segments()[0][1].unlink(), "begins at entry 2, and no snapshot leads there"),
+    "a lost first segment": (lambda directory: directory.segments()[0][1].unlink(), "begins at entry 2 with no snapshot before it"),
     "a short segment": (lambda directory: os.truncate(directory.segments()[1][1], 40), "a record is cut off"),
     "two segments swapped": (
         lambda directory: os.replace(directory.segments()[1][1], directory.segments()[0][1]),
@@ -366,7 +366,7 @@ def test_a_damaged_snapshot_is_refused(bench, monkeypatch) -> None:
     data = bytearray(path.read_bytes())
     data[-1] ^= 1
     path.write_bytes(data)
-    with pytest.raises(BadDataDir, match="does not fit its check sum"):
+    with pytest.raises(BadDataDir, match="does not match its checksum"):
         reopened(bench)
     data[-1] ^= 1
     data[8] += 1

@@ -92,6 +92,7 @@ def test_one_member_and_three_go_on_from_a_file(saved: Path, make_member: Make) 
 
 def test_status_tells_what_is_in_a_file(saved: Path) -> None:
     result = command("status", saved, "-w", "json")
+    assert command("status", saved, "--json").stdout == result.stdout
     found = json.loads(result.stdout)
     assert (found["revision"], found["totalSize"]) == (9, saved.stat().st_size)
     assert found["totalKey"] == 6  # a at 4, 5 and 6, leased, gone and its delete
@@ -102,11 +103,11 @@ def damaged(data: bytes) -> dict[str, tuple[bytes, str]]:
     flipped = data[:100] + bytes((data[100] ^ 1,)) + data[101:]
     bolt = bytes(16) + b"\xed\xda\x0c\xed" + bytes(1004)
     return {
-        "a byte changed": (flipped, "is damaged: it does not fit its SHA-256"),
-        "the hash changed": (data[:-1] + bytes((data[-1] ^ 1,)), "is damaged: it does not fit its SHA-256"),
-        "cut off": (data[:300], "is cut off, or a copy without its hash (--skip-hash-check takes such a copy)"),
-        "without its hash": (data[:-32], "is cut off, or a copy without its hash (--skip-hash-check takes such a copy)"),
-        "empty": (b"", "is no snapshot of etcd"),
+        "a byte changed": (flipped, "is damaged: it does not match its SHA-256"),
+        "the hash changed": (data[:-1] + bytes((data[-1] ^ 1,)), "is damaged: it does not match its SHA-256"),
+        "cut off": (data[:300], "is truncated or has no hash (--skip-hash-check accepts a missing hash)"),
+        "without its hash": (data[:-32], "is truncated or has no hash (--skip-hash-check accepts a missing hash)"),
+        "empty": (b"", "is not an etcd snapshot"),
         "of a newer version": (data[:8] + b"\x02" + data[9:], "was written by a newer version"),
         "of a real etcd": (bolt, "is a snapshot of a real etcd, which kubesim cannot read"),
     }
@@ -125,7 +126,7 @@ def test_a_damaged_file_is_refused_and_leaves_nothing(saved: Path, tmp_path: Pat
 
 def test_what_is_no_value_inside_is_refused_without_a_hash_too(tmp_path: Path) -> None:
     file = tmp_path / "copy.db"
-    for blob, reason in ((blob_of(b"\x05\x03abc"), "holds something else than a snapshot"), (blob_of(b"\xff"), "is damaged")):
+    for blob, reason in ((blob_of(b"\x05\x03abc"), "does not contain a snapshot"), (blob_of(b"\xff"), "is damaged")):
         file.write_bytes(blob)
         result = command("restore", file, "--data-dir", tmp_path / "new", "--skip-hash-check")
         assert result.exit_code == 2

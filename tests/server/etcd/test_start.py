@@ -36,7 +36,7 @@ FLAGS: dict[str, tuple[dict[str, str], str]] = {
     "a path in a URL": ({"listen_client_urls": "http://127.0.0.1:1/x"}, "--listen-client-urls: "),
     "a unix socket": ({"listen_client_urls": "unix://localhost:1"}, "is a unix socket, which kubesim does not serve"),
     "a name to listen on": ({"listen_peer_urls": "http://example.com:1"}, "is 'example.com'; expected an IP address to listen on"),
-    "no name": ({"name": ""}, "--name is empty; expected a name"),
+    "no name": ({"name": ""}, "--name is empty; expected a unique member name"),
     "a state": ({"initial_cluster_state": "old"}, "--initial-cluster-state is 'old'; expected new or existing"),
     "a compaction mode": ({"auto_compaction_mode": "never"}, "--auto-compaction-mode is 'never'; expected periodic or revision"),
     "a retention": ({"auto_compaction_retention": "soon"}, "--auto-compaction-retention is 'soon'; expected a duration like 10m"),
@@ -130,7 +130,7 @@ def test_a_directory_that_is_not_its_own_is_refused(make_member: Make) -> None:
         assert damaged(member, "kubesim-etcd.json", text) == f"{member.directory / 'kubesim-etcd.json'} is damaged"
     os.unlink(member.directory / "kubesim-etcd.json")
     member.log.write_text("")
-    assert refused(member) == f"{member.directory} has a log but no kubesim-etcd.json that says whose it is"
+    assert refused(member) == f"{member.directory} has a log but no kubesim-etcd.json that identifies its member"
 
 
 def test_a_damaged_log_is_refused_in_one_sentence(make_member: Make) -> None:

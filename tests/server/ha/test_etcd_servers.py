@@ -130,7 +130,7 @@ def test_endpoints_are_read() -> None:
         ({"etcd_servers": "http://a:1", "time": "stepped"}, "--time is 'stepped'; expected real with --etcd-servers"),
         ({"etcd_servers": "http://a:1", "etcd_certfile": "x"}, "--etcd-certfile and --etcd-keyfile go together"),
         ({"etcd_servers": "https://a:1", "etcd_cafile": "/nowhere/ca"}, "the certificates for --etcd-servers: No such file or directory"),
-        ({"etcd_cafile": "x"}, "--etcd-cafile is 'x'; expected --etcd-servers beside it"),
+        ({"etcd_cafile": "x"}, "--etcd-cafile is 'x'; it requires --etcd-servers"),
         ({"etcd_servers": "http://127.0.0.1:1"}, "--etcd-servers http://127.0.0.1:1: there is no connection available"),
     ],
 )

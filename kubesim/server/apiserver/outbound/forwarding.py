@@ -86,7 +86,7 @@ async def _asked(question: Question, outside: Outside) -> Answer:
     try:
         body = None if question.body is None else orjson.loads(question.body)
     except orjson.JSONDecodeError as error:
-        raise bad_request(f"the body is no JSON: {error}") from None
+        raise bad_request(f"the body is not JSON: {error}") from None
     outside.ask_later(question._replace(body=body), answered.set_result)
     reply = await answered
     return _unavailable(reply.failure) if reply.failure else Answer(reply.status, reply.body)

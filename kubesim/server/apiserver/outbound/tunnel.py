@@ -50,7 +50,7 @@ class Tunnel:
         if isinstance(answer, RejectConnection):
             await self._refuse(answer, send)
             return answer.status_code
-        assert isinstance(answer, AcceptConnection), f"{answer} is no answer to a handshake"
+        assert isinstance(answer, AcceptConnection), f"{answer} is not a handshake response"
         await send({"type": "websocket.accept", "subprotocol": answer.subprotocol})
         up, down = asyncio.ensure_future(self._upwards(receive)), asyncio.ensure_future(self._downwards(send))
         try:

@@ -225,7 +225,7 @@ class Remote:
                 if error.code != OUT_OF_RANGE:  # another server was faster
                     raise
             return None
-        raise ValueError(f"{what!r} is no request of a verb")
+        raise ValueError(f"{what!r} is not a supported storage request")
 
     async def _if(self, key: bytes, mod_revision: int, operation: dict[str, Any]) -> int:
         """The revision of an operation on a key that is still at ``mod_revision`` (0: absent), or 0."""

@@ -95,7 +95,7 @@ MEMBER_BUGS = (
     Bug(
         "index-before-apply",
         "etcd-13766",
-        "the index of an entry is saved before what the entry does",
+        "the index of an entry is saved before its effects",
         ("K1", "K2", "K9", "K10"),
         (Patch(Member, "_apply_proposal", _skip_first),),
     ),
@@ -141,7 +141,7 @@ MEMBER_BUGS = (
     Bug(
         "leases-go-on-at-a-new-leader",
         "etcd-12528",
-        "a new leader ends leases by what it has heard as a follower",
+        "a new leader expires leases by the deadlines it had as a follower",
         ("L3",),
         (Patch(Leases, "promote", lambda original: lambda self, now_ns, extension_ns: None),),
     ),

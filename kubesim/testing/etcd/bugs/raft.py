@@ -132,14 +132,14 @@ RAFT_BUGS = (
     Bug(
         "answers-before-fsync",
         "etcd-14370",
-        "promises leave before what they promise is durable",
+        "acknowledgements are sent before the state is durable",
         ("S9", "S8"),
         (Patch(Member, "_take", _send_first),),
     ),
     Bug(
         "fsync-does-nothing",
         "LazyFS",
-        "what an fsync has confirmed is gone after a power cut",
+        "data confirmed by fsync is lost in a power failure",
         ("S5", "S9", "AssertionError"),
         (Patch(Disk, "_synced", _lose_synced),),
     ),

@@ -97,7 +97,7 @@ WATCH_BUGS = (
     Bug(
         "progress-overtakes-events",
         "etcd-15220",
-        "a watch is told how far it is before it is told the events",
+        "a progress notification overtakes earlier events",
         ("W5", "W2", "W7"),
         (Patch(Streams, "_send", _overtake),),
     ),
@@ -111,7 +111,7 @@ WATCH_BUGS = (
     Bug(
         "future-watch-starts-now",
         "etcd-20221, etcd-19487",
-        "a watch of a revision to come is told of earlier ones",
+        "a watch from a future revision gets older events",
         ("W2", "W5"),
         (Patch(WatchHub, "watch", _start_now),),
     ),
@@ -125,11 +125,17 @@ WATCH_BUGS = (
     Bug(
         "compaction-drops-a-delete",
         "etcd-18089, etcd-19179",
-        "a delete at the compacted revision is not told",
+        "a delete at the compacted revision is lost",
         ("W7",),
         (Patch(Watcher, "_take_log", _drop_tombstone),),
     ),
-    Bug("events-twice", "etcd-17247", "an event of a transaction is told twice", ("W7", "W3"), (Patch(Watcher, "take", _repeat_in_txn),)),
+    Bug(
+        "events-twice",
+        "etcd-17247",
+        "an event of a transaction is delivered twice",
+        ("W7", "W3"),
+        (Patch(Watcher, "take", _repeat_in_txn),),
+    ),
     Bug(
         "cuts-revisions",
         "rule W4",
@@ -140,14 +146,14 @@ WATCH_BUGS = (
     Bug(
         "resumes-from-now",
         "rule W6",
-        "a watch that goes on at another member begins with what comes next",
+        "a watch resumed at another member misses events",
         ("W7", "W14", "W5"),
         (Patch(EtcdClient, "_reopen", _reopen_from_now),),
     ),
     Bug(
         "compaction-ends-nothing",
         "rule W11",
-        "a watch ends without saying what was compacted",
+        "a watch ends without the compacted revision",
         ("W11",),
         (Patch(Streams, "_end", _start_at_end),),
     ),
