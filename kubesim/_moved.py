@@ -9,6 +9,7 @@ from typing import Any
 
 MOVED = {
     "kubesim.apiserver.follower": "kubesim.apiserver.reflector",
+    "kubesim.cluster.front_door": "kubesim.cluster.api_client",
     "kubesim.cluster.masters": "kubesim.cluster.ha",
     "kubesim.server.etcd.door": "kubesim.server.datadir.filesystem",
     "kubesim.server.apiserver.access_checks": "kubesim.server.apiserver.auth.access_checks",

@@ -5,8 +5,8 @@ from collections.abc import Iterator, Sequence
 from kubesim.api.documents import value_at
 from kubesim.api.problems import Problem
 from kubesim.apiserver.requests import Request
+from kubesim.cluster.api_client import ApiClient
 from kubesim.cluster.decode import Decoded
-from kubesim.cluster.front_door import Door
 from kubesim.cluster.workload_checks import TEMPLATES
 from kubesim.kubelet.kubelets import Kubelets
 from kubesim.kubelet.stages.definition import RESOURCE as STAGES
@@ -16,13 +16,13 @@ from kubesim.workload import nodes
 AMOUNTS = ("capacity", "allocatable")
 
 
-def stages_play_nodes(apiserver: Door, objects: Sequence[Decoded]) -> bool:
+def stages_play_nodes(apiserver: ApiClient, objects: Sequence[Decoded]) -> bool:
     """Whether the cluster or the manifest has a kwok Stage for Nodes, which then takes the place of their kubelets."""
     stages = [*apiserver.peek_all(STAGES), *(each.object for each in objects if each.key[0] == STAGES)]
     return any(value_at(stage, "spec.resourceRef.kind") == "Node" for stage in stages)
 
 
-def completed(apiserver: Door, decoded: Decoded, warnings: list[Problem]) -> Decoded:
+def completed(apiserver: ApiClient, decoded: Decoded, warnings: list[Problem]) -> Decoded:
     """Return a new Node with the default capacity that it would get in a nodes file."""
     if apiserver.peek(*decoded.key) is not None:
         return decoded
@@ -31,7 +31,7 @@ def completed(apiserver: Door, decoded: Decoded, warnings: list[Problem]) -> Dec
     return decoded._replace(object={**node, "metadata": decoded.object["metadata"]})
 
 
-def unknown_node_warnings(apiserver: Door, objects: Sequence[Decoded]) -> Iterator[Problem]:
+def unknown_node_warnings(apiserver: ApiClient, objects: Sequence[Decoded]) -> Iterator[Problem]:
     """Yield a warning for each workload whose Pods name a node that does not exist."""
     for each in objects:
         name = each.key[0] in TEMPLATES and value_at(each.object, f"{TEMPLATES[each.key[0]]}.spec.nodeName")
@@ -47,7 +47,7 @@ def start(kubelets: Kubelets, node: Object) -> None:
     kubelets.add_node(node)
 
 
-def resize(apiserver: Door, wanted: Object, live: Object) -> Object:
+def resize(apiserver: ApiClient, wanted: Object, live: Object) -> Object:
     """Write the capacity of an applied Node to its status, which a patch of the Node itself ignores; return the Node."""
     given, status = wanted.get("status") or {}, live.get("status") or {}
     changes = {key: {name: size for name, size in given.get(key, {}).items() if status.get(key, {}).get(name) != size} for key in AMOUNTS}

@@ -14,8 +14,8 @@ from kubesim.apiserver.dynamic.webhooks import posted
 from kubesim.apiserver.outside import Callables
 from kubesim.apiserver.requests import Request
 from kubesim.cluster import applied_nodes, applied_storage
+from kubesim.cluster.api_client import ApiClient
 from kubesim.cluster.decode import Decoded, Decoder, Key
-from kubesim.cluster.front_door import Door
 from kubesim.cluster.offered import DEFINITIONS, await_served, serve_offered
 from kubesim.cluster.three_way import LAST_APPLIED, LastApplied
 from kubesim.kernel.time import MILLISECOND
@@ -36,7 +36,7 @@ FOUNDATIONS = (
 INSTALL_ORDER = {resource: rank for rank, resource in enumerate((DEFINITIONS, *FOUNDATIONS, "nodes"))}
 
 
-def apply(apiserver: Door, manifest: Manifest) -> list[Object]:
+def apply(apiserver: ApiClient, manifest: Manifest) -> list[Object]:
     """Apply one manifest to an apiserver without kubelets; see ``Applier.apply``."""
     return Applier(apiserver).apply(manifest, [])
 
@@ -44,7 +44,7 @@ def apply(apiserver: Door, manifest: Manifest) -> list[Object]:
 class Applier:
     """Applies manifests to one cluster. New Nodes get a kubelet from ``kubelets``."""
 
-    def __init__(self, apiserver: Door, kubelets: Kubelets | None = None) -> None:
+    def __init__(self, apiserver: ApiClient, kubelets: Kubelets | None = None) -> None:
         self._apiserver = apiserver
         self._kubelets = kubelets
         self._last_applied = LastApplied()

@@ -6,7 +6,7 @@ from typing import Protocol
 from kubesim._core.store.revision_store import RevisionStore
 from kubesim.apiserver.requests import Request
 from kubesim.client.contract import Link
-from kubesim.cluster.front_door import Door
+from kubesim.cluster.api_client import ApiClient
 from kubesim.cluster.hosts import Hosts
 from kubesim.controllers.runner import ControllerManager
 from kubesim.faults.contract import End
@@ -22,7 +22,7 @@ class ControlPlane(Protocol):
     kubelets: Kubelets
 
     @property
-    def apiserver(self) -> Door:
+    def apiserver(self) -> ApiClient:
         """The synchronous API."""
 
     @property

@@ -7,7 +7,7 @@ from kubesim.api import schema
 from kubesim.api.errors import ApiError
 from kubesim.api.plain import Interner
 from kubesim.api.problems import ManifestError, Problem
-from kubesim.cluster.front_door import Door
+from kubesim.cluster.api_client import ApiClient
 from kubesim.cluster.names import unknown_kind
 from kubesim.cluster.offered import wrong_values
 from kubesim.cluster.versions import Version, Versions
@@ -33,7 +33,7 @@ class Decoded(NamedTuple):
 class Decoder:
     """Decodes objects of the manifest ``items`` for a cluster that will also have the definitions ``pending``."""
 
-    def __init__(self, apiserver: Door, items: Sequence[Item], pending: Iterable[Object] = ()) -> None:
+    def __init__(self, apiserver: ApiClient, items: Sequence[Item], pending: Iterable[Object] = ()) -> None:
         self._apiserver = apiserver
         self._items = items
         self._intern = Interner()  # for objects that decoding changes

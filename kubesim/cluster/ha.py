@@ -22,8 +22,8 @@ from kubesim.client.network_link import NetworkLink
 from kubesim.cloud.load_balancer import LoadBalancer, VirtualAddress
 from kubesim.cloud.vrrp import VrrpSettings
 from kubesim.cluster import metrics_api
+from kubesim.cluster.api_client import HAClient
 from kubesim.cluster.config import ClusterConfig
-from kubesim.cluster.front_door import FrontDoor
 from kubesim.cluster.hosts import Host, Hosts, Process
 from kubesim.cluster.kubelets import make_kubelets
 from kubesim.controllers import all_controllers
@@ -157,7 +157,7 @@ class HAControlPlane:
         for host in etcd_hosts if config.etcd_members else ():
             self.hosts.add(host, [self._member(host)])
         self.balancers = [self._add_balancer(host, priority) for host, priority in BALANCERS]
-        self.apiserver = FrontDoor(self.kernel, self.link("kubectl"), self._store, audit, self._registry, self.outside)
+        self.apiserver = HAClient(self.kernel, self.link("kubectl"), self._store, audit, self._registry, self.outside)
         self.outside.register(metrics_api.PATH, metrics_api.MetricsApi(self.apiserver))
         self.wait = self.apiserver.wait
         self.kubelets = make_kubelets(config, self.kernel, self.link("kubelet"))

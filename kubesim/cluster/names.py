@@ -3,11 +3,11 @@
 from difflib import get_close_matches
 
 from kubesim.apiserver.registry import Resource
-from kubesim.cluster.front_door import Door
+from kubesim.cluster.api_client import ApiClient
 from kubesim.workload.manifests import Item, Problem
 
 
-def resource_of(apiserver: Door, word: str) -> Resource:
+def resource_of(apiserver: ApiClient, word: str) -> Resource:
     """The resource called ``word``, in any case; ValueError that names the nearest kinds when there is none."""
     registry = apiserver.registry
     found = registry.by_name.get(word)
@@ -22,7 +22,7 @@ def resource_of(apiserver: Door, word: str) -> Resource:
     raise ValueError(f"there is no kind called {word!r}; expected {_nearest(word, known)}")
 
 
-def stored_name(apiserver: Door, word: str) -> str:
+def stored_name(apiserver: ApiClient, word: str) -> str:
     """The name of the resource called ``word``. A name with a group may be that of a resource that is not served yet."""
     try:
         return resource_of(apiserver, word).name
@@ -32,7 +32,7 @@ def stored_name(apiserver: Door, word: str) -> str:
         return word
 
 
-def unknown_kind(apiserver: Door, item: Item) -> Problem:
+def unknown_kind(apiserver: ApiClient, item: Item) -> Problem:
     """The problem of an object whose kind is not served: a misspelt kind, or a kind in another apiVersion."""
     api_version, kind = item.object["apiVersion"], item.object["kind"]
     group = api_version.rpartition("/")[0]

@@ -11,7 +11,7 @@ from kubesim.api import storage_driver
 from kubesim.api.documents import value_at
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import create
-from kubesim.cluster.front_door import Door
+from kubesim.cluster.api_client import ApiClient
 from kubesim.controllers.volume import snapshots
 from kubesim.kernel.time import MINUTE
 from kubesim.kubelet.models import behaviors
@@ -46,7 +46,7 @@ def _version_of(definition: Object) -> str:
     return f"{spec['group']}/{spec['versions'][0]['name']}"
 
 
-def serve_offered(apiserver: Door, objects: Sequence[Object]) -> None:
+def serve_offered(apiserver: ApiClient, objects: Sequence[Object]) -> None:
     """Install the bundled definitions of these objects' API groups, unless the objects or the cluster have them."""
     wanted = {obj["apiVersion"] for obj in objects}
     given = {obj["metadata"].get("name") for obj in objects if obj["kind"] == "CustomResourceDefinition"}
@@ -57,7 +57,7 @@ def serve_offered(apiserver: Door, objects: Sequence[Object]) -> None:
             await_served(apiserver, name, None)
 
 
-def await_served(apiserver: Door, name: str, before: Resource | None) -> None:
+def await_served(apiserver: ApiClient, name: str, before: Resource | None) -> None:
     """Run until a definition that was just written has replaced the resource ``before``, or its names are refused.
 
     No virtual time passes in a control plane of one process.

@@ -9,11 +9,11 @@ from kubesim.api.meta import labels_of, name_of
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.selection import compile_selection
 from kubesim.apiserver.standing import STANDING, renewed
-from kubesim.cluster.front_door import Door
+from kubesim.cluster.api_client import ApiClient
 from kubesim.types import Object
 
 
-def select_nodes(apiserver: Door, names: Sequence[str], selector: str = "") -> list[str]:
+def select_nodes(apiserver: ApiClient, names: Sequence[str], selector: str = "") -> list[str]:
     """The named nodes, or those that match a label selector. Raises ValueError unless there is at least one and all exist."""
     if bool(names) == bool(selector):
         raise ValueError("expected either node names or a label selector")
@@ -35,7 +35,7 @@ def select_nodes(apiserver: Door, names: Sequence[str], selector: str = "") -> l
     return found
 
 
-def stored_object(apiserver: Door, resource: Resource, namespace: str, name: str) -> Object:
+def stored_object(apiserver: ApiClient, resource: Resource, namespace: str, name: str) -> Object:
     """One object. Raises ApiError 404."""
     obj = apiserver.peek(resource.name, namespace, name)
     if obj is None:
@@ -43,7 +43,7 @@ def stored_object(apiserver: Door, resource: Resource, namespace: str, name: str
     return _renewed(obj, apiserver.kernel.now_ns) if resource.name in STANDING else obj
 
 
-def stored_objects(apiserver: Door, resource: Resource, namespace: str, label_selector: str) -> list[Object]:
+def stored_objects(apiserver: ApiClient, resource: Resource, namespace: str, label_selector: str) -> list[Object]:
     """The matching objects. Raises ApiError 400 for a bad selector."""
     found = filter(compile_selection(resource, "", label_selector, ""), apiserver.peek_all(resource.name, namespace))
     return [_renewed(obj, apiserver.kernel.now_ns) for obj in found] if resource.name in STANDING else list(found)

@@ -12,7 +12,7 @@ from kubesim.api.kinds.contract import Kind
 from kubesim.api.problems import Problem
 from kubesim.api.views import view_of
 from kubesim.apiserver.dynamic.webhooks import CallFailed, document_of, posted
-from kubesim.cluster.front_door import Door
+from kubesim.cluster.api_client import ApiClient
 from kubesim.cluster.offered import DEFINITIONS
 from kubesim.types import Object
 
@@ -29,7 +29,7 @@ class Version(NamedTuple):
 class Versions:
     """The kinds of a cluster once the CustomResourceDefinitions ``pending`` are applied."""
 
-    def __init__(self, apiserver: Door, pending: Iterable[Object] = ()) -> None:
+    def __init__(self, apiserver: ApiClient, pending: Iterable[Object] = ()) -> None:
         self._apiserver = apiserver
         self._pending = _by_kind(pending)
         self._known: dict[tuple[str, str], Version | None] = {}

@@ -1,8 +1,4 @@
-"""The apiservers of several masters as one: what ``Cluster`` asks in place of the apiserver in its own process.
-
-A request goes over the network, through the load balancer, and time passes until it is answered. What is only looked at (``peek``) comes
-from the etcd member that has come furthest, and takes no time.
-"""
+"""How ``Cluster`` reaches the API: it calls a local apiserver directly, and an HA control plane through its load balancer."""
 
 from collections.abc import Callable
 from typing import Any
@@ -23,8 +19,8 @@ from kubesim.types import Object
 PATIENCE_NS = 5 * MINUTE
 
 
-class FrontDoor:
-    """``call``, ``get``, ``peek`` and ``peek_all`` of an ``ApiServer``. ``audit`` is told of the writes of all servers."""
+class HAClient:
+    """The interface of ``ApiServer`` over the network. Requests take virtual time; ``peek`` reads the most current etcd member."""
 
     def __init__(
         self,
@@ -45,11 +41,11 @@ class FrontDoor:
 
     @property
     def registry(self) -> Registry:
-        """What is served: by a server that runs, custom resources included, else what every server has."""
+        """The resources of a running apiserver, custom ones included; the built-in ones if none runs."""
         return self._registry() or self._built_in
 
     def call(self, request: Request) -> Any:
-        """Send a request and let time pass until it is answered. Raises ApiError, 504 after five minutes."""
+        """Send a request and run until its response arrives. Raises ApiError; 504 after five minutes."""
         answers: list[Any] = []
         self.link.send(request, answers.append)
         self.wait(lambda: bool(answers))
@@ -58,7 +54,7 @@ class FrontDoor:
         return answers[0]
 
     def wait(self, is_answered: Callable[[], bool]) -> None:
-        """Let time pass until the apiservers have told somebody what he asked for. Raises ApiError 504 after five minutes."""
+        """Run until ``is_answered()`` is true. Raises ApiError 504 after five minutes."""
         deadline_ns = self.kernel.now_ns + PATIENCE_NS
         while not is_answered():
             next_ns = self.kernel.next_time()
@@ -83,4 +79,5 @@ class FrontDoor:
         return [] if found is None else all_stamped(self._store().range(*found.range(namespace)).kvs)
 
 
-Door = ApiServer | FrontDoor  # what a cluster's user talks to
+ApiClient = ApiServer | HAClient
+FrontDoor, Door = HAClient, ApiClient  # their names in 0.1.0
