@@ -84,6 +84,15 @@ def test_enabled_plugins_run(kubesim_factory):
             kubelet.post("/api/v1/nodes", builders.node("other"))
 
 
-def test_a_plugin_that_is_not_implemented_cannot_be_enabled():
-    with pytest.raises(BadFlags, match="EventRateLimit is not implemented"):
-        Flags(enable_admission_plugins="EventRateLimit").check()
+@pytest.mark.parametrize(("enabled", "disabled"), [("EventRateLimit", ""), ("Priority", "Priority"), ("", "PodTopologyLabels")])
+def test_a_plugin_flag_without_effect_gets_a_warning(enabled, disabled):
+    flags = Flags(enable_admission_plugins=f"{enabled},LimitRanger", disable_admission_plugins=disabled)
+    flags.check()
+    (warning,) = flags.warnings()
+    assert f"{enabled or disabled} has no effect" in warning
+    assert enabled not in flags.profile()
+
+
+def test_a_plugin_that_upstream_does_not_know_is_refused():
+    with pytest.raises(BadFlags, match="RateLimiter"):
+        Flags(enable_admission_plugins="RateLimiter").check()

@@ -44,16 +44,12 @@ BUILT_IN = (
     "CertificateApproval", "CertificateSigning", "CertificateSubjectRestriction", "MutatingAdmissionPolicy", "MutatingAdmissionWebhook",
     "ResourceQuota", "ValidatingAdmissionPolicy", "ValidatingAdmissionWebhook",
 )  # fmt: skip
-IMPLIED = ("AlwaysAdmit", "NamespaceExists")  # they add nothing to the default plugins
+IMPLIED = ("AlwaysAdmit", "NamespaceExists", "PodTopologyLabels")  # they add nothing to the default behaviour
+IMPLEMENTED = (*ORDER, *BUILT_IN, *IMPLIED)
 
 
 def serve_profile(enabled: Collection[str], disabled: Collection[str]) -> tuple[str, ...]:
-    """Return the plugins of a server with upstream's two flags. Raises ValueError for a plugin that cannot be enabled."""
-    for name in enabled:
-        if name in disabled:
-            raise ValueError(f"{name} is both enabled and disabled")
-        if name not in (*ORDER, *BUILT_IN, *IMPLIED):
-            raise ValueError(f"{name} is not implemented; the plugins that can be added are {', '.join(OFF_BY_DEFAULT)}")
+    """Return the plugins of a server with upstream's two flags. Disabling takes precedence."""
     off = {*disabled, *(FOR_CLIENTS if "ServiceAccount" in disabled else ())}
     return tuple(name for name in ORDER if name not in off and (name in SERVE_PROFILE or name in enabled))
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 from kubesim.api.files import load_document
 from kubesim.api.problems import ManifestError
-from kubesim.apiserver.admission import serve_profile
+from kubesim.apiserver.admission import IMPLEMENTED, serve_profile
 from kubesim.controllers import all_controllers
 from kubesim.kernel.time import MINUTE, SECOND, parse_duration
 from kubesim.server.apiserver.faults import Fault, read_faults
@@ -24,8 +24,9 @@ ADMISSION_PLUGINS = """
     DefaultIngressClass DefaultStorageClass DefaultTolerationSeconds DenyServiceExternalIPs EventRateLimit ExtendedResourceToleration
     ImagePolicyWebhook LimitPodHardAntiAffinityTopology LimitRanger MutatingAdmissionPolicy MutatingAdmissionWebhook NamespaceAutoProvision
     NamespaceExists NamespaceLifecycle NodeDeclaredFeatureValidator NodeRestriction OwnerReferencesPermissionEnforcement
-    PersistentVolumeClaimResize PodNodeSelector PodSecurity PodTolerationRestriction PodTopologyLabels Priority ResourceQuota RuntimeClass
-    ServiceAccount StorageObjectInUseProtection TaintNodesByCondition ValidatingAdmissionPolicy ValidatingAdmissionWebhook
+    PersistentVolumeClaimResize PodNodeSelector PodResizeValidator PodSecurity PodTolerationRestriction PodTopologyLabels Priority
+    ResourceQuota RuntimeClass ServiceAccount StorageObjectInUseProtection TaintNodesByCondition ValidatingAdmissionPolicy
+    ValidatingAdmissionWebhook
 """
 
 
@@ -86,7 +87,6 @@ class Flags:
         self.chosen_components()
         self._check_etcd()
         self.compaction_ns()
-        self.profile()
         self.allows_privileged()
         self._check_addresses()
         self._check_names()
@@ -118,6 +118,16 @@ class Flags:
         for name in _names(self.controllers):
             if name[0] == "-" and name[1:] not in _controller_names():
                 yield f"--controllers {name} has no effect; the controllers are {', '.join(_controller_names())}"
+        yield from self._plugin_warnings()
+
+    def _plugin_warnings(self) -> Iterator[str]:
+        for name in _names(self.enable_admission_plugins):
+            if name in self.disabled_plugins():
+                yield f"--enable-admission-plugins {name} has no effect, because it is also in --disable-admission-plugins"
+            elif name not in IMPLEMENTED:
+                yield f"--enable-admission-plugins {name} has no effect, because kubesim does not implement this plugin"
+        if "PodTopologyLabels" in self.disabled_plugins():
+            yield "--disable-admission-plugins PodTopologyLabels has no effect; a Pod always gets the zone and region of its node"
 
     def _check_addresses(self) -> None:
         try:
@@ -202,10 +212,7 @@ class Flags:
 
     def profile(self) -> tuple[str, ...]:
         """The admission plugins that run, in order."""
-        try:
-            return serve_profile(_names(self.enable_admission_plugins), self.disabled_plugins())
-        except ValueError as error:
-            raise BadFlags(f"--enable-admission-plugins: {error}") from None
+        return serve_profile(_names(self.enable_admission_plugins), self.disabled_plugins())
 
     def disabled_plugins(self) -> frozenset[str]:
         """The admission plugins that are switched off."""
