@@ -150,8 +150,10 @@ CLAIM_CHANGES: list[tuple[Object, Object, list[str]]] = [
     ({}, {"spec.storageClassName": "fast"}, []),
     ({"spec.storageClassName": "slow"}, {"spec.storageClassName": "fast"}, ["spec: Forbidden: spec is immutable after creation except"]),
     ({**BOUND, "spec.volumeAttributesClassName": "a"}, {"spec.volumeAttributesClassName": "b"}, []),
-    ({**BOUND, "spec.volumeAttributesClassName": "a"}, {"spec.volumeAttributesClassName": ""},
-     ["spec.volumeAttributesClassName: Forbidden: update from non-nil value to an empty string is forbidden"]),
+    ({**BOUND, "spec.volumeAttributesClassName": "a"}, {"spec.volumeAttributesClassName": ""}, []),
+    ({"spec.volumeAttributesClassName": ""}, {"spec.volumeName": "disk"}, []),
+    ({"status": {"phase": "Bound", "currentVolumeAttributesClassName": "a"}, "spec.volumeAttributesClassName": "a"},
+     {"spec.volumeAttributesClassName": ""}, ["spec.volumeAttributesClassName: Forbidden: update to empty string is forbidden when"]),
 ]  # fmt: skip
 
 

@@ -66,16 +66,17 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
         if asked is not None:
             requests = {**asked, "storage": get_in(before, "resources", "requests", "storage")}
             munged["resources"] = {**after["resources"], "requests": requests}
-        if after.get(attributes) is not None:
-            munged[attributes] = before.get(attributes)
+        munged[attributes] = before.get(attributes)
     shown = {key: value for key, value in munged.items() if value is not None}
     if shown != {key: value for key, value in before.items() if value is not None}:
         wrong.append(field.forbidden("spec", f"{_FORBIDDEN}\n{diff(before, shown, CLAIM_SPEC)}"))
     wrong += _shrink_errors(after, before, get_in(old, "status", "capacity", "storage"))
     wrong += immutable_errors(after.get("volumeMode"), before.get("volumeMode"), "volumeMode")
-    if before.get(attributes) is not None and not after.get(attributes):
-        missing = "nil" if after.get(attributes) is None else "an empty string"
-        wrong.append(field.forbidden(f"spec.{attributes}", f"update from non-nil value to {missing} is forbidden"))
+    is_removed = after.get(attributes) != before.get(attributes) and not after.get(attributes)
+    if is_removed and get_in(old, "status", "currentVolumeAttributesClassName") is not None:
+        missing = "nil" if after.get(attributes) is None else "empty string"
+        text = f"update to {missing} is forbidden when status.currentVolumeAttributesClassName is not nil"
+        wrong.append(field.forbidden(f"spec.{attributes}", text))
     return wrong
 
 
