@@ -270,6 +270,7 @@ class TemplateFacts:
             and spec.get("hostNetwork") == mine.get("hostNetwork")
             and spec.get("readinessGates") == mine.get("readinessGates")
             and spec.get("securityContext") == mine.get("securityContext")
+            and spec.get("resourceClaims") == mine.get("resourceClaims")
             and spec.get("overhead") == mine.get("overhead")
             and spec.get("resources") == mine.get("resources")
         )

@@ -61,3 +61,19 @@ def test_get_edit_apply_rolls_out(debug):
         cluster.apply(web)
     cluster.apply(builders.deployment())
     assert [pod["spec"]["containers"][0]["image"] for pod in cluster.run_until_converged().list("Pod")] == [builders.IMAGE]
+
+
+@pytest.mark.parametrize("step", [1, -1])
+def test_a_mirror_pod_and_a_pod_with_an_equal_spec_are_admitted_separately(step):
+    pods = [builders.pod(name, nodeName="node-1") for name in ("mirror", "plain")]
+    pods[0]["metadata"]["annotations"] = {"kubernetes.io/config.mirror": "hash"}
+    stored = Cluster(nodes=1).apply(pods[::step])[::step]
+    assert [pod["spec"].get("serviceAccountName") for pod in stored] == [None, "default"]
+
+
+def test_a_pod_keeps_its_claim_status_beside_a_pod_with_equal_containers():
+    cluster = Cluster(nodes=1)
+    cluster.apply("{apiVersion: resource.k8s.io/v1, kind: ResourceClaimTemplate, metadata: {name: gpu}, spec: {spec: {}}}")
+    cluster.apply(builders.pod("a"), builders.pod("b", resourceClaims=[{"name": "gpu", "resourceClaimTemplateName": "gpu"}]))
+    cluster.run_until("Pod b Running")
+    assert len(cluster.get("Pod", "b")["status"]["resourceClaimStatuses"]) == 1

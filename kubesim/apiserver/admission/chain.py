@@ -10,6 +10,7 @@ from itertools import groupby
 from typing import Any
 
 from kubesim.api.kinds.parts.own_fields import joined, shared_part
+from kubesim.api.kinds.parts.pod_annotations import MIRROR
 from kubesim.api.memo import make_room
 from kubesim.apiserver.admission.contract import CREATE, Attributes, Plugin, Policy
 from kubesim.types import Object
@@ -119,7 +120,12 @@ class AdmissionChain:
         """What plugins are asked about once: nothing of the object, or its spec, of a Pod without the fields of its own."""
         if resource not in self._read and "" not in self._read:
             return None
-        return shared_part(obj["spec"]) if resource == "pods" else obj.get("spec")
+        spec: Any = obj.get("spec")
+        if resource != "pods":
+            return spec
+        if MIRROR in (obj["metadata"].get("annotations") or ()):
+            return dict(shared_part(spec))  # plugins exempt mirror Pods, so one must not share an entry with an equal spec
+        return shared_part(spec)
 
 
 def _with_part(obj: Object, part: Any, admitted: Any) -> Object:
