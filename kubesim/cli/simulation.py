@@ -102,19 +102,19 @@ class Simulation:
 
     def run(self, cluster: "Cluster") -> None:
         """Run the cluster; say on stderr if it does not converge."""
-        from kubesim.cluster.cluster import NotConverged
-        from kubesim.kernel.time import format_duration
+        from kubesim.cli.convergence import converge
+        from kubesim.kernel.time import format_duration, parse_duration
 
-        printed = len(cluster.warnings)
+        printed, diagnosis = len(cluster.warnings), ""
         try:
             with Progress(cluster) as progress:
                 if self.until == "converged":
-                    cluster.run_until_converged(CONVERGENCE_TIMEOUT, progress=progress.update)
+                    diagnosis = converge(cluster, parse_duration(CONVERGENCE_TIMEOUT), progress.update)
                 else:
                     cluster.run_for(self.until, progress=progress.update)
-        except NotConverged as error:
-            click.echo(f"kubesim: {printable(str(error).splitlines()[0])}", err=True)
         except KeyboardInterrupt:
             passed = format_duration(cluster.kernel.now_ns - cluster.start_ns)
             raise Interrupted(f"interrupted after {passed} of virtual time, {cluster.metrics.running_count} Pods had started") from None
+        if diagnosis:
+            click.echo(f"kubesim: {printable(diagnosis)}", err=True)
         warn(cluster.warnings[printed:])

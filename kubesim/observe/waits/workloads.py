@@ -9,6 +9,7 @@ from kubesim.api.meta import controller_of
 from kubesim.observe.waits.wait import Lister, Wait, name_of
 from kubesim.types import Object
 
+REFUSED_POD, FAILED_POD, NEXT_RUN = "creating a Pod fails", "a Pod has failed", "its next run"
 _POD_NAME = re.compile(r'^.*?\b(?:pods|Pod) "[^"]*" is (?:forbidden|invalid): |^Error creating: ')
 
 
@@ -80,9 +81,9 @@ class Workloads:
         if lacks_pods and obj["kind"] in ("StatefulSet", "DaemonSet", "Job"):  # these have no such condition
             refusal = self._failed_creates.get(obj["metadata"].get("uid"), "")
         if refusal:
-            return f"; creating a Pod fails: {_POD_NAME.sub('', refusal)}"
+            return f"; {REFUSED_POD}: {_POD_NAME.sub('', refusal)}"
         failure = self._failures.get(name_of(obj["kind"], obj))
-        return f"; a Pod has failed: {failure}" if failure else ""
+        return f"; {FAILED_POD}: {failure}" if failure else ""
 
     @cached_property
     def _failed_creates(self) -> dict[str, str]:
@@ -100,7 +101,7 @@ def _message(obj: Object, type_: str, status: str = "True") -> str:
 def _cron_job(obj: Object, spec: Object, status: Object) -> str:
     if spec.get("suspend"):
         return "being resumed: it is suspended"
-    return f'its next run ("{spec["schedule"]}"); a cluster with a CronJob never converges, so run it for a fixed time'
+    return f'{NEXT_RUN} ("{spec["schedule"]}"); a cluster with a CronJob never converges, so run it for a fixed time'
 
 
 def _autoscaler(obj: Object, spec: Object, status: Object) -> str:
