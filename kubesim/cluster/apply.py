@@ -71,6 +71,7 @@ class Applier:
                 warnings.append(each.item.warning(f"also defined, differently, in {written[each.key].item.source}; the later one counts"))
             written[each.key] = each
             stored[each.position] = self._write(each, requests[each.position], kubelets)
+            warnings += map(each.item.warning, requests[each.position].options.get("warnings", ()))
         warnings += applied_nodes.unknown_node_warnings(self._apiserver, objects)
         return [stored[position] for position in sorted(stored)]
 
@@ -106,6 +107,7 @@ class Applier:
                 else:
                     results.append(self._try(each, request, warnings))
             except ApiError as error:
+                request.options = {**request.options, "warnings": []}  # the write collects those that the dry run did not reach
                 may_pass_later = request.verb == "create" and _depends_on(error, each, foundations)
                 problems += _offline_problems(each) if may_pass_later else _problems(each.item, error)
             if len(problems) >= PROBLEMS_MAX:

@@ -22,7 +22,7 @@ from kubesim.cluster import polling
 from kubesim.cluster.apply import Applier
 from kubesim.cluster.assemble import assemble
 from kubesim.cluster.callbacks import Callbacks
-from kubesim.cluster.conditions import holds, parse_condition
+from kubesim.cluster.conditions import holds, parse_condition, state_hint
 from kubesim.cluster.config import ClusterConfig, Duration, Nodes, configure, duration_ns
 from kubesim.cluster.control_plane import ControlPlane
 from kubesim.cluster.copies import Copies
@@ -60,6 +60,7 @@ if TYPE_CHECKING:
 USER = "kubectl"
 BOOT_NS_MAX = MINUTE  # far more than the nodes need to register and lose their first taint
 RESTORE_NS_MAX = 100 * MILLISECOND  # for the components to read a dump; a saved cluster is left exactly as it was
+DELETE_OPTIONS = ("dryRun", "gracePeriodSeconds", "orphanDependents", "preconditions", "propagationPolicy")
 HOST_FAULTS = ("kill", "restart", "pause", "resume", "isolate", "rejoin", "slow", "slow_link", "cut", "mend")
 REJECTIONS_MAX = 1_000  # Pods of one controller that kubelets may reject before convergence is given up
 REJECTIONS_MAX_BESIDE = 30_000  # the same while waiting for a condition, which may come true beside the loop
@@ -231,6 +232,8 @@ class Cluster(Operations, Copies, Hosting, Failing):
 
         ``options`` are fields of DeleteOptions, such as ``gracePeriodSeconds=0`` or ``propagationPolicy="Foreground"``.
         """
+        for option in sorted(options.keys() - DELETE_OPTIONS):
+            self.warnings.append(Problem("delete", f"{option} has no effect; the options are {', '.join(DELETE_OPTIONS)}"))
         self._call("delete", kind, namespace, name, options={"propagationPolicy": "Background", **options})
 
     def scale(self, kind: str, name: str, replicas: int, namespace: str = "default") -> Object:
@@ -247,7 +250,12 @@ class Cluster(Operations, Copies, Hosting, Failing):
     def _call(self, verb: str, kind: str, namespace: str, name: str = "", **rest: Any) -> Any:
         resource = resource_of(self.apiserver, kind)
         namespace, name, rest = self._intern([namespace if resource.namespaced else "", name, rest])
-        return copy(self.apiserver.call(Request(verb, resource.name, namespace, name, user=USER, **rest)))
+        request = Request(verb, resource.name, namespace, name, user=USER, **rest)
+        if verb == "patch":
+            request.options = {**request.options, "warnings": []}
+        result = self.apiserver.call(request)
+        self.warnings += (Problem(f"{kind} {name}", text) for text in request.options.get("warnings", ()))
+        return copy(result)
 
     @property
     def webhooks(self) -> Callables:
@@ -393,7 +401,7 @@ class Cluster(Operations, Copies, Hosting, Failing):
         with self.parts.kubelets.rejections.limited(REJECTIONS_MAX_BESIDE):
             is_reached = polling.run_until(self.parts, drive, partial(test, self), self._after("timeout", timeout), clock_reads)
         if not is_reached:
-            raise self._not_reached(what, timeout)
+            raise self._not_reached(what, timeout, self._test(condition, state_hint)(self) if isinstance(condition, str) else "")
         return self
 
     def run_until_converged(self, timeout: Duration = "1h", progress: Callable[[], object] | None = None) -> Self:
@@ -432,16 +440,16 @@ class Cluster(Operations, Copies, Hosting, Failing):
 
         return self.callbacks.drive(self, run)
 
-    def _not_reached(self, what: str, timeout: Duration) -> NotConverged:
+    def _not_reached(self, what: str, timeout: Duration, hint: str = "") -> NotConverged:
         span = format_duration(duration_ns("timeout", timeout))
         waiting = sorted(self.waits(), key=lambda wait: not wait.object.startswith("CronJob "))  # the message shows only the first
-        return NotConverged(f"{what} was not reached within {span} of virtual time{self.supervisor.errors()}", waiting)
+        return NotConverged(f"{what} was not reached within {span} of virtual time{self.supervisor.errors()}{hint}", waiting)
 
-    def _test(self, text: str) -> Predicate:
+    def _test(self, text: str, judge: Callable[[str, Object | None], Any] = holds) -> Callable[["Cluster"], Any]:
         kind, namespace, name, state = parse_condition(text)
         resource = resource_of(self.apiserver, kind)
         place = namespace if resource.namespaced else ""
-        return lambda cluster: holds(state, cluster.apiserver.peek(resource.name, place, name))
+        return lambda cluster: judge(state, cluster.apiserver.peek(resource.name, place, name))
 
     # -- what can be seen --
 

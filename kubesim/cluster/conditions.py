@@ -43,6 +43,17 @@ def holds(state: str, obj: Object | None) -> bool:
     return test(obj) if test else _has_condition(obj, state) or _phase(obj) == state
 
 
+def state_hint(state: str, obj: Object | None) -> str:
+    """Return a line for a timeout's message if the object is missing or does not report ``state`` at all; otherwise ""."""
+    if obj is None:
+        return "\n  The object does not exist"
+    states = {each["type"].lower() for each in (obj.get("status") or {}).get("conditions") or ()}
+    states |= {_phase(obj), *(name for kind, name in _ROLLOUTS if kind == obj.get("kind"))} - {""}
+    if not states or state in (*states, "deleted"):
+        return ""
+    return f'\n  The object has no state "{state}"; its states are {", ".join(sorted(states))}'
+
+
 def _has_condition(obj: Object, state: str) -> bool:
     conditions = (obj.get("status") or {}).get("conditions") or ()
     return any(each["type"].lower() == state and each["status"] == "True" for each in conditions)

@@ -90,9 +90,26 @@ def with_zones(nodes: Sequence[Object], zones: int) -> list[Object]:
 
 
 def not_ready_warnings(nodes: Iterable[Object]) -> list[Problem]:
-    """A warning for each node that stays down because it is given as not ready."""
-    text = "its Ready condition is not True, so it stays down and runs no Pods; remove status.conditions to start it"
-    return [Problem(f"Node {node['metadata'].get('name')}", text) for node in nodes if is_down(node)]
+    """A warning for each node that is given as unhealthy: it either stays down or starts healthy."""
+    return [Problem(f"Node {node['metadata'].get('name')}", text) for node in nodes if (text := _health_warning(node))]
+
+
+def _health_warning(node: Object) -> str:
+    if is_down(node):
+        return "its Ready condition is not True, so it stays down and runs no Pods; remove status.conditions to start it"
+    cleared = ", ".join(dict.fromkeys(_cleared_problems(node)))
+    return cleared and f"it starts healthy, without {cleared}; set spec.unschedulable to keep Pods away"
+
+
+def _cleared_problems(node: Object) -> Iterable[str]:
+    """The conditions that a new kubelet resets, and the taints that go with them."""
+    for condition in (node.get("status") or {}).get("conditions") or ():
+        if condition.get("status") == "True" and condition.get("type", "").endswith(("Pressure", "NetworkUnavailable")):
+            yield condition["type"]
+    for taint in (node.get("spec") or {}).get("taints") or ():
+        prefix, _, name = taint.get("key", "").partition("/")
+        if prefix == "node.kubernetes.io" and name.endswith(("-pressure", "network-unavailable", "not-ready", "unreachable")):
+            yield taint["key"]
 
 
 def read_nodes(path: str | Path) -> list[Object]:

@@ -126,3 +126,35 @@ PATCHES = [
 @pytest.mark.parametrize(("before", "after", "expected"), PATCHES)
 def test_the_patch_from_one_manifest_to_the_next(before: dict, after: dict, expected: dict | None) -> None:
     assert patch_of(before, after, POD) == (after if expected is None else expected)
+
+
+def test_warnings_of_admission_are_kept_in_a_namespace_of_the_same_manifest(cluster):
+    shop = namespace("shop")
+    shop["metadata"]["labels"] = {"pod-security.kubernetes.io/warn": "restricted"}
+    cluster.apply(deployment(namespace="shop"), shop)
+    (warning,) = cluster.warnings
+    assert "would violate PodSecurity" in str(warning)
+
+
+@pytest.mark.parametrize(
+    "problem",
+    [
+        {"status": {"conditions": [{"type": "DiskPressure", "status": "True"}]}},
+        {"spec": {"taints": [{"key": "node.kubernetes.io/not-ready", "effect": "NoSchedule"}]}},
+    ],
+)
+def test_a_node_that_loses_its_problem_gets_a_warning(cluster, problem):
+    node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "sick"}, **problem}
+    cluster.apply(node)
+    for each in (cluster, Cluster(nodes=node)):
+        assert "starts healthy" in str(each.warnings)
+        assert not each.run_until_converged().get("Node", "sick")["spec"].get("taints")
+
+
+def test_a_misspelt_field_of_a_patch_or_option_of_a_delete_gets_a_warning(cluster):
+    cluster.apply(deployment())
+    cluster.patch("Deployment", "web", {"spec": {"replica": 3}})
+    cluster.delete("Deployment", "web", grace_period_seconds=0)
+    patched, deleted = map(str, cluster.warnings)
+    assert 'unknown field "spec.replica"' in patched
+    assert "grace_period_seconds" in deleted

@@ -19,6 +19,7 @@ SPREAD = {"maxSkew": 1, "topologyKey": "topology.kubernetes.io/zone", "whenUnsat
         ({"priorityClassName": "gold"}, [], "gold"),
         ({}, [named("v1", "ResourceQuota", "none", spec={"hard": {"pods": "0"}})], "exceeded quota: none"),
         ({"volumes": [{"name": "a", "secret": {"secretName": "cert"}}]}, [], 'secret "cert" not found'),
+        ({"resourceClaims": [{"name": "a", "resourceClaimTemplateName": "gpu"}]}, [], 'ResourceClaimTemplate "gpu"'),
         ({"schedulerName": "placer"}, [], 'the scheduler "placer"'),
         ({"topologySpreadConstraints": [SPREAD]}, [], "--zones"),
     ],
@@ -101,3 +102,10 @@ def test_a_pod_with_a_grace_period_of_centuries_can_be_deleted():
     cluster.apply(builders.pod(terminationGracePeriodSeconds=2**63 - 1))
     cluster.run_until_converged().delete("Pod", "alone")
     assert list(cluster.run_until_converged().objects("pod")) == []
+
+
+def test_a_state_that_an_object_never_has_is_named():
+    cluster = Cluster(nodes=1)
+    cluster.apply(builders.deployment())
+    with pytest.raises(NotConverged, match='no state "ready"; its states are available, complete, progressing'):
+        cluster.run_until("Deployment web ready")

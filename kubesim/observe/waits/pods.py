@@ -100,7 +100,14 @@ def _unscheduled(pod: Object, status: Object) -> str:
             keys = [each.get("topologyKey") for each in pod["spec"].get("topologySpreadConstraints") or ()]
             lacks_zones = "missing required label" in message and "topology.kubernetes.io/zone" in keys
             return f"a node: {message}" + (" Give the nodes zones with --zones N (zones=N)." if lacks_zones else "")
+    if claims := pod["spec"].get("resourceClaims"):
+        return f"the scheduler, which needs {', '.join(map(_claim_source, claims))}"
     return "the scheduler"
+
+
+def _claim_source(claim: Object) -> str:
+    template = claim.get("resourceClaimTemplateName")
+    return f'a claim from ResourceClaimTemplate "{template}"' if template else f'ResourceClaim "{claim.get("resourceClaimName")}"'
 
 
 def _ready(status: Object) -> Object | None:
