@@ -4,6 +4,8 @@
 
 FOLDER holds openb_node_list_all_node.csv and openb_pod_list_default.csv (or .csv.gz), of github.com/alibaba/clusterdata
 (cluster-trace-gpu-v2023). Writes allocation.csv and allocation.svg, and prints a summary.
+
+This drives a cluster by hand, and deletes each Pod at its recorded time. For waits and makespan, use ``kubesim replay FOLDER``.
 This script shows the low-level API; ``kubesim replay FOLDER`` replays the same trace with a full report.
 """
 

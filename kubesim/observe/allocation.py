@@ -1,6 +1,7 @@
 """Allocation over time: how much of each resource the bound Pods hold, a row per change; as CSV and as a picture (SVG).
 
 An audit function, like the metrics: a Pod holds what it requests from its bind until it is gone. O(1) per write.
+Kept for programs written against 0.1.0; new ones use ``Cluster.results()``.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence

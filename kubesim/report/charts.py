@@ -36,9 +36,11 @@ def thin(times: Any, values: Any) -> Line:
     """Reduce a step function to the lowest, highest and last point of each time bucket, so that no peak is lost."""
     times, values = np.asarray(times, float), np.asarray(values, float)
     lasts = np.diff(times, append=np.inf) >= min(BLIP_SECONDS, times[-1] / 100_000)
+    grid = np.linspace(times[0], times[-1], BUCKETS + 1)
+    lasts[np.searchsorted(times, grid[1:], side="right") - 1] = True  # a busy stretch may be all blips
     times, values = times[lasts], values[lasts]
     keep = {0, len(times) - 1}
-    edges = np.unique(np.searchsorted(times, np.linspace(times[0], times[-1], BUCKETS + 1))).tolist()
+    edges = np.unique(np.searchsorted(times, grid)).tolist()
     for start, stop in pairwise(edges):
         keep |= {start + int(values[start:stop].argmin()), start + int(values[start:stop].argmax()), stop - 1}
     rows = sorted(keep)
