@@ -1,0 +1,30 @@
+"""The generated reference covers every public name, option and command."""
+
+from inspect import signature
+from pathlib import Path
+
+import kubesim
+from kubesim import testing, whatif
+from kubesim.cli.main import COMMANDS
+from kubesim.cli.reference import manual
+from kubesim.cluster.config import configure
+
+
+def test_every_public_name_is_on_the_api_page():
+    lines = (Path(__file__).parents[2] / "docs/reference/python.md").read_text().splitlines()
+    wanted = {f"::: {module.__name__}.{name}" for module in (kubesim, testing, whatif) for name in module.__all__ if name != "__version__"}
+    assert wanted - set(lines) == set()
+
+
+def test_every_option_of_cluster_is_documented():
+    options = {*signature(configure).parameters, *signature(kubesim.ClusterConfig).parameters} - {"rest", "scheduler", "watch_latency_ns"}
+    documented = {line.split()[0].rstrip(":") for line in kubesim.Cluster.__doc__.splitlines() if line.strip()}
+    assert options - documented == set()
+
+
+def test_every_command_is_listed_with_an_example():
+    assert set(COMMANDS) <= set(manual.commands)
+    pending = [manual]
+    for command in pending:
+        assert "```text\nExample" in command.help, command.name
+        pending.extend(getattr(command, "commands", {}).values())
