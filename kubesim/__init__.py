@@ -13,7 +13,7 @@ import sys
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
-from kubesim._moved import MovedModules
+from kubesim._moved import MovedModules, MovedNames
 from kubesim.version import VERSION as __version__
 
 if TYPE_CHECKING:
@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from kubesim.workload.traces import read_trace as read_trace
 
 sys.meta_path.append(MovedModules())
+sys.meta_path.insert(0, MovedNames())
 
 _HOMES = {
     "ApiError": "kubesim.api.errors",

@@ -1,8 +1,10 @@
-"""Import aliases for modules that have moved since a release."""
+"""Import aliases for modules and names that have moved since a release."""
 
 import sys
+from collections.abc import Sequence
+from functools import partial
 from importlib import import_module
-from importlib.machinery import ModuleSpec
+from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from importlib.util import find_spec
 from types import ModuleType
 from typing import Any
@@ -10,6 +12,7 @@ from typing import Any
 MOVED = {
     "kubesim.apiserver.follower": "kubesim.apiserver.reflector",
     "kubesim.cluster.front_door": "kubesim.cluster.api_client",
+    "kubesim.apiserver.task": "kubesim.apiserver.driver",
     "kubesim.cluster.masters": "kubesim.cluster.ha",
     "kubesim.server.etcd.door": "kubesim.server.datadir.filesystem",
     "kubesim.server.apiserver.access_checks": "kubesim.server.apiserver.auth.access_checks",
@@ -53,6 +56,47 @@ MOVED = {
     "kubesim.server.apiserver.warning_headers": "kubesim.server.apiserver.encoding.warning_headers",
     "kubesim.server.apiserver.yaml_text": "kubesim.server.apiserver.encoding.yaml_text",
 }
+# Names that have left a module that still exists: old module, new module, names.
+MOVED_NAMES = (
+    ("api.fields.paths", "api.plain", "DEPTH_MAX"),
+    ("api.go_order", "types", "Object"),
+    ("apiserver.admission.service_account_rules", "apiserver.admission.service_account", "ENFORCE"),
+    ("apiserver.verbs.create", "apiserver.pipeline", "GENERATED_NAME_TRIES_MAX"),
+    ("apiserver.verbs.update", "apiserver.pipeline", "FILLED_WHEN_READ"),
+    ("cli.explain", "cli.simulation", "CONVERGENCE_TIMEOUT DEFAULT_NODES"),
+    ("cli.run", "cli.simulation", "CONVERGENCE_TIMEOUT DEFAULT_NODES"),
+    ("kubelet.pod_worker", "kubelet.worker.context", "STDOUT"),
+    ("kubelet.pod_worker", "kubelet.worker.mounting", "MOUNT_RETRY_FIRST_NS MOUNT_RETRY_NS_MAX MOUNT_TIMEOUT_NS"),
+    ("kubelet.pod_worker", "kubelet.worker.starting", "CONFIG_RETRY_NS CREATED INVALID_NAME NEVER_PULLED NOT_CONFIGURED STARTED"),
+    ("kubelet.pod_worker", "kubelet.worker.status_writer", "WRITE_RETRY_NS"),
+    ("network.dns", "types", "Object"),
+    ("network.policy", "types", "Object"),
+    ("observe.report", "report.document", "FORMATS"),
+    ("scheduler.affinity_terms", "types", "Object"),
+    ("scheduler.configuration", "types", "Object"),
+    ("scheduler.contract", "types", "Object"),
+    ("scheduler.device_capacity", "types", "Object"),
+    ("scheduler.engine", "scheduler.cycle", "STATES_MAX"),
+    ("scheduler.node_table", "scheduler.change_log", "LOG_ENTRIES_MAX"),
+    ("scheduler.plugin_arguments", "types", "Object"),
+    ("scheduler.plugins.inter_pod_affinity", "types", "Object"),
+    ("scheduler.plugins.node_affinity", "scheduler.node_rules", "PREFERRED"),
+    ("scheduler.queue", "scheduler.queueing_hints", "EVENTS_KEPT Group"),
+    ("server.apiserver.discovery.custom_routes", "server.apiserver.discovery.custom_schemas", "DESCRIBED"),
+    ("server.apiserver.encoding.bodies", "api.limits", "BODY_BYTES_MAX"),
+    ("server.apiserver.faults", "faults.api", "CONFLICT CUT_WATCH DELAY_EVENT DROP_EVENT FIELDS GONE INTERNAL LISTS LOST_ANSWER"),
+    ("server.apiserver.faults", "faults.api", "LOST_REQUEST NUMBERS ON_EVENTS RANDOM_KINDS RANDOM_LAG READS REQUESTS SINGLE SLOW STALE"),
+    ("server.apiserver.faults", "faults.api", "TOO_MANY UNAVAILABLE WRITES"),
+    ("server.apiserver.faults", "faults.interceptor", "FAULTS_MAX HITS_MAX Hit"),
+    ("server.apiserver.outbound.hooks", "types", "Object"),
+    ("server.apiserver.process", "server.apiserver.listener", "KEEP_ALIVE_SECONDS STOP_SECONDS_MAX TICK_SECONDS"),
+    ("server.etcd.files", "server.datadir.directory", "RELEASE_LOOK_SECONDS RELEASE_SECONDS_MAX SNAPSHOTS_KEPT SNAPSHOT_MAGIC"),
+    ("server.etcd.front", "server.etcd.http1", "AHEAD_BYTES_MAX"),
+    ("workload.scheduling.cases", "workload.scheduling.fields", "COUNT_MAX"),
+    ("workload.scheduling.run", "workload.scheduling.metrics", "PERCENTS"),
+    ("workload.traces", "workload.trace_rows", "NODE_COLUMNS POD_COLUMNS"),
+)
+_OLD_HOMES = frozenset(f"kubesim.{old}" for old, _, _ in MOVED_NAMES)
 
 
 class MovedModules:
@@ -68,6 +112,31 @@ class MovedModules:
     def exec_module(self, module: ModuleType) -> None:
         """Make both names refer to one module object."""
         sys.modules[module.__name__] = import_module(MOVED[module.__name__])
+
+
+class MovedNames:
+    """An import finder that gives the old modules of ``MOVED_NAMES`` a ``__getattr__``, so that their source needs no aliases."""
+
+    def find_spec(self, name: str, path: Sequence[str] | None = None, target: object = None) -> ModuleSpec | None:
+        """Return a spec for such a module, and None for any other."""
+        spec = PathFinder.find_spec(name, path) if name in _OLD_HOMES else None
+        if spec is None or not isinstance(spec.loader, SourceFileLoader):
+            return None
+        spec.loader = _AliasingLoader(name, spec.loader.path)
+        return spec
+
+
+class _AliasingLoader(SourceFileLoader):
+    def exec_module(self, module: ModuleType) -> None:
+        vars(module)["__getattr__"] = partial(_moved_name, module.__name__)
+        super().exec_module(module)
+
+
+def _moved_name(module: str, name: str) -> Any:
+    for old, new, names in MOVED_NAMES:
+        if f"kubesim.{old}" == module and name in names.split():
+            return getattr(import_module(f"kubesim.{new}"), name)
+    raise AttributeError(f"module {module!r} has no attribute {name!r}")
 
 
 def forward(module: str, name: str) -> Any:

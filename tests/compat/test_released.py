@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from kubesim._moved import MOVED
+from kubesim._moved import MOVED, MOVED_NAMES
 
 
 @pytest.mark.parametrize("checker", ["check_surface.py", "check.py"])
@@ -19,3 +19,10 @@ def test_the_released_api_and_data_directories(checker):
 
 def test_moved_modules_keep_their_old_names():
     assert [old for old, new in MOVED.items() if import_module(old) is not import_module(new)] == []
+
+
+def test_moved_names_stay_in_their_old_modules():
+    for old, new, names in MOVED_NAMES:
+        old, new = import_module(f"kubesim.{old}"), import_module(f"kubesim.{new}")
+        assert all(getattr(old, name) is getattr(new, name) for name in names.split())
+        assert not hasattr(old, "never_defined")
