@@ -16,6 +16,7 @@ from urllib.parse import parse_qsl, unquote, urlsplit
 import orjson
 
 from kubesim.api.errors import ApiError
+from kubesim.api.plain import copy
 from kubesim.apiserver.admission.contract import Policy
 from kubesim.apiserver.dynamic.simulated import SimulatedWebhooks
 from kubesim.kernel.loop import Kernel
@@ -181,8 +182,9 @@ class Callables:
             return Reply(failure=unreachable(question))
         if handler.latency_ns >= question.timeout_ns:
             return Reply(failure=DEADLINE)
+        document = copy(question.body if question.user is None else handed_on(question))  # the function may edit it
         try:
-            return Reply(body=orjson.dumps(handler.function(question.body if question.user is None else handed_on(question))))
+            return Reply(body=orjson.dumps(handler.function(document)))
         except ApiError as error:
             return Reply(error.code, orjson.dumps(error.status))
         except Exception as error:  # whatever the user's function does is an answer of the other side

@@ -173,6 +173,8 @@ def _shape(item: Item) -> list[Problem]:
     value: Any = item.object
     if not isinstance(value, dict):
         return [item.problem("", f"the value is {shown(value)}; expected a mapping with apiVersion, kind and metadata")]
+    if "api_version" in value and "apiVersion" not in value:
+        return [item.problem("api_version", "the keys are in snake_case; pass the client's model itself instead of its to_dict()")]
     problems = []
     for key, example in (("apiVersion", "apps/v1"), ("kind", "Deployment")):
         found = value.get(key)

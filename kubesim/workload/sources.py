@@ -6,7 +6,8 @@ from pathlib import Path
 from typing import Any
 
 from kubesim.api import files
-from kubesim.api.plain import Interner, is_object
+from kubesim.api.kinds import KINDS
+from kubesim.api.plain import Interner, is_object, to_json_type
 from kubesim.api.problems import Problem, refusal
 from kubesim.types import Object
 from kubesim.workload import manifests
@@ -55,8 +56,10 @@ def missing_namespaces(manifest: Manifest, existing: Iterable[Object]) -> list[O
 
 def _flattened(sources: Iterable[Any]) -> Iterator[Any]:
     for source in sources:
-        if isinstance(source, dict | str | Path | Manifest) or is_object(source):
+        if isinstance(source, dict | str | Path | Manifest):
             yield source
+        elif is_object(source):
+            yield _with_kind(source)
         elif hasattr(source, "__fspath__"):
             yield Path(source)
         elif isinstance(source, bytes) or hasattr(source, "read"):
@@ -66,6 +69,14 @@ def _flattened(sources: Iterable[Any]) -> Iterator[Any]:
             yield from _flattened(each for each in source if each is not None)  # yaml.safe_load_all gives None for an empty document
         else:
             raise ValueError(f"a source is {source!r:.60}; expected a path, YAML or JSON, an object or a list of objects")
+
+
+def _with_kind(model: Any) -> Any:
+    """Complete a model of the official client, which needs no apiVersion and kind, from its class name (``V1Pod``)."""
+    for kind in KINDS:
+        if type(model).__name__ == kind.api_version.rpartition("/")[2].capitalize() + kind.kind:
+            return {"apiVersion": kind.api_version, "kind": kind.kind, **to_json_type(model)}
+    return model
 
 
 class _Reader:

@@ -5,6 +5,7 @@ import pytest
 
 from kubesim import Cluster, ManifestError
 from kubesim.testing import builders
+from tests.cluster.specimens import webhook
 
 
 def wreck(value):
@@ -77,3 +78,25 @@ def test_a_pod_keeps_its_claim_status_beside_a_pod_with_equal_containers():
     cluster.apply(builders.pod("a"), builders.pod("b", resourceClaims=[{"name": "gpu", "resourceClaimTemplateName": "gpu"}]))
     cluster.run_until("Pod b Running")
     assert len(cluster.get("Pod", "b")["status"]["resourceClaimStatuses"]) == 1
+
+
+def test_a_webhook_function_owns_its_review():
+    def admit(review):
+        request = review.pop("request")
+        request["object"]["spec"]["tolerations"][0]["tolerationSeconds"] = 5
+        return {**review, "response": {"uid": request["uid"], "allowed": True}}
+
+    cluster = Cluster(nodes=0)
+    cluster.webhooks.register("default/hook", admit)
+    cluster.apply(webhook())
+    for each in (cluster, Cluster(nodes=0)):
+        assert each.apply(builders.pod())[0]["spec"]["tolerations"][0]["tolerationSeconds"] == 300
+
+
+def test_a_client_model_needs_no_kind():
+    client = pytest.importorskip("kubernetes.client")
+    models = [model(metadata=client.V1ObjectMeta(name="a")) for model in (client.V1Namespace, client.V1Role)]
+    stored = Cluster(nodes=0).apply(models)
+    assert [(obj["apiVersion"], obj["kind"]) for obj in stored] == [("v1", "Namespace"), ("rbac.authorization.k8s.io/v1", "Role")]
+    with pytest.raises(ManifestError, match="snake_case"):
+        Cluster(nodes=0).apply(models[0].to_dict())
