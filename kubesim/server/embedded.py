@@ -38,6 +38,10 @@ OPERATOR_POLL_SECONDS = 0.02
 REACTION_SECONDS = 0.005
 
 
+class _WouldDeadlock(RuntimeError):
+    """A client was used in the server's own thread."""
+
+
 class Embedded:
     """A cluster served over HTTPS from a background thread, for tests of clients and operators. Needs the ``server`` extra.
 
@@ -133,7 +137,21 @@ class Embedded:
 
     def wait(self, coroutine: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine in the server's loop and return what it returns."""
+        if not self.is_running:
+            coroutine.close()
+            raise RuntimeError("the server is closed; use it inside its with block")
         return asyncio.run_coroutine_threadsafe(coroutine, self._loop).result()
+
+    def _guard(self, client: Any, method: str) -> None:
+        """Make a client's method raise in the server's thread, which cannot respond while it waits."""
+        send = getattr(client, method)
+
+        def guarded(*arguments: Any, **options: Any) -> Any:
+            if threading.current_thread() is self._thread:
+                raise _WouldDeadlock("an HTTP client cannot be used in the server's thread; use the cluster instead")
+            return send(*arguments, **options)
+
+        setattr(client, method, guarded)
 
     # -- what a test asks for
 
@@ -142,6 +160,7 @@ class Embedded:
         """A small client of the API, as the administrator: ``client.get("/api/v1/pods")``."""
         if not hasattr(self, "_client"):
             self._client = Client.of(self.kubeconfig)
+            self._guard(self._client, "request")
             self._clients.append(self._client.close)
         return self._client
 
@@ -152,6 +171,7 @@ class Embedded:
             from kubernetes import config
 
             self._api_client = config.new_client_from_config(str(self.kubeconfig))
+            self._guard(self._api_client, "call_api")
             self._clients.append(self._api_client.close)
         return self._api_client
 
@@ -202,7 +222,7 @@ class Embedded:
         After each watch event, clients get a few real milliseconds to react, and more while they keep sending requests.
 
         Args:
-            what: A condition, as for ``Cluster.run_until``.
+            what: A condition, as for ``Cluster.run_until``. A function may use ``client`` and ``api_client``, but no other HTTP client.
             timeout: The limit in virtual time.
             patience: Real seconds to wait for clients. After that, the clock of an idle cluster advances to ``timeout``.
 
@@ -212,16 +232,38 @@ class Embedded:
         cluster = self._cluster
         test = self.call(condition, cluster.apiserver, what) if isinstance(what, str) else partial(what, cluster)
         name = what if isinstance(what, str) else "the condition"
-        if not self.wait(self._wait_for(test, duration_ns("timeout", timeout), patience)):
-            span = format_duration(duration_ns("timeout", timeout))
+        timeout_ns = duration_ns("timeout", timeout)
+        end_ns, deadline = cluster.kernel.now_ns + timeout_ns, self._loop.time() + patience
+        try:
+            is_reached = self.wait(self._wait_for(test, end_ns, deadline))
+        except _WouldDeadlock:
+            if isinstance(what, str):
+                raise
+            is_reached = self._wait_in_caller(what, end_ns, deadline)
+        if not is_reached:
+            span = format_duration(timeout_ns)
             message = f"{name} was not reached within {span} of virtual time and {patience:g} s of patience"
             raise NotConverged(message, self.call(cluster.waits))
         return self
 
-    async def _wait_for(self, test: Callable[[], bool], timeout_ns: int, patience: float) -> bool:
+    def _wait_in_caller(self, test: Callable[[Any], bool], end_ns: int, deadline: float) -> bool:
+        """Evaluate a condition that sends requests in the caller's thread, again after each write."""
+        store = self._cluster.parts.store
+        seen = store.revision
+
+        def has_changed() -> bool:
+            return store.revision != seen
+
+        while not test(self.cluster):
+            if self._loop.time() >= deadline:  # the condition's own writes must not prolong the wait
+                seen = store.revision
+            if not self.wait(self._wait_for(has_changed, end_ns, deadline)):
+                return test(self.cluster)
+            seen = store.revision
+        return True
+
+    async def _wait_for(self, test: Callable[[], bool], end_ns: int, deadline: float) -> bool:
         kernel, app, driver = self._process.guest.kernel, self._process.app, self._process.guest
-        end_ns = kernel.now_ns + timeout_ns
-        deadline = self._loop.time() + patience
         while not test():
             if kernel.now_ns >= end_ns and not isinstance(driver, Stepped):
                 return False

@@ -159,3 +159,14 @@ def test_the_plugin_imports_next_to_nothing() -> None:
     root = Path(__file__).parents[2]
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=60, check=True, cwd=root)
     assert set(json.loads(done.stdout)) <= {"kubesim", "kubesim.version", "kubesim.testing", "kubesim.testing.plugin"}
+
+
+def test_a_condition_may_use_the_fixtures_clients(kubesim):
+    core = pytest.importorskip("kubernetes.client").CoreV1Api(kubesim.api_client)
+    kubesim.cluster.apply("{apiVersion: v1, kind: Pod, metadata: {name: one}, spec: {containers: [{name: main, image: nginx}]}}")
+    kubesim.wait_for(lambda _: core.read_namespaced_pod("one", "default").status.phase == "Running")
+    with pytest.raises(NotConverged):
+        kubesim.wait_for(lambda _: not kubesim.client.get("/api/v1/pods")["items"], timeout="1m", patience=0)
+    kubesim.close()
+    with pytest.raises(RuntimeError, match="the server is closed"):
+        kubesim.cluster.list("Pod")
