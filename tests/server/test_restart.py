@@ -8,6 +8,7 @@ from kubesim.api.kinds import KINDS
 from kubesim.kernel.time import SECOND, parse_time
 from kubesim.server.apiserver.process import CannotStart
 from tests.api.specimens import GOOD
+from tests.cluster.specimens import operator
 from tests.server.live import APPS, CORE, Live
 
 JOBS = "/apis/batch/v1/namespaces/default/jobs"
@@ -56,3 +57,13 @@ def test_changed_flags_take_effect_and_a_second_server_changes_nothing(tmp_path)
     with Live(**flags, advertise_address="192.0.2.11") as live:
         assert live.ok("GET", f"{CORE}/endpoints/kubernetes")["subsets"][0]["addresses"] == [{"ip": "192.0.2.11"}]
         assert (tmp_path / "pki/apiserver.crt").read_bytes() != before[1]
+
+
+def test_a_simulated_webhook_does_not_refuse_the_writes_of_a_restart(tmp_path):
+    flags = {"nodes": 1, "data_dir": str(tmp_path / "data"), "home": tmp_path}
+    objects = operator()
+    objects[-1]["webhooks"][0]["rules"][0] |= {"operations": ["*"], "resources": ["*"]}
+    with Live(**flags) as live:
+        live.cluster.apply(objects)
+    with Live(**flags, advertise_port=7443) as live:
+        assert live.ok("GET", f"{CORE}/endpoints/kubernetes")["subsets"][0]["ports"][0]["port"] == 7443

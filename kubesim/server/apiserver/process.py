@@ -208,16 +208,13 @@ class Process:
             "kinds": kinds, "profile": flags.profile(), "service_cidr": flags.service_cluster_ip_range,
             "compaction_ns": flags.compaction_ns(), "track_fields": True, "watch_history_events_max": WATCH_HISTORY_EVENTS_MAX,
         }  # fmt: skip
-        server: ApiServer
-        if remote is None:
-            server = ApiServer(kernel, etcd, **options)
-            _warn(bootstrap(server, self._served_requests(server)))
-        else:
-            server = await self._join(kernel, loop, remote, options)
+        server = ApiServer(kernel, etcd, **options) if remote is None else await self._join(kernel, loop, remote, options)
         server.admission.disabled = flags.disabled_plugins()
         server.dynamic.changed()
         if "kubelet" in flags.chosen_components():
             server.outside.functions.simulated.listeners.append(lambda warning: _warn([str(warning)]))
+        if remote is None:  # only now, because stored webhooks and policies see these writes
+            _warn(bootstrap(server, self._served_requests(server)))
         stored = server.peek("servicecidrs.networking.k8s.io", "", "kubernetes")
         if stored is not None and flags.service_cluster_ip_range not in (ranges := stored["spec"]["cidrs"]):
             _warn([f"--service-cluster-ip-range is {flags.service_cluster_ip_range}, but existing Services are from {ranges[0]}"])
