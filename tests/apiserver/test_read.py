@@ -110,6 +110,7 @@ BAD_OPTIONS = [
     ({"continue": "bm90=a"}, 400, "continue key is not valid: illegal base64 data at input byte 4"),
     ({"continue": encode_token(0, "a")}, 400, "incorrect encoded start resourceVersion (version meta.k8s.io/v1)"),
     ({"continue": encode_token(3, "")}, 400, "encoded start key empty (version meta.k8s.io/v1)"),
+    ({"resourceVersion": "9" * 5000}, 400, "invalid resource version: "),
     ({"resourceVersion": "1.5"}, 400, 'invalid resource version: resourceVersion: Invalid value: "1.5": strconv.ParseUint: parsing "1.5"'),
     ({"resourceVersion": "99999999999999999999"}, 400, "value out of range"),
     ({"resourceVersion": "999999999"}, 504, "Timeout: Too large resource version: 999999999, current: "),

@@ -131,7 +131,7 @@ def _parse_version(text: str | None, head: str) -> int:
     """A resourceVersion as a number, 0 when there is none; 400 or (for a single object) 500 as upstream has it."""
     if not text:
         return 0
-    if text.isdecimal() and int(text) <= UINT64_MAX:
+    if text.isdecimal() and len(text) <= len(str(UINT64_MAX)) and int(text) <= UINT64_MAX:
         return int(text)
     why = "value out of range" if text.isdecimal() else "invalid syntax"
     message = f"resourceVersion: Invalid value: {field.quote(text)}: strconv.ParseUint: parsing {field.quote(text)}: {why}"
