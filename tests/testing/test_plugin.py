@@ -158,7 +158,7 @@ def test_the_plugin_imports_next_to_nothing() -> None:
     )
     root = Path(__file__).parents[2]
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=60, check=True, cwd=root)
-    assert set(json.loads(done.stdout)) <= {"kubesim", "kubesim.version", "kubesim.testing", "kubesim.testing.plugin"}
+    assert set(json.loads(done.stdout)) <= {"kubesim", "kubesim._moved", "kubesim.version", "kubesim.testing", "kubesim.testing.plugin"}
 
 
 def test_a_condition_may_use_the_fixtures_clients(kubesim):
