@@ -44,4 +44,5 @@ def _chart_library() -> str:
 
 
 def _markdown(value: Any) -> str:
-    return re.sub(r"[\\`*_\[\]<>|&~$#]", r"\\\g<0>", " ".join(cell_text(value).split()))
+    line = "".join(char if char.isprintable() else ascii(char)[1:-1] for char in " ".join(cell_text(value).split()))
+    return re.sub(r"[\\`*_\[\]<>|&~$#]", r"\\\g<0>", line)

@@ -166,3 +166,10 @@ def test_ctrl_c_ends_with_130_and_leaves_nothing() -> None:
     assert (result.returncode, result.stdout) == (130, "")
     assert result.stderr.strip().startswith("kubesim: interrupted")
     assert "Traceback" not in result.stderr
+
+
+def test_control_characters_stay_text_in_a_markdown_report(tmp_path):
+    spec = {"schedulerName": "a\x1b\x9b", "containers": [{"name": "main", "image": "nginx"}]}
+    (tmp_path / "pod.json").write_text(json.dumps({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "one"}, "spec": spec}))
+    assert main(["run", str(tmp_path / "pod.json"), "--report", str(tmp_path / "report.md")]) == 0
+    assert r"a\\x1b\\x9b" in (tmp_path / "report.md").read_text()
