@@ -32,7 +32,7 @@ def test_a_bug_is_found_shrunk_and_replayed(name):
 @pytest.mark.parametrize("name", CASES)
 def test_a_corrected_controller_passes(name):
     build, _, _, options = CASES[name]
-    covered = explore(build(True), **options, **(SAMPLE if hasattr(styles, name) else {}))
+    covered = explore(build(True), **options, **(SAMPLE if hasattr(styles, name) else {"budget": SAMPLE.get("budget")}))
     assert covered.combinations > 0 and covered.unreached == 0
     assert covered.inconclusive < covered.runs / 3
 

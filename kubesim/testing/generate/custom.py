@@ -108,6 +108,6 @@ def _scalars(schema: Object) -> st.SearchStrategy[Any]:
     for side in ("Minimum", "Maximum"):
         if plain.pop(f"exclusive{side}", False):  # a flag in OpenAPI 3.0, a number in JSON Schema
             plain[f"exclusive{side}"] = plain.pop(side.lower())
-    if "pattern" in plain:  # in Go, $ does not match before a final newline
-        plain["pattern"] = re.sub(r"(?<!\\)\$(?=\)*(\||$))", r"\\Z", plain["pattern"])
+    if "pattern" in plain:  # in Go, $ does not match before a final newline, and (?i) may stand anywhere
+        plain["pattern"] = re.sub(r"(?<!\\)\$(?=\)*(\||$))", r"\\Z", plain["pattern"].replace("(?i)", ""))
     return from_schema(plain, codec="ascii" if plain.get("pattern", "é").isascii() else "utf-8")
