@@ -6,8 +6,18 @@ The plain twin is in ``tests/api/memo_twin.py``.
 
 from contextlib import contextmanager
 from itertools import islice
+from weakref import WeakValueDictionary
 
 cdef int retaining = 0  # open ``retained`` blocks
+cdef object memos = WeakValueDictionary()
+
+
+def clear_memos():
+    """Empty every IdentityMemo. Those of modules outlive a cluster, and hold its objects until they are full."""
+    for reference in memos.valuerefs():
+        memo = reference()
+        if memo is not None:
+            memo.clear()
 
 
 @contextmanager
@@ -44,6 +54,7 @@ cdef class IdentityMemo:
         self.function = function
         self.size_max = size_max
         self.entries = {}
+        memos[id(self)] = self
 
     def __class_getitem__(cls, item):
         return cls

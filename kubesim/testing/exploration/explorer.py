@@ -4,6 +4,7 @@ import inspect
 from collections.abc import Callable, Iterable
 from typing import Any
 
+from kubesim.api.memo import clear_memos
 from kubesim.cluster.config import Nodes, configure
 from kubesim.kernel.rng import Stream
 from kubesim.testing.exploration.candidates import candidates
@@ -17,6 +18,7 @@ from kubesim.testing.exploration.state import VOLATILE
 FAULTS_MAX = 4  # a plan of this size is not extended
 EXTENSIONS = 8  # drawn from each run
 POOL_MAX = 2_000
+CLEAR_RUNS = 50  # after so many, the objects of finished runs are dropped from the process-wide caches
 REPEATS = 3  # of the fault-free run, before a violation is blamed on its faults
 
 
@@ -129,6 +131,8 @@ class _Search:
                 self._judge.check_determinism()
             raise self._shrunk(violation)
         self._coverage.runs += 1
+        if self._coverage.runs % CLEAR_RUNS == 0:
+            clear_memos()
         self._coverage.faults.update(each.kind for each in plan)
         if run.trace.hit_count < len(plan):
             self._coverage.unreached += 1
