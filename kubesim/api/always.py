@@ -118,7 +118,7 @@ class Step(NamedTuple):
     field: str
     has_zero: bool
     zero: Any
-    code: str  # "@", "a" or "m": where ``ref`` is; "" when there is nothing to do inside
+    code: str  # "@", "a" or "m": where ``ref`` is; "y": bytes, left out when empty; "" when there is nothing to do inside
     ref: str
 
 
@@ -170,7 +170,7 @@ def _needs_work(name: str, above: frozenset[str]) -> bool:
     known = definition(name)
     if known is None or not known.fields or name in above:
         return False
-    if (set(known.required) | by_value(name)) & set(known.fields):
+    if (set(known.required) | by_value(name)) & set(known.fields) or any(at.code == "y" for at in known.fields.values()):
         return True
     return any(_needs_work(_inner(at)[1], above | {name}) for at in known.fields.values() if _inner(at)[1])
 
@@ -188,6 +188,8 @@ def plan(name: str) -> tuple[Step, ...]:
         if ref and not _needs_work(ref, frozenset()):
             code = ""
         has_zero = field_name in wanted
+        if at.code == "y" and not has_zero:
+            code = "y"
         if has_zero or code:
             zero = _zero(at) if has_zero and field_name not in written_pointers(name) else None
             steps.append(Step(field_name, has_zero, zero, code, ref))
@@ -217,7 +219,10 @@ def complete(obj: Object, name: str) -> Object:
                 copy = dict(obj) if copy is None else copy
                 copy[field] = zero
             continue
-        if not code:
+        if code == "y" and item == "":
+            copy = dict(obj) if copy is None else copy
+            del copy[field]
+        if code in ("", "y"):
             continue
         new = _inside(item, code, ref)
         if new is not item:

@@ -53,6 +53,8 @@ def _restore_struct(new: Object, old: Object, known: Definition) -> Object:
             continue
         if value is not None and former is not None:
             restored[name] = value if value is former else _restore(value, former, at)
+        elif at.code == "y" and value == "":  # upstream stores empty bytes in place of nil, as a change
+            continue
         elif _is_zero(former if value is None else value, known, name):
             if name in old:
                 restored[name] = former

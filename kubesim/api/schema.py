@@ -396,7 +396,7 @@ def _is_nothing(value: Any, at: Field, name: str, owner: Definition) -> bool:
         return True
     if at.code in "ilb":
         return name in omitted_zeros(owner.name)
-    if value == "" and at.code in "sy":
+    if value == "" and at.code == "s":  # empty bytes are stored, though not served: protobuf tells them from nil
         return name not in owner.required and name not in text_pointers(owner.name)
     return at.code in "am" and not value and isinstance(value, (list, dict)) and name != "managedFields"  # [] asks to forget them
 
