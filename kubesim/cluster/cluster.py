@@ -141,6 +141,8 @@ class Cluster(Operations, Copies, Hosting, Failing):
     ) -> None:
         self.config = configure(nodes, seed, **options) if config is None else config
         self.warnings: list[Problem] = not_ready_warnings(self.config.nodes)
+        if config is not None and (options or seed not in (0, config.seed)):
+            self.warnings.append(Problem("config", f"it replaces the other arguments, so {', '.join(options) or 'seed'} has no effect"))
         self._closed = False
         self._clock_reads = 0
         self.metrics = Metrics()

@@ -12,6 +12,7 @@ from typing import Any
 
 import numpy as np
 
+from kubesim.api.plain import copy
 from kubesim.kernel.time import SECOND
 from kubesim.scheduler.contract import (
     SKIP,
@@ -143,7 +144,7 @@ class ExtenderPlugin(Plugin):
 
     def post(self, verb: str, body: Object) -> Any:
         """The answer to a verb. Raises OSError."""
-        return self._door(f"{self.extender.url.rstrip('/')}/{verb}", body, self.extender.timeout_ns)
+        return self._door(f"{self.extender.url.rstrip('/')}/{verb}", copy(body), self.extender.timeout_ns)
 
     def _call(self, verb: str, pod: Object, named: Mapping[str, int]) -> Any:
         body: Object = {"pod": pod}

@@ -58,3 +58,8 @@ def test_durations() -> None:
 def test_a_config_is_frozen() -> None:
     with pytest.raises(AttributeError):
         configure(1).seed = 3  # type: ignore[misc]
+
+
+def test_options_beside_a_config_are_warned_of():
+    assert Cluster(config=ClusterConfig()).warnings == []
+    assert "seed has no effect" in str(Cluster(config=ClusterConfig(), seed=3).warnings[0])
