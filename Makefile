@@ -62,7 +62,7 @@ soak: $(STAMPS)/dev   ## the long tests, SOAK seconds each: fault schedules, pro
 	@$(BIN)/python -m tests.server.etcd.crashes --kills 1000
 	@$(BIN)/python -m tests.scheduler.twins --pairs 20000 --recordings
 
-check: $(STAMPS)/dev  ## ruff, mypy, import layers, compiler warnings and the manual
+check: $(STAMPS)/dev docs  ## ruff, mypy, import layers, compiler warnings and the manual
 	@$(BIN)/ruff check kubesim tests bench examples tools setup.py
 	@$(BIN)/mypy
 	@$(BIN)/lint-imports --no-logo 2>/dev/null || $(BIN)/lint-imports
@@ -80,7 +80,7 @@ package: $(STAMPS)/dev  ## build sdist and wheel into dist/, and try the wheel o
 lower-bounds: $(STAMPS)/build  ## run the tests with the oldest supported version of each dependency (Python 3.11)
 	@$(BIN)/python -m venv --clear $(STAMPS)/oldest
 	@$(BIN)/python tools/lower_bounds.py > $(STAMPS)/oldest.txt
-	@KUBESIM_BUILT=1 $(STAMPS)/oldest/bin/$(PIP) -r $(STAMPS)/oldest.txt -e . pytest pytest-benchmark pytest-xdist protobuf
+	@KUBESIM_BUILT=1 $(STAMPS)/oldest/bin/$(PIP) -r $(STAMPS)/oldest.txt -e . pytest pytest-benchmark pytest-xdist protobuf selenium
 	@$(STAMPS)/oldest/bin/python -m pytest -n $(JOBS) --dist worksteal $(TESTS)
 
 debug: $(STAMPS)/venv   ## build the extensions with every check on and run the tests on that build

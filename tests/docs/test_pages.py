@@ -15,7 +15,7 @@ import pytest
 ROOT = Path(__file__).resolve().parents[2]
 BLOCK = re.compile(r'^```(\w*)(?: title="([^"]+)")?\n(.*?)^```', re.DOTALL | re.MULTILINE)
 COMMAND = re.compile(r"^\$ ((?:kubesim|pytest|python) .*?)(?:\s+# exit (\d+))?$", re.MULTILINE)
-PAGES = [page for page in sorted((ROOT / "docs").rglob("*.md")) if re.search("```(python|console)", page.read_text())]
+PAGES = [page for page in [ROOT / "README.md", *sorted(ROOT.glob("docs/**/*.md"))] if re.search("```(python|console)", page.read_text())]
 
 
 def run(command, folder, status=0):

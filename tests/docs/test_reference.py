@@ -28,3 +28,9 @@ def test_every_command_is_listed_with_an_example():
     for command in pending:
         assert "```text\nExample" in command.help, command.name
         pending.extend(getattr(command, "commands", {}).values())
+
+
+def test_every_public_name_can_be_imported():
+    assert dir(kubesim) == sorted(kubesim.__all__)
+    assert all(getattr(kubesim, name) for name in kubesim.__all__)
+    assert not hasattr(kubesim, "Nothing")

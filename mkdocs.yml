@@ -1,0 +1,61 @@
+site_name: kubesim
+site_description: The Kubernetes control plane as a deterministic Python library, in virtual time
+theme: {name: readthedocs, highlightjs: false}
+strict: true
+validation: {omitted_files: warn, anchors: warn}
+markdown_extensions:
+- mkdocs-click
+- pymdownx.highlight: {noclasses: true}
+- pymdownx.superfences
+- toc: {permalink: true}
+plugins:
+- search
+- mkdocstrings:
+    handlers:
+      python:
+        options:
+          heading_level: 3
+          show_root_heading: true
+          show_source: false
+          show_bases: false
+          show_signature_annotations: true
+          line_length: 80
+          separate_signature: true
+          merge_init_into_class: true
+          inherited_members: true
+          filters: ["!^_"]
+nav:
+- index.md
+- install.md
+- tutorial.md
+- Guides:
+  - guides/manifests.md
+  - guides/what-if.md
+  - guides/benchmark.md
+  - guides/replay.md
+  - guides/studies.md
+  - guides/gpu-study.md
+  - guides/scheduler-plugins.md
+  - guides/test-controller.md
+  - guides/test-operators.md
+  - guides/hypothesis.md
+  - guides/embed.md
+  - guides/serve.md
+  - guides/etcd.md
+- Concepts:
+  - concepts/simulation.md
+  - concepts/workloads.md
+  - concepts/apiserver.md
+  - concepts/scheduler.md
+  - concepts/quorum.md
+- Reference:
+  - reference/python.md
+  - reference/cli.md
+  - reference/annotations.md
+  - reference/faults.md
+  - reference/file-formats.md
+  - reference/snapshots.md
+  - reference/results.md
+  - reference/limits.md
+  - reference/deviations.md
+- performance.md

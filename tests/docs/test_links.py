@@ -1,0 +1,29 @@
+"""The files, names and make targets that the documentation mentions exist."""
+
+import re
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+PAGES = {page: page.read_text() for pattern in ("*.md", "*/README.md", "docs/**/*.md") for page in ROOT.glob(pattern)}
+
+
+def mentions(pattern):
+    found = [(page, match) for page, text in PAGES.items() for match in re.findall(pattern, text, re.MULTILINE)]
+    assert found
+    return found
+
+
+def test_links_and_examples_exist():
+    assert [(page.name, link) for page, link in mentions(r"\]\(([\w./-]+)[#)]") if not (page.parent / link).exists()] == []
+    assert [path for _, path in mentions(r"`(examples/[\w./-]+)`") if not (ROOT / path).exists()] == []
+
+
+def test_named_classes_and_functions_exist():
+    for _, (path, name) in mentions(r"`((?!examples)\w+/[\w/]+\.pyx?):([\w.]+)`"):
+        source = (ROOT / "kubesim" / path).read_text()
+        assert all(re.search(rf"(class|def) {part}\b", source) for part in name.split(".")), f"{path} has no {name}"
+
+
+def test_make_targets_exist():
+    targets = re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE)
+    assert {target for _, target in mentions(r"`make ([a-z-]+)")} <= set(targets)
