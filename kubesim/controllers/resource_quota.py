@@ -41,11 +41,10 @@ def mapper_of(resource: str) -> Mapper:
     @only_while_any(RESOURCE)
     @looks_at("status.phase" if resource == "pods" else "spec")
     def to_quotas(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
-        obj = new if new is not None else old
-        if obj is None or old is None or (new is not None and not _changes_usage(resource, old, new)):
+        if old is None or "namespace" not in old["metadata"] or (new is not None and not _changes_usage(resource, old, new)):
             return ()
         return [
-            f"{quota['metadata']['namespace']}/{quota['metadata']['name']}" for quota in view.list(RESOURCE, obj["metadata"]["namespace"])
+            f"{quota['metadata']['namespace']}/{quota['metadata']['name']}" for quota in view.list(RESOURCE, old["metadata"]["namespace"])
         ]
 
     return to_quotas

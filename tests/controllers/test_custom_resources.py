@@ -138,3 +138,12 @@ def test_a_definition_comes_again(cluster: Cluster) -> None:
     cluster.delete("Lion", "again")
     cluster.run_for("20s")
     assert not is_there(cluster, "ConfigMap", "of-again")
+
+
+def test_a_quota_ignores_the_deletion_of_a_cluster_scoped_object():
+    cluster = Cluster(nodes=1)
+    cluster.apply({**DEFINITION, "spec": {**DEFINITION["spec"], "scope": "Cluster"}})
+    quota = {"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "q"}, "spec": {"hard": {"pods": "1"}}}
+    cluster.apply(quota, {**lion("one"), "metadata": {"name": "one"}})
+    cluster.run_until_converged().delete("Lion", "one")
+    assert cluster.run_until_converged().get("ResourceQuota", "q")["status"]["used"] == {"pods": "0"}
