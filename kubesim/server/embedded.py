@@ -13,6 +13,7 @@ from collections.abc import Callable, Coroutine, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from functools import partial
 from pathlib import Path
+from time import monotonic, sleep
 from types import TracebackType
 from typing import Any, Self, TypeVar
 
@@ -34,7 +35,6 @@ T = TypeVar("T")
 START_SECONDS_MAX = 60.0
 PATIENCE_SECONDS = 20.0
 POLL_SECONDS = 0.002
-OPERATOR_POLL_SECONDS = 0.02
 REACTION_SECONDS = 0.005
 
 
@@ -86,6 +86,7 @@ class Embedded:
         self._loop: asyncio.AbstractEventLoop
         self._is_ready: concurrent.futures.Future[None] = concurrent.futures.Future()
         self._clients: list[Callable[[], object]] = []
+        self._operators: list[Any] = []  # ServedKopf, whose module needs kopf
         self._thread = threading.Thread(target=self._run, name="kubesim", daemon=True)
         self._thread.start()
         try:
@@ -185,8 +186,9 @@ class Embedded:
     def kopf(self, path: Path | str, user: str = "operator") -> AbstractContextManager[threading.Thread]:
         """Run a kopf operator for all namespaces, authenticated as ``user``: ``with served.kopf("operator.py"): ...``.
 
-        Its timers and back-offs follow the cluster's clock, unless that is real time or the cluster has a data directory or lacks
-        components. Raises RuntimeError if it does not start.
+        Its timers and back-offs follow the cluster's clock, and real time while that is paused. If the cluster has a data directory or
+        lacks components, they follow real time only. kopf's default back-offs are shortened to at most 0.2 s, and it posts no Events.
+        Raises RuntimeError if it does not start.
         """
         process = self._process
         if isinstance(process.guest, Stepped) and process.cluster_parts is not None and not process.flags.data_dir:
@@ -197,22 +199,20 @@ class Embedded:
 
     @contextmanager
     def _stepped_kopf(self, path: Path | str, user: str) -> Iterator[Any]:
-        from kubesim.server.operators.kopf_operator import KopfOperator
+        from kubesim.server.operators.served_kopf import ServedKopf
 
         supervisor = self._cluster.supervisor
-        operator = self.call(KopfOperator, supervisor, supervisor.free_name(None, user), path, START_SECONDS_MAX / 2, self._process.app)
-
-        def poll() -> None:  # for what it does over real sockets while the clock stands, such as serving a webhook
-            if operator in supervisor.controllers.values():
-                operator.wakeup.set()
-                self._process.guest.wake()
-                self._loop.call_later(OPERATOR_POLL_SECONDS, poll)
-
+        operator = self.call(ServedKopf, supervisor, user, path, self._process.app)
+        self._operators.append(operator)
         try:
             self.call(supervisor.add, operator)
-            self.call(poll)
+            self.call(operator.poll, self._process.guest.wake)
+            deadline = monotonic() + operator.timeout
+            while not self.call(operator.has_started, deadline):
+                sleep(POLL_SECONDS)
             yield operator.thread
         finally:
+            self._operators.remove(operator)
             self.call(operator.stop)
             self.call(supervisor.remove, operator.name)
 
@@ -268,7 +268,8 @@ class Embedded:
             if kernel.now_ns >= end_ns and not isinstance(driver, Stepped):
                 return False
             next_ns = kernel.next_time()
-            if isinstance(driver, Stepped) and (self._has_controllers or not kernel.quiet) and 0 <= next_ns <= end_ns:
+            awaits_timers = self._has_controllers and not any(each.waits_in_real_time for each in self._operators)
+            if isinstance(driver, Stepped) and (awaits_timers or not kernel.quiet) and 0 <= next_ns <= end_ns:
                 await driver.advance(max(next_ns - kernel.now_ns, 0), test)
                 if app.is_telling:
                     await self._calm(deadline)

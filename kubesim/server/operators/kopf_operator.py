@@ -13,6 +13,8 @@ from functools import partial
 from pathlib import Path
 from threading import Thread
 
+import kopf
+
 from kubesim.cluster.custom.contract import TIMER_NS_MAX
 from kubesim.cluster.custom.supervisor import Supervisor
 from kubesim.kernel.time import MICROSECOND, SECOND
@@ -45,6 +47,7 @@ class KopfOperator(Operator):
         self.thread: KopfThread | None = None
         self._source = source
         self._epoch_ns = self.kernel.now_ns // SECOND * SECOND
+        self._lead_ns = 0  # of the operator's clock over the cluster's
         self._awaited = (-1, 0)  # the progress count, and the last of the timers that were pending then
         self._resources = ExitStack()
         endpoint = _free_endpoints.pop() if _free_endpoints else Endpoint(uses_tls=False)
@@ -56,11 +59,18 @@ class KopfOperator(Operator):
     def _clock(self) -> float:
         return (self.kernel.now_ns - self._epoch_ns) / SECOND
 
+    def _own_clock(self) -> float:
+        return (self.kernel.now_ns + self._lead_ns - self._epoch_ns) / SECOND
+
+    def _settings(self) -> kopf.OperatorSettings:
+        return kopf.OperatorSettings()
+
     def start(self) -> None:
         self._bury()
         gateway = self.gateway
-        loop = OperatorLoop(self._clock, self._epoch_ns // SECOND, gateway.ordered_ports, self.record)
-        thread = KopfThread(self._source, gateway.endpoint, loop, partial(gateway.loop.call_soon_threadsafe, self._stop_waiting))
+        loop = OperatorLoop(self._own_clock, self._epoch_ns // SECOND, gateway.ordered_ports, self.record)
+        on_idle = partial(gateway.loop.call_soon_threadsafe, self._stop_waiting)
+        thread = KopfThread(self._source, self._settings(), gateway.endpoint, loop, on_idle)
         self.thread, self._start_ns = thread, self.kernel.now_ns
         self.start_count += 1
         thread.start()
@@ -107,8 +117,13 @@ class KopfOperator(Operator):
                 if not thread.loop.running:
                     break
                 thread.loop.carry_on()
+            elif thread.is_busy:
+                self._on_silence(thread)
         self.gateway.loop.run_until_idle()
         return True
+
+    def _on_silence(self, thread: KopfThread) -> None:
+        """Called repeatedly while the operator is busy and has no request open."""
 
     def _abandon(self, thread: KopfThread) -> None:
         self.thread, thread.loop.is_dead = None, True
@@ -121,10 +136,12 @@ class KopfOperator(Operator):
         thread.begin_round(is_last=True)
         thread.join(1)
 
+    def _own_timers(self, thread: KopfThread) -> list[int]:
+        return [self._time_ns(when) - self._lead_ns for when in thread.loop.timers()]
+
     def _follow_timers(self, thread: KopfThread) -> None:
-        own, served = ([self._time_ns(when) for when in loop.timers()] for loop in (thread.loop, self.gateway.loop))
-        if thread.is_busy:  # its loop is blocked, and runs no timers
-            own = []
+        own = [] if thread.is_busy else self._own_timers(thread)  # a blocked loop runs no timers
+        served = map(self._time_ns, self.gateway.loop.timers())
         if not thread.ready.is_set():
             own.append(self._start_ns + TIMER_NS_MAX)
         self.set_timer(min((*own, *served), default=None), self.wakeup.set)

@@ -52,13 +52,16 @@ class KopfThread(threading.Thread):
         exit: Why the operator has ended; None while it runs.
     """
 
-    def __init__(self, source: Source, endpoint: Endpoint, loop: OperatorLoop, on_idle: Callable[[], object]) -> None:
+    def __init__(
+        self, source: Source, settings: kopf.OperatorSettings, endpoint: Endpoint, loop: OperatorLoop, on_idle: Callable[[], object]
+    ) -> None:
         super().__init__(name="kubesim-kopf", daemon=True)
         self.loop = loop
         self.is_busy = False
         self.exit: BaseException | None = None
         self.ready, self.stopping = asyncio.Event(), asyncio.Event()
         self._source = source
+        self._settings = settings
         self._endpoint = endpoint
         self._on_idle = on_idle
         self._rounds: queue.SimpleQueue[bool] = queue.SimpleQueue()
@@ -99,7 +102,7 @@ class KopfThread(threading.Thread):
 
             how: dict[str, Any] = {"ready_flag": self.ready, "stop_flag": self.stopping, "identity": "kubesim"}
             try:
-                await kopf.operator(registry=registry, standalone=True, clusterwide=True, **how)
+                await kopf.operator(registry=registry, settings=self._settings, standalone=True, clusterwide=True, **how)
                 self.exit = SystemExit(0)
             except Exception as error:
                 self.exit = error
