@@ -6,6 +6,6 @@ while it is remembered. It is bounded: the oldest entries go first, whatever the
 ``make_room`` does the same for other memos. Compiled: ``kubesim/_core/memo.pyx``.
 """
 
-from kubesim._core.support.memo import IdentityMemo, clear_memos, make_room, retained
+from kubesim._core.support.memo import IdentityMemo, clear_memos, make_room, module_cache, retained
 
-__all__ = ["IdentityMemo", "clear_memos", "make_room", "retained"]
+__all__ = ["IdentityMemo", "clear_memos", "make_room", "module_cache", "retained"]

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
 from kubesim.api import quantity
-from kubesim.api.memo import IdentityMemo, make_room
+from kubesim.api.memo import IdentityMemo, make_room, module_cache
 from kubesim.types import Object
 
 Amounts = dict[str, int]
@@ -166,7 +166,7 @@ class _SpecMemo:
 
     def __init__(self, function: Callable[[Object], Amounts]) -> None:
         self._function = function
-        self._entries: dict[int, tuple[Any, Any, Any, Any, Amounts]] = {}
+        self._entries: dict[int, tuple[Any, Any, Any, Any, Amounts]] = module_cache()
 
     def __call__(self, spec: Object) -> Amounts:
         containers = spec.get("containers")

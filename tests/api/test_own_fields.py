@@ -1,5 +1,6 @@
 """Pods with a host name or node of their own are defaulted and judged as if each were looked at whole."""
 
+import sys
 from typing import Any
 
 import pytest
@@ -8,6 +9,8 @@ from kubesim.api.kinds.parts.own_fields import shared_part
 from kubesim.api.kinds.parts.pod_spec import default_pod_spec
 from kubesim.api.kinds.parts.pod_validation import pod_spec_errors
 from kubesim.api.kinds.pod import KIND
+from kubesim.api.memo import clear_memos
+from kubesim.api.resources import pod_requests
 
 Object = dict[str, Any]
 FIELD = {"key": "metadata.name", "operator": "In", "values": ["n1"]}
@@ -39,3 +42,12 @@ def test_it_is_as_if_it_were_looked_at_whole(own: Object, image: str) -> None:
     wrong = [str(error) for error in pod_spec_errors(pods[0]["spec"], "spec", is_pod=True)]
     assert [str(error) for error in KIND.validate(pods[0])] == wrong
     assert bool(wrong) == (image == "" or own in (OWN["a wrong name"], OWN["a wrong node"], OWN["no terms"]))
+
+
+def test_clearing_the_memos_releases_a_pods_containers():
+    containers = [{"name": "app"}]
+    before = sys.getrefcount(containers)
+    pod_requests(shared_part({"containers": containers, "nodeName": "a"}))
+    assert sys.getrefcount(containers) > before
+    clear_memos()
+    assert sys.getrefcount(containers) == before

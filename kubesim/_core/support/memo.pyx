@@ -10,10 +10,20 @@ from weakref import WeakValueDictionary
 
 cdef int retaining = 0  # open ``retained`` blocks
 cdef object memos = WeakValueDictionary()
+cdef list tables = []
+
+
+def module_cache():
+    """A new dict that ``clear_memos`` empties. It is never freed, so it is for module-level caches only."""
+    table = {}
+    tables.append(table)
+    return table
 
 
 def clear_memos():
-    """Empty every IdentityMemo. Those of modules outlive a cluster, and hold its objects until they are full."""
+    """Empty every IdentityMemo and module cache. They outlive a cluster, and hold its objects until they are full."""
+    for table in tables:
+        table.clear()
     for reference in memos.valuerefs():
         memo = reference()
         if memo is not None:

@@ -6,13 +6,13 @@ Pods of the template, so that what is remembered of a spec by its identity holds
 
 from typing import Any
 
-from kubesim.api.memo import IdentityMemo, make_room
+from kubesim.api.memo import IdentityMemo, make_room, module_cache
 from kubesim.types import Object
 
 OWN_FIELDS = ("affinity", "hostname", "nodeName", "subdomain")
 PARTS_MAX = 4096
 
-_by_parts: dict[tuple[Any, ...], Object] = {}  # names and ids of the parts -> those parts, which it keeps alive
+_by_parts: dict[tuple[Any, ...], Object] = module_cache()  # names and ids of the parts -> those parts, which it keeps alive
 
 
 def _shared_part(spec: Object) -> Object:
