@@ -21,6 +21,7 @@ from kubesim.api.fields.entries import APPLY, UPDATE, Managed
 from kubesim.api.fields.ownership import Claim, Conflicts, applied, updated
 from kubesim.api.fields.paths import Path, Paths, without
 from kubesim.api.kinds.contract import Kind
+from kubesim.api.memo import make_room, module_cache
 from kubesim.api.patch.restoring import restore_message
 from kubesim.api.schema import Field
 from kubesim.apiserver import metadata as meta
@@ -121,6 +122,7 @@ def _stripped(managed: Managed, manager: str) -> Managed:
 
 
 _LEAVES: dict[type, Any] = {str: "", int: 0, bool: False, float: 0.5, type(None): None}
+_built_in_created: dict[bytes, Object] = module_cache()  # FieldTracker._created for the kinds whose schema all servers share
 
 
 def _shape(value: Any) -> Any:
@@ -166,10 +168,12 @@ class FieldTracker:
         manager = self._manager(request)
         try:
             shape = _shape({**obj, "metadata": bare})
-            key = orjson.dumps([resource.name, version_of(resource, request), manager, request.subresource, shape])
+            kind = resource.name, resource.kind.schema, ignored_of(resource, request.subresource)
+            key = orjson.dumps([kind, version_of(resource, request), manager, request.subresource, shape])
         except orjson.JSONEncodeError:
             return None
-        fields = self._created.get(key)
+        known = self._created if resource.kind.is_custom else _built_in_created
+        fields = known.get(key)
         if fields is None:
             try:
                 managed = self._updated(resource, request, obj, None, Managed({}, {}))
@@ -177,10 +181,9 @@ class FieldTracker:
                 return None
             if len(managed.claims) != 1:
                 return None
-            if len(self._created) >= CREATED_MAX:
-                del self._created[next(iter(self._created))]
+            make_room(known, CREATED_MAX)
             (entry,) = entries.encode(managed)
-            fields = self._created[key] = entry
+            fields = known[key] = entry
         entry = {name: self._now_text() if name == "time" else value for name, value in fields.items()}
         return {**obj, "metadata": {**metadata, KEY: [entry]}}
 

@@ -6,6 +6,7 @@ has a ``GATE``, too, is an alpha kind: served only where that feature gate is on
 
 import gzip
 from collections.abc import Iterable, Iterator
+from functools import cache
 from importlib import import_module
 from pkgutil import get_data, iter_modules
 from typing import Any
@@ -116,8 +117,9 @@ class KindRegistry:
         return resource in self._by_resource
 
 
+@cache
 def resource_table() -> dict[str, Any]:
-    """The discovery facts of a v1.36 server: ``groups`` and ``resources``, as upstream lists them."""
+    """The discovery facts of a v1.36 server: ``groups`` and ``resources``, as upstream lists them. Shared: do not modify."""
     packed = get_data("kubesim.api.data", DATA)
     assert packed is not None, "the package has its data"
     table: dict[str, Any] = orjson.loads(gzip.decompress(packed))

@@ -7,6 +7,7 @@ Upstream: plugin/pkg/auth/authorizer/rbac/bootstrappolicy/{policy,controller_pol
 """
 
 from collections.abc import Iterator
+from functools import cache
 from typing import Any
 
 from kubesim.apiserver.requests import Request, create
@@ -516,10 +517,15 @@ def _binding(kind: str, role_kind: str, metadata: Object, role: str, subjects: t
 
 def policy_requests() -> Iterator[Request]:
     """The creates of all default roles and bindings, in the order of their names per kind."""
-    for resource, namespace, obj in (*_cluster_objects(), *_namespace_objects()):
+    for resource, namespace, obj in _objects():
         request = create(resource, namespace, obj)
         request.user = USER
         yield request
+
+
+@cache
+def _objects() -> tuple[tuple[str, str, Object], ...]:
+    return (*_cluster_objects(), *_namespace_objects())
 
 
 def _cluster_objects() -> Iterator[tuple[str, str, Object]]:
