@@ -68,6 +68,15 @@ def test_a_bug_on_the_path_of_recovery_takes_a_combination():
     assert [each.kind for each in violation(story(tries_twice)).faults] == ["internal-error"] * 2
 
 
+def test_a_field_whose_value_depends_on_the_seed_must_still_be_set():
+    @for_site
+    def records_only_on_creation(client, obj):
+        if not client.get("Secret", "blog"):
+            set_status(client, obj, version=client.create(make("Secret", "blog", obj))["metadata"]["resourceVersion"])
+
+    assert violation(story(records_only_on_creation)).differences[0].fields == [("status.version", "<any value>", None)]
+
+
 def test_a_scenario_that_is_not_deterministic_is_reported_as_that():
     numbers = itertools.count()
     found = violation(story(for_site(lambda client, obj: "status" not in obj and set_status(client, obj, number=next(numbers)))))

@@ -11,7 +11,7 @@ from kubesim.testing.exploration import oracles
 from kubesim.testing.exploration.plan import Plan
 from kubesim.testing.exploration.report import Finding, Violation
 from kubesim.testing.exploration.run import Run, Setup
-from kubesim.testing.exploration.state import Difference, State
+from kubesim.testing.exploration.state import Difference, Mask, State
 
 VARIATIONS = 4
 ORDERS = 24
@@ -118,12 +118,13 @@ class Judge:
             return run.state() if run.finding is None else None
 
     @cached_property
-    def _generated(self) -> set[tuple[str, str]]:
+    def _generated(self) -> Mask:
         """The fields that change with the cluster's seed, clock and revisions alone, such as a copied node name."""
         numbers = range(1, 1 + (VARIATIONS if self.is_deterministic else 1))
         states = filter(None, (self._fault_free(replace(self.setup, variation=number)) for number in numbers))
         differences = (each for state in states for each in self.reference.differences(state))
-        return {(each.name, path) for each in differences for path, old, new in each.fields if old and new}
+        changes = {(each.name, path, bool(old and new)) for each in differences for path, old, new in each.fields}
+        return {(name, path): (name, path, False) not in changes for name, path, is_set in changes if is_set}
 
     @cached_property
     def _other_orders(self) -> list[State]:

@@ -2,7 +2,7 @@
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Container, Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
 from kubesim.api import meta
@@ -28,6 +28,7 @@ _GENERATED = re.compile(
     r"|(?<=kube-api-access-)(?P<volume>\w{5})"
 )
 Fields = tuple[tuple[str, str], ...]
+Mask = Mapping[tuple[str, str], bool]  # the object name and path of each field that may have any value -> whether it must be set
 
 
 class Difference(NamedTuple):
@@ -107,18 +108,23 @@ class State:
                     group.setdefault(self._text(title(obj)), []).append((fields, obj))
         return self._groups[resource]
 
-    def differences(self, other: "State", masked: Container[tuple[str, str]] = ()) -> list[Difference]:
-        """How ``other`` differs, in the kinds that the scenario or a controller wrote. ``masked`` holds (name, path) pairs to skip."""
+    def differences(self, other: "State", mask: Mask | None = None) -> list[Difference]:
+        """How ``other`` differs, in the kinds that the scenario or a controller wrote."""
         result = []
         for resource in sorted(self._written | other._written):
             ours, theirs = self._group(resource), other._group(resource)
             for name in sorted({*ours, *theirs}):
                 sides = ours.get(name, []), theirs.get(name, [])
-                old, new = (Counter(tuple(each for each in row if (name, each[0]) not in masked) for row, _ in side) for side in sides)
+                old, new = (Counter(_masked(name, row, mask) if mask else row for row, _ in side) for side in sides)
                 if old != new:
                     changed = _changed(old - new, new - old) if old.total() == new.total() else []
                     result.append(Difference(name, [obj for _, obj in sides[0]], [obj for _, obj in sides[1]], changed))
         return result
+
+
+def _masked(name: str, fields: Fields, mask: Mask) -> Fields:
+    required = dict.fromkeys((path, "<any value>") for path, _ in fields if mask.get((name, path)))
+    return (*(field for field in fields if (name, field[0]) not in mask), *required)
 
 
 def _changed(old: Counter[Fields], new: Counter[Fields]) -> list[tuple[str, str | None, str | None]]:
