@@ -22,10 +22,12 @@ from collections.abc import Iterator
 from functools import cache
 from operator import is_
 from pkgutil import get_data
+from sys import intern
 from typing import Any, NamedTuple
 
 import orjson
 
+from kubesim._core.support.canonical import CanonicalForm
 from kubesim.api import field, quantity
 from kubesim.api.errors import ApiError, bad_request
 from kubesim.api.pointers import omitted_zeros, text_pointers
@@ -152,8 +154,11 @@ def _published(name: str) -> Definition | None:
     raw = _raw().get(name)
     if raw is None:
         return None
-    fields = {key: _field(compact) for key, compact in raw.get("fields", {}).items()}
+    fields = {intern(key): _field(compact) for key, compact in raw.get("fields", {}).items()}
     return Definition(name, fields, tuple(raw.get("required", ())), raw.get("type", "@"), raw.get("map", ""))
+
+
+_is_canonical = CanonicalForm(_published, quantity.canonical).holds
 
 
 def group_version_kind(name: str) -> tuple[str, str, str] | None:
@@ -309,7 +314,8 @@ def _problems(value: Any, at: Field, place: _Place) -> Iterator[Problem]:
     if value is None or at.code == "*" or (at.is_custom and at.code not in "am"):
         return
     if at.code == "@":
-        yield from _definition_problems(value, at, place)
+        if not _is_canonical(value, at):
+            yield from _definition_problems(value, at, place)
     elif at.code == "a":
         assert at.item is not None
         if not isinstance(value, list):
@@ -420,7 +426,7 @@ def _clean(value: Any, at: Field) -> Any:
             return value
         inner = at.item
         return _same_or({key: _element(item, inner) for key, item in value.items()}, value)
-    if at.code != "@":
+    if at.code != "@" or _is_canonical(value, at):
         return value
     known = definition(at.ref)
     if known is not None and known.is_custom:

@@ -1,0 +1,6 @@
+from collections.abc import Callable
+from typing import Any
+
+class CanonicalForm:
+    def __init__(self, definition: Callable[[str], Any], quantity: Callable[[str], str]) -> None: ...
+    def holds(self, value: Any, field: Any) -> bool: ...
