@@ -5,6 +5,8 @@ The tally also times the objects of one kind, from their creation to certain wri
 
 cimport cython
 
+from collections import deque
+
 from kubesim._core.support.mappings cimport value_in
 
 What = tuple  # (user, verb, resource, subresource)
@@ -22,6 +24,31 @@ cdef class WriteObserver:
 
     cpdef object event_created(self, int64_t time_ns, tuple what, object event, int64_t revision):
         """Observe a new ``LazyEvent``; ignored by default."""
+
+
+cdef enum:
+    ROW_SIZE = 8
+
+
+cdef class RecentWrites(WriteObserver):
+    """The last ``size_max`` writes. Their fields lie in one flat queue, so a write leaves no container for the garbage collector."""
+
+    cdef object fields
+
+    def __init__(self, size_max):
+        self.fields = deque(maxlen=size_max * ROW_SIZE)
+
+    cpdef object wrote(self, int64_t time_ns, Request request, object obj, int64_t revision):
+        name = request.name or value_in(obj["metadata"], "name") or ""
+        self.fields.extend((time_ns, revision, request.user, request.verb, request.resource, request.subresource, request.namespace, name))
+
+    cpdef object event_created(self, int64_t time_ns, tuple what, object event, int64_t revision):
+        self.fields.extend((time_ns, revision, what[0], what[1], what[2], what[3], None, event))
+
+    def rows(self):
+        """Yield (time_ns, revision, user, verb, resource, subresource, namespace, name), oldest first."""
+        for row in zip(*[iter(self.fields)] * ROW_SIZE):
+            yield row if isinstance(row[7], str) else (*row[:6], row[7].template.namespace, row[7].name)
 
 
 @cython.final
