@@ -325,6 +325,8 @@ def is_percent(text: str) -> bool:
 def label_errors(labels: Mapping[str, str] | None, path: str) -> list[FieldError]:
     """Errors of a map of labels, in the order of its keys."""
     wrong = [(name, value) for name, value in (labels or {}).items() if _qualified(name) or _label_value(value)]
+    if not wrong:
+        return []
     return [
         field.invalid(path, text, message)
         for name, value in sorted(wrong)

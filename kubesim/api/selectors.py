@@ -298,7 +298,7 @@ def from_labels(labels: Labels | None) -> Selector:
 
 
 def _selector_of_labels(labels: Labels) -> Selector:
-    return Selector(tuple(Requirement(key, EQUALS, (labels[key],)) for key in sorted(labels)))
+    return selector_of(tuple([Requirement(key, EQUALS, (labels[key],)) for key in sorted(labels)]))
 
 
 def _selector_of_object(selector: Mapping[str, Any]) -> Selector:

@@ -70,11 +70,11 @@ class Decoder:
         # The apiserver ignores a status here, so one that another Kubernetes version wrote must not fail the strict check.
         has_status = "status" in item.object and "status" in version.given.subresources and resource != "nodes"
         ignored = {"status": item.object["status"]} if has_status else {}
-        obj = _checked(item.with_object(without(item.object, "", ignored)), version)
+        obj = _checked(item.with_object(without(item.object, "", ignored)) if ignored else item, version)
         adapted = self._exports.adapted(item.with_object(obj | ignored if ignored else obj))
         if adapted is None:
             return None
-        obj = without(adapted.object, "", ignored)
+        obj = without(adapted.object, "", ignored) if ignored else adapted.object
         if version.convert is not None:
             obj = version.convert(obj)
         if obj is not item.object:

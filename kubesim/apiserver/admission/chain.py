@@ -38,26 +38,23 @@ class AdmissionChain:
 
     def _idle_in(self, namespace: str) -> tuple[str, ...]:
         """The plugins that have nothing to do in a namespace, and so do not keep its templates from being cached."""
-        entry = self._idle.get(namespace)
-        if entry is None or entry[0] != self.policy_revision:
-            names = tuple(each.name for each in self.plugins if each.applies is not None and not each.applies(self._policy, namespace))
-            make_room(self._idle, TEMPLATES_MAX)
-            entry = self._idle[namespace] = (self.policy_revision, names)
-        return entry[1]
+        return tuple(each.name for each in self.plugins if each.applies is not None and not each.applies(self._policy, namespace))
 
     def _choose(self, operation: str, resource: str, namespace: str) -> tuple[Runs, tuple[Plugin, ...]]:
         """The plugins of an operation in a namespace: runs of cacheable and other mutating ones, and validating ones."""
-        idle = self._idle_in(namespace)
-        key = (operation, resource, idle)
-        chosen = self._chosen.get(key)
-        if chosen is None:
-            fit = [plugin for plugin in self.plugins if operation in plugin.operations and resource in (plugin.resources or (resource,))]
-            fit = [plugin for plugin in fit if plugin.name not in idle]
-            mutating = [plugin for plugin in fit if plugin.mutate is not None]
-            runs = groupby(mutating, lambda plugin: operation == CREATE and plugin.of_template)
-            chosen = (tuple((once, tuple(plugins)) for once, plugins in runs), tuple(_validating(fit, operation, resource)))
-            self._chosen[key] = chosen
-        return chosen
+        entry = self._idle.get(namespace)
+        if entry is None or entry[0] != self.policy_revision:
+            make_room(self._idle, TEMPLATES_MAX)
+            entry = self._idle[namespace] = (self.policy_revision, self._idle_in(namespace))
+        key = (operation, resource, entry[1])
+        return self._chosen.get(key) or self._chosen.setdefault(key, self._select(*key))
+
+    def _select(self, operation: str, resource: str, idle: tuple[str, ...]) -> tuple[Runs, tuple[Plugin, ...]]:
+        fit = [plugin for plugin in self.plugins if operation in plugin.operations and resource in (plugin.resources or (resource,))]
+        fit = [plugin for plugin in fit if plugin.name not in idle]
+        mutating = [plugin for plugin in fit if plugin.mutate is not None]
+        runs = groupby(mutating, lambda plugin: operation == CREATE and plugin.of_template)
+        return tuple((once, tuple(plugins)) for once, plugins in runs), tuple(_validating(fit, operation, resource))
 
     def known(self, resource: str, namespace: str, obj: Object) -> Object | None:
         """A new object as ``mutate`` would return it, when that is remembered for its template and is all there is to its admission.

@@ -4,6 +4,7 @@ Upstream: endpoints/handlers/create.go and registry/rest/create.go (BeforeCreate
 """
 
 from collections.abc import Generator
+from functools import partial
 from typing import Any
 
 from kubesim._core.support.events import LazyEvent, ServerSink
@@ -55,7 +56,7 @@ def _before_create(api: Pipeline, resource: Resource, request: Request, new: Obj
     metadata = meta.for_create(resource, given, name, request.namespace, api.storage.uid_stream.uuid(), api.storage.now_text())
     obj = kind.prepare_create({**new, "metadata": metadata})
     if errors := create_errors(kind, obj):
-        errors = reworded(errors, lambda each: create_errors(kind, each), obj, request.options.get("decoded"))
+        errors = reworded(errors, partial(create_errors, kind), obj, request.options.get("decoded"))
         raise invalid(kind.kind, name, errors, kind.group)
     return obj
 

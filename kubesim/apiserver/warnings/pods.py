@@ -34,33 +34,30 @@ def pod_warnings(pod: Object, path: str) -> Iterator[str]:
     """The warnings about a Pod or a template at ``path`` (with its dot)."""
     spec, at = pod.get("spec") or {}, f"{path}spec"
     annotations = (pod.get("metadata") or {}).get("annotations") or {}
-    yield from _node_choice(spec, at)
+    if "nodeSelector" in spec or "affinity" in spec or "topologySpreadConstraints" in spec:
+        yield from _node_choice(spec, at)
     for key, text in _ANNOTATIONS.items():
         if key in annotations:
             yield f"{path}metadata.annotations[{key}]: {text}"
-    yield from _volumes(spec, at)
-    yield from overlapping_paths(spec.get("volumes") or ())
-    yield from _repetitions(spec.get("hostAliases") or (), "ip", f"{at}.hostAliases")
-    yield from _repetitions(spec.get("imagePullSecrets") or (), "name", f"{at}.imagePullSecrets")
-    for index, secret in enumerate(spec.get("imagePullSecrets") or ()):
-        if not secret.get("name"):
-            yield f'{at}.imagePullSecrets[{index}].name: invalid empty name ""'
-    yield from words.fractional_bytes(spec.get("overhead"), f"{at}.overhead", BYTES)
+    if volumes := spec.get("volumes"):
+        yield from _volumes(spec, at)
+        yield from overlapping_paths(volumes)
+    if aliases := spec.get("hostAliases"):
+        yield from _repetitions(aliases, "ip", f"{at}.hostAliases")
+    if secrets := spec.get("imagePullSecrets"):
+        yield from _repetitions(secrets, "name", f"{at}.imagePullSecrets")
+        for index, secret in enumerate(secrets):
+            if not secret.get("name"):
+                yield f'{at}.imagePullSecrets[{index}].name: invalid empty name ""'
+    if overhead := spec.get("overhead"):
+        yield from words.fractional_bytes(overhead, f"{at}.overhead", BYTES)
     if annotations:
         yield from _security_annotations(spec, annotations, f"{path}metadata.annotations")
-    containers = [
-        (container, f"{at}.{field}[{index}]")
-        for field in ("initContainers", "containers", "ephemeralContainers")
-        for index, container in enumerate(spec.get(field) or ())
-    ]
-    for container, place in containers:
-        yield from _container(container, place)
-    yield from _ports(
-        [(port, f"{place}.ports[{index}]") for each, place in containers for index, port in enumerate(each.get("ports") or ())]
-    )
+    yield from _containers(spec, at)
     if (spec.get("terminationGracePeriodSeconds") or 0) < 0:
         yield f"{at}.terminationGracePeriodSeconds: must be >= 0; negative values are invalid and will be treated as 1"
-    yield from _pod_affinity(spec.get("affinity") or {}, f"{at}.affinity")
+    if affinity := spec.get("affinity"):
+        yield from _pod_affinity(affinity, f"{at}.affinity")
     for index, server in enumerate((spec.get("dnsConfig") or {}).get("nameservers") or ()):
         yield from words.address(server, f"{at}.dnsConfig.nameservers[{index}]")
     for index, alias in enumerate(spec.get("hostAliases") or ()):
@@ -122,11 +119,24 @@ def _security_annotations(spec: Object, annotations: Object, path: str) -> Itera
                 yield f'{path}[{key}]: deprecated since v1.30; use the "appArmorProfile" field instead'
 
 
+def _containers(spec: Object, at: str) -> Iterator[str]:
+    ports = []
+    for field in ("initContainers", "containers", "ephemeralContainers"):
+        for index, container in enumerate(spec[field]) if spec.get(field) else ():
+            place = f"{at}.{field}[{index}]"
+            yield from _container(container, place)
+            for number, port in enumerate(container.get("ports") or ()):
+                ports.append((port, f"{place}.ports[{number}]"))
+    if ports:
+        yield from _ports(ports)
+
+
 def _container(container: Object, path: str) -> Iterator[str]:
     resources = container.get("resources") or {}
     for name in BYTES:
         for part in ("limits", "requests"):
-            yield from words.fractional_bytes(resources.get(part), f"{path}.resources.{part}", (name,))
+            if name in (resources.get(part) or ()):
+                yield from words.fractional_bytes(resources[part], f"{path}.resources.{part}", (name,))
     seen: set[str] = set()
     for index, variable in enumerate(container.get("env") or ()):
         name = variable["name"]

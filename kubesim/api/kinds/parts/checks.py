@@ -15,7 +15,8 @@ _PATH = "[A-Za-z0-9/\\-._~%!$&'()*+,;=:]+"
 
 def text_errors(value: str, path: str, check: Callable[[str], list[str]]) -> list[FieldError]:
     """Errors of a string by its syntax."""
-    return [field.invalid(path, value, message) for message in check(value)]
+    messages = check(value)
+    return [field.invalid(path, value, message) for message in messages] if messages else []
 
 
 def required_text_errors(value: str | None, path: str, check: Callable[[str], list[str]]) -> list[FieldError]:
@@ -32,11 +33,11 @@ def choice_errors(value: Any, path: str, supported: Sequence[str], *, is_require
 
 def not_negative(values: Any, path: str, fields: Iterable[str]) -> list[FieldError]:
     """Numbers among the fields of a dict that are below zero."""
-    return [
-        field.invalid(f"{path}.{name}", values[name], names.NOT_NEGATIVE)
-        for name in fields
-        if values.get(name) is not None and values[name] < 0
-    ]
+    wrong = []
+    for name in fields:
+        if (value := values.get(name)) is not None and value < 0:
+            wrong.append(field.invalid(f"{path}.{name}", value, names.NOT_NEGATIVE))
+    return wrong
 
 
 def id_errors(value: int | None, path: str) -> list[FieldError]:

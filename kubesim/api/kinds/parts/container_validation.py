@@ -24,6 +24,7 @@ RESTART_RULES_MAX = 20
 EXIT_CODES_MAX = 255
 _LIFE = ("lifecycle", "livenessProbe", "readinessProbe", "startupProbe")
 _SERVING = ("ports", "resources", "resizePolicy", "restartPolicy", "restartPolicyRules", *_LIFE[1:], "lifecycle")
+_NO_CLAIMS: frozenset[str] = frozenset()
 _NOT_FOR_EPHEMERAL = "cannot be set for an Ephemeral Container"
 _NOT_FOR_INIT = "may not be set for init containers without restartPolicy=Always"
 
@@ -44,7 +45,7 @@ _valid_in: IdentityMemo[list[_Pod]] = IdentityMemo(lambda containers: [])
 
 def containers_errors(spec: Object, path: str, volumes: Volumes) -> list[FieldError]:
     """Errors of all containers of a Pod spec at ``path``."""
-    claims = frozenset(claim.get("name", "") for claim in spec.get("resourceClaims") or ())
+    claims = frozenset(claim.get("name", "") for claim in spec["resourceClaims"]) if spec.get("resourceClaims") else _NO_CLAIMS
     grace, policy = spec.get("terminationGracePeriodSeconds"), spec.get("restartPolicy", "Always")
     pod = _Pod(volumes, claims, grace, policy, spec.get("hostUsers") is not False)
     containers = spec.get("containers") or []
@@ -68,7 +69,10 @@ def _regular_errors(containers: Sequence[Object], path: str, pod: _Pod) -> list[
         if container.get("name", "") in seen:
             wrong.append(field.duplicate(f"{at}.name", container.get("name", "")))
         seen.add(container.get("name", ""))
-        wrong += probes_errors(container, at, pod.grace) + _restart_errors(container, at)
+        if not container.keys().isdisjoint(_LIFE):
+            wrong += probes_errors(container, at, pod.grace)
+        if "restartPolicy" in container or "restartPolicyRules" in container:
+            wrong += _restart_errors(container, at)
     return wrong + _host_port_conflicts(containers, path)
 
 
@@ -174,13 +178,16 @@ def _common_errors(container: Object, path: str, pod: _Pod) -> list[FieldError]:
         wrong.append(field.required(f"{path}.image"))
     policy = container.get("terminationMessagePolicy", "File")
     wrong += choice_errors(policy, f"{path}.terminationMessagePolicy", ("File", "FallbackToLogsOnError"), is_required=True)
-    wrong += _ports_errors(container.get("ports") or (), f"{path}.ports")
-    wrong += env_errors(container, path)
+    if container.get("ports"):
+        wrong += _ports_errors(container["ports"], f"{path}.ports")
+    if "env" in container or "envFrom" in container:
+        wrong += env_errors(container, path)
     if "volumeMounts" in container or "volumeDevices" in container:
         wrong += mounts_errors(container, path, pod.volumes)
     wrong += choice_errors(container.get("imagePullPolicy", "Always"), f"{path}.imagePullPolicy", _PULL_POLICIES, is_required=True)
     wrong += requirements_errors(container.get("resources") or {}, f"{path}.resources", pod.claims)
-    wrong += _resize_errors(container, f"{path}.resizePolicy", pod)
+    if "resizePolicy" in container:
+        wrong += _resize_errors(container, f"{path}.resizePolicy", pod)
     context = container.get("securityContext")
     return wrong + _security_errors(context, f"{path}.securityContext", pod) if context else wrong
 

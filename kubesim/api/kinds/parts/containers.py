@@ -75,7 +75,7 @@ def _milli_text(text: str) -> str:
 def _rounded(text: Any) -> str:
     amount = quantity.parse(quantity.as_text(text))
     if amount.nanos % 1_000_000 == 0:
-        canonical = quantity.format_quantity(*amount)
+        canonical = quantity.canonical(quantity.as_text(text))
         return text if canonical == text else canonical
     return quantity.from_milli(quantity.milli_value(quantity.as_text(text)), amount.format)
 

@@ -22,7 +22,7 @@ _OPERATORS = (("matchLabelKeys", "In"), ("mismatchLabelKeys", "NotIn"))
 def with_own_labels(spec: Object, labels: Mapping[str, str]) -> Object:
     """A Pod's spec whose selectors ask for the Pod's own values; the very same spec when none has such keys."""
     affinity, constraints = spec.get("affinity"), spec.get(SPREAD)
-    if affinity and any(name in affinity for name in _AFFINITIES) and _has_keys(affinity):
+    if affinity and not affinity.keys().isdisjoint(_AFFINITIES) and _has_keys(affinity):
         terms = {name: _affinity(affinity[name], labels) for name in _AFFINITIES if affinity.get(name)}
         spec = {**spec, "affinity": {**affinity, **terms}}
     if constraints and _has_keys(constraints):

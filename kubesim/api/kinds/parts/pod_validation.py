@@ -28,7 +28,7 @@ _DEADLINE_WRONG = "must be between 1 and 2147483647, inclusive"
 
 def pod_spec_errors(spec: Object, path: str, *, is_pod: bool = False) -> list[FieldError]:
     """Errors of a defaulted Pod spec at ``path``, in upstream's order; ``is_pod``: of a Pod, not of a template."""
-    wrong, volumes = volumes_errors(spec.get("volumes") or (), f"{path}.volumes")
+    wrong, volumes = volumes_errors(spec["volumes"], f"{path}.volumes") if spec.get("volumes") else ([], {})
     if spec.get("resourceClaims"):
         wrong += _claim_errors(spec["resourceClaims"], f"{path}.resourceClaims")
     wrong += containers_errors(spec, path, volumes)
@@ -42,12 +42,13 @@ def pod_spec_errors(spec: Object, path: str, *, is_pod: bool = False) -> list[Fi
     wrong += _security_errors(spec, f"{path}.securityContext")
     if spec.get("affinity") and not _is_sound(spec["affinity"]):
         wrong += affinity_errors(spec["affinity"], f"{path}.affinity")
-    wrong += _dns_errors(spec, f"{path}.dnsConfig")
+    if "dnsConfig" in spec or spec.get("dnsPolicy") == "None":
+        wrong += _dns_errors(spec, f"{path}.dnsConfig")
     if spec.get("readinessGates"):
         wrong += _readiness_gate_errors(spec["readinessGates"], f"{path}.readinessGates")
     if spec.get("schedulingGates"):
         wrong += gate_errors(spec["schedulingGates"], f"{path}.schedulingGates")
-    if spec.get("topologySpreadConstraints"):
+    if spec.get("topologySpreadConstraints") and not _is_spread_valid(spec["topologySpreadConstraints"]):
         wrong += spread_errors(spec["topologySpreadConstraints"], f"{path}.topologySpreadConstraints")
     wrong += _own_users_errors(spec, path) if spec.get("hostUsers") is False else []
     wrong += _file_variable_errors(spec, path)
@@ -233,6 +234,7 @@ def own_field_errors(spec: Object, path: str) -> list[FieldError]:
 
 
 _are_tolerations_valid: IdentityMemo[bool] = IdentityMemo(lambda tolerations: not toleration_errors(tolerations, ""))
+_is_spread_valid: IdentityMemo[bool] = IdentityMemo(lambda constraints: not spread_errors(constraints, ""))
 _is_sound: IdentityMemo[bool] = IdentityMemo(lambda affinity: not affinity_errors(affinity, ""))  # the daemons of a node share theirs
 
 

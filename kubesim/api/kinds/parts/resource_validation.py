@@ -103,7 +103,7 @@ def requirements_errors(
     every = {**limits, **requests}
     if "cpu" not in every and "memory" not in every and any(name.startswith("hugepages-") for name in every):
         wrong.append(field.forbidden(path, "HugePages require cpu or memory"))
-    return wrong + _claim_errors(resources.get("claims") or (), f"{path}.claims", claim_names)
+    return wrong + _claim_errors(resources["claims"], f"{path}.claims", claim_names) if resources.get("claims") else wrong
 
 
 def _page_errors(name: str, amount: str, path: str) -> list[FieldError]:

@@ -4,7 +4,6 @@ That identity is what makes a default idempotent and free: ``fill(d, x) is d`` s
 """
 
 from collections.abc import Callable, Mapping
-from operator import is_
 from typing import Any
 
 from kubesim._core.support import revised
@@ -54,11 +53,13 @@ def change_each(values: Object, name: str, transform: Transform) -> Object:
 
 def each(items: Any, transform: Transform) -> Any:
     """A list or a map with every item transformed; the same one when none changed."""
-    if isinstance(items, dict):
-        changed = {key: transform(item) for key, item in items.items()}
-        return items if all(map(is_, changed.values(), items.values())) else changed
-    new = [transform(item) for item in items]
-    return items if all(map(is_, new, items)) else new
+    result = items
+    for key, item in items.items() if isinstance(items, dict) else enumerate(items):
+        if (new := transform(item)) is not item:
+            if result is items:
+                result = dict(items) if isinstance(items, dict) else list(items)
+            result[key] = new
+    return result
 
 
 def without(values: Object, name: str) -> Object:
