@@ -79,11 +79,10 @@ class ContainerFacts:
         self.field_path = f"spec.{FIELDS[kind]}{{{self.name}}}"
         self.pull_policy: str = spec.get("imagePullPolicy") or default_pull_policy(self.image)
         self.restart = _restart_policy(kind, spec, pod_restart)
-        self.rules = tuple(_restart_rule(rule) for rule in spec.get("restartPolicyRules") or ())
-        self.probes: tuple[ProbeFacts | None, ...] = tuple(
-            ProbeFacts(probe, spec[field]) if kind in (SIDECAR, APP) and spec.get(field) else None
-            for probe, field in enumerate(PROBE_FIELDS)
-        )
+        self.rules = tuple(map(_restart_rule, spec["restartPolicyRules"])) if spec.get("restartPolicyRules") else ()
+        self.probes: tuple[ProbeFacts | None, ...] = (None, None, None)
+        if kind in (SIDECAR, APP) and not spec.keys().isdisjoint(PROBE_FIELDS):
+            self.probes = tuple(ProbeFacts(probe, spec[field]) if spec.get(field) else None for probe, field in enumerate(PROBE_FIELDS))
         self.has_probes = any(self.probes)
         lifecycle = spec.get("lifecycle") or {}
         self.has_post_start = bool(lifecycle.get("postStart"))
@@ -132,9 +131,8 @@ def _status_tail(spec: Object) -> Object:
         tail["allocatedResources"] = resources["requests"]
     if resources:
         tail["resources"] = resources
-    mounts = [_mount_status(mount) for mount in spec.get("volumeMounts") or ()]
-    if mounts:
-        tail["volumeMounts"] = mounts
+    if mounts := spec.get("volumeMounts"):
+        tail["volumeMounts"] = [_mount_status(mount) for mount in mounts]
     return tail
 
 
@@ -221,7 +219,11 @@ class TemplateFacts:
             ephemeral = sorted(ephemeral, key=lambda each: known.index(each["name"]) if each["name"] in known else len(known))
         self.has_ephemeral = bool(ephemeral)
         self.containers = _containers(init, spec["containers"], ephemeral, self.restart_policy)
+        has_probes = self.may_restart_all = False
         for container in self.containers:
+            has_probes |= container.has_probes
+            for rule in container.rules:
+                self.may_restart_all |= rule.action == RESTART_ALL
             container.config_error = config_error(container.spec, spec)
             container.is_doubtful |= bool(container.config_error)
         self.all_indexes = tuple(range(len(self.containers)))
@@ -237,22 +239,21 @@ class TemplateFacts:
         self.grace_ns = (30 if grace is None else grace) * SECOND
         deadline = spec.get("activeDeadlineSeconds")
         self.active_deadline_ns: int | None = None if deadline is None else deadline * SECOND
-        self.readiness_gates = tuple(gate["conditionType"] for gate in spec.get("readinessGates") or ())
-        self.may_restart_all = any(rule.action == RESTART_ALL for container in self.containers for rule in container.rules)
+        self.readiness_gates = tuple(gate["conditionType"] for gate in spec["readinessGates"]) if spec.get("readinessGates") else ()
         # Whether the conditions of a Pod depend on nothing but times in the usual steps of its life.
         self.is_plain = not (self.has_init or self.has_ephemeral or self.readiness_gates or self.may_restart_all)
         volumes = spec.get("volumes") or ()
-        self.empty_dirs = tuple(volume["name"] for volume in volumes if "emptyDir" in volume)
-        self.volume_needs = tuple(need for volume in volumes for need in _volume_needs(volume))
-        self.unserved = tuple(volume for volume in volumes if not SERVED_VOLUMES & volume.keys())
+        self.empty_dirs = tuple(volume["name"] for volume in volumes if "emptyDir" in volume) if volumes else ()
+        self.volume_needs = tuple(need for volume in volumes for need in _volume_needs(volume)) if volumes else ()
+        self.unserved = tuple(volume for volume in volumes if not SERVED_VOLUMES & volume.keys()) if volumes else ()
         # Whether there is nothing to wait for before its containers start, nor after that.
-        is_awaited = bool(self.volume_needs or self.unserved or deadline is not None or any(each.has_probes for each in self.containers))
+        is_awaited = bool(self.volume_needs or self.unserved or deadline is not None or has_probes)
         self.is_usual = self.is_plain and not is_awaited
         ordered = sorted(self.containers, key=lambda each: each.name)  # the order of upstream's statuses, but for init containers
         self.app_order = tuple(each.index for each in ordered if each.kind == APP)
-        self.ephemeral_order = tuple(each.index for each in ordered if each.kind == EPHEMERAL)
+        self.ephemeral_order = tuple(each.index for each in ordered if each.kind == EPHEMERAL) if ephemeral else ()
         self.creating_status: list[Any] = [self.containers[index].creating for index in self.app_order]
-        self.init_creating_status: list[Any] = [each.creating for each in self.containers if each.kind < APP]
+        self.init_creating_status: list[Any] = [each.creating for each in self.containers if each.kind < APP] if init else []
         self.memo: dict[Any, Any] = {}
 
     def matches(self, spec: Object) -> bool:

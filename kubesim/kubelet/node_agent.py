@@ -11,7 +11,7 @@ from functools import partial
 
 from kubesim.api.errors import ApiError
 from kubesim.api.memo import IdentityMemo
-from kubesim.api.resources import node_amounts
+from kubesim.api.resources import EPHEMERAL_STORAGE, amount_of
 from kubesim.apiserver.requests import Request, get
 from kubesim.client.contract import Standing
 from kubesim.client.events import EventRecorder
@@ -341,8 +341,8 @@ class NodeAgent:
 
     def _images_bytes_max(self) -> int:
         """Images that need more than this are a matter for the monitor: half of what fills the disk up to the lowest threshold."""
-        capacity = node_amounts(self.node["status"].get("capacity") or {}).get("ephemeral-storage")
-        return 1 << 62 if capacity is None else capacity * self.kubelets.config.image_gc_low_percent // 200
+        capacity = (self.node["status"].get("capacity") or {}).get(EPHEMERAL_STORAGE)
+        return 1 << 62 if capacity is None else amount_of(EPHEMERAL_STORAGE, capacity) * self.kubelets.config.image_gc_low_percent // 200
 
     def write_conditions(self, changed: dict[str, Object]) -> None:
         """Report some of the node's conditions, by type; the others stay."""

@@ -85,7 +85,7 @@ def ready_conditions(status: Object, now_ns: int) -> Object:
 
 def with_volumes(status: Object, known: Object) -> Object:
     """A status with the volumes that the present one names: they are written by patches."""
-    if not any(name in each for name in VOLUMES for each in (status, known)):
+    if status.keys().isdisjoint(VOLUMES) and known.keys().isdisjoint(VOLUMES):
         return status
     return {
         **{name: value for name, value in status.items() if name not in VOLUMES},

@@ -19,6 +19,8 @@ def behaviour_of(annotations: dict[str, str] | None, first: str = "") -> PodBeha
     if not annotations:
         return PLAIN
     ours = sorted((key[len(PREFIX) :], text) for key, text in annotations.items() if key.startswith(PREFIX))
+    if not ours:
+        return PLAIN
     found = [(f"{name}.{first}" if first and name.startswith("usage-") and "." not in name else name, text) for name, text in ours]
     found = [(name, text) for name, text in found if name.partition(".")[0] in SETTINGS]
     return behaviour_by(((*_split(name), text) for name, text in found), f"annotation {PREFIX}") if found else PLAIN
