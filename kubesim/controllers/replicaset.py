@@ -10,6 +10,7 @@ Upstream: pkg/controller/replicaset (replica_set.go, replica_set_utils.go). Adop
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 
+from kubesim._core.support.members import state_of
 from kubesim.api.errors import ApiError
 from kubesim.api.memo import make_room
 from kubesim.api.meta import controller_reference, key_of
@@ -19,7 +20,7 @@ from kubesim.client.informer import IndexFunction, looks_at, told_by
 from kubesim.client.owners import adopt_request, controller_uid_of, release_request
 from kubesim.controllers.contract import DONE, Burst, ControllerBase, EventIntent, Intent, Mapper, Result, View, own_key
 from kubesim.controllers.deletion_order import pods_to_delete
-from kubesim.controllers.owned_pods import ACTIVE, ENDED, OwnedPods, PodGroup
+from kubesim.controllers.owned_pods import ACTIVE, OwnedPods, PodGroup
 from kubesim.controllers.view import OWNED_PODS
 from kubesim.kernel.time import format_time
 from kubesim.types import Object
@@ -88,7 +89,7 @@ class ReplicaSetController(ControllerBase):
         owned = view.derived(OwnedPods)
         group = owned.group(replica_set["metadata"]["uid"])
         dying = bool(replica_set["metadata"].get("deletionTimestamp"))
-        claims = [] if dying else list(_claims(self.resource, replica_set, selector, owned, group, view))
+        claims = [] if dying else _claims(self.resource, replica_set, selector, owned, group, view)
         if claims:
             return Result(claims)
         surplus = (group.active if group else 0) - replica_set["spec"].get("replicas", 1)
@@ -135,30 +136,29 @@ def pod_of_template(owner: Object, template: Object) -> Object:
     return {"kind": "Pod", "apiVersion": "v1", "metadata": metadata, "spec": template["spec"]}
 
 
-def _claims(
-    resource: str, replica_set: Object, selector: Selector, owned: OwnedPods, group: PodGroup | None, view: View
-) -> Iterable[Intent]:
-    """Adoptions (after a live look whether the ReplicaSet is still there) and releases that are due."""
-    namespace = replica_set["metadata"]["namespace"]
-    orphans = [
-        pod
-        for pod in owned.orphans_matching(namespace, selector.matches)
-        if not pod["metadata"].get("deletionTimestamp") and (pod.get("status") or {}).get("phase") not in ENDED
-    ]
-    if orphans:
-        uid = replica_set["metadata"]["uid"]
-
-        def adopt(live: Object) -> Sequence[Intent]:
-            if live["metadata"]["uid"] != uid or live["metadata"].get("deletionTimestamp"):
-                return ()
-            return [adopt_request(replica_set, "pods", pod) for pod in orphans]
-
-        yield Burst([get(resource, namespace, replica_set["metadata"]["name"])], on_success=adopt)
-    if group is not None and any(not selector.matches(dict(labels)) for labels in group.labels_all):
+def _claims(resource: str, replica_set: Object, selector: Selector, owned: OwnedPods, group: PodGroup | None, view: View) -> list[Intent]:
+    """Adoptions and releases that are due."""
+    orphans = owned.orphans_matching(replica_set["metadata"]["namespace"], selector.matches)
+    intents = _adoptions(resource, replica_set, orphans) if orphans else []
+    if group is not None and not all(map(selector.matches, map(dict, group.labels_all))):
         for key, state in group.states.items():
             pod = view.get("pods", key)
             if pod is not None and state in ACTIVE and not selector.matches(pod["metadata"].get("labels") or {}):
-                yield release_request(replica_set, "pods", pod)
+                intents.append(release_request(replica_set, "pods", pod))
+    return intents
+
+
+def _adoptions(resource: str, replica_set: Object, orphans: list[Object]) -> list[Intent]:
+    """Adopt the active orphans, after an uncached read shows that the ReplicaSet still exists."""
+    metadata = replica_set["metadata"]
+    active = [pod for pod in orphans if state_of(pod) in ACTIVE]
+
+    def adopt(live: Object) -> Sequence[Intent]:
+        if live["metadata"]["uid"] != metadata["uid"] or live["metadata"].get("deletionTimestamp"):
+            return ()
+        return [adopt_request(replica_set, "pods", pod) for pod in active]
+
+    return [Burst([get(resource, metadata["namespace"], metadata["name"])], on_success=adopt)] if active else []
 
 
 def _deletes(replica_set: Object, group: PodGroup, view: View, count: int, now_ns: int) -> list[Request]:
@@ -193,7 +193,10 @@ def counted_status(replica_set: Object, group: PodGroup | None, now_ns: int) -> 
     wait_ns = None
     if group is not None:
         template_labels = frozenset(((spec["template"].get("metadata") or {}).get("labels") or {}).items())
-        labeled = sum(count for labels, count in group.labels_active.items() if template_labels <= labels)
+        labeled = 0
+        for labels, count in group.labels_active.items():
+            if template_labels <= labels:
+                labeled += count
         available, wait_ns = group.available(spec.get("minReadySeconds", 0), now_ns)
         if labeled:
             status["fullyLabeledReplicas"] = labeled
@@ -211,7 +214,7 @@ def _status_update(
     old = replica_set.get("status") or {}
     new = {**status, "observedGeneration": replica_set["metadata"].get("generation", 0)}
     conditions = old.get("conditions") or []
-    failure = any(condition["type"] == "ReplicaFailure" for condition in conditions)
+    failure = bool(conditions) and any(condition["type"] == "ReplicaFailure" for condition in conditions)
     if error is not None and not failure:
         reason, message = ("FailedCreate", error.message) if surplus < 0 else ("FailedDelete", f"unable to delete pods: {error.message}")
         condition = {"type": "ReplicaFailure", "status": "True", "lastTransitionTime": format_time(now_ns), "reason": reason}

@@ -64,7 +64,7 @@ class Caches:
     def list(self, resource: str, namespace: str = "") -> Collection[Object]:
         """All objects of a resource, in one namespace if given, in the order they were first seen."""
         informer = self._informers[resource]
-        if not namespace:
+        if not namespace or not informer.objects:
             return informer.objects.values()
         informer.add_index("namespace", _namespace_of)
         return informer.indexed("namespace", namespace).values()

@@ -83,6 +83,8 @@ class Unschedulable:
 
     def helped_by(self, event: Event, but: str) -> list[QueuedPod]:
         """The entries to requeue after an event, in order, without the single Pod whose uid is ``but``."""
+        if not self.entries and not self._members:
+            return []
         found = [queued for queued in self._groups.helped_by(event) if queued.info.uid != but]
         if self._screen is not None and self._members and self._screen.wakes(*event):
             found += self._cohorts

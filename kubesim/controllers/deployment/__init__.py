@@ -139,8 +139,8 @@ class DeploymentController(ControllerBase):
 
 def _rollout(deployment: Object, owned: Sequence[Object], now_ns: int) -> Rollout:
     new = find_new(deployment, owned)
-    old = sorted((replica_set for replica_set in owned if replica_set is not new), key=by_age)
-    return Rollout(deployment, new, tuple(old), now_ns)
+    old = [replica_set for replica_set in owned if replica_set is not new]
+    return Rollout(deployment, new, tuple(sorted(old, key=by_age)) if old else (), now_ns)
 
 
 def _finish(deployment: Object, intents: Sequence[Intent], written: Written) -> Result:
@@ -271,6 +271,8 @@ def _claims(deployment: Object, owned: Sequence[Object], view: View) -> list[Int
     metadata = deployment["metadata"]
     candidates = [*owned, *view.indexed(REPLICA_SETS, "orphan", metadata["namespace"]).values()]
     found = claim(deployment, candidates, from_object(deployment["spec"]["selector"]).matches)
+    if not found.release and not found.adopt:
+        return []
     intents: list[Intent] = [release_request(deployment, REPLICA_SETS, replica_set) for replica_set in found.release]
 
     def adopt(live: Object) -> Sequence[Intent]:

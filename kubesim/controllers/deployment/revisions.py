@@ -44,7 +44,7 @@ def revision_of(obj: Object) -> int:
 
 def next_revision(old: Iterable[Object]) -> int:
     """One more than the highest revision of the old ReplicaSets."""
-    return max([0, *map(revision_of, old)]) + 1
+    return max([0, *map(revision_of, old)]) + 1 if old else 1
 
 
 def int_annotation(replica_set: Object, name: str) -> int | None:
@@ -66,8 +66,10 @@ def replicas_annotations(deployment: Object) -> dict[str, str]:
 
 def synced_annotations(deployment: Object, known: dict[str, str], revision: int) -> dict[str, str]:
     """The annotations a new ReplicaSet should have: the Deployment's, and its revision with the history of former ones."""
-    copied = {key: value for key, value in annotations_of(deployment).items() if key not in NOT_COPIED}
-    annotations = {**known, **copied}
+    annotations = {**known}
+    for key, value in annotations_of(deployment).items():
+        if key not in NOT_COPIED:
+            annotations[key] = value
     old_text = known.get(REVISION, "")
     if old_text and not (old_text.isascii() and old_text.isdigit()):
         return annotations  # not ours to repair

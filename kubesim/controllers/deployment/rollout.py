@@ -4,6 +4,7 @@ Upstream: pkg/controller/deployment/util/deployment_util.go.
 """
 
 from collections.abc import Iterable
+from functools import lru_cache
 from typing import Any, NamedTuple
 
 from kubesim.api.equality import POD_SPEC, equal
@@ -71,9 +72,13 @@ def scaled_value(value: Any, total: int, round_up: bool) -> int:
 def fenceposts(deployment: Object) -> tuple[int, int]:
     """(maxSurge, maxUnavailable) as numbers: surge rounds up, unavailable down, and both 0 becomes one unavailable."""
     rolling = (deployment["spec"].get("strategy") or {}).get("rollingUpdate") or {}
-    desired = replicas_of(deployment)
-    surge = scaled_value(rolling.get("maxSurge", 0), desired, round_up=True)
-    unavailable = scaled_value(rolling.get("maxUnavailable", 0), desired, round_up=False)
+    return _fenceposts(rolling.get("maxSurge", 0), rolling.get("maxUnavailable", 0), replicas_of(deployment))
+
+
+@lru_cache(1024)
+def _fenceposts(surge_max: int | str, unavailable_max: int | str, desired: int) -> tuple[int, int]:
+    surge = scaled_value(surge_max, desired, round_up=True)
+    unavailable = scaled_value(unavailable_max, desired, round_up=False)
     return (0, 1) if surge == 0 and unavailable == 0 else (surge, unavailable)
 
 
@@ -113,5 +118,8 @@ _without_hash: IdentityMemo[Object] = IdentityMemo(_metadata_without_hash)
 def find_new(deployment: Object, replica_sets: Iterable[Object]) -> Object | None:
     """The oldest ReplicaSet with the Deployment's template, or None."""
     template = deployment["spec"]["template"]
-    matching = [replica_set for replica_set in replica_sets if equal_ignoring_hash(replica_set["spec"]["template"], template)]
-    return matching[0] if len(matching) == 1 else min(matching, key=by_age, default=None)
+    oldest = None
+    for replica_set in replica_sets:
+        if equal_ignoring_hash(replica_set["spec"]["template"], template) and (oldest is None or by_age(replica_set) < by_age(oldest)):
+            oldest = replica_set
+    return oldest

@@ -155,14 +155,10 @@ def _progress(rollout: Rollout, status: Object, conditions: Conditions) -> Condi
 def _is_progressing(deployment: Object, status: Object) -> bool:
     """Whether something moved: more updated, fewer old, more ready or more available."""
     old = deployment.get("status") or {}
-
-    def grew(field: str) -> bool:
-        return bool(status.get(field, 0) > old.get(field, 0))
-
-    def outdated(counts: Object) -> int:
-        return int(counts.get("replicas", 0) - counts.get("updatedReplicas", 0))
-
-    return grew("updatedReplicas") or outdated(status) < outdated(old) or grew("readyReplicas") or grew("availableReplicas")
+    for field in ("updatedReplicas", "readyReplicas", "availableReplicas"):
+        if status.get(field, 0) > old.get(field, 0):
+            return True
+    return bool(status.get("replicas", 0) - status.get("updatedReplicas", 0) < old.get("replicas", 0) - old.get("updatedReplicas", 0))
 
 
 def _is_timed_out(rollout: Rollout, known: Object | None) -> bool:

@@ -38,7 +38,7 @@ def is_ours(job: Object) -> bool:
 def pod_to_jobs(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
     """The Job of a Pod that changed its state, while it goes on; Jobs that may want an orphan; a Pod that nobody will count any more."""
     owned, keys = view.derived(OwnedPods), []
-    if old is None or new is None or _matters(old, new):
+    if owned.changed and (old is None or new is None or _matters(old, new)):
         groups = [group for group in owned.changed if group.owner["kind"] == "Job"]
         keys += [group.owner_key for group in groups if _goes_on(view.get(RESOURCE, group.owner_key))]
     if new is not None and is_tracked(new) and _is_forgotten(view, new):
