@@ -53,9 +53,7 @@ def _restore_struct(new: Object, old: Object, known: Definition) -> Object:
             continue
         if value is not None and former is not None:
             restored[name] = value if value is former else _restore(value, former, at)
-        elif at.code == "y" and value == "":  # upstream stores empty bytes in place of nil, as a change
-            continue
-        elif _is_zero(former if value is None else value, known, name):
+        elif _is_zero(former if value is None else value, known, name) or (at.code == "y" and former == ""):  # served as absent
             if name in old:
                 restored[name] = former
             else:
@@ -70,7 +68,7 @@ def _is_zero(value: Any, owner: Definition, name: str) -> bool:
         return value is None
     if at.code in "tu":
         return canonical_time(value, at.code) is None
-    if is_pointer(owner.name, name):
+    if is_pointer(owner.name, name) or at.code == "y":  # empty bytes in place of nil are a change
         return False
     inner = definition(at.ref) if at.code == "@" else None
     if inner is not None and inner.fields and isinstance(value, dict):
