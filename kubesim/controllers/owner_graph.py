@@ -7,6 +7,8 @@ its dependents go.
 Upstream: pkg/controller/garbagecollector/{graph,graph_builder}.go. Theirs has a node per object and virtual nodes for unseen owners.
 """
 
+from __future__ import annotations  # else each closure evaluates and keeps its own
+
 from collections.abc import Sequence
 
 from kubesim.api.kinds import KINDS

@@ -7,6 +7,8 @@ changed since: ``quota_usage.py``), and nothing where there is no quota.
 Upstream: pkg/controller/resourcequota (resource_quota_controller.go, resource_quota_monitor.go).
 """
 
+from __future__ import annotations  # else each closure evaluates and keeps its own
+
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import lru_cache
 from typing import Any

@@ -11,6 +11,8 @@ upstream, while Pods are created and deleted at once. Leader election and metric
 Upstream: cmd/kube-controller-manager, the processNextWorkItem of every controller, pkg/controller/controller_utils.go (slowStartBatch).
 """
 
+from __future__ import annotations  # else each closure evaluates and keeps its own
+
 from collections import deque
 from collections.abc import Callable, Container, Iterable, Sequence
 from functools import partial, wraps
@@ -120,7 +122,7 @@ class ControllerManager:
         for worker in self.workers:
             worker.go()
 
-    def worker(self, name: str) -> "_Worker":
+    def worker(self, name: str) -> _Worker:
         """The worker of a controller. Raises KeyError."""
         for worker in self.workers:
             if worker.controller.name == name:

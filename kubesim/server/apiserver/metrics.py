@@ -16,6 +16,7 @@ from kubesim.kernel.time import SECOND
 from kubesim.server.apiserver.call import Call
 
 SECONDS = (0.005, 0.025, 0.05, 0.1, 0.2, 0.4, 0.6, 0.8, 1.0, 1.25, 1.5, 2.0, 3.0, 4.0, 5.0, 6.0, 8.0, 10.0, 15.0, 20.0, 30.0, 45.0, 60.0)
+PENDING_MAX = 64
 VERBS = {"create": "POST", "update": "PUT"}
 APPLY = "application/apply-patch"
 Subject = tuple[str, ...]  # what a request was about: a value for each of NAMES
@@ -27,6 +28,7 @@ class Requests:
 
     def __init__(self) -> None:
         self.answered_count = 0
+        self._pending: list[tuple[Subject, int, float]] = []  # a series is costly to create, and few servers of tests are scraped
         self.registry = registry = CollectorRegistry()
         names = (*NAMES, "dry_run")
         self._counts = Counter("apiserver_request_total", "Counter of apiserver requests.", (*names, "code"), registry=registry)
@@ -36,8 +38,16 @@ class Requests:
         """Count a request."""
         labels = (*subject_of(call), "All" if call.is_dry else "")
         self.answered_count += 1
-        self._counts.labels(*labels, status).inc()
-        self._seconds.labels(*labels).observe(seconds)
+        self._pending.append((labels, status, seconds))
+        if len(self._pending) >= PENDING_MAX:
+            self.flush()
+
+    def flush(self) -> None:
+        """Bring ``registry`` up to date."""
+        for labels, status, seconds in self._pending:
+            self._counts.labels(*labels, status).inc()
+            self._seconds.labels(*labels).observe(seconds)
+        self._pending.clear()
 
 
 def subject_of(call: Call) -> Subject:
@@ -74,4 +84,5 @@ def metrics_text(server: ApiServer, requests: Requests, watches: Mapping[Subject
     gauge("kubesim_time_seconds", "The virtual time.").set(server.kernel.now_ns / SECOND)
     gauge("process_max_resident_memory_bytes", "Peak resident memory.").set(usage.ru_maxrss * (1 if sys.platform == "darwin" else 1024))
     Counter("process_cpu_seconds_total", "CPU time spent in seconds.", registry=registry).inc(usage.ru_utime + usage.ru_stime)
+    requests.flush()
     return (generate_latest(requests.registry) + generate_latest(registry)).decode()
