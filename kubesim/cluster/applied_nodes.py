@@ -44,7 +44,7 @@ def start(kubelets: Kubelets, node: Object) -> None:
     name = node["metadata"]["name"]
     if name in kubelets.nodes:  # its Node was deleted
         kubelets.remove(name, delete_object=False)
-    kubelets.add_node(node)
+    kubelets.add_node(node, is_stored=True)
 
 
 def resize(apiserver: ApiClient, wanted: Object, live: Object) -> Object:

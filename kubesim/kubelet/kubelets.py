@@ -59,10 +59,10 @@ class Kubelets(Shared):
 
     # Nodes
 
-    def add_node(self, node: Object) -> NodeAgent:
+    def add_node(self, node: Object, is_stored: bool = False) -> NodeAgent:
         """Register a node and run its kubelet. ``node`` needs a name; capacity, addresses and podCIDR have defaults.
 
-        A node given as not ready stays down until ``restore``.
+        A node given as not ready stays down until ``restore``. With ``is_stored``, its Node exists and is not created.
         Raises ValueError for a name that is here already or a podCIDR that is none.
         """
         full = self._completed(node)
@@ -74,7 +74,7 @@ class Kubelets(Shared):
         agent = self.nodes[name] = (AdoptingAgent if name in self._orphans else NodeAgent)(self, full)
         agent.alive = not is_down(node)
         self._node_count += 1
-        agent.register()
+        agent.register(is_stored)
         if isinstance(agent, AdoptingAgent):
             agent.adopt(self._orphans.pop(name).values())
         return agent

@@ -285,13 +285,16 @@ class NodeAgent:
 
     # The Node object
 
-    def register(self) -> None:
+    def register(self, is_stored: bool = False) -> None:
         """Create the Node, or take over the one that exists."""
         self.registered_ns = self.kernel.now_ns
         known = self.node["metadata"]
         metadata = {key: known[key] for key in ("name", "labels", "annotations") if key in known}
         body = {**self.node, "metadata": metadata}
-        self.link.send(Request("create", "nodes", "", self.name, body, user=self.user), partial(self._registered, body))
+        if is_stored:  # a create in flight could arrive after a delete, and bring the Node back
+            self._take_over(body, REGISTER_RETRY_MAX)
+        else:
+            self.link.send(Request("create", "nodes", "", self.name, body, user=self.user), partial(self._registered, body))
 
     def _registered(self, wanted: Object, outcome: Object | ApiError) -> None:
         if not isinstance(outcome, ApiError):
@@ -302,18 +305,26 @@ class NodeAgent:
         else:
             raise ValueError(f"node {self.name!r} cannot be registered: {outcome}")
 
+    def _is_removed(self, outcome: Object | ApiError) -> bool:
+        """Whether this kubelet or its Node was removed while a request was in flight."""
+        return self.kubelets.nodes.get(self.name) is not self or (isinstance(outcome, ApiError) and outcome.reason == "NotFound")
+
     def _take_over(self, wanted: Object, tries: int) -> None:
         request = get("nodes", "", self.name)
         request.user = self.user
         status = wanted["status"]  # the informer may replace ``self.node`` meanwhile
 
         def found(outcome: Object | ApiError) -> None:
+            if self._is_removed(outcome):
+                return
             if isinstance(outcome, ApiError):
                 raise ValueError(f"node {self.name!r} cannot be registered: {outcome}")
             merged = registered(outcome, wanted)
             self.link.send(Request("update", "nodes", "", self.name, merged, user=self.user), updated)
 
         def updated(outcome: Object | ApiError) -> None:
+            if self._is_removed(outcome):
+                return
             if isinstance(outcome, ApiError):
                 if tries and outcome.reason == "Conflict":
                     self._take_over(wanted, tries - 1)

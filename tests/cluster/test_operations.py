@@ -95,3 +95,14 @@ def test_events_and_logs_of_a_pod():
     assert cluster.logs("a") == ["tick 0", "tick 1"]
     with pytest.raises(ValueError, match="no container 'other'"):
         cluster.logs("a", container="other")
+
+
+@pytest.mark.parametrize("pause", [None, "1ms", "5ms"])
+def test_a_node_removed_while_its_kubelet_registers_stays_away(pause):
+    cluster = Cluster(1, control_planes=3)
+    kept, removed = cluster.add_nodes(2)
+    if pause:
+        cluster.run_for(pause)
+    cluster.remove_node(removed)
+    cluster.run_for("5s").run_until(f"Node {kept} Ready")
+    assert removed not in [node["metadata"]["name"] for node in cluster.list("Node")]
