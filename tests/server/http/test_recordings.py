@@ -15,6 +15,10 @@ FAMILIES = sorted(path.name.removeprefix("public-").removesuffix(".jsonl.gz") fo
 EXCEPTIONS = {
     r'^list/accept GET .*cells\[3\]: expected "3 \(6y327d ago\)" got "3 \(\d+y(\d+d)? ago\)"': "the date of the recording",
     r'^crud/http-errors GET .*\.data\.since: expected "2026-11-22"': "the date of the recording",
+    r'^list/resourceversion GET .*got "Timeout: Too large resource version: 999999999, current: <rv:[7*]>"': (
+        "the current revision depends on when the server renews its own Lease"
+    ),
+    r'^list/tables GET \S+/ipaddresses/.*cells\[2\]: expected "0s" got "\ds"': "an age in real time",
     r"^discovery/\w+ GET /openapi/v3 .*\.serverRelativeURL: ": "the hashes of upstream's OpenAPI documents",
     r"^subresources/(binding|ephemeral-resize) PATCH \S+/pods/[bpr] .*message: .*pod updates may not change": (
         "line numbers in the diff: the recorded server mounted one more projected source"
