@@ -100,8 +100,10 @@ def _check_nodes(snapshot: Snapshot) -> None:
         if name not in snapshot.down_nodes:  # its last heartbeat may be minutes old
             lease = snapshot.stand_in(LEASES, LEASE_NAMESPACE, name, {"ownerReferences": [_reference(node)]}, spec={"holderIdentity": name})
             snapshot.put(LEASES, with_annotations(lease, {STANDING: "10s"}))
-    unready = (name for name, node in nodes.items() if node["status"].get("conditions") and not is_true(node, "Ready"))
+    unready = [name for name, node in nodes.items() if node["status"].get("conditions") and not is_true(node, "Ready")]
     snapshot.warn("nodes that are not Ready stay so", unready)
+    untainted = (name for name in unready if all(taint.get("effect") != "NoExecute" for taint in nodes[name]["spec"].get("taints", ())))
+    snapshot.warn("nodes that are not Ready may still get their NoExecute taint, and answers then include their evicted Pods", untainted)
     absent = {pod["spec"].get("nodeName", "") for pod in snapshot.all("pods") if not is_terminal(pod)} - {"", *nodes}
     snapshot.warn("Pods are bound to nodes that the dump lacks", absent)
 

@@ -203,3 +203,11 @@ def test_dump_then_load_of_a_converged_cluster_moves_no_pod(nodes, workloads, ki
     loaded = Cluster.from_snapshot(dump(origin.run_until_converged(), *kinds)).run_for("20m")
     before, after = ({uid: (spec, status["phase"]) for uid, (_, spec, status) in states(c.list("Pod")).items()} for c in (origin, loaded))
     assert after == before
+
+
+@pytest.mark.parametrize("taints", [[], [{"key": "node.kubernetes.io/not-ready", "effect": "NoExecute"}]])
+def test_a_node_whose_evictions_are_still_to_come_is_warned_of(taints, tmp_path):
+    nodes = Cluster(nodes=2).list("Node")
+    nodes[0]["spec"]["taints"], nodes[0]["status"]["conditions"] = taints, [{"type": "Ready", "status": "False"}]
+    (tmp_path / "dump.json").write_text(json.dumps({"apiVersion": "v1", "kind": "List", "items": nodes}))
+    assert any("NoExecute" in str(each) for each in Cluster.from_snapshot(tmp_path / "dump.json").warnings) == (not taints)
