@@ -66,6 +66,7 @@ def test_the_official_client_creates_watches_patches_and_deletes(served: Served,
 
 def test_one_of_two_is_elected(served: Served, kubeconfig: Path) -> None:
     kubernetes = pytest.importorskip("kubernetes")
+    pytest.importorskip("kubernetes.leaderelection.resourcelock.leaselock", reason="this version of the client has no LeaseLock")
     from kubernetes.leaderelection import electionconfig, leaderelection
     from kubernetes.leaderelection.resourcelock.leaselock import LeaseLock
 
