@@ -20,6 +20,7 @@ from kubesim.types import Object
 class Shared:
     """The part of ``Kubelets`` that a single node uses."""
 
+    nodes: Mapping[str, object]  # the current kubelet of each node
     shutdown_periods: tuple[tuple[int, int], ...]  # (lowest priority, grace period in ns)
 
     def __init__(self, kernel: Kernel, link: Link, config: KubeletConfig, factory: InformerFactory) -> None:
