@@ -68,7 +68,8 @@ class Handler(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         """Answer; a watch tells of every report and stays open until the client goes away."""
         path, _, query = self.path.partition("?")
-        self.server.seen.append((self.path, dict(self.headers.items())))
+        if path != PREFIX:  # the apiserver checks availability there at any time
+            self.server.seen.append((self.path, dict(self.headers.items())))
         certificate: Any = self.connection.getpeercert()  # type: ignore[attr-defined]
         if not certificate or certificate["subject"] != ((("commonName", certificates.FRONT_PROXY),),):
             self._send(401, {"kind": "Status", "status": "Failure", "reason": "Unauthorized", "message": "who are you?", "code": 401})
