@@ -21,7 +21,9 @@ from kubesim.kernel.time import MILLISECOND, parse_duration
 from kubesim.types import Object
 
 DRIVERS = "csidrivers.storage.k8s.io"
+CSI_NODES, CAPACITIES = "csinodes.storage.k8s.io", "csistoragecapacities.storage.k8s.io"
 PREFIX = "kubesim.dev/"
+TOTAL = f"{PREFIX}capacity"  # on a CSIStorageCapacity that a dump gave: its size with no volume in it
 TIMES_NS = {
     "provision": 500 * MILLISECOND,
     "attach": 300 * MILLISECOND,

@@ -1,0 +1,68 @@
+"""Which labels and taints of a Node describe its pool, and which its zone, the machine itself or a passing state."""
+
+import re
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+
+from kubesim.api.documents import value_at
+from kubesim.api.meta import labels_of, name_of
+from kubesim.types import Object
+
+HOSTNAME, ZONE, OLD_ZONE = "kubernetes.io/hostname", "topology.kubernetes.io/zone", "failure-domain.beta.kubernetes.io/zone"
+INSTANCE_TYPE = "node.kubernetes.io/instance-type"
+CONTROL_PLANE_ROLES = frozenset(f"node-role.kubernetes.io/{role}" for role in ("control-plane", "controlplane", "master", "etcd"))
+PASSING_TAINTS = (
+    "node.kubernetes.io/", "node.cloudprovider.kubernetes.io/", "karpenter.sh/disrupt", "karpenter.sh/unregistered", "readiness.k8s.io/",
+    "ToBeDeletedByClusterAutoscaler", "DeletionCandidateOfClusterAutoscaler", "aws-node-termination-handler/", "weave.works/kured",
+    "cloud.google.com/impending-node-termination", *(f"{each}-taint.cluster-autoscaler." for each in ("startup", "status", "ignore")),
+)  # fmt: skip
+_PLACE = re.compile(r"(^|[/.-])(zone|zone-?id|region)$", re.IGNORECASE)
+_IDENTITY = re.compile(r"(^|[/._-])(hostname|(node|host|machine|instance|server)[._-]?(id|name|ip)|serial|uuid)$", re.IGNORECASE)
+
+
+def zone_of(node: Object) -> str:
+    """The zone of a node, or the empty string."""
+    labels = labels_of(node)
+    return labels.get(ZONE) or labels.get(OLD_ZONE, "")
+
+
+def is_control_plane(node: Object) -> bool:
+    """Whether a node has a role of the control plane or of etcd, under any label that a distribution uses."""
+    labels = labels_of(node)
+    return any(labels.get(role, "false") != "false" for role in CONTROL_PLANE_ROLES) or labels.get("kubernetes.io/role") == "master"
+
+
+def is_place(key: str) -> bool:
+    """Whether a label names a zone or a region. Storage drivers have such labels of their own."""
+    return _PLACE.search(key) is not None
+
+
+def lasting_taints(node: Object) -> list[Object]:
+    """The taints of a node, without those of a condition, a shutdown or an agent that is starting."""
+    return [
+        {key: taint[key] for key in ("key", "value", "effect") if key in taint}
+        for taint in value_at(node, "spec.taints") or ()
+        if not taint["key"].startswith(PASSING_TAINTS) and not taint["key"].endswith("not-ready")
+    ]
+
+
+def affinity_keys(volume: Object) -> Iterator[str]:
+    """The node labels by which a PersistentVolume is tied to its place."""
+    for term in value_at(volume, "spec.nodeAffinity.required.nodeSelectorTerms") or ():
+        yield from (each["key"] for each in term.get("matchExpressions", ()) if each["operator"] == "In")
+
+
+class MachineLabels:
+    """Tells the labels that identify one machine. ``storage_keys`` are those by which volumes and drivers select nodes."""
+
+    def __init__(self, nodes: Sequence[Object], storage_keys: Iterable[str]) -> None:
+        self._holders = Counter(pair for node in nodes for pair in labels_of(node).items())
+        self._shared_keys = {key for (key, _), count in self._holders.items() if count > 1}
+        self._storage_keys = set(storage_keys)
+
+    def of(self, node: Object) -> list[str]:
+        """The keys of the labels that no other machine will ever have with the same value."""
+        labels = labels_of(node)
+        names = (name_of(node), labels.get(HOSTNAME))
+        own = (key for key in labels if key not in self._shared_keys and not is_place(key) and "pool" not in key)
+        return [key for key in own if labels[key] in names or key in self._storage_keys or _IDENTITY.search(key)]
