@@ -1,4 +1,4 @@
-"""What release 0.1.0 offered keeps working, and what it stored still opens."""
+"""What the releases offered keeps working, and what they stored still opens."""
 
 import subprocess
 import sys
