@@ -22,7 +22,7 @@ class Problem:
             where.append(self.label)
         if self.line:
             where.append(f"line {self.line}" + (f", column {self.column}" if self.column else ""))
-        return ": ".join([self.source, *([", ".join(where)] if where else []), self.message])
+        return ": ".join(filter(None, [self.source, ", ".join(where), self.message]))
 
 
 class ManifestError(ValueError):

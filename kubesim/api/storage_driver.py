@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 
 from kubesim.api import quantity
 from kubesim.api.memo import IdentityMemo
-from kubesim.kernel.time import MILLISECOND, parse_duration
+from kubesim.kernel.time import MILLISECOND, read_duration
 from kubesim.types import Object
 
 DRIVERS = "csidrivers.storage.k8s.io"
@@ -57,13 +57,6 @@ def _amount(text: str) -> int:
     return found
 
 
-def _span(text: str) -> int:
-    found = parse_duration(text)
-    if found < 0:
-        raise ValueError(f"duration {text!r} is negative; expected 0 or more")
-    return found
-
-
 def _count(text: str) -> int:
     if not text.isdecimal() or int(text) > VOLUMES_MAX:
         raise ValueError(f"expected a number from 0 to {VOLUMES_MAX}")
@@ -90,7 +83,7 @@ def _read(driver: Object) -> tuple[StorageDriver, tuple[tuple[str, str], ...]]:
                 field, read = _READERS[name]
                 fields[field] = read(text)
             elif operation in TIMES_NS and what == "time":
-                times_ns[operation] = _span(text)
+                times_ns[operation] = read_duration(text)
             elif operation in TIMES_NS and what == "error":
                 errors[operation] = text
             else:

@@ -1,10 +1,10 @@
-"""Durations as users give them: a string such as ``"30s"``, a ``timedelta``, or integer nanoseconds."""
+"""Durations as Python arguments: a string such as ``"30s"``, a ``timedelta``, or integer nanoseconds."""
 
 from numbers import Integral
 from typing import Protocol, runtime_checkable
 
 from kubesim.api.problems import Problem
-from kubesim.kernel.time import DAY, MICROSECOND, MILLISECOND, format_duration, parse_duration
+from kubesim.kernel.time import DAY, MILLISECOND, format_duration, read_duration
 
 YEARS_MAX = 100
 RUN_NS_MAX = YEARS_MAX * 365 * DAY  # of a cluster's life; timers beyond it must still fit 64 bits of nanoseconds
@@ -22,24 +22,12 @@ Duration = int | str | TimeDelta
 
 
 def duration_ns(field: str, value: Duration) -> int:
-    """Return a duration in nanoseconds. Raises ValueError, naming ``field``, for one that is negative or malformed."""
-    span_ns = _nanoseconds(value)
-    if span_ns is None:
-        raise ValueError(f'{field} is {value!r}; expected a duration such as "30s" or "1m30s", or a number of nanoseconds')
-    if span_ns < 0:
-        raise ValueError(f"{field} is {value}{' ns' if isinstance(value, int) else ''}; expected 0 or more")
-    return span_ns
-
-
-def _nanoseconds(value: object) -> int | None:
-    if isinstance(value, str):
-        try:
-            return parse_duration(value)
-        except ValueError:
-            return None
-    if isinstance(value, Integral) and hasattr(value, "__index__") and not isinstance(value, bool):
-        return int(value)
-    return round(value.total_seconds() * 1_000_000) * MICROSECOND if isinstance(value, TimeDelta) else None
+    """Return an argument in nanoseconds. Raises ValueError, naming ``field``, for one that is negative or malformed."""
+    try:
+        return read_duration(value, unit_ns=1)
+    except ValueError as error:
+        reason = str(error).replace("nanoseconds", "seconds") if isinstance(value, str) else error
+        raise ValueError(f"{field} is {value!r}{' ns' if type(value) is int else ''}; {reason}") from None
 
 
 def unit_warning(field: str, value: Duration) -> Problem | None:

@@ -7,6 +7,8 @@ computed (proleptic Gregorian, UTC, no leap seconds) for the years 1 to 9999. Te
 
 import re
 from functools import lru_cache
+from numbers import Integral, Real
+from typing import Any
 
 from kubesim._core.kernel import calendar
 
@@ -26,6 +28,7 @@ UNITS_NS = {"ns": 1, "us": MICROSECOND, "µs": MICROSECOND, "μs": MICROSECOND, 
 UNITS_NS |= {"s": SECOND, "m": MINUTE, "h": HOUR, "d": DAY}
 DURATION_UNITS = "ns, us, ms, s, m, h or d"
 DURATION_PART = re.compile(r"(\d+(?:\.\d*)?|\.\d+)(ns|us|µs|μs|ms|s|m|h|d)", re.ASCII)
+BARE_NUMBER = re.compile(r"[-+]?(\d+(\.\d*)?|\.\d+)", re.ASCII)
 TIME = re.compile(r"(\d{4})-(\d\d)-(\d\d)[Tt](\d\d):(\d\d):(\d\d)(?:\.(\d{1,9})\d*)?(?:[Zz]|([+-])(\d\d):(\d\d))", re.ASCII)
 MONTH_DAYS = (31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31)
 
@@ -76,6 +79,38 @@ def parse_duration(text: str) -> int:
     if total > DURATION_NS_MAX:
         raise ValueError(f"duration {text!r} is too long; expected at most {format_duration(DURATION_NS_MAX)}")
     return sign * total
+
+
+def read_duration(value: Any, unit_ns: int = SECOND) -> int:
+    """Read a duration that a user gave: a string such as ``"1m30s"``, a number of seconds (also as a string), or a ``timedelta``.
+
+    ``unit_ns`` is the unit of a value that is a number. Raises ValueError, saying what was expected, for a negative or malformed one.
+
+    >>> read_duration("1.5") == read_duration(1.5) == read_duration("1500ms")
+    True
+    """
+    try:
+        span_ns = _nanoseconds(value, unit_ns)
+    except (ValueError, OverflowError):
+        unit = "seconds" if unit_ns == SECOND else "nanoseconds"
+        raise ValueError(f'expected a duration such as "30s" or "1m30s", or a number of {unit}') from None
+    if span_ns < 0:
+        raise ValueError("expected 0 or more")
+    if span_ns > DURATION_NS_MAX and unit_ns == SECOND:
+        raise ValueError("expected at most 292 years")
+    return span_ns
+
+
+def _nanoseconds(value: Any, unit_ns: int) -> int:
+    if isinstance(value, str):
+        return parse_duration(f"{value}s" if BARE_NUMBER.fullmatch(value) else value)
+    if hasattr(value, "total_seconds"):
+        return int(round(value.total_seconds() * 1_000_000) * MICROSECOND)
+    if isinstance(value, Integral) and hasattr(value, "__index__") and not isinstance(value, bool):
+        return int(value) * unit_ns
+    if isinstance(value, Real) and not isinstance(value, Integral) and unit_ns > 1:
+        return round(float(value) * unit_ns)
+    raise ValueError(value)
 
 
 @lru_cache(CACHE_SIZE)

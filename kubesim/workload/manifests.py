@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from kubesim.api.checker import shown
 from kubesim.api.documents import Document
 from kubesim.api.files import INLINE, parse_documents, read_text, source_name
 from kubesim.api.plain import Interner, NotJson
@@ -193,15 +194,3 @@ def _shape(item: Item) -> list[Problem]:
     if not metadata.get("name") and not metadata.get("generateName"):
         problems.append(item.problem("metadata.name", "missing; expected the object's name"))
     return problems
-
-
-def shown(value: Any, length_max: int = 60) -> str:
-    """A value as JSON would show it, cut to ``length_max`` characters."""
-    if isinstance(value, dict):
-        return "a mapping"
-    if isinstance(value, list):
-        return "a list"
-    if isinstance(value, bool) or value is None:
-        return {None: "null", True: "true", False: "false"}[value]
-    text = f'"{value}"' if isinstance(value, str) else str(value)
-    return text if len(text) <= length_max else text[: length_max - 1] + "…"

@@ -1,17 +1,17 @@
 """Node pools: the kinds of node that can be bought, with their prices (docs/reference/snapshots.md has the file format)."""
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from math import isfinite
 from pathlib import Path
 from typing import Any
 
 from kubesim.api import files, quantity, selectors
+from kubesim.api.checker import Checker, Record, check, is_number, list_of, mapping_of, satisfying, whole
 from kubesim.api.meta import labels_of
 from kubesim.api.plain import Interner
-from kubesim.api.problems import ManifestError, refusal
+from kubesim.api.problems import refusal
 from kubesim.types import Object
-from kubesim.workload.manifests import Item, shown
 from kubesim.workload.node_pool import POOL_LABEL, PRICE_ANNOTATION, pool_of
 from kubesim.workload.nodes import NODES_MAX, ZONE, from_entries
 
@@ -73,23 +73,22 @@ def _is_selector(value: Any) -> bool:
         return False
 
 
-def _each(container: Any, test: Callable[[Any], bool]) -> Callable[[Any], bool]:
-    return lambda value: type(value) is container and all(map(test, value.values() if isinstance(value, dict) else value))
-
-
-_COUNT = (lambda value: type(value) is int and 0 <= value <= NODES_MAX, f"a whole number from 0 to {NODES_MAX}")
-_FIELDS: dict[str, tuple[Callable[[Any], bool], str]] = {
-    "name": (lambda value: isinstance(value, str) and bool(value) and _is_selector(f"pool={value}"), "a name that can be a label value"),
-    "price": (lambda value: type(value) in (int, float) and isfinite(value) and value > 0, "a positive number"),
-    "selector": (_is_selector, 'a label selector such as "pool=general"'),
-    "allocatable": (_each(dict, lambda each: quantity.is_quantity(str(each))), "quantities such as {cpu: 8, memory: 30Gi}"),
-    "labels": (_each(dict, lambda each: isinstance(each, str)), "a mapping of strings"),
-    "taints": (_each(list, lambda each: isinstance(each, dict) and each.keys() >= {"key", "effect"}), "a list of {key, value, effect}"),
-    "zones": (_each(list, lambda each: isinstance(each, str)), "a list of zone names"),
-    "min": _COUNT,
-    "max": _COUNT,
-    "count": _COUNT,
-}
+_COUNT = whole(0, NODES_MAX)
+POOL = Record(
+    {
+        "name": satisfying(lambda name: isinstance(name, str) and name and _is_selector(f"a={name}"), "a name that can be a label value"),
+        "price": satisfying(lambda value: is_number(value) and isfinite(value) and value > 0, "a positive number"),
+        "selector": satisfying(_is_selector, 'a label selector such as "pool=general"'),
+        "allocatable": mapping_of(satisfying(lambda value: quantity.is_quantity(str(value)), "a quantity such as 8 or 30Gi")),
+        "labels": dict[str, str],
+        "taints": list_of(Record({"key": str, "value": str, "effect": str, "timeAdded": str}, ("key", "effect"))),
+        "zones": list[str],
+        "min": _COUNT,
+        "max": _COUNT,
+        "count": _COUNT,
+    },
+    required=("name", "price"),
+)
 
 
 def read_pools(source: PoolSource) -> list[Pool]:
@@ -98,28 +97,15 @@ def read_pools(source: PoolSource) -> list[Pool]:
     if isinstance(source, str | Path):
         document, name = files.load_document(source), files.source_name(source)
     value = Interner()(source if document is None else document.value)
-    entries, prefix = (value["pools"], "pools") if isinstance(value, dict) and value.keys() == {"pools"} else (value, "")
-    if not _each(list, lambda each: isinstance(each, dict))(entries) or not 0 < len(entries) <= POOLS_MAX:
+    entries, at = (value["pools"], "pools") if isinstance(value, dict) and value.keys() == {"pools"} else (value, "")
+    if not isinstance(entries, list) or not 0 < len(entries) <= POOLS_MAX:
         raise refusal(name, f'expected "pools:" with a list of 1 to {POOLS_MAX} pools, each with a name and a price')
-    problems = [
-        Item(name, entry, document, f"{prefix}[{index}].").problem(key, text)
-        for index, entry in enumerate(entries)
-        for key, text in _problems(entry, entries[:index]).items()
-    ]
-    if problems:
-        raise ManifestError(problems)
-    return [Pool(**entry) for entry in entries]
-
-
-def _problems(entry: Object, earlier: Sequence[Object]) -> dict[str, str]:
-    found = {key: f"missing; expected {_FIELDS[key][1]}" for key in ("name", "price") if key not in entry}
-    for key, value in entry.items():
-        if key not in _FIELDS:
-            found[key] = f"unknown field; expected one of {', '.join(_FIELDS)}"
-        elif not _FIELDS[key][0](value):
-            found[key] = f"Invalid value: {shown(value)}: expected {_FIELDS[key][1]}"
-    if not found and entry.get("min", 0) > entry.get("max", NODES_MAX):
-        found["min"] = "is larger than max"
-    if not found and any(other.get("name") == entry["name"] for other in earlier):
-        found["name"] = f'Duplicate value: "{entry["name"]}"'
-    return found
+    pools = [Pool(**entry) for entry in check(entries, list_of(POOL), name, document, at)]
+    checker = Checker(name, document)
+    for index, pool in enumerate(pools):
+        if pool.min > pool.max:
+            checker.complain(f"{at}[{index}].min", "is larger than max")
+        if any(other.name == pool.name for other in pools[:index]):
+            checker.complain(f"{at}[{index}].name", f'Duplicate value: "{pool.name}"')
+    checker.finish()
+    return pools

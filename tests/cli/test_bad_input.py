@@ -86,7 +86,7 @@ FILES = {
     ),
     "a behaviour with a negative time": (
         BEHAVIOR + "  runFor: -5s\n",
-        'document 1 (Behavior "b"), line 6: spec.runFor: Invalid value: "-5s": duration \'-5s\' is negative; expected 0 or more',
+        'document 1 (Behavior "b"), line 6: spec.runFor: Invalid value: "-5s": expected 0 or more',
     ),
     "a distribution that does not sum": (
         BEHAVIOR + "  exitCode: 'choice(50%: 0, 40%: 1)'\n",

@@ -68,9 +68,9 @@ def test_steps_are_played_in_order(tmp_path, text):
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("", "expected"), (HEAD + "step: []", "unknown field 'step'"), (HEAD + "steps: [{aply: x}]", "steps[0]: is"),
+        ("", "expected"), (HEAD + "step: []", "step: unknown field"), (HEAD + "steps: [{aply: x}]", "steps[0].aply: unknown field"),
         (HEAD + "steps: [{apply: x.yaml}]", "x.yaml does not exist"), (HEAD + "steps: [{runFor: soon}]", "duration"),
-        (HEAD + "steps: [{delete: blog}]", "with kind, name"), (HEAD + "setup: {kind: X}\nsteps: [{runFor: 1s}]", "without faults"),
+        (HEAD + "steps: [{delete: blog}]", "mapping of kind, name"), (HEAD + "setup: {kind: X}\nsteps: [{runFor: 1s}]", "without faults"),
     ],
 )  # fmt: skip
 def test_a_bad_scenario(tmp_path, capsys, text, message):

@@ -22,6 +22,7 @@ from kubesim.kernel.time import (
     format_time,
     parse_duration,
     parse_time,
+    read_duration,
 )
 
 TIMES_NS = st.integers(SECOND_MIN * SECOND, SECOND_MAX * SECOND + SECOND - 1)
@@ -155,3 +156,14 @@ def test_a_duration_is_at_most_what_go_can_hold() -> None:
 @given(st.integers(-(2**63) + 1, 2**63 - 1))
 def test_what_is_written_is_read_back(duration_ns: int) -> None:
     assert parse_duration(format_duration(duration_ns)) == duration_ns
+
+
+@pytest.mark.parametrize("value", [90, 90.0, "90", "90.0", "1m30s", timedelta(seconds=90)])
+def test_a_bare_number_is_seconds(value):
+    assert read_duration(value) == 90 * 10**9
+
+
+@pytest.mark.parametrize("value", [-1, "-1", "-1s", "soon", "", True, None, [1], float("nan"), float("inf"), 1e30])
+def test_a_bad_duration_says_what_is_expected(value):
+    with pytest.raises(ValueError, match=r"^expected"):
+        read_duration(value)

@@ -84,14 +84,14 @@ def test_a_users_own_workload(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("change", "expected"),
     [
-        ({"nmae": 1}, "[0].nmae: unknown field; expected one of name, defaultPodTemplate"),
+        ({"nmae": 1}, "[0].nmae: unknown field; expected \"name\", or one of defaultPodTemplate"),
         ({"name": 1}, "[0].name: Invalid value: 1: expected a string"),
         ({"workloads": [{"name": "x"}]}, 'every workload; "x" lacks it'),
         (
             {"workloads": [{"name": "x", "params": {"pods": "many"}}]},
             'params.pods: Invalid value: "many": expected a whole number',
         ),
-        ({"workloads": [{"name": "x", "params": {"pods": -1}}]}, "[0].workloads[0].params.pods: Invalid value: -1: expected 0 to 1000000"),
+        ({"workloads": [{"name": "x", "params": {"pods": -1}}]}, "[0].workloads[0].params.pods: Invalid value: -1: expected a whole"),
         ({"workloadTemplate": [{"opcode": "jump"}]}, '[0].workloadTemplate[0].opcode: Invalid value: "jump": expected one of createNodes'),
         ({"workloadTemplate": [{"opcode": "createNodes"}]}, "[0].workloadTemplate[0].count: missing"),
         (

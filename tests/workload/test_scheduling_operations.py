@@ -144,7 +144,7 @@ def test_a_case_may_configure_the_scheduler(outcome):
         (UPDATE + "named", r'workloadTemplate\[0\] \(updateAny\): .*"p-0" not found'),
         (MEASURED + "member", 'member: line 3: error calling "DivideInt"'),
         ("stopCollectingMetrics", "expected startCollectingMetrics first"),
-        ("sleep, duration: 5", "expected a duration"),
+        ("sleep, duration: soon", "expected a duration"),
     ],
 )
 def test_a_refused_operation_is_named(outcome, operation, message):

@@ -28,21 +28,14 @@ from collections.abc import Callable
 from typing import Any
 
 from kubesim.api.curve import parse_curve
-from kubesim.kernel.time import SECOND, parse_duration
+from kubesim.kernel.time import read_duration
 from kubesim.kubelet.doors.volumes import NEVER_NS
 from kubesim.kubelet.models.contract import ContainerBehaviour, Crashes, Writes
 from kubesim.kubelet.models.distribution import Distribution, Drawn, parse_distribution
 
 COUNT_MAX = 1_000_000
 STDOUT = "/dev/stdout"
-
-
-def parse_span(text: str) -> int:
-    """A duration that is not negative; a plain number is seconds. Raises ValueError."""
-    span_ns = int(float(text) * SECOND) if text.replace(".", "", 1).isdigit() else parse_duration(text)
-    if span_ns < 0:
-        raise ValueError(f"duration {text!r} is negative; expected 0 or more")
-    return span_ns
+parse_span = read_duration
 
 
 def parse_code(text: str) -> int:

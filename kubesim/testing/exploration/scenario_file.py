@@ -1,23 +1,25 @@
 """Scenarios as YAML: an ``Exploration`` with steps, or plain manifests."""
 
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from dataclasses import dataclass, field
+from functools import partial
 from operator import methodcaller
 from pathlib import Path
 from typing import Any
 
+from kubesim.api.checker import Checker, Record, check, list_of, satisfying
 from kubesim.api.documents import Document
 from kubesim.api.files import load_documents
 from kubesim.api.problems import ManifestError, Problem
 from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.conditions import parse_condition
-from kubesim.cluster.config import duration_ns
 from kubesim.faults.scenario import API_VERSION
+from kubesim.kernel.time import read_duration
 from kubesim.workload import manifests
 
 KIND = "Exploration"
-FIELDS = ("apiVersion", "kind", "metadata", "nodes", "ignore", "setup", "steps")
+DELETE = Record({"kind": str, "name": str, "namespace": str}, ("kind", "name"))
+PATCH = Record({**DELETE.fields, "body": satisfying(bool, "a merge patch or a JSON patch")}, ("kind", "name", "body"))
 WAITS = ("runFor", "waitFor")
 SETUP_KINDS = ("CustomResourceDefinition", "Namespace")
 Action = Callable[[Cluster], object]
@@ -46,7 +48,7 @@ def read_scenario_file(path: str) -> ScenarioFile:
         return _from_manifests(path)
     if len(documents) > 1:
         raise ManifestError([Problem(path, f"has {len(documents)} documents; expected one {KIND}, or only manifests")])
-    return _Reader(path, documents[0]).read()
+    return _from_exploration(path, documents[0])
 
 
 def _from_manifests(path: str) -> ScenarioFile:
@@ -63,72 +65,49 @@ def _from_manifests(path: str) -> ScenarioFile:
     return scenario
 
 
-class _Reader:
-    def __init__(self, path: str, document: Document) -> None:
-        self._path = path
-        self._document = document
+def _from_exploration(path: str, document: Document) -> ScenarioFile:
+    sources = partial(_sources, Path(path).parent)
+    step = {"apply": sources, "patch": PATCH, "delete": DELETE, "runFor": read_duration, "waitFor": _condition}
+    fields: dict[str, Any] = {"apiVersion": (API_VERSION,), "kind": (KIND,), "metadata": dict, "ignore": _listed, "setup": sources}
+    fields |= {"nodes": lambda nodes: sources(nodes)[0] if isinstance(nodes, str) else nodes, "steps": satisfying(bool, "a list of steps")}
+    value = check(document.value, Record(fields, ("apiVersion", "kind", "steps")), path, document)
+    checker = Checker(path, document)
+    steps = checker.value("steps", _listed(value["steps"]), list_of(Record(step)))
+    for index, each in enumerate(steps):
+        if each is not None and (len(each) != 1 or each.get("apply") == []):
+            checker.complain(f"steps[{index}]", "expected exactly one of apply, patch, delete, runFor and waitFor")
+    checker.finish()
+    scenario = ScenarioFile(ignore=value.get("ignore", []), nodes=value.get("nodes", ScenarioFile.nodes))
+    scenario.setup = [_action("apply", value["setup"])] if value.get("setup") else []
+    for index, each in enumerate(steps):
+        is_timed = any(wait in other for wait in WAITS for other in (steps[index - 1], each)) if index else True
+        scenario.steps += [*([] if is_timed else [CONVERGE]), _action(*each.copy().popitem())]
+    return scenario
 
-    @contextmanager
-    def _at(self, place: str) -> Iterator[None]:
-        try:
-            yield
-        except ValueError as error:
-            raise ManifestError([Problem(self._path, f"{place}: {error}", line=self._document.line_of(place))]) from None
 
-    def read(self) -> ScenarioFile:
-        value = self._document.value
-        with self._at(KIND):
-            _check_fields(value, ("apiVersion", "kind", "steps"), FIELDS)
-            if (value["apiVersion"], value["kind"]) != (API_VERSION, KIND):
-                raise ValueError(f"expected apiVersion {API_VERSION} and kind {KIND}")
-        scenario, steps = ScenarioFile(ignore=_listed(value.get("ignore"))), _listed(value["steps"])
-        with self._at("nodes"):
-            nodes = value.get("nodes", scenario.nodes)
-            scenario.nodes = self._source(nodes) if isinstance(nodes, str) else nodes
-        with self._at("setup"):
-            scenario.setup = [self._action({"apply": value["setup"]})] if value.get("setup") else []
-        for index, step in enumerate(steps):
-            with self._at(f"steps[{index}]"):
-                action = self._action(step)
-            is_timed = any(wait in each for wait in WAITS for each in (steps[index - 1], step)) if index else True
-            scenario.steps += [action] if is_timed else [CONVERGE, action]
-        return scenario
+def _action(verb: str, argument: Any) -> Action:
+    if verb == "apply":
+        return methodcaller("apply", *argument)
+    if verb == "patch":
+        return methodcaller("patch", **argument, patch_type="json" if isinstance(argument["body"], list) else "merge")
+    if verb == "delete":
+        return methodcaller("delete", **argument)
+    return methodcaller("run_for" if verb == "runFor" else "run_until", argument)
 
-    def _action(self, step: Any) -> Action:
-        argument: Any
-        verb, argument = next(iter(step.items())) if isinstance(step, dict) and len(step) == 1 else ("", None)
-        if verb == "apply" and argument:
-            return methodcaller("apply", *map(self._source, _listed(argument)))
-        if verb == "patch":
-            _check_fields(argument, ("kind", "name", "body"), ("namespace",))
-            return methodcaller("patch", **argument, patch_type="json" if isinstance(argument["body"], list) else "merge")
-        if verb == "delete":
-            _check_fields(argument, ("kind", "name"), ("namespace",))
-            return methodcaller("delete", **argument)
-        if verb == "runFor":
-            return methodcaller("run_for", duration_ns(verb, argument if isinstance(argument, str) else f"{argument}s"))
-        if verb == "waitFor":
-            parse_condition(str(argument))
-            return methodcaller("run_until", argument)
-        raise ValueError(f"is {step!r:.80}; expected exactly one of apply, patch, delete, runFor and waitFor")
 
-    def _source(self, source: Any) -> Any:
-        if isinstance(source, dict) or (isinstance(source, str) and "\n" in source):
-            return source
-        path = Path(self._path).parent / str(source)
-        if not path.exists():
-            raise ValueError(f"{path} does not exist; expected an object, or a path relative to this file")
-        return path
+def _condition(value: Any) -> Any:
+    parse_condition(str(value))
+    return value
+
+
+def _sources(folder: Path, value: Any) -> list[Any]:
+    """Objects, YAML strings and the paths of manifests, which start at ``folder``."""
+    found = [each if isinstance(each, dict) or "\n" in str(each) else folder / str(each) for each in _listed(value)]
+    for each in found:
+        if isinstance(each, Path) and not each.exists():
+            raise ValueError(f"{each} does not exist; expected an object, or a path relative to this file")
+    return found
 
 
 def _listed(value: Any) -> list[Any]:
-    return value if isinstance(value, list) else [] if value is None else [value]
-
-
-def _check_fields(value: Any, required: tuple[str, ...], optional: tuple[str, ...]) -> None:
-    known = dict.fromkeys((*required, *optional))
-    for name in value if isinstance(value, dict) else ():
-        if name not in known:
-            raise ValueError(f"has the unknown field {name!r}; expected {', '.join(known)}")
-    if not isinstance(value, dict) or not all(value.get(name) for name in required):
-        raise ValueError(f"expected a mapping with {', '.join(required)}")
+    return value if isinstance(value, list) else [value]

@@ -5,12 +5,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from kubesim.api.checker import Checker, Record
 from kubesim.api.documents import Document
 from kubesim.api.files import load_documents, read_text, strict
 from kubesim.api.problems import ManifestError
 from kubesim.types import Object
-from kubesim.workload.scheduling.checker import Checker
-from kubesim.workload.scheduling.fields import CASE, DURATION, OPERATIONS, TEMPLATE_KINDS, WORKLOAD, Record
+from kubesim.workload.scheduling.fields import CASE, COUNT, OPERATIONS, TEMPLATE_KINDS, WORKLOAD, duration
 from kubesim.workload.scheduling.object_template import ObjectTemplate
 
 SHIPPED = Path(__file__).parent
@@ -76,18 +76,19 @@ def is_parameter(value: Any) -> bool:
 class _Reader(Checker):
     """One document of a file."""
 
+    document: Document
+
     def __init__(self, path: Path, document: Document) -> None:
-        super().__init__(str(path), document)
+        super().__init__(str(path), document, any_case=True)
         self._path = path
 
     def cases(self) -> list[Case]:
-        entries = self._document.value
+        entries = self.document.value
         if not isinstance(entries, list):
-            self.invalid("", entries, "a list of test cases")
+            self.invalid("", entries, "expected a list of test cases")
             entries = []
         found = [self._case(f"[{index}]", entry) for index, entry in enumerate(entries)]
-        if self.problems:
-            raise ManifestError(list(dict.fromkeys(self.problems)))
+        self.finish()
         return [case for case in found if case is not None]
 
     def _case(self, at: str, value: Any) -> Case | None:
@@ -105,10 +106,11 @@ class _Reader(Checker):
     def _operation(self, at: str, value: Any, default: ObjectTemplate | None, workloads: Mapping[str, Workload]) -> Object | None:
         code = next((item for key, item in value.items() if key.lower() == "opcode"), None) if isinstance(value, dict) else None
         if not isinstance(code, str) or code not in OPERATIONS:
-            self.invalid(f"{at}.opcode", code, f"one of {', '.join(OPERATIONS)}")
+            self.invalid(f"{at}.opcode", code, f"expected one of {', '.join(OPERATIONS)}")
             return None
         fields, required = OPERATIONS[code]
-        scalars = {f"{name}Param": kind for name, kind in fields.items() if kind in (int, bool, DURATION)}
+        scalars = {f"{name}Param": kind for name, kind in fields.items() if kind in (COUNT, bool, duration)}
+        required = tuple(name for name in required if f"{name}param".lower() not in map(str.lower, value))
         entry = self.record(at, value, Record({"opcode": str, **fields, **dict.fromkeys(scalars, str)}, required))
         if entry is None:
             return None
@@ -130,7 +132,7 @@ class _Reader(Checker):
             if name in workload.params:
                 self.value(f"{place}.params.{name}", workload.params[name], kind)
             else:
-                self.invalid(at, parameter, f'a parameter of every workload; "{workload.name}" lacks it')
+                self.invalid(at, parameter, f'expected a parameter of every workload; "{workload.name}" lacks it')
 
     def _read_templates(self, at: str, entry: Object) -> None:
         entry |= {name: found for name, kind in TEMPLATE_KINDS.items() if (found := self._template(at, entry, name, kind))}

@@ -1,29 +1,29 @@
 """The fields of a scheduler_perf file, with their types.
 
 Beside upstream's ``...TemplatePath`` fields, a template may stand in the file itself (``podTemplate``, ``nodeTemplate``, ``templates``).
+In an operation, a scalar field ``x`` may be given as ``xParam: $name`` instead.
 
 Upstream: test/integration/scheduler_perf (scheduler_perf.go, operations.go, update.go, dra.go).
 """
 
-from collections.abc import Mapping
-from typing import Any, NamedTuple
+from typing import Any
+
+from kubesim.api.checker import Record, mapping_of, whole
+from kubesim.kernel.time import HOUR, read_duration
 
 COUNT_MAX = 1_000_000
-DURATION = "duration"
+COUNT = whole(0, COUNT_MAX)
 
 
-class Record(NamedTuple):
-    """A mapping with known fields. A type is a class, ``list[T]``, ``dict[str, T]``, a tuple of allowed strings, DURATION or a Record.
-
-    An ``int`` is from 0 to COUNT_MAX. In an operation, a scalar field ``x`` may be given as ``xParam: $name`` instead.
-    """
-
-    fields: Mapping[str, Any]
-    required: tuple[str, ...] = ()
+def duration(value: Any) -> int:
+    """A duration of at most an hour, in nanoseconds."""
+    if (span_ns := read_duration(value)) > HOUR:
+        raise ValueError('expected a duration of at most 1h, such as "10s"')
+    return span_ns
 
 
 LABELS = dict[str, str]
-TEMPLATED = {"count": int, "countMultiplier": int, "templateParams": dict}
+TEMPLATED = {"count": COUNT, "countMultiplier": COUNT, "templateParams": dict}
 ANY_OBJECT = {**TEMPLATED, "namespace": str, "templatePath": str}
 OPERATIONS = {
     "createNodes": Record(
@@ -34,12 +34,12 @@ OPERATIONS = {
             "labelNodePrepareStrategy": Record({"labelKey": str, "labelValues": list[str]}, ("labelKey", "labelValues")),
             "uniqueNodeLabelStrategy": Record({"labelKey": str}, ("labelKey",)),
             "nodeAllocatableStrategy": Record(
-                {"nodeAllocatable": dict, "csiNodeAllocatable": dict[str, dict[str, int]], "migratedPlugins": list[str]}
+                {"nodeAllocatable": dict, "csiNodeAllocatable": mapping_of(mapping_of(COUNT)), "migratedPlugins": list[str]}
             ),
         },
         ("count",),
     ),
-    "createNamespaces": Record({"count": int, "prefix": str, "labels": LABELS, "namespaceTemplatePath": str}, ("count",)),
+    "createNamespaces": Record({"count": COUNT, "prefix": str, "labels": LABELS, "namespaceTemplatePath": str}, ("count",)),
     "createPods": Record(
         {
             **TEMPLATED,
@@ -49,30 +49,30 @@ OPERATIONS = {
             "collectMetrics": bool,
             "skipWaitToCompletion": bool,
             "steadyState": bool,
-            "duration": DURATION,
-            "signatureBatchSize": int,
+            "duration": duration,
+            "signatureBatchSize": COUNT,
             "persistentVolumeTemplatePath": str,
             "persistentVolumeClaimTemplatePath": str,
         },
         ("count",),
     ),
-    "createPodSets": Record({"count": int, "namespacePrefix": str, "createPodsOp": dict}, ("count", "namespacePrefix", "createPodsOp")),
-    "deletePods": Record({"namespace": str, "labelSelector": LABELS, "skipWaitToCompletion": bool, "deletePodsPerSecond": int}),
+    "createPodSets": Record({"count": COUNT, "namespacePrefix": str, "createPodsOp": dict}, ("count", "namespacePrefix", "createPodsOp")),
+    "deletePods": Record({"namespace": str, "labelSelector": LABELS, "skipWaitToCompletion": bool, "deletePodsPerSecond": COUNT}),
     "createAny": Record(ANY_OBJECT, ("templatePath",)),
-    "updateAny": Record({**ANY_OBJECT, "updatePerSecond": int, "subresources": list[str]}, ("templatePath",)),
+    "updateAny": Record({**ANY_OBJECT, "updatePerSecond": COUNT, "subresources": list[str]}, ("templatePath",)),
     "createResourceClaims": Record(ANY_OBJECT, ("count", "namespace", "templatePath")),
     "createResourceDriver": Record(
-        {"driverName": str, "nodes": str, "maxClaimsPerNode": int, "structuredParameters": bool},
+        {"driverName": str, "nodes": str, "maxClaimsPerNode": COUNT, "structuredParameters": bool},
         ("driverName", "nodes", "maxClaimsPerNode"),
     ),
     "allocResourceClaims": Record({"namespace": str}),
-    "waitForPodGroups": Record({"count": int, "namespace": str}, ("count", "namespace")),
+    "waitForPodGroups": Record({"count": COUNT, "namespace": str}, ("count", "namespace")),
     "churn": Record(
         {
             "mode": ("create", "recreate"),
-            "number": int,
-            "intervalMilliseconds": int,
-            "intervalPods": int,
+            "number": COUNT,
+            "intervalMilliseconds": COUNT,
+            "intervalPods": COUNT,
             "namespace": str,
             "templatePaths": list[str],
             "templates": list[dict],
@@ -80,7 +80,7 @@ OPERATIONS = {
         ("mode",),
     ),
     "barrier": Record({"namespaces": list[str], "labelSelector": LABELS, "stageRequirement": ("Scheduled", "Attempted")}),
-    "sleep": Record({"duration": DURATION}, ("duration",)),
+    "sleep": Record({"duration": duration}, ("duration",)),
     "startCollectingMetrics": Record({"name": str, "namespaces": list[str], "labelSelector": LABELS}, ("namespaces",)),
     "stopCollectingMetrics": Record({}),
 }
@@ -102,7 +102,7 @@ WORKLOAD = Record(
         "threshold": object,
         "thresholdMetricSelector": dict,
         "upstream": dict,
-        "expect": Record({"scheduled": int, "unschedulable": int}),
+        "expect": Record({"scheduled": COUNT, "unschedulable": COUNT}),
     },
     ("name",),
 )

@@ -16,13 +16,13 @@ from kubesim.api.errors import ApiError
 from kubesim.api.files import load_document
 from kubesim.api.problems import refusal
 from kubesim.api.selectors import from_labels
-from kubesim.kernel.time import MILLISECOND, SECOND, parse_duration
+from kubesim.kernel.time import MILLISECOND, SECOND
 from kubesim.scheduler import PluginConfig, SchedulerConfig
 from kubesim.scheduler.configuration import ConfigurationError, read_configuration
 from kubesim.types import Object
 from kubesim.workload.scheduling import fixtures
 from kubesim.workload.scheduling.cases import Case, Workload, is_parameter
-from kubesim.workload.scheduling.fields import COUNT_MAX
+from kubesim.workload.scheduling.fields import COUNT_MAX, duration
 from kubesim.workload.scheduling.metrics import Collector, Outcome, Selects
 from kubesim.workload.scheduling.testbed import Testbed
 
@@ -86,7 +86,7 @@ class _Run:
             "waitForPodGroups": self._check_pod_groups,
             "churn": self._start_churn,
             "barrier": self._barrier,
-            "sleep": lambda operation: testbed.sleep(parse_duration(operation["duration"])),
+            "sleep": lambda operation: testbed.sleep(operation["duration"]),
             "startCollectingMetrics": self._start_collecting,
             "stopCollectingMetrics": lambda _: self._collector.stop(),
         }
@@ -110,6 +110,8 @@ class _Run:
         found = given | {
             name.removesuffix("Param"): params[item.removeprefix("$")] for name, item in given.items() if name.endswith("Param")
         }
+        if "durationParam" in given:
+            found["duration"] = duration(found["duration"])
         found["templateParams"] = {
             key: params[item[1:]] if is_parameter(item) else item for key, item in given.get("templateParams", {}).items()
         }
@@ -210,7 +212,7 @@ class _Run:
             raise ValueError("steadyState needs a duration")
         if operation.get("collectMetrics"):
             self._collector.start(_selector([namespace], {}))
-        end_ns = testbed.kernel.now_ns + parse_duration(operation.get("duration", "0s"))
+        end_ns = testbed.kernel.now_ns + operation.get("duration", 0)
         while True:
             pods = {pod["metadata"]["uid"]: pod for pod in self._submit(operation, namespace)}
             if operation.get("skipWaitToCompletion") or not self._await(pods) or not operation.get("steadyState"):
