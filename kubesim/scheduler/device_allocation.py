@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 from kubesim.api import quantity
 from kubesim.scheduler.device_capacity import Amounts, consumed, fits, is_shared, share_id, shares_in_use, texts
-from kubesim.scheduler.devices import Device, DeviceError, Pool, attribute, is_tolerated, selected, view_of
+from kubesim.scheduler.devices import Device, DeviceError, Pool, attribute, is_tolerated, selected
 from kubesim.types import Object
 
 RESULTS_MAX = 32  # devices per claim
@@ -92,15 +92,13 @@ class Constraint:
 class Allocator:
     """Allocates claims on one node. ``in_use``: the devices that claims have; ``classes`` by name."""
 
-    def __init__(self, pools: Sequence[Pool], in_use: InUse, classes: Mapping[str, Object], node_name: str) -> None:
+    def __init__(self, pools: Sequence[Pool], in_use: InUse, classes: Mapping[str, Object], node_name: str = "") -> None:
         self._pools = pools
         self._pool_of = {pool.id: pool for pool in pools}
         self._in_use = dict.fromkeys(in_use.whole)
         self._shares = {device: list(taken) for device, taken in in_use.shares.items()}  # with those of this Pod
         self._classes = classes
         self._node_name = node_name
-        self._views: dict[str, Mapping[str, Any]] = {}
-        self._matches: dict[tuple[str, int, str], bool] = {}
         self._taken: dict[str, list[int]] = {}  # device -> the claims of this Pod that take it now
         self._claims: list[Object] = []
         self._wanted: list[list[list[Wanted]]] = []  # claim -> request -> the ways to serve it
@@ -157,16 +155,10 @@ class Allocator:
         return wanted
 
     def _is_selectable(self, claim_index: int, wanted: Wanted, device: Device) -> bool:
-        key = (device.id, claim_index, wanted.name)
-        if key not in self._matches:
-            view = self._views.get(device.id)
-            if view is None:
-                view = self._views[device.id] = view_of(device)
-            spec = wanted.device_class.get("spec") or {}
-            self._matches[key] = selected(
-                device, view, spec.get("selectors") or (), f"class {wanted.device_class['metadata']['name']}"
-            ) and selected(device, view, wanted.body.get("selectors") or (), f"claim {_key(self._claims[claim_index])}")
-        return self._matches[key]
+        spec, name = wanted.device_class.get("spec") or {}, wanted.device_class["metadata"]["name"]
+        if not selected(device, None, spec.get("selectors") or (), f"class {name}"):
+            return False
+        return selected(device, None, wanted.body.get("selectors") or (), f"claim {_key(self._claims[claim_index])}")
 
     # ---- searching -----------------------------------------------------------------------------------------------------------
 

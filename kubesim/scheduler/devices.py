@@ -21,13 +21,14 @@ class DeviceError(ValueError):
 
 
 class Device(NamedTuple):
-    """One device; ``pool`` is "driver/pool", ``slice_`` the spec of its ResourceSlice."""
+    """One device; ``pool`` is "driver/pool", ``slice_`` the spec of its ResourceSlice, ``matches`` its selectors' results."""
 
     driver: str
     pool: str
     name: str
     obj: Mapping[str, Any]
     slice_: Mapping[str, Any]
+    matches: dict[str, Any] | None = None
 
     @property
     def id(self) -> str:
@@ -66,7 +67,7 @@ def pools_of(slices: Iterable[Object], labels: Mapping[str, str], name: str) -> 
         generation = max(spec["pool"].get("generation") or 0 for spec in specs)
         current = [spec for spec in specs if (spec["pool"].get("generation") or 0) == generation]
         here = [spec for spec in current if _is_for(spec, labels, name)]
-        devices = [Device(driver, pool_name, obj["name"], obj, spec) for spec in here for obj in spec.get("devices") or ()]
+        devices = [Device(driver, pool_name, obj["name"], obj, spec, {}) for spec in here for obj in spec.get("devices") or ()]
         devices = [device for device in devices if _is_device_for(device, labels, name)]
         if devices:
             names = [obj["name"] for spec in current for obj in spec.get("devices") or ()]
@@ -138,14 +139,17 @@ def _compiled(expression: str) -> cel.Program:
     return cel.compile_expression(expression, ("device",))
 
 
-def selected(device: Device, view: Mapping[str, Any], selectors: Iterable[Mapping[str, Any]], owner: str) -> bool:
+def selected(device: Device, view: Mapping[str, Any] | None, selectors: Iterable[Mapping[str, Any]], owner: str) -> bool:
     """Whether a device satisfies all selectors of ``owner`` ("claim default/c" or "class gpu"). Raises DeviceError."""
+    known = {} if device.matches is None else device.matches
     for index, selector in enumerate(selectors):
         expression = (selector.get("cel") or {}).get("expression")
         if expression is None:
             raise DeviceError(f"{owner}, selector #{index}: CEL expression empty (unsupported selector type?)")
         try:
-            found = _compiled(expression).evaluate({"device": view})
+            if expression not in known:
+                known[expression] = _compiled(expression).evaluate({"device": view or view_of(device)})
+            found = known[expression]
         except cel.CompileError as error:
             raise DeviceError(f"{owner}: selector #{index}: CEL compile error: compilation failed: {error}") from error
         except cel.CelError as error:

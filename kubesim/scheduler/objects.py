@@ -35,13 +35,14 @@ NAMESPACE_LABEL = "kubernetes.io/metadata.name"
 class Objects:
     """Objects by resource and "namespace/name" (or name); every operation is O(1)."""
 
-    __slots__ = ("_assumed", "_by_resource", "_groups", "_version", "selectors", "signature_version")
+    __slots__ = ("_assumed", "_by_resource", "_groups", "_version", "observers", "selectors", "signature_version")
 
     def __init__(self) -> None:
         self._by_resource: dict[str, dict[str, Object]] = {}
         self._version: dict[str, int] = {}
         self._assumed: dict[tuple[str, str], tuple[Object, Object]] = {}  # (resource, key) -> (as assumed, as it was)
         self._groups: dict[str, dict[Callable[[Object], Hashable], Groups]] = {}  # by resource, and what they are grouped by
+        self.observers: dict[str, list[Callable[[Object | None, Object | None], None]]] = {}  # by resource; called with (old, new)
         self.selectors: dict[str, SelectorIndex[str]] = {resource: SelectorIndex() for resource in SELECTING}  # of Pods, by key
         self.signature_version = 0  # moves when a Pod's signature may have changed
 
@@ -92,6 +93,8 @@ class Objects:
             self.selectors[resource].remove(key)
             if new is not None and (selector := (new.get("spec") or {}).get("selector")):
                 self.selectors[resource].set(key, SELECTING[resource](selector), (key.partition("/")[0],))
+        for observe in self.observers.get(resource, ()):
+            observe(old, new)
 
     def _moved(self, resource: str) -> None:
         self._version[resource] = self._version.get(resource, 0) + 1

@@ -7,7 +7,9 @@ claim or a class, as an expression that fails, ends the cycle with an error.
 Upstream: plugins/dynamicresources/dynamicresources.go.
 """
 
-from collections.abc import Hashable, Mapping
+from collections.abc import Callable, Hashable, Mapping, Sequence
+from functools import cached_property, reduce
+from operator import or_
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -36,14 +38,14 @@ from kubesim.scheduler.contract import (
     Steps,
     always,
 )
-from kubesim.scheduler.device_allocation import Allocator, InUse, devices_in_use
+from kubesim.scheduler.device_allocation import Allocator, devices_in_use
+from kubesim.scheduler.device_inventory import FAILED, DeviceInventory, classes_of, preference
 from kubesim.scheduler.devices import DeviceError, pools_of
-from kubesim.scheduler.node_selector import compile_terms, term_matches
+from kubesim.scheduler.node_selector import compile_terms, term_matches, term_matches_rows
 from kubesim.scheduler.pod_facts import DEVICES, PodInfo
 from kubesim.types import Object
 
 RESERVATIONS_MAX = 256
-SUB_REQUESTS_MAX = 8
 FINALIZER = "resource.kubernetes.io/delete-protection"
 ELSEWHERE, NO_DEVICES, FIRST_ERROR = 1, 2, 3
 CLAIM_ADD, CLAIM_UPDATE, CLAIM_DELETE = (ClusterEvent("resourceclaims", action) for action in ("Add", "Update", "Delete"))
@@ -51,13 +53,14 @@ DEVICE_EVENTS = tuple(ClusterEvent(resource, action) for resource in ("devicecla
 
 
 class Claims:
-    """A Pod's claims, those of them that need devices, and what was found per row."""
+    """A Pod's claims, those of them that need devices, and where the others can be used."""
 
     def __init__(self, pod: PodInfo, claims: tuple[Object, ...]) -> None:
         self.pod = pod
         self.claims = claims
         self.open = tuple(claim for claim in claims if not _allocation(claim))
-        self.allocations: dict[int, list[Object]] = {}
+        selectors = ((_allocation(claim) or {}).get("nodeSelector") for claim in claims)
+        self.node_terms = [terms for terms in map(compile_terms, selectors) if terms is not None]
         self.errors: list[str] = []
 
 
@@ -145,39 +148,41 @@ class DynamicResources(Plugin):
                     return f"request {name}: device class {class_name} does not exist"
         return ""
 
+    @cached_property
+    def _inventory(self) -> DeviceInventory:
+        return DeviceInventory(self.table, self.objects)
+
     def filter(self, state: Claims, rows: Any) -> Any:
-        in_use, classes = self._in_use_and_classes(state)
-        return np.array([self._code(state, row, in_use, classes) for row in self.table.index(rows).tolist()], np.int64)
+        table, index = self.table, self.table.index(rows)
+        scores_K = self._inventory.scores(state.open)[index] if state.open else np.zeros(len(index), np.int64)
+        codes_K = np.where(scores_K < 0, NO_DEVICES, 0)
+        for terms in state.node_terms:
+            codes_K[~reduce(or_, (term_matches_rows(term, table, rows) for term in terms), np.zeros(len(index), bool))] = ELSEWHERE
+        is_node_K = table.alive_N[index] != 0
+        codes_K[~is_node_K] = NO_DEVICES
+        for at in np.flatnonzero((scores_K == FAILED) & (codes_K == NO_DEVICES) & is_node_K).tolist():
+            codes_K[at] = self._code(state, self._inventory.allocate, int(index[at]))  # the message names this Pod's claim
+        return codes_K
 
     def filter_row(self, state: Claims, row: int) -> int:
-        return self._code(state, row, *self._in_use_and_classes(state))
-
-    def _in_use_and_classes(self, state: Claims) -> tuple[InUse, dict[str, Object]]:
-        if not state.open:
-            return InUse(), {}
-        classes = {found["metadata"]["name"]: found for found in self.objects.all("deviceclasses")}
-        return devices_in_use(self.objects.all("resourceclaims")), classes
-
-    def _code(self, state: Claims, row: int, in_use: InUse, classes: Mapping[str, Object]) -> int:
         if self.table.nodes[row] is None:
             return NO_DEVICES
         labels, name = self.table.labels[row], self.table.names[row] or ""
-        for claim in state.claims:
-            terms = compile_terms((_allocation(claim) or {}).get("nodeSelector"))
-            if terms is not None and not any(term_matches(term, labels, name) for term in terms):
-                return ELSEWHERE
-        if not state.open:
-            return 0
+        if not all(any(term_matches(term, labels, name) for term in terms) for terms in state.node_terms):
+            return ELSEWHERE
+        return self._code(state, self._allocate_uncached, row) if state.open else 0
+
+    def _allocate_uncached(self, claims: Sequence[Object], row: int) -> list[Object] | None:
+        pools = pools_of(self.objects.all("resourceslices"), self.table.labels[row], self.table.names[row] or "")
+        return Allocator(pools, devices_in_use(self.objects.all("resourceclaims")), classes_of(self.objects)).allocate(claims)
+
+    def _code(self, state: Claims, allocate: Callable[[Sequence[Object], int], list[Object] | None], row: int) -> int:
         try:
-            found = Allocator(pools_of(self.objects.all("resourceslices"), labels, name), in_use, classes, name).allocate(state.open)
+            return NO_DEVICES if allocate(state.open, row) is None else 0
         except DeviceError as error:
             if str(error) not in state.errors:
                 state.errors.append(str(error))
             return FIRST_ERROR + state.errors.index(str(error))
-        if found is None:
-            return NO_DEVICES
-        state.allocations[row] = found
-        return 0
 
     def rejection(self, state: Claims, code: int) -> Rejection:
         if code >= FIRST_ERROR:
@@ -189,27 +194,18 @@ class DynamicResources(Plugin):
 
     def pre_score(self, pod: PodInfo, feasible_rows: Any) -> Any:
         prepared = self.pre_filter(pod) if pod.facts.spec.get("resourceClaims") else SKIP
-        if not isinstance(prepared, Prepared):
-            return None
-        self.filter(prepared.state, None)
-        return prepared.state
+        return prepared.state if isinstance(prepared, Prepared) else None
 
     def score(self, state: Claims | None, rows: Any) -> Any:
         index = self.table.index(rows)
-        if state is None:
+        if state is None or not state.open:
             return np.zeros(len(index), np.int64)
-        return np.array([self.score_row(state, row) for row in index.tolist()], np.int64)
+        return np.where(self.filter(state, rows) == 0, self._inventory.scores(state.open)[index], 0)
 
     def score_row(self, state: Claims | None, row: int) -> int:
-        """Sum over the requests with ``firstAvailable``: 8 for the first sub-request, one less for each after it."""
-        total = 0
-        for claim, allocation in zip(state.open, state.allocations.get(row) or ()) if state is not None else ():
-            used = dict.fromkeys(result["request"] for result in allocation["devices"]["results"])
-            for request in claim["spec"]["devices"]["requests"]:
-                for index, sub in enumerate(request.get("firstAvailable") or ()):
-                    if f"{request['name']}/{sub['name']}" in used:
-                        total += SUB_REQUESTS_MAX - index
-        return total
+        if state is None or not state.open or self.filter_row(state, row):
+            return 0
+        return preference(state.open, self._allocate_uncached(state.open, row) or ())
 
     # ---- PostFilter ----------------------------------------------------------------------------------------------------------
 
@@ -242,9 +238,9 @@ class DynamicResources(Plugin):
         if not isinstance(prepared, Prepared):
             return prepared if isinstance(prepared, Rejection) else None
         state: Claims = prepared.state
-        if self.filter_row(state, row):
+        if self.filter(state, np.array([row], np.int64))[0]:
             return Rejection(ERROR, ("claim allocation not found for node",))
-        allocations = dict(zip([id(claim) for claim in state.open], state.allocations.get(row) or ()))
+        allocations = dict(zip([id(claim) for claim in state.open], self._inventory.allocate(state.open, row) or ()))
         pairs = tuple((claim, allocations.get(id(claim))) for claim in state.claims)
         assumed = []
         for claim, allocation in pairs:
