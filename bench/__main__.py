@@ -1,10 +1,14 @@
-"""``python -m bench``: run workloads, each in a fresh process, and print their costs as ratios."""
+"""``python -m bench``: run workloads, each in a fresh process, and print their costs as ratios.
+
+A module of this folder with a click command called ``main`` is a further benchmark: ``python -m bench NAME``.
+"""
 
 import json
 import os
 import platform
 import subprocess
 import sys
+from importlib import import_module
 
 import click
 
@@ -18,7 +22,30 @@ CHILD = f"import sys; sys.path.append({str(ROOT)!r}); from bench.__main__ import
 SCHEDULE_FIGURES = {"makespan_seconds": "makespan", "mean_wait_seconds": "mean wait"}
 
 
-@click.command(epilog=f"Workloads: {', '.join(WORKLOADS)}.")
+def other_benchmarks() -> dict[str, str]:
+    """The first line of each benchmark module, by command name. Nothing is imported, since some need programs that may be missing."""
+    texts = {path.stem.replace("_", "-"): path.read_text(encoding="utf-8") for path in sorted(ROOT.glob("bench/[a-z]*.py"))}
+    return {name: text.partition("\n")[0].strip('"') for name, text in texts.items() if "\n@click.command" in text}
+
+
+class Entry(click.Command):
+    """The workloads' command, which hands over to another benchmark if the first argument names one."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Run another benchmark and exit, or parse the options of the workloads."""
+        if args and args[0] in other_benchmarks():
+            import_module(f"bench.{args[0].replace('-', '_')}").main(args[1:], f"python -m bench {args[0]}")
+        return super().parse_args(ctx, args)
+
+    def format_epilog(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """List all names."""
+        with formatter.section("Workloads"):
+            formatter.write_text(", ".join(WORKLOADS))
+        with formatter.section("Other benchmarks, each with its own --help"):
+            formatter.write_dl(list(other_benchmarks().items()))
+
+
+@click.command(cls=Entry)
 @click.argument("names", nargs=-1, type=click.Choice(list(WORKLOADS)), metavar="[NAME]...")
 @click.option("--baseline", type=click.Path(exists=True), metavar="PYTHON", help="An interpreter with another kubesim, to compare with.")
 @click.option("--binaries", type=click.Path(exists=True), metavar="DIR", help="Look here, before PATH, for the real control plane.")

@@ -1,4 +1,4 @@
-"""Run the benchmarks of single components at full size and print a table: ``python -m bench.components [PYTEST ARGUMENTS]``."""
+"""The components that have compiled code, each alone and at full size."""
 
 import json
 import subprocess
@@ -8,21 +8,28 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
+import click
+
 from bench.figures import ROOT, figure, markdown
 
 
-def main(arguments: Sequence[str]) -> int:
-    """Measure and print; the status is pytest's."""
+@click.command(context_settings={"ignore_unknown_options": True})
+@click.argument("arguments", nargs=-1, metavar="[PYTEST ARGUMENTS]")
+def main(arguments: Sequence[str]) -> None:
+    """Run the benchmarks in bench/test_*.py and print a table.
+
+    Example: python -m bench components -k store
+    """
     with tempfile.TemporaryDirectory() as folder:
         path = Path(folder) / "benchmarks.json"
         command = [sys.executable, "-m", "pytest", "bench", "--size", "full", "--benchmark-enable", "--benchmark-only"]
         status = subprocess.run([*command, f"--benchmark-json={path}", *arguments], cwd=ROOT, check=False).returncode
         if not path.exists() or not path.stat().st_size:
-            return status or 1
-        benchmarks = [each for each in json.loads(path.read_text(encoding="utf-8"))["benchmarks"] if "room" in each["extra_info"]]
-    rows = [(each["extra_info"]["room"], each["extra_info"]["operation"], ", ".join(_figures(each))) for each in benchmarks]
+            sys.exit(status or 1)
+        benchmarks = [each for each in json.loads(path.read_text(encoding="utf-8"))["benchmarks"] if "component" in each["extra_info"]]
+    rows = [(each["extra_info"]["component"], each["extra_info"]["operation"], ", ".join(_figures(each))) for each in benchmarks]
     print(markdown(("component", "operation", "result"), rows))
-    return status
+    sys.exit(status)
 
 
 def _figures(benchmark: dict[str, Any]) -> Iterator[str]:
@@ -34,7 +41,3 @@ def _figures(benchmark: dict[str, Any]) -> Iterator[str]:
         yield f"{figure(info['count'] / (seconds or benchmark['stats']['median']))} {info['unit']}/s"
     if "peak_memory_bytes" in info:
         yield f"{info['peak_memory_bytes'] / 1e6:,.0f} MB"
-
-
-if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))

@@ -1,4 +1,4 @@
-"""Puts over gRPC by 1, 16 and 128 clients, to ``kubesim etcd`` and to the ``etcd`` on PATH: ``python -m bench.etcd_puts``.
+"""Puts over gRPC by 1, 16 and 128 clients, to ``kubesim etcd`` and to the ``etcd`` on PATH.
 
 Every put is read back, and both servers must end with the same content.
 """
@@ -12,6 +12,8 @@ from base64 import b64decode, b64encode
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any, NamedTuple
+
+import click
 
 from bench.etcd_load import VALUE, key_of, run
 from bench.etcd_null import NullServer
@@ -96,7 +98,13 @@ def expected_digest(clients: int, rounds: list[int]) -> str:
     return digest.hexdigest()
 
 
-def main() -> str:
+@click.command()
+def main() -> None:
+    """Print the rate, the latency and the CPU time of both servers."""
+    click.echo(measure())
+
+
+def measure() -> str:
     """Measure, and return the table."""
     if not shutil.which("etcd"):
         sys.exit("this benchmark needs etcd on PATH")
@@ -151,7 +159,3 @@ def _grpc_table(loads: dict[tuple[str, int, bool], Load], layer: dict[int, float
 
 def _cells(load: Load) -> list[str]:
     return [figure(load.rate), f"{load.p99_seconds * 1e3:.1f} ms", f"{load.cpu_seconds_per_put * 1e6:.0f} µs"]
-
-
-if __name__ == "__main__":
-    print(main())

@@ -1,4 +1,4 @@
-"""What exploring costs: ``python -m bench.explore [overhead] [kopf] [memory] [--baseline PYTHON]``.
+"""What exploring costs: overhead per run, the kopf examples, and memory.
 
 The baseline interpreter runs this file too, so what a release may lack is imported where it is used.
 """

@@ -1,12 +1,20 @@
-"""Print the memory of a process over a virtual month of CronJobs: ``python -m bench.month``."""
+"""The memory of a process over a virtual month of CronJobs."""
 
 import os
 
+import click
+
 from bench.figures import markdown, peak_memory_bytes
-from bench.test_cluster_jobs import JOB
 from kubesim import Cluster
 
-if __name__ == "__main__":
+CONTAINER = {"name": "main", "image": "report:1", "resources": {"requests": {"cpu": "100m", "memory": "64Mi"}}}
+POD = {"metadata": {"annotations": {"kubesim.dev/run-for": "60s"}}, "spec": {"restartPolicy": "Never", "containers": [CONTAINER]}}
+JOB = {"template": POD}
+
+
+@click.command()
+def main() -> None:
+    """Print the peak memory after every third day."""
     cluster, rows = Cluster(nodes=10), []
     spec = {"schedule": "*/10 * * * *", "jobTemplate": {"spec": JOB}}
     cluster.apply([{"apiVersion": "batch/v1", "kind": "CronJob", "metadata": {"name": name}, "spec": spec} for name in "abcde"])

@@ -1,4 +1,4 @@
-"""Loading a dump, against simulating the same Pods from nothing: ``python -m bench.snapshots [NODES...]``, by default 500 and 5,000.
+"""Loading a dump, against simulating the same Pods from nothing.
 
 Each node has 30 Pods: two of DaemonSets, the others of Deployments with probes and Services. The dump is what ``kubesim snapshot``
 writes, with a token volume of its own name in every Pod, as in a real cluster. Each step runs in a new process.
@@ -11,6 +11,7 @@ import time
 from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 
+import click
 import orjson
 
 from kubesim import Cluster
@@ -70,11 +71,13 @@ def in_new_process(function, *arguments):
         return pool.submit(function, *arguments).result()
 
 
+@click.command()
+@click.argument("sizes", nargs=-1, type=click.IntRange(1), metavar="[NODES]...")
 def main(sizes):
-    """Print a row for each size; return 1 if a target is missed."""
+    """Print a row for each number of nodes, by default 500 and 5,000. The exit status is 1 if a target is missed."""
     print(" nodes     Pods  simulate s  load s  load/simulate  load per Pod/first  peak GB")
     first, is_met = None, True
-    for nodes in sizes:
+    for nodes in sizes or (500, 5000):
         with tempfile.TemporaryDirectory() as folder:
             simulated, expected = in_new_process(simulate, nodes, Path(folder, "dump.json.gz"))
             loaded, peak_bytes, found = in_new_process(load, Path(folder, "dump.json.gz"))
@@ -85,8 +88,4 @@ def main(sizes):
             f"{nodes:6,} {len(found):8,} {simulated:11.2f} {loaded:7.2f} {ratio:14.2f} {growth:19.2f} {peak_bytes / 1e9:8.2f}", flush=True
         )
         is_met &= ratio <= RATIO_MAX and growth <= GROWTH_MAX and peak_bytes <= BYTES_MAX
-    return int(not is_met)
-
-
-if __name__ == "__main__":
-    sys.exit(main([int(word) for word in sys.argv[1:]] or [500, 5000]))
+    sys.exit(int(not is_met))

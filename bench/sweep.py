@@ -1,4 +1,4 @@
-"""``python -m bench.sweep``: the wall time of one sweep on one worker process and on two. It needs two idle cores."""
+"""The wall time of a sweep on two worker processes against one; needs two idle cores."""
 
 import time
 from random import Random
@@ -31,7 +31,3 @@ def main(runs: int, count: int) -> None:
         seconds.append(time.perf_counter() - start)
     assert tables[0] == tables[1] and tables[0]["pods_unscheduled"] == [0] * runs, tables
     click.echo(f"{runs} runs: one worker {seconds[0]:.1f} s, two {seconds[1]:.1f} s: {seconds[0] / seconds[1]:.2f}x (target {TARGET}x)")
-
-
-if __name__ == "__main__":
-    main()

@@ -103,7 +103,7 @@ def test_verbs(benchmark, scale, operation: str) -> None:
         return (server, requests), {}
 
     head = benchmark.pedantic(call_all, setup=set_up, rounds=3)
-    benchmark.extra_info.update(room="apiserver", operation=operation, count=count, unit=unit)
+    benchmark.extra_info.update(component="apiserver", operation=operation, count=count, unit=unit)
     assert head == heads[-1] + writes * count
 
 
@@ -127,7 +127,7 @@ def test_events_of_a_recorder(benchmark, scale) -> None:
         return len(server.peek_all("events"))
 
     assert benchmark.pedantic(record, setup=set_up, rounds=3) == 3 * count
-    benchmark.extra_info.update(room="client", operation="record an Event", count=3 * count, unit="Events")
+    benchmark.extra_info.update(component="client", operation="record an Event", count=3 * count, unit="Events")
 
 
 @pytest.mark.parametrize("distinct", [1, 10])
@@ -151,7 +151,7 @@ def test_one_change_to_many_watchers(benchmark, scale, distinct: int) -> None:
 
     taken = benchmark.pedantic(deliver, setup=set_up, rounds=20)
     operation = f"a change to {count} watchers, {distinct} selectors"
-    benchmark.extra_info.update(room="apiserver", operation=operation, count=count, unit="events")
+    benchmark.extra_info.update(component="apiserver", operation=operation, count=count, unit="events")
     assert taken == count
 
 

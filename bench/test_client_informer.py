@@ -54,7 +54,7 @@ def test_informer_events(benchmark, scale) -> None:
 
     informer = benchmark(run)
     assert len(informer.objects) == count and len(informer.indexed("node", "n7")) == count // 100
-    benchmark.extra_info.update(room="client", operation="informer with an index: events applied", count=2 * count, unit="events")
+    benchmark.extra_info.update(component="client", operation="informer with an index: events applied", count=2 * count, unit="events")
 
 
 def test_work_queue(benchmark, scale) -> None:
@@ -72,7 +72,7 @@ def test_work_queue(benchmark, scale) -> None:
         return done
 
     assert benchmark(run) == count
-    benchmark.extra_info.update(room="client", operation="work queue: add twice, get, done", count=count, unit="keys")
+    benchmark.extra_info.update(component="client", operation="work queue: add twice, get, done", count=count, unit="keys")
 
 
 def test_event_recorder(benchmark, scale) -> None:
@@ -88,4 +88,4 @@ def test_event_recorder(benchmark, scale) -> None:
         return sink.count
 
     assert benchmark(run) == count // 4 * 4
-    benchmark.extra_info.update(room="client", operation="event recorder: correlated and built", count=count // 4 * 4, unit="events")
+    benchmark.extra_info.update(component="client", operation="event recorder: correlated and built", count=count // 4 * 4, unit="events")

@@ -24,7 +24,7 @@ def test_schedule_and_dispatch(benchmark, scale, pending: int) -> None:
             agenda.run_due(base_ns + pending + 1)
         return agenda
 
-    benchmark.extra_info.update(room="kernel", operation=f"schedule and dispatch, {pending:,} pending", count=count, unit="events")
+    benchmark.extra_info.update(component="kernel", operation=f"schedule and dispatch, {pending:,} pending", count=count, unit="events")
     agenda = benchmark(work)
     assert (agenda.dispatched_count, agenda.pending_count) == (count, 0)
 
@@ -41,7 +41,7 @@ def test_cancel(benchmark, scale) -> None:
             cancel(after(number % 1_000, nothing))
         return agenda
 
-    benchmark.extra_info.update(room="kernel", operation="schedule and cancel", count=count, unit="events")
+    benchmark.extra_info.update(component="kernel", operation="schedule and cancel", count=count, unit="events")
     agenda = benchmark(work)
     assert (agenda.cancelled_count, agenda.pending_count) == (count, 1_000)
 
@@ -64,7 +64,7 @@ def test_a_chain_of_instants(benchmark, scale) -> None:
         kernel.drain()
         return kernel
 
-    benchmark.extra_info.update(room="kernel", operation="events that schedule the next", count=count, unit="events")
+    benchmark.extra_info.update(component="kernel", operation="events that schedule the next", count=count, unit="events")
     assert benchmark(work).dispatched_count == count
 
 
@@ -80,5 +80,5 @@ def test_wakeup(benchmark, scale) -> None:
             kernel.drain()
         return len(calls)
 
-    benchmark.extra_info.update(room="kernel", operation="Wakeup.set, one call per ten", count=count, unit="calls")
+    benchmark.extra_info.update(component="kernel", operation="Wakeup.set, one call per ten", count=count, unit="calls")
     assert benchmark(work) == count // 10

@@ -15,7 +15,7 @@ def test_draw(benchmark, scale, method: str, arguments: tuple) -> None:
         draw = getattr(Stream(1, "bench"), method)
         return [draw(*arguments) for _ in range(count)]
 
-    benchmark.extra_info.update(room="kernel", operation=f"draw: {method}", count=count, unit="draws")
+    benchmark.extra_info.update(component="kernel", operation=f"draw: {method}", count=count, unit="draws")
     assert len(set(map(str, benchmark(work)))) > min(count, 1_000) // 2
 
 
@@ -30,7 +30,7 @@ def test_trace(benchmark, scale) -> None:
         trace.digest()
         return trace
 
-    benchmark.extra_info.update(room="kernel", operation="trace a write", count=count, unit="records")
+    benchmark.extra_info.update(component="kernel", operation="trace a write", count=count, unit="records")
     assert benchmark(work).count == count
 
 
@@ -42,7 +42,7 @@ def test_format_time(benchmark, scale) -> None:
             text = format_time(EPOCH_NS + number * MILLISECOND)
         return text
 
-    benchmark.extra_info.update(room="kernel", operation="format a time", count=count, unit="times")
+    benchmark.extra_info.update(component="kernel", operation="format a time", count=count, unit="times")
     assert benchmark(work) == format_time(EPOCH_NS + (count - 1) * MILLISECOND)
 
 
@@ -59,6 +59,6 @@ def test_network(benchmark, scale) -> None:
         kernel.drain()
         return network
 
-    benchmark.extra_info.update(room="kernel", operation="a message over a faulty link", count=count, unit="messages")
+    benchmark.extra_info.update(component="kernel", operation="a message over a faulty link", count=count, unit="messages")
     counts = benchmark(work).counts
     assert counts.sent == counts.delivered + counts.lost == count

@@ -54,7 +54,7 @@ CASES = {
 @pytest.mark.parametrize("case", CASES)
 def test_scheduling_cycle(benchmark: Any, scale: Callable[[int, int], int], nodes_full: int, case: str) -> None:
     nodes, count = scale(20, nodes_full), scale(100, 10_000)
-    benchmark.extra_info.update(room="scheduler", operation=f"cycle: {case}, {nodes:,} nodes", count=count, unit="pods")
+    benchmark.extra_info.update(component="scheduler", operation=f"cycle: {case}, {nodes:,} nodes", count=count, unit="pods")
 
     def set_up() -> tuple[tuple[SchedulingEngine, list[Object]], dict[str, Any]]:
         engine = engine_with(nodes)
@@ -97,7 +97,7 @@ BETWEEN_PODS = {
 def test_cycle_between_pods(benchmark: Any, scale: Callable[[int, int], int], case: str) -> None:
     """What a Pod wants of other Pods, over all nodes: each placement moves the counts of a domain."""
     nodes, count = scale(200, 5_000), scale(50, 1_000)
-    benchmark.extra_info.update(room="scheduler", operation=f"cycle: {case}, {nodes:,} nodes", count=count, unit="pods")
+    benchmark.extra_info.update(component="scheduler", operation=f"cycle: {case}, {nodes:,} nodes", count=count, unit="pods")
 
     def set_up() -> tuple[tuple[SchedulingEngine, list[Object]], dict[str, Any]]:
         pods = pods_of([template(0, **BETWEEN_PODS[case])], count)
@@ -118,7 +118,7 @@ def test_cycle_between_pods(benchmark: Any, scale: Callable[[int, int], int], ca
 def test_unschedulable_pods(benchmark: Any, scale: Callable[[int, int], int], nodes_full: int) -> None:
     """Pods that fit nowhere, with their whole message, as in scheduler_perf's Unschedulable."""
     nodes, count = scale(20, nodes_full), scale(20, 2_000)
-    benchmark.extra_info.update(room="scheduler", operation=f"cycle: unschedulable, {nodes:,} nodes", count=count, unit="pods")
+    benchmark.extra_info.update(component="scheduler", operation=f"cycle: unschedulable, {nodes:,} nodes", count=count, unit="pods")
     engine = engine_with(nodes)
     pods = pods_of([template(0, cpu_milli=64_000)], count)
     decisions = benchmark.pedantic(lambda: [engine.schedule(pod) for pod in pods], rounds=3)
@@ -138,7 +138,7 @@ def test_explain(benchmark: Any, scale: Callable[[int, int], int], case: str) ->
     """The whole answer about one Pod: every node's reason, or the points of every plugin, as ``kubesim explain --json`` has it."""
     spec, is_bound = EXPLAINED[case]
     nodes, count = scale(20, 5_000), scale(40, 10_000)
-    benchmark.extra_info.update(room="scheduler", operation=f"explain: {case}, {nodes:,} nodes", count=1, unit="pods")
+    benchmark.extra_info.update(component="scheduler", operation=f"explain: {case}, {nodes:,} nodes", count=1, unit="pods")
     engine = engine_with(nodes)
     engine.schedule_all(pods_of([template(0)], count))
     pod = {"metadata": {"name": "it", "namespace": "default", "uid": "it", "labels": LABELS}, "spec": spec}

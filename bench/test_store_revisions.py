@@ -36,7 +36,7 @@ def filled(count: int) -> RevisionStore:
 
 def measure(benchmark, operation: str, count: int, unit: str, work: Callable, setup: Callable, rounds: int = 3):
     """Time ``work(*setup())``; the set-up is outside the timer."""
-    benchmark.extra_info.update(room="store", operation=operation, count=count, unit=unit)
+    benchmark.extra_info.update(component="store", operation=operation, count=count, unit=unit)
     return benchmark.pedantic(work, setup=lambda: (setup(), {}), rounds=rounds)
 
 
@@ -231,7 +231,7 @@ def test_memory_per_key(benchmark, scale) -> None:
         run = subprocess.run([sys.executable, "-c", SIZE_SCRIPT, str(count)], cwd=root, capture_output=True, text=True, check=True)
         return int(run.stdout) / count
 
-    benchmark.extra_info.update(room="store", operation=f"memory beside key and value, {count:,} keys", count=count, unit="keys")
+    benchmark.extra_info.update(component="store", operation=f"memory beside key and value, {count:,} keys", count=count, unit="keys")
     per_key_bytes = benchmark.pedantic(work, rounds=1)
     benchmark.extra_info.update(per_key_bytes=round(per_key_bytes))
     assert 0 < per_key_bytes <= 250

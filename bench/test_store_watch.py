@@ -36,7 +36,7 @@ def test_events_to_watchers(benchmark, scale, watcher_count: int) -> None:
 
     events = writes * watcher_count
     operation = f"watch: events to {watcher_count:,} watchers, writes included"
-    benchmark.extra_info.update(room="etcd", operation=operation, count=events, unit="events")
+    benchmark.extra_info.update(component="etcd", operation=operation, count=events, unit="events")
     assert benchmark.pedantic(work, setup=setup, rounds=3) == events
 
 
@@ -56,5 +56,5 @@ def test_catch_up(benchmark, scale) -> None:
         return seen
 
     operation = "watch: catch-up of one watcher, half of the log its own"
-    benchmark.extra_info.update(room="etcd", operation=operation, count=writes, unit="events")
+    benchmark.extra_info.update(component="etcd", operation=operation, count=writes, unit="events")
     assert benchmark.pedantic(work, rounds=3) == writes

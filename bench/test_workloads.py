@@ -3,7 +3,7 @@
 import pytest
 from click.testing import CliRunner
 
-from bench.__main__ import main
+from bench.__main__ import main, other_benchmarks
 from bench.workloads import WORKLOADS, measure
 
 
@@ -21,3 +21,9 @@ def test_missing_binaries_are_named(monkeypatch):
     monkeypatch.setenv("PATH", "")
     result = CliRunner().invoke(main, ["real"])
     assert result.exit_code == 2 and "needs etcd, kube-apiserver" in result.output
+
+
+@pytest.mark.parametrize("name", other_benchmarks())
+def test_every_benchmark_runs_through_the_one_command(name):
+    assert name not in WORKLOADS
+    assert CliRunner().invoke(main, [name, "--help"]).output.startswith(f"Usage: python -m bench {name} ")

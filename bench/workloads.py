@@ -120,6 +120,7 @@ WORKLOADS = {
     "unrecorded": Alone("the same with record=False", placing(partial(on_cluster, record=False), applications), 2000, 2000, "cluster-apps"),
     "cluster-bare": Workload("bare Pods, all different", placing(on_cluster, distinct_pods), 6000, 2000, "cluster-uniform"),
     "cluster-uniform": Workload("Deployments of 100 replicas (best case)", placing(on_cluster, large_deployments), 100, 1000),
+    "cluster-large": Alone("the same at the limits of Kubernetes", placing(on_cluster, large_deployments), 1500, 5000, is_slow=True),
     "backlog": Workload("{:,} queued Jobs", queue, 400, 12),
     "backlog-upstream": Alone(ALL_RETRIES, partial(queue, backlog="upstream"), 400, 12, "backlog"),
     "backlog-long": Alone("{:,} queued Jobs", queue, 10000, 12, "backlog"),

@@ -2,7 +2,7 @@
 
 import gc
 
-from bench.test_cluster_jobs import JOB
+from bench.month import JOB
 from kubesim import Cluster
 from kubesim._core.support.events import LazyEvent
 

@@ -1,28 +1,22 @@
 """The life of many applications (``applications.py``), and that one of them costs the same however many others there are."""
 
 import sys
-import time
 from collections import Counter
 from types import FrameType
 from typing import Any
 
-from bench import applications
-from bench.applications import NAMESPACE, PODS_EACH, STAGES
 from kubesim import Cluster
 from kubesim.testing.scripts import set_image
+from tests.cluster import applications
+from tests.cluster.applications import NAMESPACE, STAGES
 
 FEW, MANY = 10, 110
 
 
-def test_life_of_applications(benchmark, scale) -> None:
-    count = scale(10, 1000)
-    cluster = applications.cluster_for(count)
-    start = time.perf_counter()
-    benchmark.pedantic(lambda: [stage(cluster, count) for stage in STAGES], rounds=1)
-    wall_seconds = time.perf_counter() - start
-    operation = f"{count:,} applications with Services, budgets, autoscalers and volumes: installed, updated, moved off nodes, deleted"
-    benchmark.extra_info.update(room="cluster", operation=operation, count=count * PODS_EACH, unit="Pods")
-    benchmark.extra_info.update(digest=cluster.digest, wall_seconds=round(wall_seconds, 3))
+def test_applications_are_installed_updated_moved_and_deleted() -> None:
+    cluster = applications.cluster_for(FEW)
+    for stage in STAGES:  # each asserts its work
+        stage(cluster, FEW)
 
 
 def test_an_application_costs_the_same_among_many() -> None:
