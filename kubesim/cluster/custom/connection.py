@@ -24,6 +24,7 @@ class Connection:
         self.user = user
         self._faults = supervisor.faults
         self._progress = supervisor.progress
+        self._on_response = supervisor.on_response
         self._link: Any = self.plane.link(f"{user}/{life}" if self.is_remote else user)
         self._caches: dict[str, Cache] = {}
 
@@ -60,6 +61,8 @@ class Connection:
                 self.plane.kernel.after(hit.delay_ns, self.plane.send, request)
             else:
                 outcome = self._send(request)
+                if outcome is not None:
+                    self._on_response(attempt, outcome if isinstance(outcome, ApiError) else None)
         if self.is_closed:
             raise Crashed
         if outcome is None or hit.breaks_after:

@@ -1,10 +1,12 @@
 """What a cluster needs of a user's controller, be it a reconcile function, a kopf operator or a process."""
 
+from collections import deque
 from collections.abc import Callable
 
 from kubesim.kernel.time import MINUTE
 
 TIMER_NS_MAX = 10 * MINUTE  # convergence does not wait for a longer timer, such as an hourly resync
+LOG_LINES_MAX = 10_000
 
 
 class OperatorError(RuntimeError):
@@ -21,14 +23,18 @@ class Controller:
     Attributes:
         name: Its user name in the timeline, and what faults call it (``user=``, ``component=``).
         last_error: The traceback of its last exception, or an operator's last error output.
+        log: What an operator has logged or printed after its start-up, as pairs of the cluster's time in ns and a line.
+        patience: The real seconds that it may sleep before it retries; 0 if it follows the cluster's clock.
     """
 
     is_deterministic = True
+    patience: float = 0
     combinations = 50  # how many combinations of faults ``explore`` tries by default
 
     def __init__(self, name: str) -> None:
         self.name = name
         self.last_error = ""
+        self.log: deque[tuple[int, str]] = deque(maxlen=LOG_LINES_MAX)
 
     def start(self) -> None:
         """Start with empty memory."""

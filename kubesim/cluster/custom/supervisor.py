@@ -4,6 +4,7 @@ from collections import Counter, deque
 from collections.abc import Callable
 from functools import partial
 
+from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import Request
 from kubesim.cluster.control_plane import ControlPlane
 from kubesim.cluster.custom.contract import Controller
@@ -20,6 +21,7 @@ class Supervisor:
 
     Attributes:
         blocking: Work that waits for responses from the simulated network, and so has to run between two events.
+        response_observers: Called with each request of a controller that the apiserver has handled, and its error or None.
     """
 
     def __init__(self, plane: ControlPlane, faults: Faults | None = None) -> None:
@@ -30,6 +32,7 @@ class Supervisor:
         self.controllers: dict[str, Controller] = {}
         self.progress = Progress(self.controllers, kernel.now_ns)
         self.blocking: deque[Callable[[], object]] = deque()
+        self.response_observers: list[Callable[[Attempt, ApiError | None], object]] = []
         self.shuffles_work = False  # reconcile queued objects in random order, as several workers would
         self._down: Counter[Controller] = Counter()  # how many faults keep it from running
         self._waived_count = -1
@@ -74,6 +77,11 @@ class Supervisor:
     def _on_attempt(self, attempt: Attempt, fault: str) -> None:
         if fault:
             self.progress.note(self.kernel.now_ns)
+
+    def on_response(self, attempt: Attempt, error: ApiError | None) -> None:
+        """Report the apiserver's own response to a request of a controller."""
+        for observer in self.response_observers:
+            observer(attempt, error)
 
     def crash(self, name: str) -> End:
         """Kill a controller; return the function that starts it again."""
