@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from kubesim.cluster.cluster import NotConverged as NotConverged
     from kubesim.cluster.config import ClusterConfig as ClusterConfig
     from kubesim.cluster.journal import ForkError as ForkError
+    from kubesim.faults.scenario import ScenarioError as ScenarioError
     from kubesim.results import Results as Results
     from kubesim.results import Table as Table
     from kubesim.snapshot.model import SnapshotError as SnapshotError
@@ -43,6 +44,7 @@ _HOMES = {
     "ForkError": "kubesim.cluster.journal",
     "ManifestError": "kubesim.workload.manifests",
     "NotConverged": "kubesim.cluster.cluster",
+    "ScenarioError": "kubesim.faults.scenario",
     "SnapshotError": "kubesim.snapshot.model",
     "Results": "kubesim.results",
     "Table": "kubesim.results",
@@ -62,6 +64,7 @@ __all__ = [
     "ManifestError",
     "NotConverged",
     "Results",
+    "ScenarioError",
     "SnapshotError",
     "Table",
     "__version__",
