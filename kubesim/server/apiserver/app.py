@@ -16,6 +16,7 @@ from kubesim.api.limits import BODY_BYTES_MAX
 from kubesim.apiserver.outside import Suspended
 from kubesim.apiserver.registry import no_such_resource
 from kubesim.apiserver.server import ApiServer
+from kubesim.faults.interceptor import Attempt
 from kubesim.server.apiserver.admitting import CONNECTIONS, connected
 from kubesim.server.apiserver.answers import Answer, Broken, text
 from kubesim.server.apiserver.audit import Audit
@@ -80,6 +81,7 @@ class App:
         self.journal: Journal | None = None
         self.remote: Remote | None = None  # of a store that is elsewhere
         self.faults: Faults | None = None
+        self.on_response: Callable[[Attempt, ApiError | None], object] = lambda attempt, error: None  # only while faults are armed
         self.control: Control | None = None
         self.audit: Audit | None = None
         self.is_stopping = False
@@ -212,7 +214,8 @@ class App:
         """Answer a call on a server with faults: what hits it happens first. Raises ApiError."""
         assert self.faults is not None
         self.admit(call)
-        hit = self.faults.hit(attempt_of(call))
+        attempt = attempt_of(call)
+        hit = self.faults.hit(attempt)
         if hit.delay_ns:
             await self._pass(hit.delay_ns)
         if hit.breaks_before:
@@ -220,7 +223,12 @@ class App:
         if hit.error is not None:
             raise hit.error
         call.read_at = hit.read_at
-        outcome = await self._handle(call)
+        try:
+            outcome = await self._handle(call)
+        except ApiError as error:
+            self.on_response(attempt, error)
+            raise
+        self.on_response(attempt, None)
         if hit.is_expired and isinstance(outcome, Stream):
             outcome.expire(too_old())
         return Broken(scope.get("kubesim.abort")) if hit.breaks_after else outcome

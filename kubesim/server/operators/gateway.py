@@ -39,7 +39,7 @@ def application(supervisor: Supervisor) -> App:
     CustomRoutes(routes, server.custom_resources)
     Groups(routes, server)
     app = App(server, bool, routes, Authenticator({}, anonymous=False), AlwaysAllow())
-    app.faults = supervisor.faults
+    app.faults, app.on_response = supervisor.faults, supervisor.on_response
     app.channels = Streams(Containers(server, supervisor.plane.kubelets), bool, bool)
     app.pages = Pages(routes, app.encoder, "", app.failing_checks, app.metrics, OpenApi(routes), issuer)
     app.reviews = Reviews(server, app.encoder, app.authenticator, app.authorizer, issuer)
