@@ -4,7 +4,7 @@ import heapq
 import warnings
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
 from kubesim.api.gpus import GPU, MODEL_LABEL, SHARE_LABEL, WHOLE
 from kubesim.apiserver.requests import Request, create, delete
@@ -15,29 +15,14 @@ from kubesim.workload import trace_cells as cells
 from kubesim.workload import trace_rows
 from kubesim.workload.csv_rows import Row, Source, Warn, read_rows
 from kubesim.workload.nodes import NODES_MAX, from_count, from_template
+from kubesim.workload.trace import RUN_FOR, Stay, Trace
 
 __all__ = ["GPU", "MODEL_LABEL", "SHARE_LABEL", "WHOLE", "Stay", "Trace", "is_trace", "read_node_csv", "read_openb", "read_trace", "replay"]
 
-RUN_FOR = "kubesim.dev/run-for"
 SPAN_NS_MAX = 10 * 365 * 24 * HOUR  # of the arrivals, and of one Pod; a later first arrival is a date
 DAY_NUMBERS = range(40_000, 50_000)  # how a spreadsheet stores the dates from 2009 to 2036
 SUFFIXES = (".csv", ".tsv", ".csv.gz", ".tsv.gz")
 POD_FILES, NODE_FILES = ("pods", "openb_pod_list_default"), ("nodes", "openb_node_list_all_node")
-
-
-class Stay(NamedTuple):
-    """One Pod of a trace: when it is created and deleted, in ns since the start. ``gone_ns`` is None for a Pod that is left to finish."""
-
-    come_ns: int
-    gone_ns: int | None
-    pod: Object
-
-
-class Trace(NamedTuple):
-    """Nodes (perhaps none), and Pods in order of arrival."""
-
-    nodes: list[Object]
-    stays: list[Stay]
 
 
 def is_trace(source: object) -> bool:

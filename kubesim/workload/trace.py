@@ -1,0 +1,320 @@
+"""``Trace``: jobs with arrival times as numpy columns, and the nodes to run them on.
+
+Dimension key: J jobs in order of arrival; P Pods, those of a job adjacent; R resources.
+"""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, fields
+from functools import cached_property
+from typing import Any, NamedTuple, Self
+
+import numpy as np
+
+from kubesim.api import quantity
+from kubesim.api.resources import CPU, MEMORY, PODS, pod_requests
+from kubesim.kernel.time import format_duration, parse_duration
+from kubesim.types import Object
+
+NEVER = -1  # a time that does not come
+IMAGE = "trace:1"
+RUN_FOR = "kubesim.dev/run-for"
+OWNER_ANNOTATION = "kubesim.dev/owner"
+PODS_MAX = 20_000_000
+SPECS_CACHED = 4096
+
+
+class Stay(NamedTuple):
+    """One Pod of a trace: when it is created and deleted, in ns since the start. ``gone_ns`` is None for a Pod that is left to finish."""
+
+    come_ns: int
+    gone_ns: int | None
+    pod: Object
+
+
+class Template(NamedTuple):
+    """What many Pods share. ``spec`` has no containers, since requests rarely repeat."""
+
+    namespace: str
+    labels: dict[str, str]
+    spec: Object
+
+
+@dataclass(init=False, repr=False, eq=False)
+class Trace:
+    """Nodes (perhaps none), and jobs in order of arrival. ``read_trace`` makes one from a table, the constructor from Pod objects.
+
+    The Pods of a job share its arrival, duration and template.
+    """
+
+    nodes: list[Object]
+    source: str  # the file, for messages
+    templates: Sequence[Template]
+    owners: Sequence[str]
+    resources: tuple[str, ...]
+    requests_PR: Any  # millicores, bytes or counts
+    arrival_ns_J: Any
+    duration_ns_J: Any  # NEVER: it does not finish
+    time_limit_ns_J: Any  # NEVER: it has none
+    size_J: Any  # its number of Pods
+    gang_J: Any  # whether its Pods start all together or not at all
+    template_J: Any
+    owner_J: Any
+    line_J: Any
+    name_J: Any  # strings, or the numbers of the default names
+    objects: list[Object] | None  # the Pods as they were given to the constructor
+    gone_ns_P: Any  # when each Pod is deleted, or None if all are left to finish
+
+    def __init__(self, nodes: list[Object], stays: list[Stay]) -> None:
+        vars(self).update(_columns_of(sorted(stays, key=lambda stay: stay[0])), nodes=nodes, stays=stays)
+
+    @classmethod
+    def from_columns(cls, **columns: Any) -> Self:
+        """Return a trace with these fields, which must be in order of arrival."""
+        trace = cls.__new__(cls)
+        vars(trace).update({"objects": None, "gone_ns_P": None, **columns})
+        return trace
+
+    def _with(self, **changes: Any) -> Self:
+        return self.from_columns(**{field.name: getattr(self, field.name) for field in fields(self)} | changes)
+
+    def __getstate__(self) -> dict[str, Any]:
+        return vars(self._with())
+
+    @property
+    def job_count(self) -> int:
+        """The number of jobs."""
+        return len(self.size_J)
+
+    @property
+    def pod_count(self) -> int:
+        """The number of Pods."""
+        return len(self.requests_PR)
+
+    @cached_property
+    def first_pod_J(self) -> Any:
+        """The index of each job's first Pod."""
+        return self.size_J.cumsum() - self.size_J
+
+    @cached_property
+    def job_P(self) -> Any:
+        """The job of each Pod."""
+        return self._per_pod(np.arange(self.job_count))
+
+    @cached_property
+    def arrival_ns_P(self) -> Any:
+        """The arrival of each Pod."""
+        return self._per_pod(self.arrival_ns_J)
+
+    @cached_property
+    def duration_ns_P(self) -> Any:
+        """The duration of each Pod, or NEVER."""
+        return self._per_pod(self.duration_ns_J)
+
+    @cached_property
+    def template_P(self) -> Any:
+        """The template of each Pod."""
+        return self._per_pod(self.template_J)
+
+    def _per_pod(self, values_J: Any) -> Any:
+        return values_J if self.pod_count == self.job_count else np.repeat(values_J, self.size_J)
+
+    def place(self, job: int) -> str:
+        """Return the file and line of a job."""
+        return f"{self.source}:{self.line_J[job]}"
+
+    def job_name(self, job: int) -> str:
+        """Return the name of a job."""
+        name = self.name_J[job]
+        return name if isinstance(name, str) else f"pod-{name}"
+
+    def job_names(self) -> list[str]:
+        """Return the name of every job."""
+        names: list[Any] = self.name_J.tolist()
+        return names if self.name_J.dtype == object else [f"pod-{number}" for number in names]
+
+    def pod_name(self, pod: int) -> str:
+        """Return the name of a Pod: that of its job, with an index if the job has several."""
+        job = self.job_P[pod]
+        return self.job_name(job) if self.size_J[job] == 1 else f"{self.job_name(job)}.{pod - self.first_pod_J[job]}"
+
+    def pod_names(self) -> list[str]:
+        """Return the name of every Pod."""
+        if self.pod_count == self.job_count:
+            return self.job_names()
+        jobs = zip(self.job_names(), self.size_J.tolist())
+        return [name if size == 1 else f"{name}.{index}" for name, size in jobs for index in range(size)]
+
+    def pod(self, pod: int) -> Object:
+        """Return a Pod as an object. Equal Pods share their labels and spec, which are read-only."""
+        if self.objects is not None:
+            return self.objects[pod]
+        job = self.job_P[pod]
+        template = self.templates[self.template_J[job]]
+        metadata: Object = {"name": self.pod_name(pod), "namespace": template.namespace, "labels": template.labels}
+        if (duration_ns := int(self.duration_ns_J[job])) != NEVER:
+            metadata["annotations"] = {RUN_FOR: format_duration(duration_ns)}
+        if owner := self.owners[self.owner_J[job]]:
+            metadata.setdefault("annotations", {})[OWNER_ANNOTATION] = owner
+        return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": self._spec(template, self.requests_PR[pod].tolist())}
+
+    @cached_property
+    def _specs(self) -> dict[tuple[int, ...], Object]:
+        return {}
+
+    def _spec(self, template: Template, amounts: list[int]) -> Object:
+        key = (id(template), *amounts)
+        if key not in self._specs:
+            if len(self._specs) == SPECS_CACHED:
+                self._specs.clear()
+            limits = {name: str(amount) for name, amount in zip(self.resources[2:], amounts[2:]) if amount}
+            requests = {CPU: quantity.from_milli(amounts[0]), MEMORY: memory_text(amounts[1]), **limits}
+            container = {"name": "main", "image": IMAGE, "resources": {"requests": requests, "limits": limits}}
+            self._specs[key] = {"containers": [container], **template.spec}
+        return self._specs[key]
+
+    def with_nodes(self, nodes: list[Object]) -> Self:
+        """Return the same jobs with other nodes."""
+        return self._with(nodes=nodes)
+
+    def take(self, jobs: Any, arrival_ns: Any = None, duration_ns: Any = None, names: Sequence[str] | None = None) -> Self:
+        """Return the jobs with these indices, which may repeat, and optionally with new arrivals (ascending), durations and names."""
+        jobs = np.asarray(jobs, np.int64)
+        changes = {field.name: getattr(self, field.name)[jobs] for field in fields(self) if field.name.endswith("_J")}
+        size_J = changes["size_J"]
+        pods = np.repeat(self.first_pod_J[jobs] - (size_J.cumsum() - size_J), size_J) + np.arange(size_J.sum())
+        changes["requests_PR"] = self.requests_PR[pods]
+        changes["gone_ns_P"] = None if self.gone_ns_P is None or duration_ns is not None else self.gone_ns_P[pods]
+        if arrival_ns is not None:
+            changes["arrival_ns_J"] = np.asarray(arrival_ns, np.int64)
+        if names is not None:
+            changes["name_J"] = np.array(names, object)
+        if duration_ns is not None:
+            changes["duration_ns_J"] = np.full(len(jobs), duration_ns, np.int64)
+            changes["template_J"] = 2 * changes["template_J"] + (changes["duration_ns_J"] == NEVER)
+            changes["templates"] = [_restarting(each, policy) for each in self.templates for policy in ("Never", "Always")]
+        trace = self._with(**changes)
+        if self.objects is not None:
+            trace.objects = [self.objects[pod] for pod in pods.tolist()]
+            if names is not None or duration_ns is not None:
+                trace.objects = [trace._revised(job, pod, duration_ns is not None) for job, pod in enumerate(trace.objects)]
+        return trace
+
+    def _revised(self, job: int, pod: Object, has_new_duration: bool) -> Object:
+        pod = {**pod, "metadata": {**pod["metadata"], "name": self.job_name(job)}}
+        if has_new_duration:
+            duration_ns = int(self.duration_ns_J[job])
+            pod["metadata"]["annotations"] = {} if duration_ns == NEVER else {RUN_FOR: format_duration(duration_ns)}
+            pod["spec"] = {**pod["spec"], "restartPolicy": "Always" if duration_ns == NEVER else "Never"}
+        return pod
+
+    def head(self, pod_count: int | None) -> Self:
+        """Return the jobs that hold the first Pods; all of them for None."""
+        if pod_count is None or pod_count >= self.pod_count:
+            return self
+        return self.take(np.flatnonzero(self.first_pod_J < pod_count))
+
+    def window(self, from_ns: int, until_ns: int | None) -> Self:
+        """Return the jobs that arrive from one time until before another. The first of these times becomes time 0."""
+        is_inside = (self.arrival_ns_J >= from_ns) & (until_ns is None or self.arrival_ns_J < until_ns)
+        trace = self.take(np.flatnonzero(is_inside))
+        return trace._moved(trace.arrival_ns_J - from_ns)
+
+    def scaled(self, load: float) -> Self:
+        """Return the trace with its arrival times divided by ``load``."""
+        return self._moved(np.rint(self.arrival_ns_J / load).astype(np.int64))
+
+    def _moved(self, arrival_ns_J: Any) -> Self:
+        gone_ns_P = self.gone_ns_P
+        if gone_ns_P is not None:
+            gone_ns_P = np.where(gone_ns_P == NEVER, NEVER, gone_ns_P + self._per_pod(arrival_ns_J - self.arrival_ns_J))
+        return self._with(arrival_ns_J=arrival_ns_J, gone_ns_P=gone_ns_P)
+
+    @cached_property
+    def stays(self) -> list[Stay]:
+        """Every Pod as an object, with its times. This is slow for a large trace."""
+        return self._stays()
+
+    def _stays(self) -> list[Stay]:
+        gone = [NEVER] * self.pod_count if self.gone_ns_P is None else self.gone_ns_P.tolist()
+        times = enumerate(zip(self.arrival_ns_P.tolist(), gone))
+        return [Stay(come_ns, None if gone_ns == NEVER else gone_ns, self.pod(pod)) for pod, (come_ns, gone_ns) in times]
+
+    def refreshed(self) -> "Trace":
+        """Return the trace with the changes that a caller has made to ``stays``."""
+        if "stays" in vars(self) and (self.objects is not None or self.stays != self._with()._stays()):
+            return Trace(self.nodes, self.stays)
+        return self
+
+    # A trace is also the named tuple (nodes, stays).
+
+    def __iter__(self) -> Iterator[Any]:
+        return iter((self.nodes, self.stays))
+
+    def __getitem__(self, index: int) -> Any:
+        return tuple(self)[index]
+
+    def _replace(self, **changes: Any) -> "Trace":
+        if changes.keys() == {"nodes"}:
+            return self.refreshed().with_nodes(changes["nodes"])
+        return Trace(**{"nodes": self.nodes, "stays": self.stays, **changes})
+
+    def __eq__(self, other: object) -> bool:
+        if not isinstance(other, Trace) or tuple(self) != tuple(other):
+            return False
+        return all(np.array_equal(getattr(self, name), getattr(other, name)) for name in ("size_J", "gang_J", "time_limit_ns_J"))
+
+    __hash__ = None  # type: ignore[assignment]
+
+    def __repr__(self) -> str:
+        return f"<Trace: {self.job_count:,} jobs, {self.pod_count:,} Pods, {len(self.nodes):,} nodes>"
+
+
+def memory_text(amount_bytes: int) -> str:
+    """Return a number of bytes as a quantity, with a binary suffix for whole mebibytes."""
+    return quantity.from_value(amount_bytes, quantity.DECIMAL if amount_bytes % 2**20 else quantity.BINARY)
+
+
+def _restarting(template: Template, policy: str) -> Template:
+    return template._replace(spec={**template.spec, "restartPolicy": policy})
+
+
+def _columns_of(stays: Sequence[Stay]) -> dict[str, Any]:
+    """The fields of a trace in which each Pod is a job."""
+    pods, count = [stay[2] for stay in stays], len(stays)
+    requests = [pod_requests(pod["spec"]) for pod in pods]
+    resources = (CPU, MEMORY, *sorted({name for each in requests for name in each} - {CPU, MEMORY, PODS}))
+    templates = {repr(template): template for template in map(_template_of, pods)}
+    numbers = {key: number for number, key in enumerate(templates)}
+    annotations = [pod["metadata"].get("annotations") or {} for pod in pods]
+    owners, owner_J = np.unique(np.array([each.get(OWNER_ANNOTATION, "") for each in annotations], object), return_inverse=True)
+    gone = [NEVER if stay[1] is None else stay[1] for stay in stays]
+    return {
+        "source": "<trace>",
+        "templates": list(templates.values()),
+        "owners": owners.tolist(),
+        "resources": resources,
+        "requests_PR": np.array([[each.get(name, 0) for name in resources] for each in requests], np.int64).reshape(count, len(resources)),
+        "arrival_ns_J": np.array([stay[0] for stay in stays], np.int64),
+        "duration_ns_J": np.array([_duration_ns(each.get(RUN_FOR)) for each in annotations], np.int64),
+        "time_limit_ns_J": np.full(count, NEVER),
+        "size_J": np.ones(count, np.int64),
+        "gang_J": np.zeros(count, bool),
+        "template_J": np.array([numbers[repr(_template_of(pod))] for pod in pods], np.int64),
+        "owner_J": owner_J,
+        "line_J": np.arange(1, count + 1),
+        "name_J": np.array([pod["metadata"].get("name", "") for pod in pods], object),
+        "objects": pods,
+        "gone_ns_P": np.array(gone, np.int64) if gone.count(NEVER) < count else None,
+    }
+
+
+def _template_of(pod: Object) -> Template:
+    metadata, spec = pod["metadata"], {key: value for key, value in pod["spec"].items() if key != "containers"}
+    return Template(metadata.get("namespace", "default"), metadata.get("labels") or {}, spec)
+
+
+def _duration_ns(run_for: str | None) -> int:
+    try:
+        return parse_duration(run_for or "")
+    except ValueError:  # absent, or a form that only a kubelet's model reads
+        return NEVER
