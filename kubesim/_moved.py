@@ -10,6 +10,8 @@ from types import ModuleType
 from typing import Any
 
 MOVED = {
+    "kubesim.cli.study_options": "kubesim.cli.options",
+    "kubesim.cluster.scheduling": "kubesim.scheduler.settings",
     "kubesim.apiserver.follower": "kubesim.apiserver.reflector",
     "kubesim.cluster.front_door": "kubesim.cluster.api_client",
     "kubesim.apiserver.task": "kubesim.apiserver.driver",
@@ -63,8 +65,6 @@ MOVED_NAMES = (
     ("apiserver.admission.service_account_rules", "apiserver.admission.service_account", "ENFORCE"),
     ("apiserver.verbs.create", "apiserver.pipeline", "GENERATED_NAME_TRIES_MAX"),
     ("apiserver.verbs.update", "apiserver.pipeline", "FILLED_WHEN_READ"),
-    ("cli.explain", "cli.simulation", "CONVERGENCE_TIMEOUT DEFAULT_NODES"),
-    ("cli.run", "cli.simulation", "CONVERGENCE_TIMEOUT DEFAULT_NODES"),
     ("kubelet.pod_worker", "kubelet.worker.context", "STDOUT"),
     ("kubelet.pod_worker", "kubelet.worker.mounting", "MOUNT_RETRY_FIRST_NS MOUNT_RETRY_NS_MAX MOUNT_TIMEOUT_NS"),
     ("kubelet.pod_worker", "kubelet.worker.starting", "CONFIG_RETRY_NS CREATED INVALID_NAME NEVER_PULLED NOT_CONFIGURED STARTED"),
@@ -92,6 +92,7 @@ MOVED_NAMES = (
     ("server.apiserver.process", "server.apiserver.listener", "KEEP_ALIVE_SECONDS STOP_SECONDS_MAX TICK_SECONDS"),
     ("server.etcd.files", "server.datadir.directory", "RELEASE_LOOK_SECONDS RELEASE_SECONDS_MAX SNAPSHOTS_KEPT SNAPSHOT_MAGIC"),
     ("server.etcd.front", "server.etcd.http1", "AHEAD_BYTES_MAX"),
+    ("workload.nodes", "workload.node_sources", "from_entries parse_nodes read_nodes"),
     ("workload.scheduling.cases", "workload.scheduling.fields", "COUNT_MAX"),
     ("workload.scheduling.run", "workload.scheduling.metrics", "PERCENTS"),
     ("workload.traces", "workload.trace_rows", "NODE_COLUMNS POD_COLUMNS"),

@@ -6,7 +6,7 @@ from typing import Any
 
 import click
 
-from kubesim.cli import study_options as shared
+from kubesim.cli import options as shared
 from kubesim.cli.errors import BadInput, Interrupted
 from kubesim.cli.reporting import print_json, print_report, print_warnings, report_option, write_report
 
@@ -16,20 +16,21 @@ Choices = list[tuple[str, dict[str, Any]]]  # names, with their arguments of Clu
 
 @click.command()
 @click.argument("workload", nargs=-1, metavar="[TRACE | MANIFEST]...")
-@click.option("-R", "--recursive", is_flag=True, help="Also read the subfolders of a folder of manifests.")
+@shared.recursive_option
 @click.option("--from", "snapshot", multiple=True, metavar="DUMP", help="Start from a dump of a cluster.")
 @click.option("--reschedule", is_flag=True, help="Place the dump's Pods again; implied when the dump is the whole workload.")
 @click.option("--pods", type=click.IntRange(0), default=0, metavar="N", help="Generate Deployments with N Pods in all.")
 @click.option("--scheduler-config", "configs", multiple=True, metavar="FILE", help='A KubeSchedulerConfiguration or "default"; repeatable.')
-@shared.plugin_option
+@click.option("--plugin", "plugins", multiple=True, metavar="FILE.py:CLASS", help=shared.PLUGIN_HELP)
 @click.option("--nodes", "counts", type=int, multiple=True, metavar="N", help="A number of nodes, as in replay; repeatable.")
 @click.option("--nodes-file", "--pools", "node_files", multiple=True, metavar="FILE", help="A file of nodes or node pools; repeatable.")
-@shared.backlog_option
+@shared.queue_options
+@shared.run_options
 @shared.trace_options
 @click.option("--seeds", type=click.IntRange(1), default=5, metavar="N", help="Run each variant with the seeds 0 to N-1.  [default: 5]")
 @click.option("--workers", type=click.IntRange(1), metavar="N", help="Local processes.  [default: one per CPU]")
 @click.option("--dask", metavar="ADDRESS", help="Run on the dask.distributed scheduler at this address instead.")
-@click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
+@shared.json_option
 @shared.output_options
 @report_option
 def compare(
@@ -64,7 +65,7 @@ def compare(
     try:
         with shared.bad_input():
             variants = _variants(_schedulers(configs, plugins), _node_sets(counts, node_files))
-            comparison = run_comparison(variants, executor=workers or dask, **_sources(workload), **options)
+            comparison = run_comparison(variants, executor=workers or dask, **_sources(workload), **shared.cluster_arguments(), **options)
     except KeyboardInterrupt:
         hint = "the same command resumes the study" if options["output"] else "with --output DIR, finished runs would have been kept"
         raise Interrupted(f"interrupted; {hint}") from None
@@ -95,8 +96,7 @@ def _names(files: Sequence[str]) -> list[str]:
 
 
 def _schedulers(configs: Sequence[str], plugins: Sequence[str]) -> Choices:
-    from kubesim.cluster.scheduling import scheduler_config
-    from kubesim.drive.http_door import post_json
+    from kubesim.scheduler import scheduler_config
     from kubesim.studies.plugins import load_plugin
 
     classes = [load_plugin(spec) for spec in plugins]
@@ -104,8 +104,8 @@ def _schedulers(configs: Sequence[str], plugins: Sequence[str]) -> Choices:
     for name, file in zip(_names(configs), configs):
         config = scheduler_config(None if file == DEFAULT else file, classes)
         named = [plugin for plugin in classes if config and config.enables(plugin.name)]
-        choices.append((name, {"scheduler_config": config, "scheduler_plugins": named, "scheduler_door": post_json}))
-    used = {plugin for _, options in choices for plugin in options["scheduler_plugins"]}
+        choices.append((name, shared.scheduler_arguments(config, named)))
+    used = {plugin for _, options in choices for plugin in options.get("scheduler_plugins", ())}
     return choices + [(plugin.name, {"scheduler_plugins": [plugin]}) for plugin in classes if plugin not in used]
 
 

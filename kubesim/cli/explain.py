@@ -46,8 +46,7 @@ def explain(
     if top < 0:
         raise BadInput(f"--top is {top}; expected 0 or more")
     try:
-        cluster = simulation.cluster(record=False)
-        simulation.apply(cluster, manifests)
+        cluster, _ = simulation.start(manifests, record=False)
         simulation.run(cluster)
         namespace, name = _find(cluster, pod)
         with steady_collector():  # no scan of the whole cluster in the middle of an answer

@@ -6,8 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from kubesim.cli import study_options as shared
-from kubesim.cli.errors import BadInput
+from kubesim.cli import options as shared
 from kubesim.cli.progress import Progress
 from kubesim.cli.reporting import print_json, print_report, print_warnings, report_option, write_report
 
@@ -19,31 +18,12 @@ JSON_SAMPLES, TEXT_SAMPLES, CAUSES_MAX = 200, 10, 5
 
 @click.command()
 @click.argument("trace")
-@click.option("--nodes", type=int, metavar="N", help="Use N of the trace's nodes; if it has none, N nodes of 8 CPUs and 32 GiB.")
-@click.option("--nodes-file", metavar="FILE", help="Nodes from a CSV, YAML or JSON file, or a file of node pools.")
-@click.option("--scheduler-config", metavar="FILE", help="A KubeSchedulerConfiguration: profiles, plugins, weights, arguments.")
-@shared.plugin_option
-@shared.backlog_option
+@shared.cluster_options
 @shared.trace_options
-@click.option("--seed", type=int, default=0, show_default=True, metavar="S", help="Seed of everything that is random.")
-@click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
+@shared.json_option
 @shared.output_options
 @report_option
-def replay(
-    trace: str,
-    nodes: int | None,
-    nodes_file: str | None,
-    scheduler_config: str | None,
-    plugins: tuple[str, ...],
-    backlog: str | None,
-    tie_break: str | None,
-    seed: int,
-    as_json: bool,
-    output: str | None,
-    table_format: str,
-    report: str | None,
-    **inputs: Any,
-) -> None:
+def replay(trace: str, as_json: bool, output: str | None, table_format: str, report: str | None, **inputs: Any) -> None:
     """Replay a trace of Pods: waits, makespan and allocation over time.
 
     TRACE is a CSV file with the columns arrival, duration, cpu and memory, and optionally name, gpu, priority and labels. Or it is a
@@ -56,16 +36,14 @@ def replay(
       kubesim replay openb/ --nodes 12 --scheduler-config packing.yaml --output results
     """
     started = time.perf_counter()
-    if nodes is not None and nodes_file is not None:
-        raise BadInput("--nodes and --nodes-file are both given; expected one of them")
     shared.check_output(output, table_format)
     from kubesim.drive.session import steady_collector
     from kubesim.studies.workload import read_workload
 
     click.get_current_context().with_resource(steady_collector())
     with shared.bad_input():
-        options = {"nodes": nodes_file or nodes, "backlog": backlog, "tie_break": tie_break}
-        options |= shared.scheduler_options(scheduler_config, plugins)
+        options = shared.cluster_arguments()
+        seed = options.get("seed", 0)
         workload = read_workload(trace, **inputs)
         run = workload.start(workload.configure(options), seed)
     with Progress(run.cluster) as progress:

@@ -12,7 +12,7 @@ from typing import Any
 
 import click
 
-from kubesim.cli import study_options as shared
+from kubesim.cli import options as shared
 from kubesim.cli.errors import BadInput
 from kubesim.cli.reporting import report_option, write_report
 from kubesim.cli.simulation import Simulation, simulation_options
@@ -24,25 +24,15 @@ FLOW_REPLICAS = 2
 @click.argument("manifests", nargs=-1, metavar="[MANIFEST]...")
 @simulation_options
 @click.option("--pods", type=int, metavar="N", help="Generate Deployments with N Pods in all.")
-@click.option(
-    "--control-planes", type=int, default=1, show_default=True, metavar="N", help="Number of control plane nodes."
-)
-@click.option("--etcd-members", type=int, default=0, metavar="N", help="Run an external etcd with N members.  [default: stacked]")
 @click.option("--flow", is_flag=True, help="Trace the first Deployment step by step; without a MANIFEST, a sample one.")
-@click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
-@shared.backlog_option
-@click.option("--faults", metavar="FILE", help="Inject the faults of a FaultScenario file.")
+@shared.json_option
 @shared.output_options
 @report_option
 def run(
     manifests: tuple[str, ...],
     pods: int | None,
-    control_planes: int,
-    etcd_members: int,
     flow: bool,
     as_json: bool,
-    backlog: str | None,
-    faults: str | None,
     output: str | None,
     table_format: str,
     report: str | None,
@@ -72,14 +62,9 @@ def run(
 
     use_large_pages()
     click.get_current_context().with_resource(steady_collector())  # also while modules are read and the result is put together
-    try:
-        record = output is not None or report is not None
-        cluster = simulation.cluster(backlog=backlog, control_planes=control_planes, etcd_members=etcd_members, record=record)
-        follower = cluster.follow() if flow else None
-        simulation.apply(cluster, manifests, faults)
+    with shared.bad_input():
+        cluster, follower = simulation.start(manifests, record=output is not None or report is not None, follow=flow)
         _generate(cluster, manifests, pods, flow)
-    except ValueError as error:
-        raise BadInput(str(error)) from error
     if follower is not None and follower.name == "":
         raise BadInput("--flow follows a Deployment, and the manifests have none; add one, or pass no MANIFEST")
     simulation.run(cluster)

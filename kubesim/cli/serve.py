@@ -7,6 +7,7 @@ from typing import Any
 import click
 
 from kubesim.apiserver.admission import OFF_BY_DEFAULT
+from kubesim.cli import options as shared
 from kubesim.cli.dumps import from_option
 from kubesim.cli.main import EXIT_BAD_INPUT
 from kubesim.server.apiserver.flags import BadFlags, Flags
@@ -26,9 +27,11 @@ def _flag(name: str, metavar: str, help_text: str) -> Callable[[Command], Comman
 @click.command("serve", context_settings={"help_option_names": ["-h", "--help"]})
 @click.argument("manifests", nargs=-1)
 @from_option()
-@_flag("nodes", "N|FILE", "Number of nodes, or a file of Node objects.")
+@_flag("nodes", "N|FILE", "Number of nodes, or a file as for --nodes-file.")
+@click.option("--nodes-file", metavar="FILE", help=shared.NODES_FILE_HELP)
 @_flag("zones", "N", "Spread the nodes that have no zone label over this many zones.")
-@click.option("-R", "--recursive", is_flag=True, help="Also read the subfolders of a folder of manifests.")
+@shared.scheduler_options
+@shared.recursive_option
 @_flag("time", "real|stepped", "With stepped, the clock moves only on POST /kubesim/advance.")
 @_flag("time-scale", "FACTOR", "Virtual seconds per real second.")
 @_flag("bind-address", "ADDRESS", "Address to listen on.")
@@ -61,7 +64,7 @@ def _flag(name: str, metavar: str, help_text: str) -> Callable[[Command], Comman
 @_flag("seed", "N", "Seed for all random choices.")
 @click.option("--outbound-loopback-only", is_flag=True, help="Connect to webhooks, aggregated APIs and etcd on loopback addresses only.")
 @click.option("--json", "as_json", is_flag=True, help="Print the URL and the kubeconfig path as one line of JSON when ready.")
-def serve(manifests: tuple[str, ...], as_json: bool, **given: Any) -> None:
+def serve(manifests: tuple[str, ...], nodes_file: str | None, as_json: bool, **given: Any) -> None:
     """Serve a simulated cluster to kubectl, helm and other Kubernetes clients.
 
     MANIFESTS are applied at startup. Separate the items of a LIST with commas. Stop the server with Ctrl-C.
@@ -78,8 +81,12 @@ def serve(manifests: tuple[str, ...], as_json: bool, **given: Any) -> None:
             raise
         print(f'kubesim serve needs the package {error.name}; run pip install ".[server]" in the checkout', file=sys.stderr)
         raise SystemExit(EXIT_BAD_INPUT) from None
-    if given["dumps"] and click.get_current_context().get_parameter_source("nodes") is click.core.ParameterSource.DEFAULT:
-        given["nodes"] = "0"
+    if click.get_current_context().get_parameter_source("nodes") is click.core.ParameterSource.DEFAULT:
+        given["nodes"] = nodes_file or ("0" if given["dumps"] else given["nodes"])
+    elif nodes_file:
+        raise click.UsageError("--nodes and --nodes-file are both given; expected one of them")
+    with shared.bad_input():
+        given["cluster"] = shared.cluster_arguments()
     try:
         run(Flags(**given), manifests, as_json)
     except (BadFlags, CannotStart) as error:

@@ -2,9 +2,9 @@
 
 import click
 
+from kubesim.cli.options import bad_input
 from kubesim.cli.progress import StatusLine
 from kubesim.cli.reporting import print_json, print_warnings
-from kubesim.cli.study_options import bad_input
 
 
 @click.command()

@@ -6,26 +6,25 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from kubesim.cli import options as shared
 from kubesim.cli.dumps import from_option, open_cluster
 from kubesim.cli.errors import BadInput
 from kubesim.cli.progress import StatusLine
 from kubesim.cli.reporting import print_json, print_report, print_warnings, report_option, write_report
-from kubesim.cli.study_options import bad_input, option_group, plugin_option, scheduler_options
 
 if TYPE_CHECKING:
     from kubesim.report import Section
     from kubesim.whatif import Answer
 
 ROWS_MAX = 40
-common_options = option_group(
+common_options = shared.option_group(
     from_option(required=True),
-    click.option("--scheduler-config", metavar="FILE", help="Your cluster's KubeSchedulerConfiguration, if it is not the default."),
-    plugin_option,
-    click.option("--seed", type=int, default=0, show_default=True, metavar="S", help="Decides ties between nodes, and latencies."),
-    click.option("--json", "as_json", is_flag=True, help="Print the answer as JSON."),
+    shared.scheduler_options,
+    shared.seed_option,
+    shared.json_option,
     report_option,
 )
-node_options = option_group(
+node_options = shared.option_group(
     click.argument("nodes", nargs=-1, metavar="[NODE]..."),
     click.option("-l", "--selector", default="", metavar="SELECTOR", help="Select the nodes by label."),
 )
@@ -126,17 +125,14 @@ def _ask(
     arguments: Sequence[str],
     *,
     dumps: Sequence[str],
-    scheduler_config: str | None,
-    plugins: Sequence[str],
-    seed: int,
     as_json: bool,
     report: str | None,
     **options: Any,
 ) -> int:
     from kubesim.drive.session import steady_collector
 
-    with bad_input(), steady_collector():
-        cluster = open_cluster(dumps, seed=seed, timeline_entries_max=0, record=False, **scheduler_options(scheduler_config, plugins))
+    with shared.bad_input(), steady_collector():
+        cluster = open_cluster(dumps, timeline_entries_max=0, record=False, **shared.cluster_arguments())
         with StatusLine() as line:
             answer = question(cluster, *arguments, progress=line.show, **options)
     if as_json:

@@ -5,12 +5,13 @@ the store's. Nothing moves between calls: time passes in ``run_for``, ``run_unti
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from datetime import datetime
 from functools import cache, cached_property, partial
 from itertools import chain
 from operator import attrgetter
 from pathlib import Path
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Self
+from typing import TYPE_CHECKING, Any, Literal, Self
 
 from kubesim._core.kernel.fingerprint import Fingerprint
 from kubesim.api.errors import ApiError
@@ -18,12 +19,13 @@ from kubesim.api.plain import Interner, copy
 from kubesim.apiserver.outside import Callables
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.server import Audit
+from kubesim.client.leader_election import ElectionSettings
 from kubesim.cluster import polling
 from kubesim.cluster.apply import Applier
 from kubesim.cluster.assemble import assemble
 from kubesim.cluster.callbacks import Callbacks
 from kubesim.cluster.conditions import holds, parse_condition, state_hint
-from kubesim.cluster.config import ClusterConfig, Duration, Nodes, configure, duration_ns
+from kubesim.cluster.config import DEFAULT_NODES, ClusterConfig, Duration, Nodes, configure, duration_ns, given_options
 from kubesim.cluster.control_plane import ControlPlane
 from kubesim.cluster.copies import Copies
 from kubesim.cluster.custom.contract import HotLoop
@@ -38,18 +40,22 @@ from kubesim.cluster.selecting import select_nodes, stored_object, stored_object
 from kubesim.drive import virtual
 from kubesim.drive.render import render
 from kubesim.errors import PicklableError
-from kubesim.kernel.time import MILLISECOND, MINUTE, SECOND, format_duration, format_time
+from kubesim.kernel.time import EPOCH_NS, MILLISECOND, MINUTE, SECOND, format_duration, format_time
+from kubesim.kubelet.config import KubeletConfig
+from kubesim.kubelet.models.contract import Model
 from kubesim.observe.flow import Flow
 from kubesim.observe.metrics import Metrics
 from kubesim.observe.recorder import Recorder
 from kubesim.observe.summary import summarize
 from kubesim.observe.timeline import Entry, Timeline
 from kubesim.observe.waits import Lister, Wait, waits
+from kubesim.scheduler.contract import Plugin
 from kubesim.scheduler.explanation import Explanation
 from kubesim.scheduler.profile import SchedulerConfig
+from kubesim.scheduler.settings import SchedulerSource, Transport
+from kubesim.snapshot.model import Snapshot
 from kubesim.types import Object
 from kubesim.workload.manifests import Manifest, Problem
-from kubesim.workload.nodes import not_ready_warnings
 from kubesim.workload.sources import load
 
 if TYPE_CHECKING:
@@ -88,36 +94,34 @@ class Cluster(Operations, Copies, Hosting, Failing):
     Arguments and results are copies. The clock is paused between calls. After a ``with`` block the cluster can be read but not run.
 
     Args:
-        nodes: A number of nodes with 8 CPUs and 32 GiB, ``{"count": 3, "template": Node}``, a list of such groups and Node objects,
-            or a file of them.
+        nodes: A number of nodes with 8 CPUs and 32 GiB; Node objects and groups such as ``{"count": 3, "template": Node}``; rows such
+            as ``{"count": 2, "cpu": 16, "memory": "64Gi"}`` or a DataFrame; ``{"pools": [...]}``; or a YAML, JSON or CSV file of these.
         seed: Seeds all random choices. The same seed and calls give the same ``digest``.
-        config: A complete configuration. If given, ``nodes``, ``seed`` and the options are not used.
+        zones: Spread the nodes that have no zone label over ``zone-1`` to ``zone-N``.
+        start_time: When the clock starts; UTC unless it has an offset. Default: ``"2026-01-01T00:00:00Z"``.
+        start_ns: The same in nanoseconds since 1970.
+        watch_latency: The delay from a write to its watch events, at most a minute. Default: 1 ms.
+        scheduler_config: A KubeSchedulerConfiguration as a dict or a file, or a ``SchedulerConfig``.
+        scheduler_plugins: Custom plugin classes. Without ``scheduler_config`` they join the default profile; with it, only those that
+            it enables run, and the others are named in ``warnings``.
+        tie_break: Which of equally good nodes wins: a random one with ``"seeded"`` (default), or the ``"first"``.
+        backlog: ``"screened"`` (default) skips scheduling retries that are certain to fail; ``"upstream"`` makes all of them.
+        extender_transport: Calls scheduler extenders: ``(url, body, timeout_ns)`` returns the decoded response or raises ``OSError``.
+        model: How containers behave. Overrides the model in ``kubelet``. Default: ``DefaultModel``.
+        kubelet: Eviction, image garbage collection and shutdown settings of all nodes.
+        proxy_mode: kube-proxy's mode: ``"iptables"``, ``"ipvs"`` or ``"nftables"``.
+        control_planes: Control plane nodes, 1 to 9. Several run on a simulated network; see ``hosts``.
+        etcd_members: Members of an external etcd, at most 7. With 0, there is one on each control plane node.
+        balancing: The apiserver load balancer's algorithm: ``"round-robin"``, ``"least-connections"`` or ``"source-hash"``.
+        election: Leader election timing of the scheduler and the controller manager.
+        shuffle_ties: Run simultaneous events in an order drawn from the seed, to expose races.
+        debug: Freeze stored objects, so that code that modifies one raises an error.
+        record: Collect the data for ``results``.
+        timeline_entries_max: How many writes ``timeline`` keeps; 0 turns it off.
+        snapshot: The initial objects; set by ``from_snapshot`` and ``load``.
+        config: A complete configuration, in place of all the arguments above.
         parts: For internal use: a running control plane to attach to.
-        **options: The options below.
-
-    Other Parameters:
-        zones (int): Spread the nodes that have no zone label over ``zone-1`` to ``zone-N``. Default: 0, no zones.
-        start_time (str | datetime): When the clock starts; UTC unless it has an offset. Default: ``"2026-01-01T00:00:00Z"``.
-        start_ns (int): The same in nanoseconds since 1970.
-        watch_latency (Duration): The delay from a write to its watch events, at most a minute. Default: ``"1ms"``.
-        scheduler_config (SchedulerSource): A KubeSchedulerConfiguration as a dict or a file, or a ``SchedulerConfig``.
-        scheduler_plugins (Iterable[type[Plugin]]): Custom plugin classes. Without ``scheduler_config`` they join the default profile;
-            with it, only those that it enables run.
-        scheduler_door (Callable): The transport to scheduler extenders: ``(url, body, timeout_ns)`` returns the decoded response or
-            raises ``OSError``. By default every call fails.
-        backlog (str): ``"screened"`` (default) skips scheduling retries that are certain to fail; ``"upstream"`` makes all of them.
-        model (Model): How containers behave. Overrides the model in ``kubelet``. Default: ``DefaultModel``.
-        kubelet (KubeletConfig): Eviction, image garbage collection and shutdown settings of all nodes.
-        proxy_mode (str): kube-proxy's mode: ``"iptables"`` (default), ``"ipvs"`` or ``"nftables"``.
-        control_planes (int): Control plane nodes, 1 (default) to 9. Several run on a simulated network; see ``hosts``.
-        etcd_members (int): Members of an external etcd, at most 7. Default: 0, one member on each control plane node.
-        balancing (str): The apiserver load balancer's algorithm: ``"round-robin"`` (default), ``"least-connections"`` or ``"source-hash"``.
-        election (ElectionSettings): Leader election timing of the scheduler and the controller manager.
-        shuffle_ties (bool): Run simultaneous events in an order drawn from the seed, to expose races. Default: False.
-        debug (bool): Freeze stored objects, so that code that modifies one raises an error. Default: False.
-        record (bool): Collect the data for ``results``. Default: True.
-        timeline_entries_max (int): How many writes ``timeline`` keeps; 0 turns it off. Default: 100,000.
-        snapshot (Snapshot): The initial objects; set by ``from_snapshot`` and ``load``.
+        **renamed: ``scheduler_door``, the former name of ``extender_transport``.
 
     Attributes:
         config (ClusterConfig): The validated configuration.
@@ -137,12 +141,40 @@ class Cluster(Operations, Copies, Hosting, Failing):
 
     @virtual.POSTPONEMENT.during_call()
     def __init__(
-        self, nodes: Nodes = 10, seed: int = 0, *, config: ClusterConfig | None = None, parts: ControlPlane | None = None, **options: Any
+        self,
+        nodes: Nodes = DEFAULT_NODES,
+        seed: int = 0,
+        *,
+        zones: int = 0,
+        start_time: str | datetime | None = None,
+        start_ns: int = EPOCH_NS,
+        watch_latency: Duration = MILLISECOND,
+        scheduler_config: SchedulerSource | None = None,
+        scheduler_plugins: Iterable[type[Plugin]] = (),
+        tie_break: Literal["seeded", "first"] | None = None,
+        backlog: Literal["screened", "upstream"] | None = None,
+        extender_transport: Transport | None = None,
+        model: Model | None = None,
+        kubelet: KubeletConfig | None = None,
+        proxy_mode: str = "iptables",
+        control_planes: int = 1,
+        etcd_members: int = 0,
+        balancing: str = "round-robin",
+        election: ElectionSettings | None = None,
+        shuffle_ties: bool = False,
+        debug: bool = False,
+        record: bool = True,
+        timeline_entries_max: int = 100_000,
+        snapshot: Snapshot | None = None,
+        config: ClusterConfig | None = None,
+        parts: ControlPlane | None = None,
+        **renamed: Transport,
     ) -> None:
-        self.config = configure(nodes, seed, **options) if config is None else config
-        self.warnings: list[Problem] = not_ready_warnings(self.config.nodes)
-        if config is not None and (options or seed not in (0, config.seed)):
-            self.warnings.append(Problem("config", f"it replaces the other arguments, so {', '.join(options) or 'seed'} has no effect"))
+        options = {**given_options(locals()), **renamed}
+        self.config = configure(**options) if config is None else config
+        self.warnings: list[Problem] = list(self.config.all_warnings())
+        if config is not None and (ignored := [name for name in options if name != "seed" or seed != config.seed]):
+            self.warnings.append(Problem("config", f"it replaces the other arguments, so {', '.join(ignored)} has no effect"))
         self._closed = False
         self._clock_reads = 0
         self.metrics = Metrics()
@@ -171,6 +203,10 @@ class Cluster(Operations, Copies, Hosting, Failing):
         self.recorder = Recorder(self.start_ns, self.apiserver.peek_all) if self.config.record else None
         if self.recorder is not None:
             self.apiserver.audit.append(self.recorder)
+
+    def __repr__(self) -> str:
+        nodes, pods = (len(list(self.objects(resource))) for resource in ("nodes", "pods"))
+        return f"<Cluster: {nodes:,} nodes, {pods:,} Pods, at {format_time(self.kernel.now_ns)}, seed {self.config.seed}>"
 
     def __enter__(self) -> Self:
         self._closed = False

@@ -1,33 +1,32 @@
-"""What a cluster is made of, checked: nodes, seed, latencies. Every error names the field, the value and what was expected."""
+"""The one configuration of a cluster. ``Cluster``, studies, what-if questions, servers and commands all build it with ``configure``."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, fields, replace
 from datetime import UTC, datetime
-from pathlib import Path
+from difflib import get_close_matches
+from inspect import signature
 from typing import Any
 
 from kubesim.api.kinds import KINDS, KindRegistry
 from kubesim.api.kinds.registry import kinds_with
-from kubesim.api.plain import is_object
+from kubesim.api.problems import Problem
 from kubesim.client.leader_election import ElectionSettings
 from kubesim.cloud.balancing import ALGORITHMS, ROUND_ROBIN
-from kubesim.cluster import scheduling
 from kubesim.cluster.durations import Duration, duration_ns
-from kubesim.cluster.scheduling import SchedulerSource
 from kubesim.kernel.time import EPOCH_NS, MILLISECOND, SECOND, format_duration, parse_time
 from kubesim.kubelet.config import KubeletConfig
-from kubesim.kubelet.doors.cni import NODE_COUNT_MAX
 from kubesim.kubelet.models.contract import Model
 from kubesim.proxy.modes import all_modes
 from kubesim.scheduler import Plugin, SchedulerConfig
-from kubesim.scheduler.extender import Door, nobody
-from kubesim.scheduler.profile import default_profile
+from kubesim.scheduler.extender import nobody
+from kubesim.scheduler.settings import SchedulerSource, Transport, configure_scheduler, scheduler_warnings
 from kubesim.snapshot.model import Snapshot
 from kubesim.types import Object
-from kubesim.workload import nodes as node_maker
+from kubesim.workload.node_sources import Nodes, make_nodes
+from kubesim.workload.nodes import NODES_MAX, not_ready_warnings, with_zones
 
-Nodes = int | str | Path | Mapping[str, Any] | Sequence[Mapping[str, Any]]
+DEFAULT_NODES = 10
 CONTROL_PLANES_MAX = 9
 ETCD_MEMBERS_MAX = 7
 YEARS = range(1971, 2100)
@@ -39,8 +38,8 @@ LATENCY_NS_MAX = 60 * SECOND
 class ClusterConfig:
     """The validated, immutable configuration of a cluster. ``Cluster`` builds it from its options, and documents them.
 
-    The fields differ from the options in three ways: ``nodes`` are complete Node objects, times are nanoseconds, and ``scheduler``
-    is the parsed ``scheduler_config``. An invalid value raises ValueError.
+    The fields differ from the options in these ways: ``nodes`` are complete Node objects, times are nanoseconds, ``scheduler`` is the
+    parsed ``scheduler_config``, and ``scheduler_door`` holds ``extender_transport``. An invalid value raises ValueError.
     """
 
     nodes: tuple[Object, ...] = ()
@@ -58,13 +57,14 @@ class ClusterConfig:
     debug: bool = False
     scheduler: SchedulerConfig | None = None
     scheduler_plugins: tuple[type[Plugin], ...] = ()
-    scheduler_door: Door = nobody
+    scheduler_door: Transport = nobody
     record: bool = True
     start_ns: int = EPOCH_NS
     snapshot: Snapshot | None = None
+    warnings: tuple[Problem, ...] = field(default=(), compare=False)  # from reading the options
 
     def __post_init__(self) -> None:
-        _number("the number of nodes", len(self.nodes), 0, NODE_COUNT_MAX)
+        _number("the number of nodes", len(self.nodes), 0, NODES_MAX)
         _number("seed", self.seed, 0, SEED_MAX)
         _number("watch_latency_ns", self.watch_latency_ns, 0, LATENCY_NS_MAX)
         _number("timeline_entries_max", self.timeline_entries_max, 0, 2**31)
@@ -72,9 +72,9 @@ class ClusterConfig:
         _number("etcd_members", self.etcd_members, 0, ETCD_MEMBERS_MAX)
         if self.balancing not in ALGORITHMS:
             raise ValueError(f"balancing is {self.balancing!r}; expected one of {', '.join(ALGORITHMS)}")
-        for field in ("shuffle_ties", "debug", "record"):
-            if not isinstance(getattr(self, field), bool):
-                raise ValueError(f"{field} is {getattr(self, field)!r}; expected True or False")
+        for name in ("shuffle_ties", "debug", "record"):
+            if not isinstance(getattr(self, name), bool):
+                raise ValueError(f"{name} is {getattr(self, name)!r}; expected True or False")
         if self.proxy_mode not in all_modes():
             raise ValueError(f"proxy_mode is {self.proxy_mode!r}; expected one of {', '.join(all_modes())}")
         if self.snapshot is not None and self.is_spread:
@@ -85,6 +85,26 @@ class ClusterConfig:
             if name in names:
                 raise ValueError(f"nodes has {name!r} twice; expected different names")
             names.add(name)
+
+    def __repr__(self) -> str:
+        changed = [each.name for each in fields(self)[1:] if each.compare and getattr(self, each.name) != each.default]
+        values = [f"{name}={value!r}" if isinstance(value := getattr(self, name), int | str) else f"{name}=..." for name in changed]
+        return f"<ClusterConfig: {', '.join([f'{len(self.nodes):,} nodes', *values])}>"
+
+    @property
+    def all_nodes(self) -> list[Object]:
+        """The nodes that a cluster starts with, those of its dump included."""
+        return [*(self.snapshot.all("nodes") if self.snapshot else ()), *self.nodes]
+
+    def all_warnings(self) -> Iterator[Problem]:
+        """Yield what was ignored in the options, and the settings that have no effect."""
+        yield from self.warnings
+        yield from not_ready_warnings(self.nodes)
+        scheduler = configure_scheduler(self.scheduler, self.scheduler_plugins)
+        yield from scheduler_warnings(scheduler, self.scheduler_plugins, self.scheduler_door)
+        for name, is_given in (("balancing", self.balancing != ROUND_ROBIN), ("election", self.election)):
+            if is_given and not self.is_spread:
+                yield Problem(name, "has no effect without control_planes or etcd_members")
 
     @property
     def kinds(self) -> KindRegistry:
@@ -99,47 +119,69 @@ class ClusterConfig:
 
 
 def configure(
-    nodes: Nodes = 10,
+    nodes: Nodes = DEFAULT_NODES,
     seed: int = 0,
     *,
+    zones: int = 0,
+    start_time: str | datetime | None = None,
     watch_latency: Duration = MILLISECOND,
     scheduler_config: SchedulerSource | None = None,
     scheduler_plugins: Iterable[type[Plugin]] = (),
+    tie_break: str | None = None,
     backlog: str | None = None,
-    zones: int = 0,
-    start_time: str | datetime | None = None,
+    extender_transport: Transport | None = None,
     **rest: Any,
 ) -> ClusterConfig:
-    """Build a ClusterConfig from the options of ``Cluster``. Raises ValueError (ManifestError for a file) that names the option."""
-    if start_time is not None:
-        rest["start_ns"] = time_ns("start_time", start_time)
-    plugins = tuple(scheduler_plugins)
-    scheduler = scheduling.scheduler_config(scheduler_config, plugins)
-    if backlog is not None:
-        scheduler = replace(scheduler or SchedulerConfig((default_profile(plugins),)), backlog=backlog)
-    latency_ns = duration_ns("watch_latency", watch_latency)
-    made = tuple(node_maker.with_zones(make_nodes(nodes), _plain(zones)))
+    """Build a ClusterConfig from the options of ``Cluster``. ``rest`` are those that are fields as they are.
+
+    Raises:
+        ValueError: A value is invalid; the message names the option. For a file it is a ManifestError.
+        TypeError: An option is unknown.
+    """
+    _check_names(rest)
+    warnings: list[Problem] = []
     rest = {name: _plain(value) for name, value in rest.items()}
-    return ClusterConfig(made, _plain(seed), latency_ns, scheduler=scheduler, scheduler_plugins=plugins, **rest)
+    if start_time is not None:
+        if "start_ns" in rest and not rest.get("snapshot"):
+            warnings.append(Problem("start_ns", "has no effect beside start_time"))
+        rest["start_ns"] = time_ns("start_time", start_time)
+    if extender_transport is not None:
+        rest["scheduler_door"] = extender_transport
+    plugins = tuple(scheduler_plugins)
+    scheduler = configure_scheduler(scheduler_config, plugins, tie_break, backlog)
+    if scheduler_config is not None or tie_break or backlog:
+        rest["scheduler"] = scheduler
+    made = make_nodes(nodes, lambda text: warnings.append(Problem("nodes", text.removeprefix("nodes: "))))
+    zoned = with_zones(made, _plain(zones))
+    if zones and zoned == made:
+        warnings.append(Problem("zones", "has no effect, because it applies to new nodes without a zone, and there is none"))
+    config = ClusterConfig(tuple(zoned), _plain(seed), duration_ns("watch_latency", watch_latency), scheduler_plugins=plugins, **rest)
+    return replace(config, warnings=tuple(warnings)) if warnings else config
+
+
+# The arguments of ``Cluster`` that describe it, with their defaults.
+OPTIONS: dict[str, Any] = {
+    **{each.name: each.default for each in fields(ClusterConfig) if each.name not in ("scheduler", "watch_latency_ns", "warnings")},
+    **{name: each.default for name, each in signature(configure).parameters.items() if name != "rest"},
+}
+
+
+def given_options(arguments: Mapping[str, Any]) -> dict[str, Any]:
+    """Return those of a call's arguments that are options and differ from their defaults."""
+    given = {name: value for name, value in arguments.items() if name in OPTIONS}
+    return {name: value for name, value in given.items() if type(value) is not type(OPTIONS[name]) or value != OPTIONS[name]}
+
+
+def _check_names(names: Iterable[str]) -> None:
+    for name in names:
+        if name not in OPTIONS:
+            close = get_close_matches(name, OPTIONS, 1) or sorted(OPTIONS)
+            raise TypeError(f"{name} is not an option of Cluster; expected {', '.join(close)}")
 
 
 def _plain(value: Any) -> Any:
     """A numpy value as Python's own."""
     return value.tolist() if hasattr(value, "dtype") else value
-
-
-def make_nodes(nodes: Nodes) -> list[Object]:
-    """The Node objects that ``nodes`` means."""
-    nodes = _plain(nodes)
-    if is_object(nodes):
-        return node_maker.from_entries([nodes], "nodes")
-    if isinstance(nodes, bool) or not isinstance(nodes, int | Path | Iterable):
-        raise ValueError(f"nodes is {nodes!r}; expected a number, a template, a list of Nodes or a file of these")
-    if isinstance(nodes, int):
-        return node_maker.from_count(nodes)
-    if isinstance(nodes, str | Path):
-        return node_maker.read_nodes(nodes)
-    return node_maker.from_entries(nodes, "nodes")
 
 
 def time_ns(field: str, value: str | datetime) -> int:

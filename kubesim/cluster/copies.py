@@ -14,6 +14,7 @@ from kubesim.cluster.control_plane import ControlPlane
 from kubesim.cluster.custom.reconciler import Reconciler
 from kubesim.cluster.custom.supervisor import Supervisor
 from kubesim.cluster.journal import ForkError, Journal
+from kubesim.scheduler import SchedulerConfig
 from kubesim.snapshot.archives import BYTES_MAX
 from kubesim.snapshot.model import Snapshot, SnapshotError
 from kubesim.snapshot.read import DumpSource, malformed_as_error, read_snapshot
@@ -152,6 +153,10 @@ def _capture(parts: ControlPlane, config: ClusterConfig) -> Snapshot:
     snapshot.down_nodes = {name for name in objects["nodes"] if name not in agents or not (agents[name].alive and agents[name].connected)}
     snapshot.options = {name: getattr(config, name) for name in SAVED_OPTIONS} | {"watch_latency": config.watch_latency_ns}
     snapshot.unsaved_options = [option for field, option in CODE_OPTIONS.items() if getattr(config, field)]
+    scheduler = config.scheduler
+    if scheduler and scheduler == SchedulerConfig(tie_break=scheduler.tie_break, backlog=scheduler.backlog):  # no code in it
+        snapshot.options |= {"tie_break": scheduler.tie_break, "backlog": scheduler.backlog}
+        snapshot.unsaved_options.remove("scheduler_config")
     if config.is_spread:
         snapshot.warnings = ["the cluster was saved with several control plane hosts, and now has a control plane in one process"]
     return snapshot

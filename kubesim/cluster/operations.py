@@ -10,6 +10,7 @@ from typing import Any, Self
 from kubesim.api.errors import not_found
 from kubesim.api.meta import name_of, with_labels, with_metadata
 from kubesim.api.plain import copy
+from kubesim.api.problems import Problem
 from kubesim.apiserver.selection import compile_selection
 from kubesim.cluster.callbacks import Callbacks, Change, Handle
 from kubesim.cluster.config import Duration, Nodes, duration_ns, make_nodes, time_ns
@@ -28,6 +29,7 @@ class Operations:
 
     parts: ControlPlane
     callbacks: Callbacks
+    warnings: list[Problem]
     apply: Callable[..., list[Object]]
     run_for: Callable[..., Any]
     _call: Callable[..., Any]
@@ -36,8 +38,7 @@ class Operations:
         """Add nodes with kubelets, and return their names. They take Pods once the cluster runs.
 
         Args:
-            nodes: As for ``Cluster``: a number, ``{"count": 3, "template": Node, "prefix": "gpu-"}``, Node objects, or a file.
-                Numbered names go on after the highest in use.
+            nodes: As for ``Cluster``. Numbered names go on after the highest in use.
 
         Raises:
             ValueError: A node is invalid, or its name is taken.
@@ -45,8 +46,8 @@ class Operations:
         taken = set(map(name_of, self.parts.apiserver.peek_all("nodes")))
         added: list[Object] = []
         for entry in nodes if isinstance(nodes, Sequence) and not isinstance(nodes, str) else [nodes]:
-            made = make_nodes(entry)
-            is_numbered = isinstance(entry, int) or (isinstance(entry, Mapping) and "count" in entry)
+            made = make_nodes(entry, lambda text: self.warnings.append(Problem("nodes", text)))
+            is_numbered = isinstance(entry, int) or (isinstance(entry, Mapping) and "count" in entry and "name" not in entry)
             for node in _renumbered(made, taken) if is_numbered and made else made:
                 if name_of(node) in taken:
                     raise ValueError(f"there is a node called {name_of(node)!r} already; expected a new name")

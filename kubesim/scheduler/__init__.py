@@ -5,6 +5,7 @@ from kubesim.scheduler.engine import Decision, SchedulingEngine
 from kubesim.scheduler.profile import PluginConfig, Profile, SchedulerConfig
 from kubesim.scheduler.scalar_plugin import NodeView, ScalarPlugin
 from kubesim.scheduler.scheduler import Scheduler
+from kubesim.scheduler.settings import scheduler_config
 
 __all__ = [
     "Decision",
@@ -16,4 +17,5 @@ __all__ = [
     "Scheduler",
     "SchedulerConfig",
     "SchedulingEngine",
+    "scheduler_config",
 ]

@@ -13,10 +13,12 @@ from contextlib import suppress
 from functools import partial
 from itertools import takewhile
 from typing import Any
+from warnings import warn
 
 import numpy as np
 
 from kubesim.api.plain import Interner
+from kubesim.api.problems import Problem
 from kubesim.kernel.rng import Stream
 from kubesim.scheduler.cache import NOTHING, Cache
 from kubesim.scheduler.contract import CycleError, Handle, Plugin
@@ -24,7 +26,7 @@ from kubesim.scheduler.cycle import SignatureState, States
 from kubesim.scheduler.decision import FAILED, GATED, IGNORED, SCHEDULED, UNSCHEDULABLE, WAITING, Decision, unschedulable
 from kubesim.scheduler.diagnosis import fit_message
 from kubesim.scheduler.explanation import Explanation
-from kubesim.scheduler.extender import Door, named_plugin, nobody
+from kubesim.scheduler.extender import named_plugin, nobody
 from kubesim.scheduler.framework import Framework
 from kubesim.scheduler.gangs import Gangs
 from kubesim.scheduler.node_table import NodeTable
@@ -33,9 +35,10 @@ from kubesim.scheduler.nominator import Nominator
 from kubesim.scheduler.objects import Objects
 from kubesim.scheduler.placer import Placer
 from kubesim.scheduler.pod_facts import HOST_PORTS, STORAGE, FactsMemo, PodInfo
-from kubesim.scheduler.profile import SEEDED, SchedulerConfig, default_profile
+from kubesim.scheduler.profile import SEEDED
 from kubesim.scheduler.runs import is_alike
 from kubesim.scheduler.sampling import ALL, Sampler
+from kubesim.scheduler.settings import SchedulerSource, Transport, configure_scheduler, scheduler_warnings
 from kubesim.scheduler.waiting_pods import WaitingPod, WaitingPods
 from kubesim.types import Object
 
@@ -46,31 +49,45 @@ class SchedulingEngine:
     """The scheduler without a cluster: add nodes, then schedule Pods. It has no queue, apiserver or clock.
 
     Args:
-        config: The profiles and settings; by default upstream's default profile.
-        stream: The random stream that breaks ties: ``kubesim.kernel.rng.Stream(seed, "scheduler")``. The default seed is 0.
+        config: A KubeSchedulerConfiguration as a file or a dict, or a ``SchedulerConfig``; by default upstream's default profile.
+        seed: Decides ties between equally good nodes.
+        tie_break: ``"first"`` takes the first of equally good nodes instead.
         plugins: Custom plugin classes. Without ``config`` they join the default profile; with it, only those that it enables run.
-        door: The transport to extenders, as ``scheduler_door`` of ``Cluster``.
+        extender_transport: As for ``Cluster``.
+        stream: A ``kubesim.kernel.rng.Stream`` to use in place of ``seed``.
         copies_input: Copy objects on input. Pass False only if they are never modified afterwards.
+        door: The former name of ``extender_transport``.
+
+    Attributes:
+        warnings (list[Problem]): Arguments that have no effect. Each is also a Python warning.
     """
 
     def __init__(
         self,
-        config: SchedulerConfig | None = None,
+        config: SchedulerSource | None = None,
         *,
-        stream: Stream | None = None,
+        seed: int = 0,
+        tie_break: str | None = None,
         plugins: Iterable[type[Plugin]] = (),
-        door: Door = nobody,
+        extender_transport: Transport | None = None,
+        stream: Stream | None = None,
         copies_input: bool = True,
+        door: Transport = nobody,
     ) -> None:
-        plugins = tuple(plugins)
-        self.config = config or SchedulerConfig(profiles=(default_profile(plugins),))
+        plugins, transport = tuple(plugins), extender_transport or door
+        self.config = configure_scheduler(config, plugins, tie_break)
+        self.warnings = scheduler_warnings(self.config, plugins, transport)
+        if seed and (stream or self.config.tie_break != SEEDED):
+            self.warnings.append(Problem("seed", f"has no effect beside {'stream' if stream else 'tie_break=first'}"))
+        for problem in self.warnings if copies_input else ():  # a cluster reports its own
+            warn(str(problem), stacklevel=2)
         self.table = NodeTable()
         self.objects = Objects()
         self.nominator = Nominator()
         self.cache = Cache(self.table)
         self.memo = FactsMemo()
         self._own: Callable[[Object], Object] = Interner() if copies_input else lambda obj: obj
-        self._stream = (stream or Stream(0, "scheduler")) if self.config.tie_break == SEEDED else None
+        self._stream = (stream or Stream(seed, "scheduler")) if self.config.tie_break == SEEDED else None
         self._below: Callable[[int], int] | None = None if self._stream is None else self._stream.below
         self.waiting = WaitingPods()
         self.gangs = Gangs()
@@ -78,7 +95,7 @@ class SchedulingEngine:
             self.table, self.objects, self.nominator, self.config.tries_all_nodes, self._below, gangs=self.gangs, waiting=self.waiting
         )
         own = {plugin.name: plugin for plugin in plugins}
-        extenders = [named_plugin(number, found)(found, door, handle) for number, found in enumerate(self.config.extenders)]
+        extenders = [named_plugin(number, found)(found, transport, handle) for number, found in enumerate(self.config.extenders)]
         self.frameworks = {profile.scheduler_name: Framework(profile, handle, own, extenders) for profile in self.config.profiles}
         self.table.logs_every_update = bool(plugins)
         self._states = States()
@@ -90,6 +107,9 @@ class SchedulingEngine:
             name: Placer(framework, self._states, self._nominations, self._stream, self._sampler, percentages[name])
             for name, framework in self.frameworks.items()
         }
+
+    def __repr__(self) -> str:
+        return f"<SchedulingEngine: {sum(map(bool, self.table.names)):,} nodes, profiles {', '.join(self.frameworks)}>"
 
     def _info(self, pod: Object) -> PodInfo:
         pod = self._own(pod)

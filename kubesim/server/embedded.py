@@ -17,10 +17,8 @@ from time import monotonic, sleep
 from types import TracebackType
 from typing import Any, Self, TypeVar
 
-import orjson
-
 from kubesim.cluster.cluster import Cluster, NotConverged
-from kubesim.cluster.config import Duration, Nodes, duration_ns, make_nodes
+from kubesim.cluster.config import OPTIONS, Duration, Nodes, duration_ns, make_nodes
 from kubesim.drive.stepped import Stepped
 from kubesim.kernel.time import format_duration
 from kubesim.server.apiserver.auth import kubeconfig
@@ -51,7 +49,8 @@ class Embedded:
         time: ``"stepped"`` pauses the clock until the test advances it; ``"real"`` follows the wall clock.
         manifests: Files to apply at startup.
         home: The directory for the kubeconfig and certificates; by default a temporary one.
-        **flags: Options of ``kubesim serve``, with underscores: ``time_scale=10``.
+        **flags: Options of ``kubesim serve``, with underscores: ``time_scale=10``. Of the options of ``Cluster``, those of the scheduler
+            (``scheduler_config``, ``scheduler_plugins``, ...), ``model``, ``kubelet``, ``proxy_mode`` and ``watch_latency``.
 
     Attributes:
         kubeconfig (Path): An administrator's kubeconfig file, for kubectl or any other client.
@@ -75,14 +74,14 @@ class Embedded:
         home: Path | None = None,
         **flags: Any,
     ) -> None:
-        listed = None if isinstance(nodes, int | str | Path) else make_nodes(nodes)
+        options = {name: flags.pop(name) for name in list(flags) if name in OPTIONS and not hasattr(Flags, name)}
+        if not isinstance(nodes, int | str | Path):
+            options["nodes"] = make_nodes(nodes)
+            nodes = len(options["nodes"])
         self._own_home = home is None
         self.home = Path(tempfile.mkdtemp(prefix="kubesim-")) if home is None else home
-        if listed is not None:
-            (self.home / "nodes.json").write_bytes(orjson.dumps(listed))
-            nodes = self.home / "nodes.json" if listed else 0
         values = {"port": 0, "cert_dir": str(self.home / "pki"), "kubeconfig": str(self.home / "kubeconfig"), **flags}
-        self._process = Process(Flags(nodes=str(nodes), seed=seed, time=time, **values), manifests)
+        self._process = Process(Flags(nodes=str(nodes), seed=seed, time=time, cluster=options, **values), manifests)
         self._loop: asyncio.AbstractEventLoop
         self._is_ready: concurrent.futures.Future[None] = concurrent.futures.Future()
         self._clients: list[Callable[[], object]] = []

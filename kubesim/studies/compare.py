@@ -13,7 +13,7 @@ from kubesim.studies.comparison_report import details_of
 from kubesim.studies.executors import ExecutorSpec
 from kubesim.studies.grid import Seeds, seed_list
 from kubesim.studies.sweep import OnProgress, run_sweep
-from kubesim.studies.workload import Workload, nodes_of, read_workload
+from kubesim.studies.workload import Workload, read_workload
 from kubesim.types import Object
 
 VARIANTS_MAX = 32
@@ -74,7 +74,7 @@ def compare(
         trace, manifests, snapshot, reschedule, pods=pods, limit=limit, saturate=saturate, faults=faults, until=until, recursive=recursive
     )
     configs = _checked(workload, variants, options, seeds[0])
-    function = partial(_run, workload, nodes_of(next(iter(configs.values()))), seeds[0])
+    function = partial(_run, workload, next(iter(configs.values())).all_nodes, seeds[0])
     comparison = Comparison(run_sweep(function, {"variant": configs}, seeds, executor, output, progress))
     if output is not None:
         saved = Comparison.load(output)  # with the seeds of earlier calls too
@@ -90,7 +90,7 @@ def _checked(workload: Workload, variants: Mapping[str, Any], shared: Mapping[st
             if not isinstance(options, Mapping) or "seed" in {**shared, **options}:
                 raise ValueError("expected a dict of arguments of Cluster, without a seed")
             configs[str(name)] = workload.configure({**shared, **options})
-            workload.start(configs[str(name)], seed, nodes_of(next(iter(configs.values()))))
+            workload.start(configs[str(name)], seed, next(iter(configs.values())).all_nodes)
         except ValueError as error:
             raise ValueError(f"variant {name}: {error}") from error
     return _with_equal_sampling(configs, [str(name) for name in variants if {**shared, **variants[name]}.get("scheduler_config")])

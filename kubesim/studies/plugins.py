@@ -2,12 +2,13 @@
 
 import sys
 import traceback
-from collections.abc import Iterable
-from dataclasses import replace
+from collections.abc import Sequence
+from functools import reduce
 from pathlib import Path
 from types import ModuleType
 
-from kubesim.scheduler import Plugin, PluginConfig, Profile, SchedulerConfig
+from kubesim.scheduler import Plugin, SchedulerConfig
+from kubesim.scheduler.settings import SchedulerSource, configure_scheduler, with_plugin
 from kubesim.studies.gpu_devices import GpuDevices
 
 
@@ -43,22 +44,10 @@ def _execute(path: Path) -> ModuleType:
     return module
 
 
-def with_plugins(config: SchedulerConfig | None, plugins: Iterable[type[Plugin]]) -> SchedulerConfig:
+def with_plugins(source: SchedulerSource | None, plugins: Sequence[type[Plugin]]) -> SchedulerConfig:
     """Return the configuration with each plugin that it does not enable added to every profile.
 
     A subclass of ``GpuDevices`` is always enabled at all its extension points: it would overcommit GPUs with only some.
     """
-    config = config or SchedulerConfig()
-    for plugin in plugins:
-        if not config.enables(plugin.name) or issubclass(plugin, GpuDevices):
-            config = replace(config, profiles=tuple(_with_plugin(profile, plugin) for profile in config.profiles))
-    return config
-
-
-def _with_plugin(profile: Profile, plugin: type[Plugin]) -> Profile:
-    points, names = dict(profile.points), [each.name for each in profile.plugins]
-    for point in sorted(plugin.extends):
-        others = [name for name in points.get(point, names) if name != plugin.name]
-        points[point] = (plugin.name, *others) if point in ("queueSort", "bind") else (*others, plugin.name)  # there, the first one wins
-    added = () if plugin.name in names else (PluginConfig(plugin.name, plugin.weight),)
-    return replace(profile, plugins=(*profile.plugins, *added), points=points)
+    config = configure_scheduler(source, plugins)
+    return reduce(with_plugin, [each for each in plugins if not config.enables(each.name) or issubclass(each, GpuDevices)], config)

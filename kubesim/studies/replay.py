@@ -28,16 +28,14 @@ def replay(
 
     Args:
         trace: A CSV file, a folder (pods.csv and nodes.csv, or openb's files), a DataFrame, dicts by column name, or a ``Trace``.
-        nodes: A CSV file or rows of nodes, node pools, or what ``Cluster`` takes. If the trace has nodes, they are the default, and
-            a number takes that many of them.
+        nodes: As for ``Cluster``. If the trace has nodes, they are the default, and a number takes that many of them.
         seed: Decides ties between nodes, and the order of Pods with ``saturate``.
         limit: Replay only the first Pods.
         saturate: Ignore the trace's times, and submit its Pods in random order until they request this percentage of the cluster.
         faults: A FaultScenario file.
         until: Stop after this virtual time instead of when nothing more happens.
         progress: Called with the cluster from time to time.
-        options: Other arguments of ``Cluster``, such as ``scheduler_config`` and ``scheduler_plugins``; and ``tie_break="first"``
-            to take the first of equally good nodes instead of a random one.
+        options: Other arguments of ``Cluster``, such as ``scheduler_config``, ``scheduler_plugins`` and ``tie_break``.
 
     Raises:
         ValueError: For bad input, before the run starts.

@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 from kubesim.api.files import read_text
 from kubesim.api.meta import name_of
 from kubesim.cluster.cluster import Cluster, NotConverged
-from kubesim.cluster.config import ClusterConfig, Duration, configure, duration_ns
+from kubesim.cluster.config import DEFAULT_NODES, ClusterConfig, Duration, configure, duration_ns
 from kubesim.cluster.fault_target import ClusterTarget
 from kubesim.drive.render import render
 from kubesim.faults.scenario import parse_scenario
@@ -22,7 +22,6 @@ from kubesim.workload.manifests import Manifest
 from kubesim.workload.node_pool import price_of
 from kubesim.workload.traces import SPAN_NS_MAX, Trace, read_trace
 
-DEFAULT_NODES = 10
 TIMEOUT, TRACE_TIMEOUT_NS = "24h", 10 * SPAN_NS_MAX
 
 
@@ -71,15 +70,14 @@ class Workload:
     def configure(self, options: Mapping[str, Any]) -> ClusterConfig:
         """Return the configuration that these arguments of ``Cluster`` mean for this workload. Raises ValueError."""
         arguments = {"timeline_entries_max": 0, **(self.snapshot.options if self.snapshot else {}), **options}
-        tie_break = arguments.pop("tie_break", None)
-        arguments |= self._machines(variant.read_any_nodes(options.get("nodes"), self.warnings.append))
+        arguments |= self._machines(options.get("nodes")) | variant.scheduler_arguments(options, self.trace, self.warnings.append)
         try:
             config = configure(**arguments)
         except TypeError as error:
             raise ValueError(f"expected arguments of Cluster: {error}") from error
-        for node in nodes_of(config):
+        for node in config.all_nodes:
             price_of(node)
-        return variant.with_scheduler(variant.for_trace(config, self.trace) if self.trace else config, tie_break, self.warnings.append)
+        return variant.for_trace(config) if self.trace else config
 
     def _machines(self, nodes: Any) -> dict[str, Any]:
         """The arguments of ``Cluster`` that decide its nodes."""
@@ -88,7 +86,7 @@ class Workload:
             if self.reschedule:
                 kept, nodes = (variant.part_of(snapshot.all("nodes"), nodes), 0) if takes_own else ([], nodes)
                 snapshot = rescheduling.unbound(snapshot, set(map(name_of, kept)))
-            return {"nodes": nodes or 0, "snapshot": snapshot, "start_ns": snapshot.now_ns}
+            return {"nodes": 0 if nodes is None else nodes, "snapshot": snapshot, "start_ns": snapshot.now_ns}
         if self.trace and self.trace.nodes and takes_own:
             return {"nodes": variant.part_of(self.trace.nodes, nodes)}
         if self.trace and nodes is None:
@@ -100,7 +98,7 @@ class Workload:
 
         A generated workload is sized for ``reference_nodes``, if given, so that it is the same on different nodes.
         """
-        cluster, nodes = Cluster(config=replace(config, seed=seed)), reference_nodes or nodes_of(config)
+        cluster, nodes = Cluster(config=replace(config, seed=seed)), reference_nodes or config.all_nodes
         if self.reschedule:
             rescheduling.release(cluster)
         if self.manifest is not None:
@@ -114,11 +112,6 @@ class Workload:
             stays = self.trace.stays if self.saturate is None else saturating(self.trace.stays, nodes, self.saturate, seed)
             player = TracePlayer(cluster, stays, stop_when_done=self.until_ns is None)
         return Run(cluster, self.until_ns, player, self.warnings)
-
-
-def nodes_of(config: ClusterConfig) -> list[Object]:
-    """Return the nodes that a cluster starts with, those of its dump included."""
-    return [*(config.snapshot.all("nodes") if config.snapshot else ()), *config.nodes]
 
 
 def read_workload(

@@ -1,19 +1,19 @@
-"""Make nodes: by count, from a template, or from a file.
+"""Make nodes: by count, from a template, or from Node objects and groups.
 
 A node is described by a Node object: its labels, its taints and ``status.capacity`` (``status.allocatable`` where it differs). The rest
 of the object (addresses, conditions, node info) is the kubelet's to report.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from pathlib import Path
 from typing import Any
 
-from kubesim.api import files, schema
+from kubesim.api import schema
+from kubesim.api.checker import Record, check, whole
 from kubesim.api.conditions import is_down
 from kubesim.api.kinds import KINDS
 from kubesim.api.kinds.parts.judgement import create_errors
-from kubesim.api.plain import Interner
-from kubesim.api.problems import ManifestError, Problem, refusal
+from kubesim.api.problems import ManifestError, Problem
+from kubesim.kubelet.doors.cni import NODE_COUNT_MAX
 from kubesim.types import Object
 from kubesim.workload.exported import SERVER_FIELDS, without
 from kubesim.workload.fields import field_problems
@@ -21,7 +21,6 @@ from kubesim.workload.manifests import Item, shown, unrolled
 
 HOSTNAME, ZONE = "kubernetes.io/hostname", "topology.kubernetes.io/zone"
 ZONES_MAX = 1000
-GROUP_FIELDS = ("count", "template", "prefix")
 # What belongs to one machine, and is left out when a Node is the template of others.
 OWN_FIELDS = {
     "metadata.labels": (HOSTNAME,),
@@ -29,7 +28,8 @@ OWN_FIELDS = {
     "status": ("addresses", "conditions", "volumesAttached", "volumesInUse"),
     "status.nodeInfo": ("machineID", "systemUUID", "bootID"),
 }
-NODES_MAX = 200_000
+NODES_MAX = NODE_COUNT_MAX
+GROUP = Record({"count": whole(0, NODES_MAX), "template": dict, "prefix": str}, required=("count",))
 CAPACITY = {"cpu": "8", "ephemeral-storage": "100Gi", "memory": "32Gi", "pods": "110"}
 
 
@@ -112,70 +112,19 @@ def _cleared_problems(node: Object) -> Iterable[str]:
             yield taint["key"]
 
 
-def read_nodes(path: str | Path) -> list[Object]:
-    """The nodes of a file: Node documents, a list of Nodes, or ``{count: N, template: …}``, in any mixture.
-
-    Raises ManifestError with file, document, line and what was expected.
-    """
-    text, source = files.read_text(path), files.source_name(path)
-    if not text.strip():  # what a failed `kubectl get nodes > file` leaves
-        raise refusal(source, "the file is empty; expected Node objects, or a count and a template")
-    return parse_nodes(text, source)
-
-
-def parse_nodes(text: str, source: str = files.INLINE) -> list[Object]:
-    """The same from a text."""
-    items: list[Item] = []
-    documents = [files.strict(document, source) for document in files.parse_documents(text, source)]
-    for document in documents:
-        if isinstance(document.value, list):
-            items.extend(Item(source, entry, document, f"[{index}].") for index, entry in enumerate(document.value))
-        else:
-            items.append(Item(source, document.value, document))
-    return _nodes(items, source)
-
-
-def from_entries(entries: Iterable[Any], source: str = "<nodes>") -> list[Object]:
-    """The same from Node objects and groups in memory, which are copied."""
-    return _nodes([Item(source, entry) for entry in entries], source)
-
-
-def _nodes(items: Sequence[Item], source: str) -> list[Object]:
-    nodes: list[Object] = []
-    intern = Interner()
-    for item in items:
-        nodes.extend(_entry(item.interned(intern), len(nodes)))
-        if len(nodes) > NODES_MAX:
-            raise refusal(source, f"describes too many nodes; expected at most {NODES_MAX}")
-    _refuse_duplicates(nodes, source)
-    return nodes
-
-
-def _entry(item: Item, before: int) -> list[Object]:
+def entry_nodes(item: Item, before: int) -> list[Object]:
+    """Return the Nodes of a Node, a list of Nodes or a group. Unnamed ones are numbered after the ``before`` earlier nodes."""
     value: Any = item.object
-    if isinstance(value, dict) and "kind" not in value and not value.keys().isdisjoint(GROUP_FIELDS):
+    if isinstance(value, dict) and "kind" not in value and not value.keys().isdisjoint(GROUP.fields):
         return _group(item, before)
     return [_valid(each, from_template(_decoded(each), each.object["metadata"].get("name", ""))) for each in unrolled([item])]
 
 
 def _group(item: Item, before: int) -> list[Object]:
     """``{count: 3, template: {metadata, spec, status}, prefix: "gpu-"}``."""
-    value = item.object
-    problems = [item.problem(key, "unknown field; expected count, template or prefix") for key in value if key not in GROUP_FIELDS]
-    template, prefix = Item(item.source, value.get("template") or {}, item.document, f"{item.prefix}template."), value.get("prefix")
-    if type(value.get("count")) is not int:
-        problems.append(item.problem("count", f"Invalid value: {shown(value.get('count'))}: expected the number of nodes"))
-    if not isinstance(template.object, dict):
-        problems.append(item.problem("template", f"Invalid value: {shown(template.object)}: expected a Node without a name"))
-    if prefix is not None and not isinstance(prefix, str):
-        problems.append(item.problem("prefix", f"Invalid value: {shown(prefix)}: expected a string"))
-    if problems:
-        raise ManifestError(problems)
-    like = _decoded(template)
-    try:
-        nodes = from_count(value["count"], like, prefix or "node-", 1 if prefix else before + 1)
-    except ValueError as error:
-        raise ManifestError([item.problem("count", str(error))]) from None
+    group = check(item.object, GROUP, item.source, item.document, item.prefix.rstrip("."))
+    template, prefix = Item(item.source, group.get("template", {}), item.document, f"{item.prefix}template."), group.get("prefix")
+    nodes = from_count(group["count"], _decoded(template), prefix or "node-", 1 if prefix else before + 1)
     if nodes:
         _valid(template, nodes[0])
     return nodes
@@ -197,12 +146,3 @@ def _valid(item: Item, node: Object) -> Object:
     if errors := create_errors(kind, kind.default(node)):
         raise ManifestError([item.problem(error.field, error.message) for error in errors])
     return node
-
-
-def _refuse_duplicates(nodes: Sequence[Object], source: str) -> None:
-    seen: set[str] = set()
-    for node in nodes:
-        name = node["metadata"]["name"]
-        if name in seen:
-            raise ManifestError([Problem(source, f'two nodes are called "{name}"; expected different names')])
-        seen.add(name)

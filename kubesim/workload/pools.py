@@ -13,7 +13,7 @@ from kubesim.api.plain import Interner
 from kubesim.api.problems import refusal
 from kubesim.types import Object
 from kubesim.workload.node_pool import POOL_LABEL, PRICE_ANNOTATION, pool_of
-from kubesim.workload.nodes import NODES_MAX, ZONE, from_entries
+from kubesim.workload.nodes import NODES_MAX, ZONE, ZONES_MAX
 
 POOLS_MAX = 100
 PoolSource = str | Path | Mapping[str, Any] | Sequence[Mapping[str, Any]]
@@ -51,14 +51,14 @@ class Pool:
         return {"metadata": metadata, "spec": spec, "status": {"allocatable": allocatable}}
 
 
-def pool_nodes(pools: Sequence[Pool]) -> list[Object]:
-    """``count`` nodes of each pool, spread evenly over its zones."""
+def pool_groups(pools: Sequence[Pool]) -> list[Object]:
+    """``count`` nodes of each pool, spread evenly over its zones, as groups for ``make_nodes``."""
     groups = []
-    for pool in pools:
+    for pool in (pool for pool in pools if pool.count):
         for index, zone in enumerate(zones := pool.zones or ("",)):
             count = len(range(index, pool.count, len(zones)))
             groups.append({"count": count, "template": pool.template(zone), "prefix": name_prefix(pool.name, zone)})
-    return from_entries(groups)
+    return groups
 
 
 def name_prefix(*words: str) -> str:
@@ -84,7 +84,7 @@ POOL = Record(
         "taints": list_of(Record({"key": str, "value": str, "effect": str, "timeAdded": str}, ("key", "effect"))),
         "zones": list[str],
         "min": _COUNT,
-        "max": _COUNT,
+        "max": whole(0, 2**31),
         "count": _COUNT,
     },
     required=("name", "price"),
@@ -93,10 +93,15 @@ POOL = Record(
 
 def read_pools(source: PoolSource) -> list[Pool]:
     """The pools of a file, of ``{"pools": [...]}``, or of that list. Raises ManifestError with the line of each problem."""
-    document, name = None, "<pools>"
-    if isinstance(source, str | Path):
-        document, name = files.load_document(source), files.source_name(source)
-    value = Interner()(source if document is None else document.value)
+    if not isinstance(source, str | Path):
+        return check_pools(source, "<pools>", None)
+    document = files.load_document(source)
+    return check_pools(document.value, files.source_name(source), document)
+
+
+def check_pools(value: Any, name: str, document: files.Document | None) -> list[Pool]:
+    """The same from the content of the source ``name``."""
+    value = Interner()(value)
     entries, at = (value["pools"], "pools") if isinstance(value, dict) and value.keys() == {"pools"} else (value, "")
     if not isinstance(entries, list) or not 0 < len(entries) <= POOLS_MAX:
         raise refusal(name, f'expected "pools:" with a list of 1 to {POOLS_MAX} pools, each with a name and a price')
@@ -105,6 +110,8 @@ def read_pools(source: PoolSource) -> list[Pool]:
     for index, pool in enumerate(pools):
         if pool.min > pool.max:
             checker.complain(f"{at}[{index}].min", "is larger than max")
+        if len(pool.zones) > ZONES_MAX:
+            checker.complain(f"{at}[{index}].zones", f"has {len(pool.zones):,} zones; expected at most {ZONES_MAX:,}")
         if any(other.name == pool.name for other in pools[:index]):
             checker.complain(f"{at}[{index}].name", f'Duplicate value: "{pool.name}"')
     checker.finish()

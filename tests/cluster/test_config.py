@@ -6,6 +6,7 @@ import pytest
 
 from kubesim import Cluster, ClusterConfig
 from kubesim.cluster.config import configure, duration_ns
+from kubesim.scheduler import ScalarPlugin, SchedulerConfig, SchedulingEngine
 from kubesim.testing.builders import node
 
 
@@ -29,7 +30,7 @@ def test_nodes_may_be_a_number_a_template_objects_or_a_file(tmp_path: Path) -> N
 
 
 BAD = [
-    ({"nodes": -1}, "the number of nodes is -1; expected a number from 0 to 200000"),
+    ({"nodes": -1}, "the number of nodes is -1; expected a number from 0 to 32768"),
     ({"nodes": True}, "nodes is True; expected a number, a template, a list of Nodes or a file of these"),
     ({"nodes": 1.5}, "nodes is 1.5; expected a number"),
     ({"nodes": [node("a"), node("a")]}, 'nodes: two nodes are called "a"; expected different names'),
@@ -63,3 +64,65 @@ def test_a_config_is_frozen() -> None:
 def test_options_beside_a_config_are_warned_of():
     assert Cluster(config=ClusterConfig()).warnings == []
     assert "seed has no effect" in str(Cluster(config=ClusterConfig(), seed=3).warnings[0])
+
+
+NODE_FILES = {
+    "nodes.csv": "count,cpu,memory\n2,16,64Gi\n",
+    "pools.yaml": "pools: [{name: main, price: 1, count: 2, allocatable: {cpu: 16, memory: 64Gi}}, {name: empty, price: 1}]",
+    "bare-pools.yaml": "[{name: main, price: 1, count: 2, allocatable: {cpu: 16, memory: 64Gi}}]",
+    "rows.json": '[{"count": 2, "cpu": 16, "memory": "64Gi"}]',
+    "mixed.yaml": "{cpu: 16, memory: 64Gi}\n---\n{count: 1, template: {status: {capacity: {cpu: '16'}}}}",
+}
+
+
+@pytest.mark.parametrize("name", NODE_FILES)
+def test_every_form_of_nodes_makes_a_cluster_and_adds_to_one(name, tmp_path):
+    (tmp_path / name).write_text(NODE_FILES[name])
+    empty = Cluster(nodes=0)
+    empty.add_nodes(tmp_path / name)
+    for cluster in (Cluster(nodes=tmp_path / name), empty):
+        assert [each["status"]["allocatable"]["cpu"] for each in cluster.list("Node")] == ["16", "16"]
+
+
+def test_a_pool_has_at_most_a_thousand_zones():
+    with pytest.raises(ValueError, match=r"pools\[0\].zones: has 1,001 zones; expected at most 1,000"):
+        configure({"pools": [{"name": "a", "price": 1, "zones": list(map(str, range(1001)))}]})
+
+
+class Nowhere(ScalarPlugin):
+    name = "Nowhere"
+
+    def filter_node(self, pod, node):
+        return "refused"
+
+
+@pytest.mark.parametrize(
+    ("options", "source"),
+    [
+        ({"scheduler_config": SchedulerConfig(), "scheduler_plugins": [Nowhere]}, "plugin Nowhere"),
+        ({"extender_transport": print}, "extender_transport"),
+        ({"scheduler_door": print}, "extender_transport"),
+        ({"balancing": "source-hash"}, "balancing"),
+        ({"nodes": 0, "zones": 2}, "zones"),
+        ({"start_time": "2026-03-01", "start_ns": 1}, "start_ns"),
+        ({"nodes": [{"cpu": 1, "memory": "1Gi", "colour": "red"}]}, "nodes"),
+        ({"config": ClusterConfig(), "nodes": 3}, "config"),
+    ],
+)
+def test_an_argument_without_effect_is_reported(options, source):
+    assert [each.source for each in Cluster(**options).warnings] == [source]
+
+
+def test_an_engine_warns_of_a_plugin_that_does_not_run():
+    with pytest.warns(UserWarning, match="plugin Nowhere: does not run"):
+        SchedulingEngine(SchedulerConfig(), plugins=[Nowhere])
+
+
+def test_a_misspelt_option_gets_a_suggestion():
+    with pytest.raises(TypeError, match="tiebreak is not an option of Cluster; expected tie_break"):
+        Cluster(tiebreak="first")
+
+
+def test_a_saved_cluster_keeps_its_tie_break(tmp_path):
+    Cluster(nodes=1, tie_break="first").save(tmp_path / "saved.json")
+    assert Cluster.load(tmp_path / "saved.json").config.scheduler.tie_break == "first"

@@ -7,7 +7,7 @@ import kubesim
 from kubesim import testing, whatif
 from kubesim.cli.main import COMMANDS
 from kubesim.cli.reference import manual
-from kubesim.cluster.config import configure
+from kubesim.cluster.config import OPTIONS
 
 
 def test_every_public_name_is_on_the_api_page():
@@ -17,9 +17,10 @@ def test_every_public_name_is_on_the_api_page():
 
 
 def test_every_option_of_cluster_is_documented():
-    options = {*signature(configure).parameters, *signature(kubesim.ClusterConfig).parameters} - {"rest", "scheduler", "watch_latency_ns"}
+    options = {name: each.default for name, each in signature(kubesim.Cluster).parameters.items() if name in OPTIONS}
+    assert options == {name: default for name, default in OPTIONS.items() if name != "scheduler_door"}
     documented = {line.split()[0].rstrip(":") for line in kubesim.Cluster.__doc__.splitlines() if line.strip()}
-    assert options - documented == set()
+    assert options.keys() - documented == set()
 
 
 def test_every_command_is_listed_with_an_example():

@@ -6,7 +6,8 @@ from itertools import product
 import pytest
 
 from kubesim import Cluster, ManifestError, whatif
-from kubesim.workload.pools import pool_nodes, read_pools
+from kubesim.workload.node_sources import make_nodes
+from kubesim.workload.pools import read_pools
 from tests.snapshot.objects import budget, daemon_set, deployment, job, node, obj, pod, stateful_set
 
 ZONE = "topology.kubernetes.io/zone"
@@ -79,7 +80,7 @@ def test_what_no_pool_or_quota_allows_is_reported():
 
 
 def test_a_pools_file_is_checked_and_makes_nodes(tmp_path):
-    assert [each["metadata"]["labels"][ZONE] for each in pool_nodes(read_pools([pool("x", 4, 1, zones=["a", "b"], count=3)]))] == [*"aab"]
+    assert [each["metadata"]["labels"][ZONE] for each in make_nodes([pool("x", 4, 1, zones=["a", "b"], count=3)])] == [*"aab"]
     (tmp_path / "pools.yaml").write_text("pools:\n- name: x\n  price: $1\n  maximum: 3\n")
     with pytest.raises(ManifestError, match=r"line 3: pools\[0\].price: Invalid.*\n.*line 4: pools\[0\].maximum: unknown"):
         read_pools(tmp_path / "pools.yaml")

@@ -8,7 +8,8 @@ from kubesim.api import quantity
 from kubesim.kernel.loop import Kernel
 from kubesim.workload.generators import REPLICAS, deployments
 from kubesim.workload.manifests import ManifestError
-from kubesim.workload.nodes import from_count, from_entries, from_template, parse_nodes
+from kubesim.workload.node_sources import from_entries, parse_nodes
+from kubesim.workload.nodes import from_count, from_template
 
 
 def asked(objects: list[dict], resource: str) -> int:
@@ -90,10 +91,10 @@ def test_a_file_may_mix_groups_and_nodes() -> None:
 
 BAD = [
     ("- 3", "[0]: the value is 3"),
-    ("count: -1", "line 1: count: the number of nodes is -1; expected a number from 0 to"),
-    ("count: many", "expected the number of nodes"),
-    ("count: 1\ntemplates: {}", "line 2: templates: unknown field; expected count, template or prefix"),
-    ("count: 1\ntemplate: 3", "template: Invalid value: 3: expected a Node without a name"),
+    ("count: -1", "line 1: count: Invalid value: -1: expected a whole number from 0 to"),
+    ("count: many", "expected a whole number"),
+    ("count: 1\ntemplates: {}", "line 2: templates: unknown field; expected \"template\""),
+    ("count: 1\ntemplate: 3", "template: Invalid value: 3: expected a mapping"),
     ("count: 1\nprefix: 3", "prefix: Invalid value: 3: expected a string"),
     ("count: 1\ntemplate:\n  status:\n    capacity:\n      cpu: 1x", 'line 5: template.status.capacity.cpu: Invalid value: "1x": '),
     ("apiVersion: v1\nkind: Pod\nmetadata: {name: a}", 'kind: Invalid value: "Pod": expected "Node"'),

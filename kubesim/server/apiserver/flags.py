@@ -1,8 +1,9 @@
 """The flags of ``kubesim serve`` as one record, checked. Those that upstream has keep upstream's names and meanings."""
 
 import ipaddress
-from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Any
 
 from kubesim.api.files import load_document
 from kubesim.api.problems import ManifestError
@@ -15,6 +16,8 @@ from kubesim.server.etcd.client import BadEndpoint, Endpoint, read_endpoints
 
 COMPONENTS = ("apiserver", "controller-manager", "scheduler", "kubelet")
 OFF_BY_DEFAULT = ("service-lb-controller",)  # a cluster without a cloud has none
+SCHEDULER_OPTIONS = ("scheduler_config", "scheduler_plugins", "tie_break", "backlog", "extender_transport", "scheduler_door")
+CLUSTER_OPTIONS = ("nodes", "watch_latency", "model", "kubelet", "proxy_mode", *SCHEDULER_OPTIONS)  # those that a server can follow
 TIME_SCALE_MAX = 1_000_000
 TIMES = ("real", "stepped")
 AUTHORIZATION_MODES = ("RBAC", "AlwaysAllow", "Node", "AlwaysDeny")
@@ -73,6 +76,7 @@ class Flags:
     zones: int = 0
     recursive: bool = False
     dumps: tuple[str, ...] = ()
+    cluster: Mapping[str, Any] = field(default_factory=dict)  # further arguments of Cluster
 
     def check(self) -> None:
         """Raise BadFlags for the first flag that cannot be."""
@@ -84,6 +88,8 @@ class Flags:
             raise BadFlags(f"--port is {self.port}; expected a number from 0 (any free one) to 65535")
         if self.dumps and (self.data_dir or self.etcd_servers):
             raise BadFlags("--from serves a copy in memory; expected no --data-dir or --etcd-servers")
+        for name in sorted(self.cluster.keys() - CLUSTER_OPTIONS):
+            raise BadFlags(f"{name} does not apply to a served cluster; of the options of Cluster, expected {', '.join(CLUSTER_OPTIONS)}")
         self.chosen_components()
         self._check_etcd()
         self.compaction_ns()
@@ -111,6 +117,8 @@ class Flags:
         ):
             if not is_met and getattr(self, name) != getattr(default, name):
                 yield f"--{name.replace('_', '-')} has no effect without {needs}"
+        if "scheduler" not in running and not self.cluster.keys().isdisjoint(SCHEDULER_OPTIONS):
+            yield "the scheduler's options have no effect without scheduler in --components"
         if "apiserver" not in running:
             yield "--components leaves out apiserver, which always runs"
         if "Node" in self.authorization_mode.split(","):

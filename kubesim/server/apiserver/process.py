@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from kubesim.api.errors import ApiError
-from kubesim.api.kinds import KINDS
+from kubesim.api.kinds import KindRegistry
 from kubesim.api.kinds.parts.privileged import forbid_privileged
 from kubesim.api.meta import name_of
 from kubesim.apiserver.bootstrap import bootstrap_requests
@@ -74,7 +74,6 @@ from kubesim.server.apiserver.storage.resume import simulated_nodes, start_nodes
 from kubesim.server.etcd.client import RemoteEtcd
 from kubesim.snapshot import Snapshot, read_snapshot
 from kubesim.snapshot.restore import restored_store
-from kubesim.workload.nodes import not_ready_warnings
 from kubesim.workload.sources import load
 
 HOST = "kubesim"  # of the simulated machine that the server runs on
@@ -140,15 +139,16 @@ class Process:
             policy = read_policy(flags.audit_policy_file) if flags.audit_policy_file else None
             nodes = int(flags.nodes) if flags.nodes.removeprefix("-").isdecimal() else flags.nodes
             snapshot = self._read_dumps()
-            config = configure(nodes, flags.seed, zones=flags.zones, snapshot=snapshot)
+            config = configure(**{"nodes": nodes, **flags.cluster}, seed=flags.seed, zones=flags.zones, snapshot=snapshot)
             manifest = load(*self._sources, render=render, recursive=flags.recursive)
         except ValueError as error:
             raise BadFlags(str(error)) from None
+        kinds = config.kinds
         remote = await self._connect() if flags.etcd_servers else None
         with file_errors():
             saved = self._files.journal.read() if self._files.journal is not None else None
-            kernel, etcd = self._start_store(saved) if snapshot is None else restored_store(snapshot, flags.seed, snapshot.now_ns, KINDS)
-        server = await self._start_apiserver(kernel, etcd, loop)
+            kernel, etcd = self._start_store(saved) if snapshot is None else restored_store(snapshot, flags.seed, snapshot.now_ns, kinds)
+        server = await self._start_apiserver(kernel, etcd, loop, kinds)
         modes = flags.authorization_mode.split(",")
         authorizer = AlwaysAllow() if "AlwaysAllow" in modes else Rbac(server) if "RBAC" in modes else AlwaysDeny(server)
         kubelets = self._start_components(config, etcd, server, authorizer)
@@ -163,7 +163,7 @@ class Process:
                 kernel.run_due(EPOCH_NS + BOOT_NS_MAX if is_stepped else max(kernel.now_ns, time.time_ns()))
             self.guest = Stepped(kernel, loop) if is_stepped else Guest(kernel, loop, flags.time_scale)
         try:
-            warnings = not_ready_warnings(config.nodes)
+            warnings = list(config.all_warnings())
             Applier(server, kubelets).apply(manifest, warnings)
             _warn(map(str, warnings))
         except (ApiError, ValueError) as error:
@@ -201,9 +201,9 @@ class Process:
             self._files.journal.attach(etcd.store, kernel)
         return kernel, etcd
 
-    async def _start_apiserver(self, kernel: Kernel, etcd: LocalEtcd, loop: asyncio.AbstractEventLoop) -> ApiServer:
+    async def _start_apiserver(self, kernel: Kernel, etcd: LocalEtcd, loop: asyncio.AbstractEventLoop, served: KindRegistry) -> ApiServer:
         flags, remote = self.flags, self._remote
-        kinds = KINDS if flags.allows_privileged() else forbid_privileged(KINDS)
+        kinds = served if flags.allows_privileged() else forbid_privileged(served)
         options: dict[str, Any] = {
             "kinds": kinds, "profile": flags.profile(), "service_cidr": flags.service_cluster_ip_range,
             "compaction_ns": flags.compaction_ns(), "track_fields": True, "watch_history_events_max": WATCH_HISTORY_EVENTS_MAX,

@@ -1,0 +1,162 @@
+"""The options that commands share.
+
+An option made with ``cluster_option`` is an argument of ``Cluster``. A command does not list it among its parameters, but calls
+``cluster_arguments()``.
+"""
+
+import os
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from kubesim.cli.errors import BadInput
+from kubesim.cli.text import warn
+
+if TYPE_CHECKING:
+    from kubesim.results import Results
+
+
+def option_group(*options: Callable[[Any], Any]) -> Callable[[Any], Any]:
+    """Combine several options into one decorator."""
+
+    def decorate(command: Any) -> Any:
+        for option in reversed(options):
+            command = option(command)
+        return command
+
+    return decorate
+
+
+def cluster_option(*names: str, **settings: Any) -> Callable[[Any], Any]:
+    """An option whose value, if given, goes to ``cluster_arguments`` under the option's name."""
+
+    def keep(context: click.Context, option: click.Parameter, value: Any) -> None:
+        if value is not None and value != ():
+            context.meta.setdefault("cluster", {})[option.name] = value
+
+    return click.option(*names, expose_value=False, callback=keep, **settings)
+
+
+def _check_until(context: click.Context, option: click.Parameter, text: str | None) -> str | None:
+    from kubesim.cluster.durations import RUN_NS_MAX, YEARS_MAX
+    from kubesim.kernel.time import read_duration
+
+    if text is None or text == "converged":
+        return None
+    try:
+        span_ns = read_duration(text)
+    except ValueError:
+        raise BadInput(f'--until is "{text}"; expected "converged" or a duration such as "90s" or "1h30m"') from None
+    if span_ns >= RUN_NS_MAX:
+        raise BadInput(f'--until is "{text}"; expected less than {YEARS_MAX} years')
+    return text
+
+
+PLUGIN_HELP = "A custom scheduler plugin; repeatable."
+NODES_FILE_HELP = "Nodes from a YAML, JSON or CSV file: Node objects, groups, rows or node pools."
+json_option = click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
+recursive_option = click.option("-R", "--recursive", is_flag=True, help="Also read the subfolders of a folder of manifests.")
+seed_option = cluster_option("--seed", type=int, metavar="S", help="The same seed gives the same run.  [default: 0]")
+queue_options = option_group(
+    cluster_option("--tie-break", type=click.Choice(["seeded", "first"]), help="Which of equally good nodes wins.  [default: seeded]"),
+    cluster_option(
+        "--backlog",
+        type=click.Choice(["screened", "upstream"]),
+        help="Skip scheduling retries that are certain to fail, or make and report all of them.  [default: screened]",
+    ),
+)
+# The scheduler of run, explain, replay, serve and the what-if commands.
+scheduler_options = option_group(
+    cluster_option("--scheduler-config", metavar="FILE", help="A KubeSchedulerConfiguration: profiles, plugins, weights, arguments."),
+    cluster_option("--plugin", "plugins", multiple=True, metavar="FILE.py:CLASS", help=PLUGIN_HELP),
+    queue_options,
+)
+# What run, explain and replay share with all variants of compare.
+run_options = option_group(
+    cluster_option("--zones", type=int, metavar="N", help="Spread the nodes that have no zone label over N zones."),
+    cluster_option("--control-planes", type=int, metavar="N", help="Number of control plane nodes.  [default: 1]"),
+    cluster_option("--etcd-members", type=int, metavar="N", help="Run an external etcd with N members.  [default: stacked]"),
+    click.option("--faults", metavar="FILE", help="A FaultScenario: what fails, when and for how long."),
+    click.option(
+        "--until",
+        metavar="converged|DURATION",
+        callback=_check_until,
+        help='Stop when the cluster is idle, or after a virtual time such as "90s" or "12h".  [default: converged]',
+    ),
+)
+# A whole cluster: run, explain and replay.
+cluster_options = option_group(
+    cluster_option("--nodes", type=int, metavar="N", help="N nodes of 8 CPUs and 32 GiB, or N of a trace's own nodes.  [default: 10]"),
+    cluster_option("--nodes-file", metavar="FILE", help=NODES_FILE_HELP),
+    scheduler_options,
+    run_options,
+    seed_option,
+)
+output_options = option_group(
+    click.option("--output", metavar="DIR", is_eager=True, help="Write the result tables to this folder."),
+    click.option(
+        "--format", "table_format", type=click.Choice(["csv", "parquet"]), default="csv", help="Format of the tables.  [default: csv]"
+    ),
+)
+trace_options = option_group(
+    click.option("--limit", type=click.IntRange(1), metavar="N", help="Use only the first N Pods of the trace."),
+    click.option("--saturate", type=float, metavar="PERCENT", help="Fill this share of the cluster with random, endless trace Pods."),
+)
+
+
+def cluster_arguments() -> dict[str, Any]:
+    """Return the arguments of ``Cluster`` that this command line gives. Raises ValueError."""
+    from kubesim.studies.plugins import load_plugin
+
+    given = dict(click.get_current_context().meta.get("cluster", {}))
+    if given.get("nodes", 0) < 0:
+        raise ValueError(f"--nodes is {given['nodes']}; expected 0 or more")
+    if "nodes_file" in given:
+        if "nodes" in given:
+            raise ValueError("--nodes and --nodes-file are both given; expected one of them")
+        given["nodes"] = given.pop("nodes_file")
+    source, plugins = given.pop("scheduler_config", None), list(map(load_plugin, given.pop("plugins", ())))
+    return given | scheduler_arguments(source, plugins)
+
+
+def scheduler_arguments(source: Any, plugins: Sequence[Any]) -> dict[str, Any]:
+    """Return the arguments of ``Cluster`` for a scheduler configuration and plugin classes, which all run. Raises ValueError."""
+    from kubesim.drive.http_door import post_json
+    from kubesim.studies.plugins import with_plugins
+
+    if source is None:
+        return {"scheduler_plugins": plugins} if plugins else {}
+    config = with_plugins(source, plugins)
+    return {"scheduler_config": config, "scheduler_plugins": plugins, **({"extender_transport": post_json} if config.extenders else {})}
+
+
+@contextmanager
+def bad_input() -> Iterator[None]:
+    """Report a refused input, a missing extra or an unusable path with exit status 2."""
+    try:
+        yield
+    except (ValueError, ImportError, OSError) as error:
+        raise BadInput(str(error)) from error
+
+
+def check_output(output: str | None, table_format: str) -> None:
+    """Refuse, before the run, a folder that the results could not be written to."""
+    if output is None:
+        return warn(["--format has no effect without --output"] if table_format != "csv" else [])
+    from kubesim.results import folder
+
+    with bad_input():
+        folder.check_format(table_format)
+        folder.check_unused(Path(output))
+    if not os.access(next(filter(Path.exists, Path(output, "file").resolve().parents)), os.W_OK):
+        raise BadInput(f'--output is "{output}"; expected a writable folder')
+
+
+def save_output(output: str | None, table_format: str, results: "Results") -> None:
+    """Write the results to the folder of ``--output``, if there is one."""
+    if output is not None:
+        with bad_input():
+            results.save(output, table_format)

@@ -1,0 +1,104 @@
+"""The one reader of nodes: a number, Node objects, groups, rows or node pools, in memory or in a file."""
+
+import warnings
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import groupby
+from pathlib import Path
+from typing import Any
+
+from kubesim.api import files
+from kubesim.api.meta import name_of
+from kubesim.api.plain import Interner, is_object
+from kubesim.api.problems import refusal
+from kubesim.types import Object
+from kubesim.workload.csv_rows import Warn
+from kubesim.workload.manifests import Item
+from kubesim.workload.nodes import GROUP, NODES_MAX, entry_nodes, from_count
+from kubesim.workload.pools import check_pools, pool_groups
+from kubesim.workload.traces import is_trace, read_node_csv
+
+Nodes = int | str | Path | Mapping[str, Any] | Sequence[Mapping[str, Any]]
+OBJECT_FIELDS = frozenset(("kind", "apiVersion", "metadata", "template"))
+
+
+def make_nodes(nodes: Any, warn: Warn = warnings.warn) -> list[Object]:
+    """Return the Node objects that ``nodes`` means. Raises ValueError with the place of the problem."""
+    if hasattr(nodes, "columns") or is_trace(nodes):
+        return read_node_csv(nodes, warn)
+    nodes = nodes.tolist() if hasattr(nodes, "dtype") else nodes
+    if is_object(nodes):
+        return from_entries([nodes], "nodes", warn)
+    if isinstance(nodes, bool) or not isinstance(nodes, int | Path | Iterable):
+        raise ValueError(f"nodes is {nodes!r}; expected a number, a template, a list of Nodes or a file of these")
+    if isinstance(nodes, int):
+        return from_count(nodes)
+    return read_nodes(nodes, warn) if isinstance(nodes, str | Path) else from_entries(nodes, "nodes", warn)
+
+
+def read_nodes(path: str | Path, warn: Warn = warnings.warn) -> list[Object]:
+    """Return the Nodes of a YAML or JSON file."""
+    text, source = files.read_text(path), files.source_name(path)
+    if not text.strip():  # what a failed `kubectl get nodes > file` leaves
+        raise refusal(source, "the file is empty; expected Node objects, or a count and a template")
+    return parse_nodes(text, source, warn)
+
+
+def parse_nodes(text: str, source: str = files.INLINE, warn: Warn = warnings.warn) -> list[Object]:
+    """Return the Nodes of YAML or JSON text."""
+    items: list[Item] = []
+    for document in [files.strict(document, source) for document in files.parse_documents(text, source)]:
+        if isinstance(document.value, list):
+            items.extend(Item(source, entry, document, f"[{index}].") for index, entry in enumerate(document.value))
+        else:
+            items.append(Item(source, document.value, document))
+    return _nodes(items, source, warn)
+
+
+def from_entries(entries: Iterable[Any], source: str = "<nodes>", warn: Warn = warnings.warn) -> list[Object]:
+    """Return the Nodes of entries in memory, which are copied."""
+    return _nodes([Item(source, entry) for entry in entries], source, warn)
+
+
+def _form(item: Item) -> str:
+    value = item.object
+    if not isinstance(value, Mapping) or not OBJECT_FIELDS.isdisjoint(value):
+        return "objects"
+    if any(str(key).lower().startswith(("cpu", "mem")) for key in value):
+        return "rows"
+    return "pools" if "pools" in value or ("name" in value and value.keys() - {"name", *GROUP.fields}) else "objects"
+
+
+def _nodes(items: Sequence[Item], source: str, warn: Warn) -> list[Object]:
+    nodes: list[Object] = []
+    intern = Interner()
+    for form, run in groupby(items, _form):
+        if form == "rows":
+            nodes += _row_nodes(list(run), source, warn)
+            continue
+        for item in _pool_items(list(run), source) if form == "pools" else run:
+            nodes += entry_nodes(item.interned(intern), len(nodes))
+            if len(nodes) > NODES_MAX:
+                break
+    if len(nodes) > NODES_MAX:
+        raise refusal(source, f"describes too many nodes; expected at most {NODES_MAX}")
+    for name, count in Counter(map(name_of, nodes)).most_common(1):
+        if count > 1:
+            raise refusal(source, f'two nodes are called "{name}"; expected different names')
+    return nodes
+
+
+def _row_nodes(items: Sequence[Item], source: str, warn: Warn) -> list[Object]:
+    try:
+        return read_node_csv([item.object for item in items], lambda text: warn(f"{source}: {text}"))
+    except ValueError as error:
+        raise refusal(source, str(error)) from error
+
+
+def _pool_items(items: Sequence[Item], source: str) -> list[Item]:
+    pools = check_pools(items[0].object if "pools" in items[0].object else [item.object for item in items], source, items[0].document)
+    if len(items) > 1 and "pools" in items[0].object:
+        raise refusal(source, 'expected one list "pools:"')
+    if not any(pool.count for pool in pools):
+        raise refusal(source, "no pool has nodes; expected a count in each pool")
+    return [Item(source, group) for group in pool_groups(pools)]
