@@ -10,6 +10,7 @@ from kubesim.version import VERSION
 
 MANIFEST = "kubesim.json"
 FORMAT_VERSION = 1
+FORMAT_VERSIONS = {"run": 2}  # of the kinds that have moved on
 TABLE_FORMATS = ("csv", "parquet")
 
 
@@ -34,7 +35,8 @@ def check_format(table_format: str) -> None:
 def create(folder: Path, kind: str, **fields: Any) -> None:
     """Claim an unused folder by writing its manifest."""
     check_unused(folder)
-    text = json.dumps({"kind": kind, "format_version": FORMAT_VERSION, "kubesim_version": VERSION, **fields}, indent=2)
+    version = FORMAT_VERSIONS.get(kind, FORMAT_VERSION)
+    text = json.dumps({"kind": kind, "format_version": version, "kubesim_version": VERSION, **fields}, indent=2)
     folder.mkdir(parents=True, exist_ok=True)
     with (folder / MANIFEST).open("x", encoding="utf-8") as file:
         file.write(text + "\n")
@@ -44,11 +46,12 @@ def read_manifest(folder: Path, kind: str) -> dict[str, Any]:
     """Return the manifest of a folder of this kind. Raises ValueError for any other folder."""
     try:
         manifest = json.loads((folder / MANIFEST).read_bytes())
-        found, is_newer = manifest["kind"], manifest["format_version"] > FORMAT_VERSION
+        found = manifest["kind"]
+        is_newer = manifest["format_version"] > (newest := FORMAT_VERSIONS.get(found, FORMAT_VERSION))
     except (OSError, ValueError, KeyError, TypeError):
         raise ValueError(f"{folder} has no readable {MANIFEST}; expected the output folder of a {kind}") from None
     if is_newer:
-        raise ValueError(f"{folder} has format version {manifest['format_version']}; this kubesim reads up to {FORMAT_VERSION}")
+        raise ValueError(f"{folder} has format version {manifest['format_version']}; this kubesim reads up to {newest}")
     if found != kind:
         raise ValueError(f"{folder} holds the results of a {found}, not of a {kind}; expected another folder")
     return manifest

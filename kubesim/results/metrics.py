@@ -10,6 +10,8 @@ from kubesim.report.units import duration, number, percent
 from kubesim.results.table import Table
 
 LOWER, HIGHER, NEITHER = -1, 1, 0
+STATISTICS = {"mean": "mean", "p50": "median", "p90": "p90", "p99": "p99", "max": "largest"}
+SUM_LANES = 256
 
 
 class Metric(NamedTuple):
@@ -20,8 +22,24 @@ class Metric(NamedTuple):
     better: int
 
 
+def _spread(name: str, label: str, format_: Callable[[float | None], str]) -> dict[str, Metric]:
+    return {name.format(kind): Metric(f"{word} {label}", format_, LOWER) for kind, word in STATISTICS.items()}
+
+
+JOB_METRICS = {
+    "jobs": Metric("jobs", number, NEITHER),
+    "jobs_unscheduled": Metric("unscheduled jobs", number, LOWER),
+    "jobs_timed_out": Metric("timed-out jobs", number, LOWER),
+    **_spread("job_wait_{}_seconds", "job wait", duration),
+    **_spread("job_completion_{}_seconds", "job completion time", duration),
+    **_spread("job_slowdown_{}", "bounded slowdown", number),
+    "work_lost_pod_seconds": Metric("Pod-seconds lost", number, LOWER),
+    "work_lost_cpu_seconds": Metric("core-seconds lost", number, LOWER),
+    "work_lost_gpu_seconds": Metric("GPU-seconds lost", number, LOWER),
+}
 METRICS = {
     "pods": Metric("Pods", number, NEITHER),
+    "attempts": Metric("attempts", number, LOWER),
     "pods_unscheduled": Metric("unscheduled Pods", number, LOWER),
     "pods_failed": Metric("failed Pods", number, LOWER),
     "preemptions": Metric("preemptions", number, LOWER),
@@ -38,6 +56,7 @@ METRICS = {
     "cost_in_use": Metric("cost of nodes in use", number, LOWER),
     "cost_per_hour": Metric("hourly cost", number, LOWER),
     "cost_in_use_per_hour": Metric("hourly cost of nodes in use", number, LOWER),
+    **JOB_METRICS,
 }
 RESOURCE_METRICS = {
     "utilisation": Metric("mean {} utilisation", percent, HIGHER),
@@ -56,61 +75,69 @@ def describe(name: str) -> Metric:
 
 def resources_of(series: Table) -> list[str]:
     """Return the resources that a series table has columns for."""
-    return [name.removesuffix("_allocated") for name in series.columns if name.endswith("_allocated")]
+    return [name.removesuffix("_allocated") for name in series.names if name.endswith("_allocated")]
 
 
 def share(series: Table, resource: str, part: str) -> Any:
     """Return the "allocated" or "stranded" part of a resource as a fraction of the allocatable amount, at each time."""
-    whole = np.array(series[f"{resource}_allocatable"], float)
-    return np.divide(series[f"{resource}_{part}"], whole, out=np.zeros(len(whole)), where=whole > 0)
+    whole = series.array(f"{resource}_allocatable")
+    return np.divide(series.array(f"{resource}_{part}"), whole, out=np.zeros(len(whole)), where=whole > 0)
+
+
+def total(values: Any) -> float:
+    """Return a sum that is added in a fixed order, so that machines with different vector units agree to the bit."""
+    whole = len(values) - len(values) % SUM_LANES
+    return fsum([*values[:whole].reshape(-1, SUM_LANES).sum(axis=0).tolist(), *values[whole:].tolist()])
+
+
+def statistics(name: str, values: Any) -> dict[str, float | None]:
+    """Return the mean and the nearest-rank percentiles of the values that are not NaN. ``name`` has braces for the statistic."""
+    values = np.sort(values[~np.isnan(values)])
+    if not len(values):
+        return dict.fromkeys(map(name.format, STATISTICS))
+    ranked = [float(values[(rank * len(values) - 1) // 100]) for rank in (50, 90, 99, 100)]
+    return dict(zip(map(name.format, STATISTICS), [total(values) / len(values), *ranked]))
 
 
 def compute_metrics(pods: Table, series: Table) -> dict[str, Any]:
-    """Return every metric; one that the run does not define is None."""
-    return {**_counts(pods), **_waits(pods), "makespan_seconds": _makespan(pods), **_over_time(series)}
+    """Return the metrics of the Pods and the nodes; one that the run does not define is None."""
+    return {**_counts(pods), **statistics("wait_{}_seconds", pods.array("wait")), "makespan_seconds": _makespan(pods), **_over_time(series)}
 
 
 def _counts(pods: Table) -> dict[str, int]:
-    ended = [pod for pod in pods if pod["ended"] is not None and (pod["ended"] or not pod["initial"])]  # during the run
-    return {
-        "pods": len(pods),
-        "pods_unscheduled": sum(bound is None and end is None for bound, end in zip(pods["bound"], pods["ended"])),
-        "pods_failed": sum(pod["finished"] and pod["phase"] == "Failed" for pod in ended),
-        "preemptions": sum(pod["preempted"] for pod in ended),
-        "evictions": sum(not (pod["finished"] or pod["preempted"] or pod["reason"] == "Deleted") for pod in ended),
+    end, finished, preempted = pods.array("ended"), pods.array("finished"), pods.array("preempted")
+    ended = ~np.isnan(end) & ((end != 0) | ~pods.array("initial"))  # during the run
+    flags = {
+        "pods_unscheduled": np.isnan(pods.array("bound")) & np.isnan(end),
+        "pods_failed": ended & finished & pods.coded("phase").where("Failed".__eq__),
+        "preemptions": ended & preempted,
+        "evictions": ended & ~(finished | preempted | pods.coded("reason").where("Deleted".__eq__)),
     }
-
-
-def _waits(pods: Table) -> dict[str, float | None]:
-    waits = sorted(wait for wait in pods["wait"] if wait is not None)
-    metrics = {"wait_mean_seconds": fsum(waits) / len(waits) if waits else None}
-    for name, rank in (("p50", 50), ("p90", 90), ("p99", 99), ("max", 100)):
-        metrics[f"wait_{name}_seconds"] = waits[(rank * len(waits) - 1) // 100] if waits else None  # nearest rank
-    return metrics
+    return {"pods": len(pods), **{name: int(np.count_nonzero(values)) for name, values in flags.items()}}
 
 
 def _makespan(pods: Table) -> float | None:
-    batch = [pod for pod in pods if pod["batch"] and not pod["initial"] and pod["bound"] is not None]
-    if not any(pod["finished"] for pod in batch) or any(pod["ended"] is None for pod in batch):
+    batch = pods.array("batch") & ~pods.array("initial") & ~np.isnan(pods.array("bound"))
+    ended = pods.array("ended")[batch]
+    if not pods.array("finished")[batch].any() or np.isnan(ended).any():
         return None
-    return round(max(pod["ended"] for pod in batch) - min(pod["created"] for pod in batch), 9)
+    return round(float(ended.max() - pods.array("created")[batch].min()), 9)
 
 
 def _over_time(series: Table) -> dict[str, float | None]:
-    end = series["time"][-1]
-    steps = np.diff(series["time"], append=end)
+    time = series.array("time")
+    steps, span = np.diff(time, append=time[-1]), round(float(time[-1] - time[0]), 9)
 
     def mean(column: str) -> float:
-        # fsum is exact, so machines with different vector units agree to the bit.
-        return fsum(steps * series[column]) / end if end else series[column][-1]
+        return total(steps * series.array(column)) / span if span else series.array(column)[-1].item()  # type: ignore[no-any-return]
 
-    metrics = {"duration_seconds": end, "nodes_in_use": mean("nodes_in_use")}
+    metrics: dict[str, float | None] = {"duration_seconds": span, "nodes_in_use": mean("nodes_in_use")}
     for name in resources_of(series):
         whole = mean(f"{name}_allocatable")
         metrics[f"{name}_utilisation"] = mean(f"{name}_allocated") / whole if whole else None
         metrics[f"{name}_peak"] = float(share(series, name, "allocated").max()) if whole else None
         metrics[f"{name}_fragmentation"] = mean(f"{name}_stranded") / whole if whole else None
     for name in ("cost", "cost_in_use"):
-        metrics[name] = series[name][-1] if name in series.columns else None
-        metrics[f"{name}_per_hour"] = mean(f"{name}_per_hour") if name in series.columns else None
+        metrics[name] = float(series.array(name)[-1]) if name in series.names else None
+        metrics[f"{name}_per_hour"] = mean(f"{name}_per_hour") if name in series.names else None
     return metrics

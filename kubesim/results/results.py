@@ -2,19 +2,22 @@
 
 import gzip
 import zlib
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from functools import cached_property
 from pathlib import Path
 from typing import Any, Self
 
 import orjson
 
 from kubesim.report import Report, Section
+from kubesim.results import archive, sections
 from kubesim.results import folder as folders
-from kubesim.results import sections
+from kubesim.results.jobs import by_owner
 from kubesim.results.table import Table
 
 KIND = "run"
-DATA = "tables.json.gz"  # what ``load`` reads: exact types, and unharmed when a spreadsheet saves over the CSV files
+DATA = "tables.zip"  # what ``load`` reads: exact types, and unharmed when a spreadsheet saves over the CSV files
+DATA_1 = "tables.json.gz"  # in format version 1
 
 
 @dataclass(frozen=True, repr=False)
@@ -28,6 +31,8 @@ class Results:
         faults: A row per injected fault.
         metrics: Waits, makespan, utilisation, fragmentation, preemptions and cost.
         warnings: What was assumed or ignored in the input.
+        jobs: A row per job of a replayed trace; empty for any other run.
+        mode: "direct" or "cluster" for a replay, and ``mode_reason`` why.
     """
 
     pods: Table
@@ -36,11 +41,20 @@ class Results:
     faults: Table
     metrics: dict[str, Any]
     warnings: list[str]
+    jobs: Table = field(default_factory=lambda: Table({}))
+    mode: str = field(default="", compare=False)
+    mode_reason: str = field(default="", compare=False)
+
+    @cached_property
+    def owners(self) -> Table:
+        """The job metrics of each owner; empty if no job has one."""
+        return by_owner(self.jobs)
 
     @property
     def tables(self) -> dict[str, Table]:
-        """The four tables by name."""
-        return {"pods": self.pods, "nodes": self.nodes, "series": self.series, "faults": self.faults}
+        """The tables by name; jobs and owners only where the run has them."""
+        optional = {name: table for name, table in (("jobs", self.jobs), ("owners", self.owners)) if table.names}
+        return {"pods": self.pods, "nodes": self.nodes, "series": self.series, "faults": self.faults, **optional}
 
     def to_pandas(self) -> dict[str, Any]:
         """Return a DataFrame for each table, by name. Needs the ``tables`` extra."""
@@ -49,32 +63,33 @@ class Results:
     def save(self, folder: str | Path, table_format: str = "csv") -> None:
         """Write the tables, as "csv" or "parquet", and the metrics. Raises ValueError unless the folder is new or empty."""
         folders.check_format(table_format)
-        folders.create(Path(folder), KIND, metrics=self.metrics, warnings=self.warnings)
-        data = orjson.dumps({name: table.columns for name, table in self.tables.items()})
-        Path(folder, DATA).write_bytes(gzip.compress(data, compresslevel=1, mtime=0))
+        folders.create(Path(folder), KIND, metrics=self.metrics, warnings=self.warnings, mode=self.mode, mode_reason=self.mode_reason)
+        archive.write(Path(folder, DATA), {name: table for name, table in self.tables.items() if name != "owners"})
         folders.write_tables(Path(folder), self.tables, table_format)
 
     @classmethod
     def load(cls, folder: str | Path) -> Self:
         """Read what ``save`` or ``--output`` wrote, in this or an earlier release. Raises ValueError for any other folder."""
-        manifest, path = folders.read_manifest(Path(folder), KIND), Path(folder, DATA)
+        manifest = folders.read_manifest(Path(folder), KIND)
+        read, path = (archive.read, Path(folder, DATA)) if manifest["format_version"] > 1 else (_read_version_1, Path(folder, DATA_1))
         try:
-            tables = {name: Table(columns) for name, columns in orjson.loads(gzip.decompress(path.read_bytes())).items()}
-            return cls(**tables, metrics=manifest["metrics"], warnings=manifest["warnings"])
+            mode = {key: manifest.get(key, "") for key in ("mode", "mode_reason")}
+            return cls(**read(path), metrics=manifest["metrics"], warnings=manifest["warnings"], **mode)
         except (OSError, EOFError, ValueError, KeyError, zlib.error) as error:
             raise ValueError(f"{path} is missing or damaged: {error}") from error
 
     def answer(self) -> str:
         """Return the outcome in a few sentences."""
-        return sections.answer(self.pods, self.nodes, self.metrics)
+        return sections.answer(self.pods, self.nodes, self.metrics, self.jobs)
 
     def sections(self) -> list[Section]:
         """Return the report's charts and tables, for use in another ``Report``."""
         return [
             sections.over_time(self.series, self.faults),
             *sections.waits(self.pods),
+            *sections.jobs(self.metrics, self.owners),
             *sections.node_map(self.nodes, self.series),
-            sections.causes(self.pods, self.metrics["duration_seconds"]),
+            sections.causes(self.pods, self.series.array("time")[-1]),
             Section("All metrics", ("metric", "value"), sections.figures(self.metrics, self.metrics), collapsed=True),
         ]
 
@@ -88,3 +103,7 @@ class Results:
 
     def _repr_html_(self) -> str:
         return self.report()._repr_html_()
+
+
+def _read_version_1(path: Path) -> dict[str, Any]:
+    return {name: Table(columns) for name, columns in orjson.loads(gzip.decompress(path.read_bytes())).items()}

@@ -1,6 +1,6 @@
 """The parts of a run's report, made from its tables."""
 
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
@@ -10,39 +10,63 @@ from kubesim.report import Chart, Section
 from kubesim.report.charts import Line, Span, bar_chart, thin, time_chart
 from kubesim.report.heat_map import heat_map
 from kubesim.report.units import counted, duration
-from kubesim.results.metrics import describe, resources_of, share
+from kubesim.results.columns import Coded
+from kubesim.results.metrics import STATISTICS, describe, resources_of, share
 from kubesim.results.table import Table
 
 WAIT_EDGES = (0.1, 1, 3, 10, 30, 120, 600, 3600, 6 * 3600, 86400)
 WAIT_BINS = ("< 0.1 s", "0.1–1 s", "1–3 s", "3–10 s", "10–30 s", "30–120 s", "2–10 min", "10–60 min", "1–6 h", "6–24 h", "≥ 1 d", "never")
 CAUSE_COLUMNS = ("cause", "Pods", "still waiting", "mean wait", "for example")
 MAPPED_RESOURCES_MAX = 4
+EXAMPLES_MAX = 50_000  # the Pods among which the most frequent workload is sought
+JOB_FIGURES = {"wait": "job_wait_{}_seconds", "completion time": "job_completion_{}_seconds", "bounded slowdown": "job_slowdown_{}"}
+OWNER_METRICS = ("jobs", "jobs_unscheduled", "job_wait_mean_seconds", "job_wait_p99_seconds", "job_completion_mean_seconds")
+
+
+def _is_unready(pods: Table) -> Any:
+    return pods.coded("node").where(bool) & pods.coded("reason").where(bool) & np.isnan(pods.array("ended"))
 
 
 def unready_count(pods: Table) -> int:
     """Return how many Pods have a node but are not ready."""
-    return sum(bool(node and reason) and ended is None for node, reason, ended in zip(pods["node"], pods["reason"], pods["ended"]))
+    return int(_is_unready(pods).sum())
 
 
-def answer(pods: Table, nodes: Table, metrics: Mapping[str, Any]) -> str:
+def answer(pods: Table, nodes: Table, metrics: Mapping[str, Any], jobs: Table | None = None) -> str:
     """Say whether everything was placed, what went wrong, and how long it took."""
-    bound = sum(node is not None for node in pods["node"])
-    placed = f"{'All' if bound == len(pods) > 1 else f'{bound:,} of'} {counted(len(pods), 'Pod')} scheduled"
-    sentences = [f"{placed}, on {sum(map(bool, nodes['pods'])):,} of {counted(len(nodes), 'node')}"]
+    sentences = [f"{_placed(pods, metrics)}, on {np.count_nonzero(nodes.array('pods')):,} of {counted(len(nodes), 'node')}"]
     troubles = {"still without a node": metrics["pods_unscheduled"], "not ready": unready_count(pods)}
     troubles |= {"failed": metrics["pods_failed"], "preempted": metrics["preemptions"], "evicted": metrics["evictions"]}
     if any(troubles.values()):
         sentences[0] += "; " + ", ".join(f"{count:,} {what}" for what, count in troubles.items() if count)
-    if queued := sum(wait is not None and (wait >= 1 or bool(reason)) for wait, reason in zip(pods["wait"], pods["wait_reason"])):
-        sentences.append(f"{queued:,} queued before being scheduled, for up to {duration(metrics['wait_max_seconds'])}")
+    wait = pods.array("wait")
+    if queued := int((~np.isnan(wait) & ((wait >= 1) | pods.coded("wait_reason").where(bool))).sum()):
+        what = " attempts" if metrics.get("attempts", 0) > metrics["pods"] else ""
+        sentences.append(f"{queued:,}{what} queued before being scheduled, for up to {duration(metrics['wait_max_seconds'])}")
+    if jobs and metrics["job_wait_mean_seconds"] is not None and (len(jobs) < metrics["pods"] or _were_held(metrics)):
+        sentences.append(f"{counted(len(jobs), 'job')} waited {duration(metrics['job_wait_mean_seconds'])} on average")
     if metrics["makespan_seconds"] is not None:
         sentences.append(f"The last Pod finished after {duration(metrics['makespan_seconds'])}")
     return ". ".join(sentences) + "."
 
 
+def _were_held(metrics: Mapping[str, Any]) -> bool:
+    """Whether jobs waited before their Pods were created."""
+    return bool(metrics["job_wait_max_seconds"] > metrics["wait_max_seconds"] + 1)
+
+
+def _placed(pods: Table, metrics: Mapping[str, Any]) -> str:
+    has_node, count = pods.coded("node").where(bool), metrics["pods"]
+    bound, attempts = int(has_node.sum()), ""
+    if "attempt" in pods.names and (pods.array("attempt") > 1).any():
+        keys = zip(pods.array("namespace")[has_node], pods.array("name")[has_node])
+        bound, attempts = len(set(keys)), f" in {len(pods):,} attempts"
+    return f"{'All' if bound == count > 1 else f'{bound:,} of'} {counted(count, 'Pod')} scheduled{attempts}"
+
+
 def figures(metrics: Mapping[str, Any], names: Iterable[str]) -> list[tuple[str, str]]:
     """Return (label, formatted value) for those of the named metrics that are defined."""
-    return [(describe(name).label, describe(name).format(metrics[name])) for name in names if metrics[name] is not None]
+    return [(describe(name).label, describe(name).format(metrics[name])) for name in names if metrics.get(name) is not None]
 
 
 def headline(metrics: Mapping[str, Any], series: Table) -> list[tuple[str, str]]:
@@ -60,7 +84,7 @@ def by_scarcity(series: Table) -> list[str]:
 
 def percent_lines(series: Table, part: str) -> dict[str, Line]:
     """Return the "allocated" or "stranded" percentage of each resource over time, thinned for a chart."""
-    return {name: thin(series["time"], 100 * share(series, name, part)) for name in resources_of(series)}
+    return {name: thin(series.array("time"), 100 * share(series, name, part)) for name in resources_of(series)}
 
 
 def fault_spans(faults: Table) -> list[Span]:
@@ -73,7 +97,7 @@ def over_time(series: Table, faults: Table) -> Section:
     spans = fault_spans(faults)
 
     def counts(title: str, columns: Mapping[str, str]) -> Chart:
-        return time_chart(title, {name: thin(series["time"], series[column]) for name, column in columns.items()}, "", spans)
+        return time_chart(title, {name: thin(series.array("time"), series.array(column)) for name, column in columns.items()}, "", spans)
 
     charts = [
         time_chart("Allocated capacity", percent_lines(series, "allocated"), " %", spans),
@@ -86,8 +110,8 @@ def over_time(series: Table, faults: Table) -> Section:
 
 def wait_counts(pods: Table, until: str = "bound") -> list[int]:
     """Count the Pods in each of ``WAIT_BINS``, by the time from their creation to the time in column ``until``."""
-    times = [(created, time) for created, time, initial in zip(pods["created"], pods[until], pods["initial"]) if not initial]
-    bins = np.searchsorted(WAIT_EDGES, [time - created for created, time in times if time is not None], side="right")
+    times = (pods.array(until) - pods.array("created"))[pods.array("initial") == 0]
+    bins = np.searchsorted(WAIT_EDGES, times[~np.isnan(times)], side="right")
     return [*np.bincount(bins, minlength=len(WAIT_EDGES) + 1).tolist(), len(times) - len(bins)]
 
 
@@ -101,13 +125,32 @@ def waits(pods: Table) -> list[Section]:
     groups = {"until scheduled": wait_counts(pods), "until ready": wait_counts(pods, "ready")}
     if groups["until ready"] == groups["until scheduled"]:
         del groups["until ready"]
-    return [] if all(pods["initial"]) else [wait_section("Pods by time since creation", groups)]
+    return [] if pods.array("initial").all() else [wait_section("Pods by time since creation", groups)]
+
+
+def jobs(metrics: Mapping[str, Any], owners: Table) -> list[Section]:
+    """Tabulate the times of a trace's jobs, in all and per owner."""
+    if not metrics.get("jobs"):
+        return []
+    rows = [(label, *_shown(metrics, map(name.format, STATISTICS))) for label, name in JOB_FIGURES.items()]
+    lost = [name for name in metrics if name.startswith("work_lost") and metrics[name]]
+    text = ", ".join(f"{value} {label}" for label, value in figures(metrics, ("jobs", "jobs_unscheduled", "jobs_timed_out", *lost)))
+    found = [Section("Jobs", ("", *STATISTICS.values()), rows, f"{text}.")]
+    if len(owners):
+        names = [*OWNER_METRICS, "job_slowdown_mean", *lost[:1]]
+        columns = ("owner", *(describe(name).label for name in names))
+        found.append(Section("Jobs by owner", columns, [(owner["owner"] or "none", *_shown(owner, names)) for owner in owners]))
+    return found
+
+
+def _shown(metrics: Mapping[str, Any], names: Iterable[str]) -> list[str]:
+    return [describe(name).format(metrics[name]) for name in names]
 
 
 def node_tiles(nodes: Table, series: Table) -> dict[str, Any]:
     """Return the arguments of ``heat_map``."""
     resources = sorted(by_scarcity(series)[:MAPPED_RESOURCES_MAX], key=lambda name: not all(nodes[name]))  # first one that all nodes have
-    kinds = ("mean", "peak") if series["time"][-1] else ("peak",)
+    kinds = ("mean", "peak") if series.array("time")[-1] else ("peak",)
     views = {f"{kind} {name}": nodes[f"{name}_{kind}"] for name in resources for kind in kinds}
     zones, pools = ([name or f"no {column}" for name in nodes[column]] for column in ("zone", "pool"))
     return {"names": nodes["name"], "zones": zones, "pools": pools, "views": views}
@@ -122,16 +165,30 @@ def node_map(nodes: Table, series: Table) -> list[Section]:
 
 def causes(pods: Table, end: float) -> Section:
     """Group the Pods that waited for a node, or are not ready now, by cause."""
-    groups: dict[str, list[tuple[float, bool, str]]] = defaultdict(list)  # seconds, whether it still waits, workload
-    for pod in pods:
-        workload, is_live = f"{pod['namespace']}/{pod['owner'] or pod['name']}", pod["ended"] is None
-        queued = next(time for time in (pod["bound"], pod["ended"], end) if time is not None) - pod["created"]
-        if pod["wait_reason"] or queued >= 1 or (is_live and not pod["node"]):
-            groups[pod["wait_reason"] or "No decision from a scheduler"].append((queued, is_live and not pod["node"], workload))
-        if is_live and pod["node"] and pod["reason"]:
-            groups[f"On a node: {pod['reason']}"].append((end - pod["bound"] if pod["ready"] is None else 0, True, workload))
-    rows = []
-    for cause, group in sorted(groups.items(), key=lambda item: -len(item[1])):
-        seconds, waiting, workloads = zip(*group)
-        rows.append((cause, len(group), sum(waiting), duration(sum(seconds) / len(group)), Counter(workloads).most_common(1)[0][0]))
-    return Section("Why Pods wait", CAUSE_COLUMNS, rows, text="" if rows else "No Pod had to wait.")
+    bound, ended, wait_reason = pods.array("bound"), pods.array("ended"), pods.coded("wait_reason")
+    queued = np.where(np.isnan(bound), np.nan_to_num(ended, nan=end), bound) - pods.array("created")
+    is_queued = np.isnan(ended) & ~pods.coded("node").where(bool)
+    waited = wait_reason.where(bool) | (queued >= 1) | is_queued
+    unready = np.where(np.isnan(pods.array("ready")), end - bound, 0)
+    rows = [
+        (cause or "No decision from a scheduler", *_cause_figures(pods, members, queued, is_queued))
+        for cause, members in _groups(wait_reason, waited)
+    ]
+    is_unready = _is_unready(pods)
+    for cause, members in _groups(pods.coded("reason"), is_unready):
+        rows.append((f"On a node: {cause}", *_cause_figures(pods, members, unready, is_unready)))
+    return Section("Why Pods wait", CAUSE_COLUMNS, sorted(rows, key=lambda row: -row[1]), text="" if rows else "No Pod had to wait.")
+
+
+def _groups(column: Coded, is_member: Any) -> list[tuple[str, Any]]:
+    """The selected rows for each value, in order of their first row."""
+    distinct, rows = Coded.of(column.values), np.flatnonzero(is_member)
+    codes = distinct.codes[column.codes[rows]]
+    groups = [(distinct.values[code], rows[codes == code]) for code in np.unique(codes)]
+    return sorted(groups, key=lambda group: group[1][0])
+
+
+def _cause_figures(pods: Table, members: Any, seconds: Any, is_waiting: Any) -> tuple[int, int, str, str]:
+    names = Table({name: pods.stored(name) for name in ("namespace", "owner", "name")}).take(members[:EXAMPLES_MAX])
+    workloads = Counter(f"{pod['namespace']}/{pod['owner'] or pod['name']}" for pod in names)
+    return len(members), int(is_waiting[members].sum()), duration(float(seconds[members].mean())), workloads.most_common(1)[0][0]

@@ -6,49 +6,111 @@
 
 This adapts the fragmentation measure of Weng et al. (ATC 2023) to every resource. An empty node strands nothing.
 
-Dimension key: E node states, R resources, G shared GPUs of a node.
+Shapes that differ only in cpu and memory form a group. A table of cumulative counts tells how many Pods of a group fit a given amount of
+the two, so a node state costs one lookup per group and not one comparison per shape.
+
+Dimension key: V node sizes, E node states, A Pods, S shapes, R resources (cpu and memory first), G shared GPUs of a node.
 """
 
-from collections import Counter
-from collections.abc import Sequence
-from typing import Any
+from collections.abc import Iterator, Sequence
+from typing import Any, NamedTuple
 
 import numpy as np
 
 from kubesim.api.gpus import WHOLE
 
 SHAPES_MAX = 256
-Shape = tuple[int, ...]  # a Pod's request of each resource
 
 
-def stranded(allocatable_ER: Any, allocated_ER: Any, shared_EG: Any, shapes: Sequence[Shape], resources: Sequence[str]) -> Any:
-    """Return the stranded amounts (E, R). ``shared_EG`` is what shares take of each GPU; ``shapes`` has an entry per Pod."""
-    size_RE = np.ascontiguousarray(allocatable_ER.T)
-    free_RE = np.ascontiguousarray(np.maximum(size_RE - allocated_ER.T, 0))
-    rests_GE = np.ascontiguousarray(np.where(shared_EG > 0, WHOLE - shared_EG, 0).T)
-    lost_RE, pods_RE = np.zeros(free_RE.shape), np.zeros(free_RE.shape)
-    for shape, count in _typical(shapes).items():
-        usable = {column: free_RE[column] for column, amount in enumerate(shape) if amount}
-        if "gpu" in resources and (gpu := resources.index("gpu")) in usable:
-            usable[gpu] = free_RE[gpu] - (rests_GE * (rests_GE < shape[gpu])).sum(axis=0)
-        fits_E = np.logical_and.reduce([amount_E >= shape[column] for column, amount_E in usable.items()])
-        pods_E = float(count) * np.logical_and.reduce([size_RE[column] >= shape[column] for column in usable])
-        for column, amount_E in usable.items():
-            lost_RE[column] += pods_E * (free_RE[column] - amount_E * fits_E)
-            pods_RE[column] += pods_E
-    return np.rint(lost_RE / np.maximum(pods_RE, 1)).astype(np.int64).T
+class _Group(NamedTuple):
+    least_R: list[int]  # the request of each resource; for cpu and memory, only whether there is one
+    fitting: Any  # by the ranks of the free cpu and memory: how many of the group's Pods ask for no more of both
 
 
-def _typical(shapes: Sequence[Shape]) -> Counter[Shape]:
-    """Count the Pods of each shape. Of too many shapes, sample evenly within each set of requested resources, so that rare ones stay."""
-    counts = Counter(sorted(shapes))
-    if len(counts) <= SHAPES_MAX:
-        return counts
-    groups: dict[tuple[bool, ...], list[Shape]] = {}
-    for shape in counts.elements():
-        groups.setdefault(tuple(map(bool, shape)), []).append(shape)
-    sample: Counter[Shape] = Counter()
-    for group in groups.values():
-        for part in np.array_split(np.arange(len(group)), min(len(group), max(SHAPES_MAX // len(groups), 1))):
-            sample[group[part[len(part) // 2]]] += len(part)
-    return sample
+def stranded(
+    size_VR: Any, size_E: Any, allocated_RE: Sequence[Any], shared_GE: Sequence[Any], requests_RA: Sequence[Any], gpu: int | None
+) -> list[Any]:
+    """Return the stranded amount of each resource in each state.
+
+    Args:
+        size_VR: Allocatable amounts.
+        size_E: The row of ``size_VR`` for each state.
+        allocated_RE: What the Pods take.
+        shared_GE: What shares take of each GPU.
+        requests_RA: The workload.
+        gpu: The index of the GPUs among the resources.
+    """
+    shapes_SR, count_S = _typical(requests_RA)
+    edges = [np.unique(shapes_SR[:, column]) for column in (0, 1)]
+    free_RE = [np.maximum(size_V[size_E] - used_E, 0) for size_V, used_E in zip(size_VR.T, allocated_RE)]
+    rests_GE = [np.where(shared_E > 0, WHOLE - shared_E, 0) for shared_E in shared_GE]
+    cell_V, cell_E = _cell(edges, size_VR.T), _cell(edges, free_RE)
+    pods_RV = np.zeros(size_VR.T.shape)
+    usable_RE = [np.zeros(len(size_E)) for _ in free_RE]  # summed over the Pods
+    for group in _groups(shapes_SR, count_S, edges):
+        left_RE = list(free_RE)
+        if gpu is not None and group.least_R[gpu]:
+            left_RE[gpu] = free_RE[gpu] - sum(rest_E * (rest_E < group.least_R[gpu]) for rest_E in rests_GE)
+        pods_V, fitting_E = _fitting(group, cell_V, size_VR.T), _fitting(group, cell_E, left_RE)
+        for column in np.flatnonzero(group.least_R):
+            pods_RV[column] += pods_V
+            usable_RE[column] += fitting_E * left_RE[column]
+    return [_lost(free_E, usable_E, pods_V[size_E]) for free_E, usable_E, pods_V in zip(free_RE, usable_RE, pods_RV)]
+
+
+def _lost(free_E: Any, usable_E: Any, pods_E: Any) -> Any:
+    return np.rint((free_E * pods_E - usable_E) / np.maximum(pods_E, 1)).astype(np.int64)
+
+
+def _cell(edges: Sequence[Any], amounts: Sequence[Any]) -> Any:
+    return np.searchsorted(edges[0], amounts[0], "right") * (len(edges[1]) + 1) + np.searchsorted(edges[1], amounts[1], "right")
+
+
+def _fitting(group: _Group, cells: Any, amounts: Sequence[Any]) -> Any:
+    counts = group.fitting.ravel()[cells]
+    for amount, request in zip(amounts[2:], group.least_R[2:]):
+        if request:
+            counts *= amount >= request
+    return counts
+
+
+def _groups(shapes_SR: Any, count_S: Any, edges: Sequence[Any]) -> Iterator[_Group]:
+    members: dict[tuple[int, ...], list[int]] = {}
+    for index, (cpu, memory, *others) in enumerate(shapes_SR.tolist()):
+        members.setdefault((bool(cpu), bool(memory), *others), []).append(index)
+    for least_R, shapes in members.items():
+        counts = np.zeros((len(edges[0]) + 1) * (len(edges[1]) + 1))
+        np.add.at(counts, _cell(edges, shapes_SR[shapes].T), count_S[shapes])
+        yield _Group(list(least_R), counts.reshape(len(edges[0]) + 1, -1).cumsum(axis=0).cumsum(axis=1))
+
+
+def _typical(requests_RA: Sequence[Any]) -> tuple[Any, Any]:
+    """The shapes and their numbers of Pods. Of too many, an even sample within each set of requested resources, so that rare ones stay."""
+    order = _sorted(requests_RA)
+    sorted_RA = [request_A[order] for request_A in requests_RA]
+    firsts = np.flatnonzero(np.logical_or.reduce([np.diff(request_A, prepend=-1) != 0 for request_A in sorted_RA]))
+    counts = np.diff(firsts, append=len(order))
+    if len(firsts) > SHAPES_MAX:
+        kind_A = sum((request_A > 0) << (column % 63) for column, request_A in enumerate(sorted_RA))
+        kinds = [np.flatnonzero(kind_A == kind) for kind in np.unique(kind_A)]
+        samples = [_sample(members, max(SHAPES_MAX // len(kinds), 1)) for members in kinds]
+        firsts, counts = map(np.concatenate, zip(*samples))
+    return np.array([request_A[firsts] for request_A in sorted_RA]).T, counts
+
+
+def _sorted(requests_RA: Sequence[Any]) -> Any:
+    """The order of ``np.lexsort``, from one key where that fits in 63 bits."""
+    key_A, span = np.zeros(len(requests_RA[0]), np.int64), 1
+    for request_A in requests_RA:
+        span *= (width := int(request_A.max(initial=0)) + 1)
+        if span >= 2**63:
+            return np.lexsort(requests_RA[::-1])
+        key_A = key_A * width + request_A
+    return np.argsort(key_A)
+
+
+def _sample(members: Any, count: int) -> tuple[Any, Any]:
+    """The middle member and the length of ``count`` even parts."""
+    count = min(count, len(members))
+    lengths = len(members) // count + (np.arange(count) < len(members) % count)
+    return members[lengths.cumsum() - lengths + lengths // 2], lengths

@@ -1,16 +1,16 @@
-"""A table of plain values, with exports to pandas, CSV and Parquet."""
+"""A table of named columns, with exports to numpy, pandas, CSV and Parquet."""
 
-import csv
-import json
-from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from importlib import import_module
-from itertools import islice
 from pathlib import Path
 from typing import Any, Self
 
+import numpy as np
+
+from kubesim.results.columns import Coded, Column, as_array, as_list, csv_cell, csv_cells, csv_column, part
+
 PREVIEW_ROWS = 20
-FORMULA_STARTS = ("=", "+", "-", "@", "\t", "\r")
+CSV_ROWS_AT_ONCE = 4096
 
 
 def require(module: str, extra: str) -> Any:
@@ -21,17 +21,21 @@ def require(module: str, extra: str) -> Any:
         raise ImportError(f'{module} is not installed; run pip install ".[{extra}]" in the kubesim checkout') from error
 
 
-@dataclass(frozen=True, repr=False)
 class Table:
-    """Named columns of equal length; None is a missing value.
+    """Named columns of equal length. In a list, None is a missing value.
+
+    A run's tables are numpy arrays inside. A column becomes a list when it is first asked for by name; ``array`` avoids that.
 
     Examples:
         >>> table = Table({"name": ["a", "b"], "wait": [0.5, None]})
         >>> table["wait"], table[0], [row["name"] for row in table]
         ([0.5, None], {'name': 'a', 'wait': 0.5}, ['a', 'b'])
+        >>> table.array("wait")
+        array([0.5, nan])
     """
 
-    columns: dict[str, list[Any]]
+    def __init__(self, columns: Mapping[str, Column | Callable[[], Column]]) -> None:
+        self._data: dict[str, Any] = dict(columns)  # a function stands for a column that is built on first use
 
     @classmethod
     def from_rows(cls, rows: Iterable[Mapping[str, Any]]) -> Self:
@@ -39,49 +43,110 @@ class Table:
         rows = list(rows)
         return cls({name: [row.get(name) for row in rows] for name in dict.fromkeys(name for row in rows for name in row)})
 
+    @property
+    def names(self) -> list[str]:
+        """The names of the columns."""
+        return list(self._data)
+
+    @property
+    def columns(self) -> dict[str, list[Any]]:
+        """Every column as a list, by name."""
+        for name in self._data:
+            self[name]
+        return self._data
+
+    def stored(self, name: str) -> Column:
+        """Return a column in the form in which the table holds it."""
+        if name not in self._data:
+            raise KeyError(f"there is no column {name!r}; the columns are {', '.join(self._data)}")
+        if callable(self._data[name]):
+            self._data[name] = self._data[name]()
+        column: Column = self._data[name]
+        return column
+
+    def array(self, name: str) -> Any:
+        """Return a column as a read-only numpy array: numbers with NaN for a missing one, or objects with None."""
+        view = as_array(self.stored(name)).view()
+        view.flags.writeable = False
+        return view
+
+    def coded(self, name: str) -> Coded:
+        """Return a column of text as indices into its values."""
+        column = self.stored(name)
+        return column if isinstance(column, Coded) else Coded.of(column)
+
+    def take(self, rows: Any) -> "Table":
+        """Return the rows that a slice, an array of indices or an array of flags selects."""
+        columns = {name: self.stored(name) for name in self._data}
+        return Table({name: _selected(each, rows) for name, each in columns.items()})
+
     def __len__(self) -> int:
-        return len(next(iter(self.columns.values()), ()))
+        column = next((column for column in self._data.values() if not callable(column)), ())
+        return len(column.codes if isinstance(column, Coded) else column)
 
     def __iter__(self) -> Iterator[dict[str, Any]]:
-        return (dict(zip(self.columns, row)) for row in zip(*self.columns.values()))
+        columns = self.columns
+        return (dict(zip(columns, row)) for row in zip(*columns.values()))
 
-    def __getitem__(self, key: str | int) -> Any:
+    def __getitem__(self, key: str | int | slice) -> Any:
         if not isinstance(key, str):
-            return {name: values[key] for name, values in self.columns.items()}
-        if key not in self.columns:
-            raise KeyError(f"there is no column {key!r}; the columns are {', '.join(self.columns)}")
-        return self.columns[key]
+            rows = key if isinstance(key, slice) else slice(row := range(len(self))[key], row + 1)
+            found = {name: as_list(part(self.stored(name), rows)) for name in self._data}
+            return found if rows is key else {name: values[0] for name, values in found.items()}
+        self._data[key] = values = as_list(self.stored(key))
+        return values
+
+    def __eq__(self, other: object) -> bool:
+        if not isinstance(other, Table):
+            return NotImplemented
+        return {*self._data} == {*other._data} and all(as_list(self.stored(name)) == as_list(other.stored(name)) for name in self._data)
+
+    __hash__ = None  # type: ignore[assignment]
+
+    def __getstate__(self) -> dict[str, Any]:
+        return {"_data": {name: self.stored(name) for name in self._data}}
+
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        (self._data,) = state.values()  # named "columns" in earlier versions
+
+    def _exported(self) -> dict[str, Any]:
+        """Lists as they are, so that the receiver infers their types, and everything else as arrays."""
+        return {name: column if isinstance(column := self.stored(name), list) else as_array(column) for name in self._data}
 
     def to_pandas(self) -> Any:
         """Return a ``pandas.DataFrame``. Needs the ``tables`` extra."""
-        return require("pandas", "tables").DataFrame(self.columns)
+        return require("pandas", "tables").DataFrame(self._exported())
 
     def to_csv(self, path: str | Path) -> None:
         """Write a UTF-8 CSV file. Text that a spreadsheet would run as a formula gets a leading apostrophe."""
-        with Path(path).open("w", encoding="utf-8", newline="") as file:
-            csv.writer(file).writerows(zip(*(map(_csv_cell, (name, *values)) for name, values in self.columns.items())))
+        columns = [csv_column(self.stored(name)) for name in self._data]
+        with Path(path).open("wb") as file:
+            file.write(b",".join(map(csv_cell, self._data)) + b"\r\n" if columns else b"")
+            for start in range(0, len(self), CSV_ROWS_AT_ONCE):
+                cells = [csv_cells(part(column, slice(start, start + CSV_ROWS_AT_ONCE))) for column in columns]
+                lines = map(b",".join, zip(*cells)) if len(cells) > 1 else (cell or b'""' for cell in cells[0])
+                file.write(b"\r\n".join(lines) + b"\r\n")
 
     def to_parquet(self, path: str | Path) -> None:
         """Write a Parquet file. Needs the ``tables`` extra."""
-        table = require("pyarrow", "tables").table(self.columns)
-        require("pyarrow.parquet", "tables").write_table(table, Path(path))
+        arrow = require("pyarrow", "tables")
+        arrays = {name: arrow.array(values, from_pandas=isinstance(values, np.ndarray)) for name, values in self._exported().items()}
+        require("pyarrow.parquet", "tables").write_table(arrow.table(arrays), Path(path))
 
     def _preview(self) -> list[list[str]]:
-        rows = islice(zip(*self.columns.values()), PREVIEW_ROWS)
+        rows = zip(*self[:PREVIEW_ROWS].values())
         return [["" if cell is None else str(round(cell, 6) if isinstance(cell, float) else cell) for cell in row] for row in rows]
 
     def __repr__(self) -> str:
-        rows = [list(self.columns), *self._preview()]
+        rows = [self.names, *self._preview()]
         widths = [max(map(len, column)) for column in zip(*rows)]
         return "\n".join([*("  ".join(map(str.ljust, row, widths)).rstrip() for row in rows), f"[{len(self):,} rows]"])
 
     def _repr_html_(self) -> str:
         from kubesim.report.rendering import render
 
-        return render("table.html", columns=list(self.columns), rows=self._preview(), row_count=len(self))
+        return render("table.html", columns=self.names, rows=self._preview(), row_count=len(self))
 
 
-def _csv_cell(value: Any) -> Any:
-    if isinstance(value, str):
-        return f"'{value}" if value.lstrip(" ").startswith(FORMULA_STARTS) else value
-    return json.dumps(value) if isinstance(value, list | dict) else value
+def _selected(column: Column, rows: Any) -> Column:
+    return [column[row] for row in np.arange(len(column))[rows].tolist()] if isinstance(column, list) else part(column, rows)

@@ -1,137 +1,172 @@
-"""Turn a recording into the tables of ``Results``. Times become seconds since the start, cpu cores and gpu devices."""
+"""Turn a recording or a direct replay into the tables of ``Results``. Times become seconds since the start, cpu cores and gpu devices."""
 
-from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
 from typing import Any
 
 import numpy as np
 
-from kubesim.api.resources import CPU, MEMORY, PODS
 from kubesim.faults.injector import Entry
 from kubesim.observe.pod_outcome import PREEMPTED
-from kubesim.observe.recorder import Recorder
+from kubesim.observe.recorder import NodeState, Recorder
+from kubesim.results.attempts import Attempts
+from kubesim.results.columns import in_units, seconds
+from kubesim.results.jobs import Jobs, job_metrics
 from kubesim.results.metrics import compute_metrics
-from kubesim.results.node_history import AMOUNT_MAX, PRICE_SCALE, NodeHistory
+from kubesim.results.node_history import PRICE_SCALE, NodeHistory
+from kubesim.results.pod_columns import PodColumns, from_attempts, from_records
 from kubesim.results.results import Results
 from kubesim.results.stranded import stranded
 from kubesim.results.table import Table
+from kubesim.types import Object
 from kubesim.workload.node_pool import pool_of, price_of
+from kubesim.workload.trace import NEVER, Trace
 
 ZONE_LABEL = "topology.kubernetes.io/zone"
+Nodes = Mapping[str, Sequence[NodeState]]
 
 
-def tabulate(recorder: Recorder, now_ns: int, faults: Iterable[Entry], warnings: Iterable[object]) -> Results:
-    """Return the results of a run up to now."""
+def tabulate(
+    recorder: Recorder,
+    now_ns: int,
+    faults: Iterable[Entry],
+    warnings: Iterable[object],
+    trace: Trace | None = None,
+    origin_ns: int | None = None,
+) -> Results:
+    """Return the results of a cluster's run up to now. If it replays a trace, ``origin_ns`` is the trace's time 0."""
     recorder.resync(now_ns)
-    tables = _Tables(recorder, now_ns)
-    pods, nodes, series, notes = tables.pods(), tables.nodes(), tables.series(), list(map(str, warnings))
+    start_ns = recorder.start_ns if origin_ns is None else origin_ns
+    nodes = {name: [each._replace(time_ns=max(each.time_ns - start_ns, 0)) for each in states] for name, states in recorder.nodes.items()}
+    pods = from_records(recorder.records(), list(nodes), start_ns, trace)
+    return _results(pods, nodes, now_ns - start_ns, _faults(faults, start_ns), warnings, trace)
+
+
+def tabulate_replay(trace: Trace, attempts: Attempts, nodes: Sequence[Object] | Nodes, end_ns: int, warnings: Iterable[object]) -> Results:
+    """Return the results of a direct replay that ended ``end_ns`` after the trace's time 0. Nodes that change come as their states."""
+    states = nodes if isinstance(nodes, Mapping) else {node["metadata"]["name"]: [NodeState(0, node, True)] for node in nodes}
+    return _results(from_attempts(trace, attempts, list(states)), states, end_ns, _faults((), 0), warnings, trace)
+
+
+def _results(pods: PodColumns, states: Nodes, end_ns: int, faults: Table, warnings: Iterable[object], trace: Trace | None) -> Results:
+    begin_ns = 0
+    if trace is not None and trace.job_count:  # the time before the first arrival is no part of the workload
+        begin_ns = int(pods.created_ns_A.min(initial=trace.arrival_ns_J[0]))
+    history = NodeHistory(states, pods, begin_ns if begin_ns < end_ns else 0, end_ns)
+    nodes, series, notes = _nodes(states, pods, history), _series(pods, history), list(map(str, warnings))
+    del history
     if 0 < (unpriced := nodes["price_per_hour"].count(None)) < len(nodes):
         notes.append(f"{unpriced:,} of {len(nodes):,} nodes have no price and count as free")
-    return Results(pods, nodes, series, tables.faults(faults), compute_metrics(pods, series), notes)
+    if trace is None:
+        table = Table(_pod_columns(pods))
+        return Results(table, nodes, series, faults, compute_metrics(table, series), notes)
+    if trace.job_count and trace.arrival_ns_J[0] > end_ns:
+        notes.append(f"the run ended before the first arrival, at {trace.arrival_ns_J[0] / 1e9:,.0f} s; a time window moves it to 0")
+    jobs = Jobs(trace, pods, end_ns)
+    table, job_table = Table(_pod_columns(pods) | jobs.pod_table_columns()), jobs.table()
+    metrics = compute_metrics(table, series)
+    return Results(table, nodes, series, faults, metrics | jobs.pod_counts(metrics) | job_metrics(job_table), notes, job_table)
 
 
-class _Tables:
-    def __init__(self, recorder: Recorder, end_ns: int) -> None:
-        self._start_ns, self._end_ns, self._states = recorder.start_ns, end_ns, recorder.nodes
-        self._records = recorder.records()
-        self._pods = [record.outcome() for record in self._records]
-        self._nodes = [next(state.node for state in reversed(states) if state.node) for states in self._states.values()]
-        self._resources = [CPU, MEMORY, *sorted({name for pod in self._pods for name in pod.amounts} - {CPU, MEMORY, PODS})]
-        self._history = NodeHistory(self._states, list(zip(self._records, self._pods)), [*self._resources, PODS], end_ns)
-
-    def _seconds(self, times_ns: Iterable[int | None]) -> list[float | None]:
-        return [None if time_ns is None else (time_ns - self._start_ns) / 1e9 for time_ns in times_ns]
-
-    def pods(self) -> Table:
-        records, pods = self._records, self._pods
-        columns = {name: [getattr(pod, name) for pod in pods] for name in ("namespace", "name", "owner", "priority")}
-        for name in ("created", "bound", "ready", "ended"):
-            columns[name] = self._seconds(getattr(record, f"{name}_ns") for record in records)
-        columns["wait"] = [None if each.initial or each.bound_ns is None else (each.bound_ns - each.created_ns) / 1e9 for each in records]
-        columns["node"] = [pod.node or None for pod in pods]
-        columns["preempted"] = [pod.reason == PREEMPTED for pod in pods]
-        columns |= {name: [getattr(pod, name) for pod in pods] for name in ("phase", "reason", "wait_reason", "finished")}
-        columns["batch"] = [pod.is_batch for pod in pods]
-        columns["initial"] = [record.initial for record in records]
-        columns |= {name: _in_units(name, [pod.amounts.get(name, 0) for pod in pods]) for name in self._resources}
-        return Table(columns)
-
-    def nodes(self) -> Table:
-        history, hosted = self._history, Counter(pod.node for pod in self._pods)
-        prices = [price_of(node) for node in self._nodes]
-        costs = (history.integral(history.price_E) / PRICE_SCALE / 3600).tolist()
-        columns: dict[str, list[Any]] = {
-            "name": list(self._states),
-            "zone": [(node["metadata"].get("labels") or {}).get(ZONE_LABEL, "") for node in self._nodes],
-            "pool": [pool_of(node) for node in self._nodes],
-            "added": self._seconds(states[0].time_ns for states in self._states.values()),
-            "removed": self._seconds(None if states[-1].node else states[-1].time_ns for states in self._states.values()),
-            "pods": [hosted[name] for name in self._states],
-            "in_use_seconds": history.integral(history.in_use_E).tolist(),
-            "price_per_hour": prices,
-            "cost": [None if price is None else cost for price, cost in zip(prices, costs)],
-        }
-        for name, size_E, used_E in zip(self._resources, history.allocatable_ER.T, history.allocated_ER.T):
-            columns[name] = _in_units(name, history.peak(size_E).tolist())
-            columns[f"{name}_mean"] = _fractions(history.integral(used_E), history.integral(size_E))
-            columns[f"{name}_peak"] = _fractions(history.peak(used_E), history.peak(size_E))
-        return Table(columns)
-
-    def series(self) -> Table:
-        history = self._history
-        created = [record.created_ns for record in self._records]
-        dequeued = [each.ended_ns if each.bound_ns is None else each.bound_ns for each in self._records]
-        dequeued = [time_ns for time_ns in dequeued if time_ns is not None]
-        times = np.union1d(np.array([self._start_ns, self._end_ns, *created, *dequeued], np.int64), history.time_E)
-        counts = {"bound_pods": history.allocated_ER[:, -1], "nodes": history.present_E}
-        counts |= {"nodes_ready": history.ready_E, "nodes_in_use": history.in_use_E}
-        columns = {"time": self._seconds(times.tolist()), "pending_pods": (_until(created, times) - _until(dequeued, times)).tolist()}
-        columns |= {name: history.total(values_E, times).tolist() for name, values_E in counts.items()}
-        parts = {"allocatable": history.allocatable_ER, "allocated": history.allocated_ER, "stranded": self._stranded()}
-        for index, name in enumerate(self._resources):
-            for part, values_ER in parts.items():
-                columns[f"{name}_{part}"] = _in_units(name, history.total(values_ER[:, index], times).tolist())
-        return Table(columns | self._costs(times))
-
-    def _stranded(self) -> Any:
-        history, resources = self._history, [*self._resources, PODS]
-        pods = [pod for pod in self._pods if not pod.is_daemon and pod.reason != PREEMPTED]  # its replacement counts instead
-        shapes = [tuple(min(pod.amounts.get(name, 0), AMOUNT_MAX) for name in resources) for pod in pods]
-        return stranded(history.allocatable_ER, history.allocated_ER, history.shared_EG, shapes, resources)
-
-    def _costs(self, times: Any) -> dict[str, list[float]]:
-        history, columns = self._history, {}
-        if history.price_E.any():
-            for name, price_E in (("cost", history.price_E), ("cost_in_use", history.price_E * history.in_use_E)):
-                rates = history.total(price_E, times) / PRICE_SCALE
-                columns[f"{name}_per_hour"] = rates.tolist()
-                columns[name] = [0.0, *(rates[:-1] * np.diff(times) / 3600e9).cumsum().tolist()]
-        return columns
-
-    def faults(self, log: Iterable[Entry]) -> Table:
-        begun: list[Entry] = []
-        ends: list[int | None] = []
-        active: dict[tuple[str, str], list[int]] = {}
-        for entry in log:
-            rows = active.setdefault((entry.name, entry.kind), [])
-            if entry.what == "begins":
-                rows.append(len(begun))
-                begun.append(entry)
-                ends.append(None)
-            elif rows:
-                ends[rows.pop(0)] = entry.time_ns
-        names: dict[str, list[Any]] = {"name": [entry.name for entry in begun], "kind": [entry.kind for entry in begun]}
-        return Table({**names, "start": self._seconds(entry.time_ns for entry in begun), "end": self._seconds(ends)})
+def _pod_columns(pods: PodColumns) -> dict[str, Any]:
+    return {
+        "namespace": pods.namespace,
+        "name": pods.name,
+        "owner": pods.owner,
+        "priority": pods.priority_A,
+        **{name: partial(seconds, getattr(pods, f"{name}_ns_A")) for name in ("created", "bound", "ready", "ended")},
+        "wait": np.where(pods.initial_A, np.nan, seconds(pods.bound_ns_A, pods.created_ns_A)),
+        "node": pods.node,
+        "preempted": pods.reason.where(PREEMPTED.__eq__),
+        "phase": pods.phase,
+        "reason": pods.reason,
+        "wait_reason": pods.wait_reason,
+        "finished": pods.finished_A,
+        "batch": pods.batch_A,
+        "initial": pods.initial_A,
+        **{name: partial(in_units, name, amount_A) for name, amount_A in list(pods.amounts.items())[:-1]},
+    }
 
 
-def _in_units(resource: str, amounts: list[int]) -> list[Any]:
-    return [amount / 1000 for amount in amounts] if resource in (CPU, "gpu") else amounts
+def _nodes(states: Nodes, pods: PodColumns, history: NodeHistory) -> Table:
+    nodes = [next(state.node for state in reversed(each) if state.node) for each in states.values()]
+    prices = [price_of(node) for node in nodes]
+    costs = history.integral(history.price_V[history.version_E]) / PRICE_SCALE / 3600
+    columns: dict[str, Any] = {
+        "name": list(states),
+        "zone": [(node["metadata"].get("labels") or {}).get(ZONE_LABEL, "") for node in nodes],
+        "pool": [pool_of(node) for node in nodes],
+        "added": [each[0].time_ns / 1e9 for each in states.values()],
+        "removed": [None if each[-1].node else each[-1].time_ns / 1e9 for each in states.values()],
+        "pods": np.bincount(pods.node.codes + 1, minlength=len(nodes) + 1)[1 : len(nodes) + 1],
+        "in_use_seconds": history.integral(history.in_use_E),
+        "price_per_hour": prices,
+        "cost": [None if price is None else cost for price, cost in zip(prices, costs.tolist())],
+    }
+    for name, size_V, used_E in zip(list(pods.amounts)[:-1], history.allocatable_VR.T, history.allocated_RE):
+        size_E = size_V[history.version_E]
+        columns[name] = in_units(name, history.peak(size_E))
+        columns[f"{name}_mean"] = _fractions(history.integral(used_E), history.integral(size_E))
+        columns[f"{name}_peak"] = _fractions(history.peak(used_E), history.peak(size_E))
+    return Table(columns)
 
 
-def _fractions(parts: Any, wholes: Any) -> list[float | None]:
-    return [part / whole if whole else None for part, whole in zip(parts.tolist(), wholes.tolist())]
+def _fractions(parts: Any, wholes: Any) -> Any:
+    return np.divide(parts, wholes, out=np.full(len(parts), np.nan), where=wholes != 0)
 
 
-def _until(events_ns: Sequence[int | None], times: Any) -> Any:
+def _series(pods: PodColumns, history: NodeHistory) -> Table:
+    time_ns_T, resources = history.time_ns_T, list(pods.amounts)
+    dequeued_ns_A = np.where(pods.bound_ns_A == NEVER, pods.ended_ns_A, pods.bound_ns_A)
+    columns = {
+        "time": time_ns_T / 1e9,
+        "pending_pods": _until(pods.created_ns_A, time_ns_T) - _until(dequeued_ns_A[dequeued_ns_A != NEVER], time_ns_T),
+        "bound_pods": history.total(history.allocated_RE[-1]),
+        "nodes": history.total_of_nodes(history.present_V),
+        "nodes_ready": history.total_of_nodes(history.ready_V),
+        "nodes_in_use": history.total(history.in_use_E),
+    }
+    for name, size_V, used_E, lost_E in zip(resources[:-1], history.allocatable_VR.T, history.allocated_RE, _stranded(pods, history)):
+        columns[f"{name}_allocatable"] = in_units(name, history.total_of_nodes(size_V))
+        columns[f"{name}_allocated"] = in_units(name, history.total(used_E))
+        columns[f"{name}_stranded"] = in_units(name, history.total(lost_E))
+    return Table(columns | _costs(history))
+
+
+def _until(events_ns: Any, time_ns_T: Any) -> Any:
     """The number of events up to and including each of the times."""
-    return np.searchsorted(np.sort(np.array(events_ns, np.int64)), times, side="right")
+    return np.bincount(np.searchsorted(time_ns_T, np.sort(events_ns)), minlength=len(time_ns_T)).cumsum()
+
+
+def _stranded(pods: PodColumns, history: NodeHistory) -> list[Any]:
+    counts_A = ~pods.daemon_A & ~pods.reason.where(PREEMPTED.__eq__)  # a preempted Pod's replacement counts instead
+    requests_RA = [amount_A if counts_A.all() else amount_A[counts_A] for amount_A in pods.amounts.values()]
+    gpu = list(pods.amounts).index("gpu") if "gpu" in pods.amounts else None
+    return stranded(history.allocatable_VR, history.version_E, history.allocated_RE, history.shared_GE, requests_RA, gpu)
+
+
+def _costs(history: NodeHistory) -> dict[str, Any]:
+    columns = {}
+    if history.price_V.any():
+        price_E = history.price_V[history.version_E]
+        for name, paid_E in (("cost", price_E), ("cost_in_use", price_E * history.in_use_E)):
+            columns[f"{name}_per_hour"] = rates = history.total(paid_E) / PRICE_SCALE
+            columns[name] = np.append(0.0, (rates[:-1] * np.diff(history.time_ns_T) / 3600e9).cumsum())
+    return columns
+
+
+def _faults(log: Iterable[Entry], start_ns: int) -> Table:
+    begun: list[Entry] = []
+    ends: list[int | None] = []
+    active: dict[tuple[str, str], list[int]] = {}
+    for entry in log:
+        rows = active.setdefault((entry.name, entry.kind), [])
+        if entry.what == "begins":
+            rows.append(len(begun))
+            begun.append(entry)
+            ends.append(None)
+        elif rows:
+            ends[rows.pop(0)] = entry.time_ns
+    columns: dict[str, list[Any]] = {"name": [entry.name for entry in begun], "kind": [entry.kind for entry in begun]}
+    columns["start"] = [(entry.time_ns - start_ns) / 1e9 for entry in begun]
+    return Table(columns | {"end": [None if end_ns is None else (end_ns - start_ns) / 1e9 for end_ns in ends]})

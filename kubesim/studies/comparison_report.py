@@ -23,11 +23,11 @@ def details_of(results: Results) -> dict[str, Any]:
     return {
         "resources": sections.by_scarcity(series),
         **{part: sections.percent_lines(series, part) for part in ("allocated", "stranded")},
-        **{column: thin(series["time"], series[column]) for column in ("pending_pods", "nodes_in_use")},
+        **{column: thin(series.array("time"), series.array(column)) for column in ("pending_pods", "nodes_in_use")},
         "faults": sections.fault_spans(results.faults),
         "waits": sections.wait_counts(results.pods),
         "nodes": sections.node_tiles(results.nodes, series),
-        "causes": sections.causes(results.pods, series["time"][-1]).rows[:CAUSES_MAX],
+        "causes": sections.causes(results.pods, series.array("time")[-1]).rows[:CAUSES_MAX],
     }
 
 

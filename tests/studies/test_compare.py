@@ -147,6 +147,6 @@ def test_folders_of_format_1_still_open():
 
 
 def test_a_newer_format_is_refused():
-    Path("kubesim.json").write_text('{"kind": "run", "format_version": 2}')
-    with pytest.raises(ValueError, match="format version 2; this kubesim reads up to 1"):
+    Path("kubesim.json").write_text('{"kind": "run", "format_version": 3}')
+    with pytest.raises(ValueError, match="format version 3; this kubesim reads up to 2"):
         Results.load(".")

@@ -1,0 +1,55 @@
+"""The tables of a run in one file, with their exact types: a ZIP file of numpy arrays, and of JSON for everything else."""
+
+import zipfile
+from collections.abc import Mapping
+from pathlib import Path
+from typing import IO, Any
+
+import numpy as np
+import orjson
+
+from kubesim.results.columns import Coded, Column
+from kubesim.results.table import Table
+
+INDEX = "index.json"  # by table and column: {"list": values}, {"array": member} or {"array": member, "values": what its codes stand for}
+
+
+def write(path: Path, tables: Mapping[str, Table]) -> None:
+    """Write the tables. Equal tables give equal bytes."""
+    with zipfile.ZipFile(path, "w", zipfile.ZIP_DEFLATED, compresslevel=1) as archive:
+        index = {
+            name: {key: _write_column(archive, f"{name}/{number}.npy", table.stored(key)) for number, key in enumerate(table.names)}
+            for name, table in tables.items()
+        }
+        with _member(archive, INDEX) as file:
+            file.write(orjson.dumps(index))
+
+
+def _member(archive: zipfile.ZipFile, name: str) -> IO[bytes]:
+    return archive.open(name, "w", force_zip64=True)  # dated 1980, unlike writestr
+
+
+def _write_column(archive: zipfile.ZipFile, member: str, column: Column) -> dict[str, Any]:
+    if isinstance(column, list):
+        return {"list": column}
+    with _member(archive, member) as file:
+        np.save(file, np.ascontiguousarray(column.codes if isinstance(column, Coded) else column), allow_pickle=False)
+    return {"array": member, "values": list(column.values)} if isinstance(column, Coded) else {"array": member}
+
+
+def read(path: Path) -> dict[str, Table]:
+    """Read what ``write`` wrote. Raises OSError, ValueError or KeyError."""
+    try:
+        with zipfile.ZipFile(path) as archive:
+            index = orjson.loads(archive.read(INDEX))
+            return {name: Table({key: _read_column(archive, entry) for key, entry in table.items()}) for name, table in index.items()}
+    except zipfile.BadZipFile as error:
+        raise ValueError(str(error)) from error
+
+
+def _read_column(archive: zipfile.ZipFile, entry: Mapping[str, Any]) -> Any:
+    if "list" in entry:
+        return entry["list"]
+    with archive.open(entry["array"]) as file:
+        array = np.lib.format.read_array(file, allow_pickle=False)
+    return Coded(array, entry["values"]) if "values" in entry else array

@@ -1,0 +1,65 @@
+"""What a replay without a cluster reports: an attempt is one Pod object, from its creation to its end.
+
+Dimension key: A attempts, in order of creation.
+"""
+
+from collections.abc import Sequence
+from enum import IntEnum
+from typing import Any, NamedTuple
+
+from kubesim.observe.pod_outcome import PREEMPTED
+from kubesim.observe.pod_outcome import _cause as cause
+
+__all__ = ["STATES", "TIMED_OUT", "Attempts", "State", "Status", "cause"]
+
+TIMED_OUT = "DeadlineExceeded"
+
+
+class State(IntEnum):
+    """Where an attempt stands at the end of a run."""
+
+    UNSCHEDULED = 0  # the scheduler has not tried it yet
+    UNSCHEDULABLE = 1
+    STARTING = 2
+    RUNNING = 3
+    COMPLETED = 4
+    PREEMPTED = 5
+    TIMED_OUT = 6
+    DELETED = 7
+    EVICTED = 8
+
+
+class Status(NamedTuple):
+    """The columns of the Pods table that follow from a state. An attempt that was never ready is Pending instead of Running."""
+
+    phase: str
+    reason: str
+    finished: bool = False
+
+
+STATES = {
+    State.UNSCHEDULED: Status("Pending", "NotScheduled"),
+    State.UNSCHEDULABLE: Status("Pending", "Unschedulable"),
+    State.STARTING: Status("Pending", "NotReady"),
+    State.RUNNING: Status("Running", ""),
+    State.COMPLETED: Status("Succeeded", "Completed", finished=True),
+    State.PREEMPTED: Status("Running", PREEMPTED),
+    State.TIMED_OUT: Status("Failed", TIMED_OUT, finished=True),
+    State.DELETED: Status("Running", "Deleted"),
+    State.EVICTED: Status("Running", "EvictionByEvictionAPI"),
+}
+
+
+class Attempts(NamedTuple):
+    """Times count from the trace's time 0, and are ``NEVER`` if they were not reached."""
+
+    pod_A: Any  # the index of its Pod in the trace
+    created_ns_A: Any
+    bound_ns_A: Any
+    ready_ns_A: Any
+    ended_ns_A: Any
+    node_A: Any  # -1: none
+    state_A: Any
+    wait_reason_A: Any  # an index into wait_reasons
+    wait_reasons: Sequence[str]  # as ``cause`` gives them
+    shared_gpu_A: Any = None  # the index of the GPU that it has a share of, or -1

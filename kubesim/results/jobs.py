@@ -1,0 +1,163 @@
+"""The jobs of a replayed trace: a row per job, a row per owner, and their metrics.
+
+Dimension key: J jobs that arrived before the end; P their Pods; A attempts.
+"""
+
+from collections.abc import Mapping
+from functools import partial
+from typing import Any
+
+import numpy as np
+
+from kubesim.api.resources import CPU
+from kubesim.observe.pod_outcome import PREEMPTED
+from kubesim.results.attempts import TIMED_OUT
+from kubesim.results.columns import Coded, in_units, seconds
+from kubesim.results.metrics import statistics, total
+from kubesim.results.pod_columns import PodColumns, trace_amounts
+from kubesim.results.table import Table
+from kubesim.workload.trace import NEVER, Trace
+
+SLOWDOWN_BOUND_SECONDS = 10  # shorter jobs count as this long, as in Feitelson's bounded slowdown
+STATES = ("Pending", "Running", "Completed", "TimedOut", "Failed", "Deleted")
+LATEST = np.iinfo(np.int64).max
+
+
+class Jobs:
+    """What became of the jobs of a trace. A Pod's last attempt decides its end."""
+
+    def __init__(self, trace: Trace, pods: PodColumns, end_ns: int) -> None:
+        self._trace, self._pods, self._end_ns = trace, pods, end_ns
+        self._attempts = np.flatnonzero(pods.trace_pod_A >= 0)
+        self._pod_A = pods.trace_pod_A[self._attempts]
+        self._job_A = trace.job_P[self._pod_A]
+        self.count = max(int(np.searchsorted(trace.arrival_ns_J, end_ns, "right")), int(self._job_A.max(initial=-1)) + 1)
+        self.pod_count = int(trace.size_J[: self.count].sum())
+        self._last_P = np.full(self.pod_count, -1)
+        np.maximum.at(self._last_P, self._pod_A, self._attempts)
+
+    def pod_counts(self, metrics: Mapping[str, Any]) -> dict[str, int]:
+        """Return the metrics that count Pods and not attempts. A Pod that has arrived but waits to be created is unscheduled."""
+        others = len(self._pods.created_ns_A) - len(self._attempts)
+        is_held_P = self._last_P < 0
+        if self._trace.gone_ns_P is None:
+            is_held_P |= self._of_last((self._pods.ended_ns_A != NEVER) & ~self._pods.finished_A, False)
+        unscheduled = metrics["pods_unscheduled"] + int(is_held_P.sum())
+        return {"pods": self.pod_count + others, "attempts": metrics["pods"], "pods_unscheduled": unscheduled}
+
+    def pod_table_columns(self) -> dict[str, Any]:
+        """Return the columns that a replay adds to the Pods table."""
+        pod_A = self._pods.trace_pod_A
+        return {"job": partial(_job_of_attempts, self._trace, pod_A), "attempt": partial(_ordinals, pod_A)}
+
+    def _of_last(self, values_A: Any, default: Any) -> Any:
+        return np.append(values_A, default)[self._last_P]
+
+    def _per_job(self, operation: Any, values_P: Any) -> Any:
+        return values_P if self.pod_count == self.count else operation.reduceat(values_P, self._trace.first_pod_J[: self.count])
+
+    def _summed(self, values_A: Any) -> Any:
+        return np.bincount(self._job_A, values_A[self._attempts], self.count).astype(float, copy=False)
+
+    def _started_ns(self) -> Any:
+        started_J, bound_A = np.full(self.count, LATEST), self._pods.bound_ns_A[self._attempts]
+        np.minimum.at(started_J, self._job_A, np.where(bound_A == NEVER, LATEST, bound_A))
+        return np.where(started_J == LATEST, NEVER, started_J)
+
+    def _ends(self) -> tuple[Any, Any]:
+        """When each job ended, and its state."""
+        pods = self._pods
+        is_final_A = pods.finished_A if self._trace.gone_ns_P is None else pods.ended_ns_A != NEVER
+        ended_J = self._per_job(np.maximum, self._of_last(np.where(is_final_A, pods.ended_ns_A, LATEST), LATEST))
+        state_A = np.select(
+            [pods.reason.where(TIMED_OUT.__eq__), pods.finished_A & pods.phase.where("Failed".__eq__), pods.finished_A], [3, 4, 2], 5
+        )
+        is_running_J = self._per_job(np.maximum, self._of_last((pods.bound_ns_A != NEVER) & (pods.ended_ns_A == NEVER), False))
+        state_J = np.where(ended_J == LATEST, is_running_J, self._per_job(np.maximum, self._of_last(state_A, 0)))
+        return np.where(ended_J == LATEST, NEVER, ended_J), state_J.astype(np.int8)
+
+    def _lost(self) -> dict[str, Any]:
+        """The work of the attempts that were cut short and had to start again."""
+        pods = self._pods
+        is_preempted_A = pods.reason.where(PREEMPTED.__eq__)
+        is_cut_A = ~pods.finished_A if self._trace.gone_ns_P is None else is_preempted_A
+        is_lost_A = is_cut_A & (pods.bound_ns_A != NEVER) & (pods.ended_ns_A != NEVER)
+        lost_A = np.where(is_lost_A, pods.ended_ns_A - pods.bound_ns_A, 0) / 1e9
+        columns = {"preemptions": self._summed(is_preempted_A).astype(np.int64), "lost_pod_seconds": self._summed(lost_A)}
+        for name in (CPU, "gpu"):
+            if name in pods.amounts:
+                columns[f"lost_{name}_seconds"] = self._summed(lost_A * in_units(name, pods.amounts[name]))
+        return columns
+
+    def table(self) -> Table:
+        """Return a row per job."""
+        trace, jobs, (ended_J, state_J), started_J = self._trace, slice(self.count), self._ends(), self._started_ns()
+        arrival_J, template_J = trace.arrival_ns_J[jobs], trace.template_J[jobs]
+        duration_J, limit_J = seconds(trace.duration_ns_J[jobs]), seconds(trace.time_limit_ns_J[jobs])
+        completion_J = np.where(np.isin(state_J, (2, 3, 4)), seconds(ended_J, arrival_J), np.nan)
+        labels = [" ".join(f"{key}={value}" for key, value in template.labels.items()) for template in trace.templates]
+        columns = {
+            "namespace": Coded(template_J, [template.namespace for template in trace.templates]),
+            "name": partial(_job_names, trace, self.count),
+            "owner": Coded(trace.owner_J[jobs], trace.owners),
+            "labels": Coded(template_J, labels),
+            "priority": partial(np.take, np.array([each.spec.get("priority", 0) for each in trace.templates], np.int64), template_J),
+            "pods": trace.size_J[jobs],
+            "gang": trace.gang_J[jobs],
+            "duration": duration_J,
+            "time_limit": limit_J,
+            "arrival": partial(seconds, arrival_J),
+            "started": partial(seconds, started_J),
+            "ended": partial(seconds, ended_J),
+            "state": Coded(state_J, STATES),
+            "wait": seconds(started_J, arrival_J),
+            "completion": completion_J,
+            "slowdown": np.maximum(completion_J / np.maximum(np.fmin(duration_J, limit_J), SLOWDOWN_BOUND_SECONDS), 1),
+            "attempts": np.bincount(self._job_A, minlength=self.count),
+        }
+        amounts = trace_amounts(trace, slice(self.pod_count))
+        return Table(columns | self._lost() | {name: in_units(name, self._per_job(np.add, each)) for name, each in amounts.items()})
+
+
+def _job_names(trace: Trace, count: int) -> Coded:
+    return Coded(np.arange(count), trace.job_names())
+
+
+def _job_of_attempts(trace: Trace, pod_A: Any) -> Coded:
+    return Coded(np.append(trace.job_P, -1)[pod_A], trace.job_names())
+
+
+def _ordinals(pod_A: Any) -> Any:
+    """1 for a Pod's first attempt, 2 for its second, and so on."""
+    order = np.argsort(pod_A, kind="stable")
+    ordinal_A = np.empty(len(order), np.int64)
+    ordinal_A[order] = np.arange(len(order)) - np.searchsorted(pod_A[order], pod_A[order]) + 1
+    return np.where(pod_A < 0, 1, ordinal_A)
+
+
+def job_metrics(jobs: Table, rows: Any = slice(None)) -> dict[str, Any]:
+    """Return the metrics of the jobs, or of some rows of them."""
+    state = jobs.coded("state")
+    state = Coded(state.codes[rows], state.values)
+    lost = [name for name in jobs.names if name.startswith("lost_")]
+    return {
+        "jobs": len(state.codes),
+        "jobs_unscheduled": int(state.where("Pending".__eq__).sum()),
+        "jobs_timed_out": int(state.where("TimedOut".__eq__).sum()),
+        **statistics("job_wait_{}_seconds", jobs.array("wait")[rows]),
+        **statistics("job_completion_{}_seconds", jobs.array("completion")[rows]),
+        **statistics("job_slowdown_{}", jobs.array("slowdown")[rows]),
+        **{f"work_{name}": total(jobs.array(name)[rows]) for name in lost},
+    }
+
+
+def by_owner(jobs: Table) -> Table:
+    """Return the metrics of each owner's jobs, the owner with the most jobs first. The table is empty if no job has an owner."""
+    if not len(jobs) or not (owner := jobs.coded("owner")).where(bool).any():
+        return Table({})
+    needed = ("wait", "completion", "slowdown", *(name for name in jobs.names if name.startswith("lost_")))
+    arrays = Table({"state": jobs.coded("state"), **{name: jobs.array(name) for name in needed}})
+    order = np.argsort(owner.codes, kind="stable")
+    groups = np.split(order, np.flatnonzero(np.diff(owner.codes[order])) + 1)
+    rows = [{"owner": owner.values[owner.codes[rows[0]]], **job_metrics(arrays, rows)} for rows in groups]
+    return Table.from_rows(sorted(rows, key=lambda row: (-row["jobs"], row["owner"])))

@@ -1,0 +1,143 @@
+"""The Pods of a run as arrays, from a cluster's recorder or from a direct replay. All tables are built from these.
+
+Dimension key: A Pod objects (attempts) in order of creation; R resources; X earlier sizes of resized Pods.
+"""
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from kubesim.api.gpus import GPU, SHARE_RESOURCE, WHOLE, share_of
+from kubesim.api.resources import AMOUNT_MAX, CPU, MEMORY, PODS
+from kubesim.observe.pod_outcome import pod_amounts
+from kubesim.observe.recorder import PodRecord
+from kubesim.results.attempts import STATES, Attempts, State
+from kubesim.results.columns import Coded, Column
+from kubesim.workload.trace import NEVER, Trace
+
+TIMES = ("created_ns", "bound_ns", "ready_ns", "ended_ns")
+
+
+class Resizes(NamedTuple):
+    """Until ``time_ns_X``, a Pod requested ``extra_XR`` more than afterwards."""
+
+    pod_X: Any
+    time_ns_X: Any
+    extra_XR: Any
+
+
+class PodColumns(NamedTuple):
+    """docs/reference/results.md describes the fields. Times are ns since the start, or ``NEVER``."""
+
+    namespace: Coded
+    name: Column | Callable[[], Column]
+    owner: Coded
+    priority_A: Any
+    created_ns_A: Any
+    bound_ns_A: Any
+    ready_ns_A: Any
+    ended_ns_A: Any
+    node: Coded  # its values begin with the run's nodes, in their order
+    phase: Coded
+    reason: Coded
+    wait_reason: Coded
+    finished_A: Any
+    batch_A: Any
+    initial_A: Any
+    daemon_A: Any
+    shared_gpu_A: Any  # -1: none
+    amounts: dict[str, Any]  # cpu, memory, the other requested resources by name, and last a Pod slot
+    trace_pod_A: Any  # the index in the trace, or -1
+    resizes: Resizes | None = None
+
+
+def from_records(records: Sequence[PodRecord], node_names: Sequence[str], start_ns: int, trace: Trace | None) -> PodColumns:
+    """Return the columns of a recorder's Pods. Those of ``trace`` are recognised by namespace and name."""
+    pods = [record.outcome() for record in records]
+    resources = [CPU, MEMORY, *sorted({name for pod in pods for name in pod.amounts} - {CPU, MEMORY, PODS}), PODS]
+    nodes = Coded.of([*node_names, *(pod.node or None for pod in pods)])
+    rows = {} if trace is None else {key: pod for pod, key in enumerate(zip(_namespaces(trace).decoded(), trace.pod_names()))}
+    texts = {name: Coded.of(getattr(pod, name) for pod in pods) for name in ("namespace", "owner", "phase", "reason", "wait_reason")}
+    times = {f"{name}_A": _times((getattr(each, name) for each in records), start_ns) for name in TIMES}
+    return PodColumns(
+        **texts,  # type: ignore[arg-type]
+        **times,
+        name=[pod.name for pod in pods],
+        priority_A=np.array([pod.priority for pod in pods], np.int64),
+        node=Coded(nodes.codes[len(node_names) :], nodes.values),
+        finished_A=np.array([pod.finished for pod in pods], bool),
+        batch_A=np.array([pod.is_batch for pod in pods], bool),
+        initial_A=np.array([record.initial for record in records], bool),
+        daemon_A=np.array([pod.is_daemon for pod in pods], bool),
+        shared_gpu_A=np.array([-1 if pod.shared_gpu is None else pod.shared_gpu for pod in pods], np.int64),
+        amounts=dict(zip(resources, matrix([pod.amounts for pod in pods], resources).T)),
+        trace_pod_A=np.array([rows.get((pod.namespace, pod.name), -1) for pod in pods], np.int64),
+        resizes=_resizes(records, resources, start_ns),
+    )
+
+
+def matrix(amounts: Sequence[Mapping[str, int]], resources: Sequence[str]) -> Any:
+    """Return a row per mapping. Absurd quantities are clipped, so that sums fit in 64 bits."""
+    rows = [[min(each.get(name, 0), AMOUNT_MAX) for name in resources] for each in amounts]
+    return np.array(rows, np.int64).reshape(len(rows), len(resources))
+
+
+def _times(times_ns: Iterable[int | None], start_ns: int) -> Any:
+    return np.array([NEVER if time_ns is None else max(time_ns - start_ns, 0) for time_ns in times_ns], np.int64)
+
+
+def _resizes(records: Sequence[PodRecord], resources: Sequence[str], start_ns: int) -> Resizes | None:
+    rows = []
+    for index, record in enumerate(records):
+        if record.resizes:
+            sizes = [*(pod_amounts(before) for _, before in record.resizes), record.outcome().amounts]
+            extras = -np.diff(matrix(sizes, resources), axis=0)
+            rows += [(index, max(time_ns - start_ns, 0), extra_R) for (time_ns, _), extra_R in zip(record.resizes, extras)]
+    return Resizes(*map(np.array, zip(*rows))) if rows else None
+
+
+def _namespaces(trace: Trace) -> Coded:
+    return Coded(trace.template_P, [template.namespace for template in trace.templates])
+
+
+def trace_amounts(trace: Trace, pods: Any) -> dict[str, Any]:
+    """Return the requests of some Pods of a trace, with whole and shared GPUs as "gpu", and without resources that none requests."""
+    amounts = {name: trace.requests_PR[pods, index] for index, name in enumerate(trace.resources) if name != SHARE_RESOURCE}
+    shares = np.array([share_of(template.labels) for template in trace.templates], np.int64)
+    if GPU in amounts or shares.any():
+        amounts["gpu"] = amounts.pop(GPU, 0) * WHOLE + shares[trace.template_P[pods]]
+    return {name: amounts[name] for name in (CPU, MEMORY, *sorted(amounts)) if name in (CPU, MEMORY) or amounts[name].any()}
+
+
+def from_attempts(trace: Trace, attempts: Attempts, node_names: Sequence[str]) -> PodColumns:
+    """Return the columns of a direct replay."""
+    pod_A, state_A, specs = attempts.pod_A, attempts.state_A, [template.spec for template in trace.templates]
+    template_A = trace.template_P[pod_A]
+    phases, reasons, finished = zip(*(STATES[state] for state in State))
+    ended_unready_A = (attempts.ready_ns_A == NEVER) & np.array([phase == "Running" for phase in phases])[state_A]
+
+    def constant(value: Any) -> Any:
+        return np.broadcast_to(value, len(pod_A))
+
+    return PodColumns(
+        Coded(template_A, _namespaces(trace).values),
+        lambda: Coded(pod_A, trace.pod_names()),
+        Coded(constant(0), [""]),
+        np.array([spec.get("priority", 0) for spec in specs], np.int64)[template_A],
+        attempts.created_ns_A,
+        attempts.bound_ns_A,
+        attempts.ready_ns_A,
+        attempts.ended_ns_A,
+        node=Coded(attempts.node_A, node_names),
+        phase=Coded(np.where(ended_unready_A, State.UNSCHEDULED, state_A).astype(np.int8), phases),
+        reason=Coded(state_A, reasons),
+        wait_reason=Coded(attempts.wait_reason_A, attempts.wait_reasons),
+        finished_A=np.array(finished)[state_A],
+        batch_A=np.array([spec.get("restartPolicy", "Always") != "Always" for spec in specs], bool)[template_A],
+        initial_A=constant(False),
+        daemon_A=constant(False),
+        shared_gpu_A=constant(-1) if attempts.shared_gpu_A is None else attempts.shared_gpu_A,
+        amounts={**trace_amounts(trace, pod_A), PODS: constant(1)},
+        trace_pod_A=pod_A,
+    )
