@@ -12,7 +12,7 @@ from typing import Any
 
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import Request, patch
-from kubesim.client.contract import Link
+from kubesim.client.link import Sender
 from kubesim.kernel.loop import PRIORITY_STANDING, Kernel
 from kubesim.kernel.time import format_duration
 from kubesim.scheduler.contract import ERROR, UNSCHEDULABLE, Rejection, Until
@@ -48,7 +48,7 @@ class Flight:
 class BindingCycles:
     """The flights of one scheduler."""
 
-    def __init__(self, kernel: Kernel, link: Link, engine: SchedulingEngine, bound: Bound, failed: Failed) -> None:
+    def __init__(self, kernel: Kernel, link: Sender, engine: SchedulingEngine, bound: Bound, failed: Failed) -> None:
         self._kernel = kernel
         self._link = link
         self._engine = engine

@@ -38,7 +38,7 @@ class SignatureState:
     def __init__(self, framework: Framework, pod: PodInfo, is_plain: bool = False) -> None:
         self.framework = framework
         self.table = framework.table
-        self.pod = PodInfo(pod.obj, pod.facts)  # a copy: an assumption writes into the caller's
+        self.pod = pod.copy()  # an assumption writes into the caller's
         self.is_plain = is_plain
         self._build()
 
@@ -92,7 +92,7 @@ class SignatureState:
 
     def refresh(self, pod: PodInfo) -> None:
         """Serve this Pod of the signature, in the cluster as it is now."""
-        self.pod = PodInfo(pod.obj, pod.facts)
+        self.pod = pod.copy()
         if self._version != self._current_version():
             self._build()
 

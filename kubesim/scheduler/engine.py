@@ -283,7 +283,7 @@ class SchedulingEngine:
 
     def decide(self, info: PodInfo) -> Decision:
         """Decide without changing anything; the Pod's profile must exist."""
-        node_name = (info.obj.get("status") or NOTHING).get("nominatedNodeName")
+        node_name = info.nominated_node
         if node_name and self._nominations.fits(self._state(info), info, node_name):
             decision = Decision(info, SCHEDULED, node_name)
             decision.is_nominated = True

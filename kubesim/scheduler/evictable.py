@@ -13,7 +13,7 @@ from kubesim.scheduler.node_table import NodeTable
 from kubesim.scheduler.nominator import Nominator
 from kubesim.scheduler.objects import Objects
 from kubesim.scheduler.pod_facts import PodInfo
-from kubesim.scheduler.preemption import BUDGETS, reprieve_order, start_number
+from kubesim.scheduler.preemption import BUDGETS, reprieve_order
 from kubesim.scheduler.room import AFTER_PREEMPTION, Room, RowChanges
 
 PRIORITIES_MAX = 16
@@ -67,5 +67,5 @@ class Evictable:
             requests = [0] * (len(room) - 1)
             for column, amount in self.table.demand(pod.facts).items():
                 requests[column] = amount
-            numbers.extend((pod.facts.priority, start_number(pod), position < violating_count, *requests, 1))
+            numbers.extend((pod.facts.priority, pod.start_number(), position < violating_count, *requests, 1))
         return numbers.tobytes()

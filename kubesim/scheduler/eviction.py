@@ -7,7 +7,6 @@ from typing import Any
 
 from kubesim.apiserver.requests import Request, delete, patch
 from kubesim.kernel.time import format_time
-from kubesim.scheduler.nominator import Nominator
 from kubesim.scheduler.pod_facts import PodInfo
 from kubesim.types import Object
 
@@ -42,12 +41,7 @@ def preempted_message(preemptor: PodInfo, node_name: str) -> str:
     return f"Preempted by pod {preemptor.uid} on node {node_name}"
 
 
-def take_back(nominator: Nominator, preemptor: PodInfo, node_name: str) -> tuple[Request, ...]:
-    """Clear the promises of the node to Pods of lower priority: they may find another one."""
-    found = []
-    for other in nominator.on(node_name):
-        if other.facts.priority < preemptor.facts.priority and other.uid != preemptor.uid:
-            nominator.remove(other.uid)
-            body: dict[str, Any] = {"metadata": {"uid": other.uid}, "status": {"nominatedNodeName": None}}
-            found.append(patch("pods", other.namespace, other.obj["metadata"]["name"], body, "strategic", "status"))
-    return tuple(found)
+def nomination_cleared(pod: PodInfo) -> Request:
+    """The request that clears a Pod's nominated node."""
+    body: dict[str, Any] = {"metadata": {"uid": pod.uid}, "status": {"nominatedNodeName": None}}
+    return patch("pods", pod.namespace, pod.obj["metadata"]["name"], body, "strategic", "status")

@@ -33,6 +33,11 @@ class Gangs:
         """The gang of a Pod that has a group."""
         return self._gangs.setdefault((pod.namespace, pod.facts.group), Gang())
 
+    def members(self, namespace: str, name: str) -> list[str]:
+        """The uids of a group's Pods."""
+        gang = self._gangs.get((namespace, name))
+        return [] if gang is None else list(gang.members)
+
     def saw(self, pod: PodInfo) -> None:
         """A Pod exists."""
         if pod.facts.group:

@@ -58,6 +58,13 @@ class Placer:
             self._score(pod, plan)
         return self.scan.select()
 
+    def feasible(self, pod: PodInfo) -> Any:
+        """Whether each row can take the Pod now: bool (row_count,). Raises CycleError."""
+        self._filter(pod)
+        if self._nominations.nominator:
+            self._nominations.close(self.scan.totals_N, pod, lambda: self._states.of(self._framework, pod))
+        return self.scan.totals_N[: self._table.row_count] > -np.inf
+
     def place(self, pod: PodInfo, count: int) -> list[int]:
         """Choose rows for up to ``count`` Pods equal to this one, as ``choose`` and an assumption would in turn.
 

@@ -8,8 +8,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from kubesim._core.scheduler.placement import Demand
+from kubesim._core.scheduler.pods import Facts, identity_key
 from kubesim._core.scheduler.pods import PodInfo as PodInfo  # noqa: PLC0414 - plugins import it from here
-from kubesim._core.scheduler.pods import identity_key
 from kubesim.api.memo import make_room
 from kubesim.scheduler.affinity_terms import NO_TERMS, carried_terms, has_pod_terms
 from kubesim.scheduler.node_rules import NO_RULES, NodeRules, rules_of
@@ -48,31 +48,13 @@ SCALARS = ("priority", "preemptionPolicy", "schedulerName", "hostNetwork")
 _NO_TERMS_YET = ("", NO_TERMS)
 
 
-class PodFacts:
+class PodFacts(Facts):
     """What follows from a Pod's spec alone. ``like``: the facts of another spec, which asks for the same."""
 
-    __slots__ = (
-        "_terms",
-        "claims",
-        "demand",
-        "features",
-        "gates",
-        "group",
-        "has_claims",
-        "has_pod_terms",
-        "host_ports",
-        "like",
-        "node_rules",
-        "preemption_policy",
-        "priority",
-        "requests",
-        "scheduler_name",
-        "spec",
-        "volume_count",
-    )
+    __slots__ = ()
 
     def __init__(self, spec: Object, like: "PodFacts | None" = None, node_rules: NodeRules | None = None) -> None:
-        self.spec = spec  # any spec of these facts; its nodeName is not a fact
+        self.spec = spec
         self.like = like
         self.requests: PodRequests = requests_of(spec) if like is None else like.requests
         self.host_ports: tuple[PortKey, ...] = host_ports(spec) if like is None else like.host_ports
@@ -94,13 +76,13 @@ class PodFacts:
             self.has_claims = bool(self.claims) or any("ephemeral" in v for v in volumes)
         self.has_pod_terms = "affinity" in spec and has_pod_terms(spec)
         self.features |= (POD_TERMS if self.has_pod_terms else 0) | (SPREAD if spec.get("topologySpreadConstraints") else 0)
-        self._terms = _NO_TERMS_YET  # of the last namespace
+        self.cached_terms = _NO_TERMS_YET  # of the last namespace
 
     def terms(self, namespace: str) -> tuple[AffinityTerm, ...]:
         """The Pod's affinity terms when it is in this namespace."""
-        if self.has_pod_terms and self._terms[0] != namespace:
-            self._terms = (namespace, carried_terms(self.spec, namespace))
-        return self._terms[1]
+        if self.has_pod_terms and self.cached_terms[0] != namespace:
+            self.cached_terms = (namespace, carried_terms(self.spec, namespace))
+        return self.cached_terms[1]
 
     def __repr__(self) -> str:
         return f"<PodFacts {self.requests.real}>"

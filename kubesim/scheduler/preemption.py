@@ -9,12 +9,9 @@ from typing import NamedTuple
 from kubesim.scheduler.contract import Rejection
 from kubesim.scheduler.objects import Objects
 from kubesim.scheduler.pod_facts import PodInfo
-from kubesim.types import Object
 
 BUDGETS = "poddisruptionbudgets"
 PRIORITY_OFFSET = 2**31  # makes every priority positive, so that fewer victims have the lower sum
-WHOLE_SECONDS = 19  # characters
-NO_START = "9999-12-31T23:59:59Z"  # a Pod that has not started counts as starting now
 
 
 class Candidate(NamedTuple):
@@ -29,26 +26,16 @@ class Candidate(NamedTuple):
         """What candidates are compared by, each time the lowest is the best: violations, highest priority, sum, count, start backwards."""
         highest = self.victims[0].facts.priority
         priority_sum = sum(info.facts.priority + PRIORITY_OFFSET for info in self.victims)
-        start = min(start_number(info) for info in self.victims if info.facts.priority == highest)
+        start = min(info.start_number() for info in self.victims if info.facts.priority == highest)
         return self.violation_count, highest, priority_sum, len(self.victims), -start
 
 
 NO_VICTIMS = Rejection("UnschedulableAndUnresolvable", ("No preemption victims found for incoming pod",))
 
 
-def start_time(info: PodInfo) -> str:
-    """When the Pod started, as its status says; RFC 3339 texts of whole seconds compare as times do."""
-    return (info.obj.get("status") or {}).get("startTime") or NO_START
-
-
-def start_number(info: PodInfo) -> int:
-    """The digits of the start time, which compare as the times do."""
-    return int("".join(filter(str.isdigit, start_time(info)[:WHOLE_SECONDS])))
-
-
-def importance(info: PodInfo) -> tuple[int, str]:
+def importance(info: PodInfo) -> tuple[int, int]:
     """Sorts the more important Pod first: higher priority, then earlier start."""
-    return -info.facts.priority, start_time(info)
+    return -info.facts.priority, info.start_number()
 
 
 def reprieve_order(on_node: Iterable[PodInfo], priority: int, objects: Objects) -> tuple[list[PodInfo], int]:
@@ -69,11 +56,6 @@ def reprieve_order(on_node: Iterable[PodInfo], priority: int, objects: Objects) 
     return violating + others, len(violating)
 
 
-def nominated_node(pod: Object) -> str:
-    """The Pod's ``status.nominatedNodeName``, or ""."""
-    return (pod.get("status") or {}).get("nominatedNodeName") or ""
-
-
 def awaits_victims(pod: PodInfo, on_node: Iterable[PodInfo]) -> bool:
     """Whether a preempted Pod of lower priority is still terminating on a node; a Pod nominated there does not preempt again."""
     return any(other.facts.priority < pod.facts.priority and is_terminating_by_preemption(other) for other in on_node)
@@ -81,10 +63,9 @@ def awaits_victims(pod: PodInfo, on_node: Iterable[PodInfo]) -> bool:
 
 def is_terminating_by_preemption(info: PodInfo) -> bool:
     """Whether the scheduler is evicting the Pod already."""
-    conditions = (info.obj.get("status") or {}).get("conditions") or ()
     return info.is_terminating and any(
         condition.get("type") == "DisruptionTarget"
         and condition.get("status") == "True"
         and condition.get("reason") == "PreemptionByScheduler"
-        for condition in conditions
+        for condition in (info.obj.get("status") or {}).get("conditions") or ()
     )

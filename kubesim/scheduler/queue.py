@@ -24,7 +24,7 @@ from kubesim.scheduler.backlog import Screen
 from kubesim.scheduler.contract import ClusterEvent
 from kubesim.scheduler.pod_facts import PodInfo
 from kubesim.scheduler.profile import SchedulerConfig
-from kubesim.scheduler.queued_pod import ACTIVE, BACKOFF, ERROR_BACKOFF, GATED, GONE, IN_FLIGHT, WAITING, Cohort, QueuedPod
+from kubesim.scheduler.queued_pod import ACTIVE, BACKOFF, ERROR_BACKOFF, GATED, GONE, IN_FLIGHT, PARKED, WAITING, Cohort, QueuedPod
 from kubesim.scheduler.queueing_hints import Event, HintGroups, Hints, InFlight
 from kubesim.scheduler.unschedulable import Unschedulable
 
@@ -143,6 +143,21 @@ class SchedulingQueue:
             found.append(queued)
         return found
 
+    def take(self, uid: str) -> QueuedPod | None:
+        """Take a Pod out of turn, as ``pop`` would; None if it is unknown, gated or in flight."""
+        queued = self._pods.get(uid)
+        if queued is None or queued.place in (GATED, IN_FLIGHT):
+            return None
+        if queued.place == WAITING:
+            self._waiting.remove(queued)
+        self._take_off(queued)
+        return queued
+
+    def park(self, queued: QueuedPod) -> None:
+        """The Pod in flight waits until ``take`` or ``activate``: another Pod of its gang waits in its place."""
+        self._in_flight.end(queued.info.uid)
+        queued.place = PARKED
+
     def _take_off(self, queued: QueuedPod) -> None:
         """Its entry in a heap becomes stale."""
         queued.place, queued.ticket = IN_FLIGHT, 0
@@ -156,7 +171,7 @@ class SchedulingQueue:
         if queued is not None:
             queued.place = GONE
 
-    def fail(self, queued: QueuedPod, plugins: tuple[str, ...], now_ns: int) -> None:
+    def fail(self, queued: QueuedPod, plugins: tuple[str, ...], now_ns: int, copies: int = 1) -> None:
         """The Pod in flight was rejected by ``plugins``; by none of them means an error, which is tried again after back-off."""
         if queued.place != IN_FLIGHT:  # it was removed meanwhile
             return
@@ -173,7 +188,7 @@ class SchedulingQueue:
         if any(self._hints.may_help(queued, event) for event in events):
             self._requeue(queued, now_ns)
         else:
-            self._waiting.add(queued)
+            self._waiting.add(queued, copies)
 
     # ---- events --------------------------------------------------------------------------------------------------------------
 
@@ -204,7 +219,7 @@ class SchedulingQueue:
         """Try these Pods as soon as possible if they wait for an event or for the end of a back-off; others are left alone."""
         for uid in uids:
             queued = self._pods.get(uid)
-            if queued is None or queued.place not in (WAITING, BACKOFF, ERROR_BACKOFF):
+            if queued is None or queued.place not in (WAITING, BACKOFF, ERROR_BACKOFF, PARKED):
                 continue
             if queued.place == WAITING:
                 self._waiting.remove(queued)

@@ -5,7 +5,7 @@ from array import array
 from kubesim.scheduler.pod_facts import PodInfo
 
 GONE, ACTIVE, BACKOFF, ERROR_BACKOFF = "gone", "active", "backoff", "error-backoff"
-WAITING, GATED, IN_FLIGHT = "waiting", "gated", "in-flight"
+WAITING, GATED, IN_FLIGHT, PARKED = "waiting", "gated", "in-flight", "parked"
 
 
 class QueuedPod:

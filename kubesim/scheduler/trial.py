@@ -51,7 +51,7 @@ class Trial:
     def rejection(self) -> tuple[int, int] | None:
         """(index of the filter, code) of the first rejection, with the Pods nominated here and then without; None when it fits."""
         if self._nominated:
-            added = [PodInfo(pod.obj, pod.facts) for pod in self._nominated]
+            added = [pod.copy() for pod in self._nominated]
             for pod in added:
                 self.add(pod)
             found = self._first()

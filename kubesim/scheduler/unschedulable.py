@@ -13,7 +13,6 @@ from typing import Any
 
 from kubesim.scheduler.backlog import Screen
 from kubesim.scheduler.pod_facts import PodInfo
-from kubesim.scheduler.preemption import nominated_node
 from kubesim.scheduler.queued_pod import WAITING, Cohort, QueuedPod
 from kubesim.scheduler.queueing_hints import Event, HintGroups
 
@@ -31,10 +30,10 @@ class Unschedulable:
         self._members: dict[int, QueuedPod] = {}  # by slot; a slot of a removed Pod stays in its cohort until that is screened
         self._ticket = 0  # counts down, so that it matches no entry of a heap
 
-    def add(self, queued: QueuedPod) -> None:
+    def add(self, queued: QueuedPod, copies: int) -> None:
         """A Pod has just failed."""
         screen = self._screen
-        if screen is not None and (queued.attempts > FIRST_ATTEMPTS or len(self.entries) + len(self._members) >= FEW_PODS):
+        if screen is not None and copies == 1 and (queued.attempts > FIRST_ATTEMPTS or len(self.entries) + len(self._members) >= FEW_PODS):
             queued.slot = screen.admit(queued.info, queued.plugins)
         if screen is None or queued.slot < 0:
             self._append(queued)
@@ -121,4 +120,4 @@ class Unschedulable:
 
 def _screened_parts(info: PodInfo) -> tuple[Any, ...]:
     """What the screen's verdict on a Pod may depend on. A custom filter may read annotations."""
-    return info.obj["spec"], info.labels, info.obj["metadata"].get("annotations"), info.is_terminating, nominated_node(info.obj)
+    return info.obj["spec"], info.labels, info.obj["metadata"].get("annotations"), info.is_terminating, info.nominated_node

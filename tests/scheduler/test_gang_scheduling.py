@@ -100,13 +100,31 @@ def test_a_gang_comes_piece_by_piece() -> None:
     assert world.bound() == ["a", "b", "c", "d"]
 
 
-def test_who_waits_gives_its_place_back_after_five_minutes() -> None:
+def test_a_gang_that_does_not_fit_holds_no_room() -> None:
     world = World(cpu="2")
     world.add(group(), member("a"), member("b", cpu="2"))
-    assert world.bound() == []
-    world.cluster.run_for("300500ms")
-    messages = [event.get("note") or event.get("message", "") for event in world.cluster.list("events")]
-    assert any("rejected due to timeout after waiting 5m0s at plugin GangScheduling" in message for message in messages)
+    world.add(pod("other", "2"))
+    assert world.bound() == ["other"]
+    for name in "ab":
+        assert "Insufficient cpu" in world.cluster.get("Pod", name)["status"]["conditions"][0]["message"]
+
+
+def test_the_others_are_tried_when_the_pod_that_waited_for_the_gang_is_deleted() -> None:
+    world = World(cpu="2")
+    world.add(pod("other", "1"), group(), member("a"), member("b"), member("c"))
+    for name in ("a", "other"):
+        world.cluster.apiserver.call(delete("pods", "default", name))
+    world.add()
+    assert world.bound() == ["b", "c"]
+
+
+@pytest.mark.parametrize(("size", "expected"), [(2, ["m0", "m1"]), (3, ["low-0", "low-1"])])
+def test_a_gang_preempts_only_if_all_of_it_then_fits(size: int, expected: list[str]) -> None:
+    world = World(cpu="2", nodes=2)
+    world.cluster.apply({"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "metadata": {"name": "high"}, "value": 9})
+    world.add(pod("low-0", "2"), pod("low-1", "2"))
+    world.add(group(count=size), *[member(f"m{number}", cpu="2", priorityClassName="high") for number in range(size)])
+    assert world.bound() == expected
 
 
 def test_room_that_appears_lets_the_whole_gang_in() -> None:

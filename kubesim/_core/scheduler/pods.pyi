@@ -1,6 +1,27 @@
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from kubesim._core.scheduler.placement import Demand
+
+class Facts:
+    spec: dict[str, Any]
+    requests: Any
+    like: Any
+    host_ports: tuple[tuple[str, str, int], ...]
+    priority: int
+    preemption_policy: str
+    scheduler_name: str
+    node_rules: Any
+    gates: tuple[str, ...]
+    group: str
+    demand: Demand | None
+    volume_count: int
+    features: int
+    claims: tuple[str, ...]
+    has_claims: bool
+    has_pod_terms: bool
+    cached_terms: tuple[str, tuple[Any, ...]]
+
 class PodInfo:
     obj: dict[str, Any]
     facts: Any
@@ -10,11 +31,17 @@ class PodInfo:
     node_name: str
     counted_as: tuple[str, tuple[tuple[str, str], ...], bool] | None
     row: int
+    index: int
+    started: int
     def __init__(self, obj: dict[str, Any], facts: Any) -> None: ...
     @property
     def labels(self) -> Mapping[str, str]: ...
     @property
     def is_terminating(self) -> bool: ...
+    @property
+    def nominated_node(self) -> str: ...
+    def copy(self) -> PodInfo: ...
+    def start_number(self) -> int: ...
     def group_key(self) -> tuple[str, tuple[tuple[str, str], ...], bool]: ...
     def owner(self) -> tuple[str, str] | None: ...
     def is_like(self, other: PodInfo) -> bool: ...

@@ -6,48 +6,141 @@ The reference implementation of the sum is ``kubesim.api.resources``.
 cimport cython
 from libc.stdint cimport int64_t
 
+from kubesim._core.scheduler.placement cimport Demand
+
 from inspect import signature
 
 cdef enum:
     PARTS_MAX = 32
+    WHOLE_SECONDS = 19  # characters of an RFC 3339 time
     DIGITS_MAX = 7  # times the largest factor below, it stays under the cap of ``amount_of``
 
 cdef dict MILLICORE_FACTORS = {"m": 1, "": 1000}
 cdef dict UNIT_FACTORS = {"": 1, "k": 10**3, "M": 10**6, "G": 10**9, "Ki": 2**10, "Mi": 2**20, "Gi": 2**30}
 
 
+cdef int64_t NO_START = 99991231235959  # a Pod that has not started counts as starting last
+
+
+cdef class Facts:
+    """The fields of ``PodFacts``. Those of a Pod that comes from columns get their spec only when it is read."""
+
+    cdef Facts derived(self, Demand demand, source, Py_ssize_t index):
+        """The facts of the Pod ``index`` of ``source``, which differs from this one only in its requests."""
+        cdef Facts other = type(self).__new__(type(self))
+        other.host_ports, other.preemption_policy, other.scheduler_name = self.host_ports, self.preemption_policy, self.scheduler_name
+        other.node_rules, other.gates, other.group, other.claims = self.node_rules, self.gates, self.group, self.claims
+        other.priority, other.volume_count, other.features = self.priority, self.volume_count, self.features
+        other.has_claims, other.has_pod_terms, other.cached_terms = self.has_claims, self.has_pod_terms, self.cached_terms
+        other.demand, other.source, other.index = demand, source, index
+        return other
+
+    @property
+    def spec(self):
+        """Any spec of these facts; its nodeName is not a fact."""
+        if self._spec is None:
+            self._spec = self.source.spec(self.index)
+        return self._spec
+
+    @spec.setter
+    def spec(self, spec):
+        self._spec = spec
+
+    @property
+    def requests(self):
+        """The ``PodRequests``."""
+        if self._requests is None:
+            self._requests = self.source.requests(self.index)
+        return self._requests
+
+    @requests.setter
+    def requests(self, requests):
+        self._requests = requests
+
+
 @cython.no_gc
 cdef class PodInfo:
-    """One Pod: the object as last seen, and the facts of its spec. The node table sets ``row`` and ``counted_as`` while it holds the Pod."""
+    """One Pod: the object as last seen, and the facts of its spec. The node table sets ``row`` and ``counted_as`` while it holds the Pod.
 
-    cdef public object obj, facts, namespace, key, uid, node_name, counted_as
-    cdef public Py_ssize_t row
+    A Pod that comes from columns gets its object only when ``obj`` is read.
+    """
 
     __signature__ = signature(lambda obj, facts: None)
 
-    def __init__(self, obj, facts):
+    def __init__(self, obj, Facts facts not None):
         metadata = obj["metadata"]
-        self.obj, self.facts, self.row = obj, facts, -1
+        self._obj, self.facts, self.row, self.started = obj, facts, -1, -1
         self.namespace = field(metadata, "namespace") or "default"
-        self.key = f"{self.namespace}/{metadata['name']}"
-        self.uid = field(metadata, "uid") or self.key
+        self._key = f"{self.namespace}/{metadata['name']}"
+        self.uid = field(metadata, "uid") or self._key
         self.node_name = field(obj["spec"], "nodeName") or ""
+
+    cdef PodInfo derived(self, Facts facts, uid, source, Py_ssize_t index):
+        """The pending Pod ``index`` of ``source``, which has the namespace and labels of this one."""
+        cdef PodInfo other = PodInfo.__new__(PodInfo)
+        other.facts, other.namespace, other.uid, other.node_name, other.row, other.started = facts, self.namespace, uid, "", -1, -1
+        other.source, other.index, other.template = source, index, self
+        return other
+
+    cpdef PodInfo copy(self):
+        """The same Pod on no row of the table."""
+        if self._obj is None:
+            return self.template.derived(self.facts, self.uid, self.source, self.index)
+        cdef PodInfo other = PodInfo(self._obj, self.facts)
+        other.index = self.index
+        return other
+
+    @property
+    def obj(self):
+        """The Pod."""
+        if self._obj is None:
+            self._obj = self.source.shown(self.index, self.uid, self.node_name, self.started)
+        return self._obj
+
+    @obj.setter
+    def obj(self, obj):
+        self._obj = obj
+
+    @property
+    def key(self):
+        """``namespace/name``."""
+        if self._key is None:
+            self._key = f"{self.namespace}/{self.obj['metadata']['name']}"
+        return self._key
 
     @property
     def labels(self):
         """The Pod's labels."""
-        return field(self.obj["metadata"], "labels") or {}
+        return field((self.template if self._obj is None else self)._obj["metadata"], "labels") or {}
 
     @property
     def is_terminating(self):
         """Whether the Pod is being deleted."""
-        return bool(field(self.obj["metadata"], "deletionTimestamp"))
+        return self._obj is not None and bool(field(self._obj["metadata"], "deletionTimestamp"))
 
-    def group_key(self):
+    @property
+    def nominated_node(self):
+        """``status.nominatedNodeName``, or ""."""
+        return field(field(self._obj, "status"), "nominatedNodeName") or ""
+
+    cpdef tuple group_key(self):
         """What selectors can see of the Pod: namespace, labels, and whether it is terminating."""
-        metadata = self.obj["metadata"]
+        if self._obj is None:
+            return self.template.counted_as
+        metadata = self._obj["metadata"]
         labels = field(metadata, "labels")
         return self.namespace, tuple(labels.items()) if labels else (), bool(field(metadata, "deletionTimestamp"))
+
+    cpdef int64_t start_number(self) except -1:
+        """A number that orders Pods as their start times do, in whole seconds."""
+        if self.started >= 0:
+            return self.started
+        text = field(field(self._obj, "status"), "startTime")
+        if not text:
+            return NO_START
+        if text is not self.start_text:
+            self.start_text, self.start_value = text, int("".join(filter(str.isdigit, text[:WHOLE_SECONDS])))
+        return self.start_value
 
     def owner(self):
         """(kind, name) of the controller, or None."""
@@ -60,6 +153,8 @@ cdef class PodInfo:
         """Whether no built-in plugin can tell two Pods apart, and neither is terminating or has a nominated node."""
         if self.facts is not other.facts or self.namespace != other.namespace or self.node_name != other.node_name:
             return False
+        if self._obj is None and other._obj is None:
+            return self.template is other.template
         mine, its = self.obj["metadata"], other.obj["metadata"]
         for name in ("labels", "ownerReferences"):
             if field(mine, name) is not field(its, name) and field(mine, name) != field(its, name):

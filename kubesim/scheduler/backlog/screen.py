@@ -21,7 +21,7 @@ from kubesim.scheduler.backlog.topology import Topology
 from kubesim.scheduler.contract import ASSIGNED_POD_DELETE, ASSIGNED_POD_SCALE_DOWN, NODE_CONDITION, ClusterEvent, Handle
 from kubesim.scheduler.engine import SchedulingEngine
 from kubesim.scheduler.pod_facts import PodInfo
-from kubesim.scheduler.preemption import awaits_victims, nominated_node
+from kubesim.scheduler.preemption import awaits_victims
 from kubesim.scheduler.room import Room, RowChanges
 
 CLASS, NOMINATED_ROW, REQUESTS = 0, 1, 2  # the fields of a record
@@ -60,7 +60,7 @@ class Screen:
         if local is None or nominated_row is None or filters.has_custom_post_filter or pod.facts.spec.get("resourceClaims"):
             return -1
         preempts = filters.preempts and pod.facts.preemption_policy != "Never" and nominated_row < 0
-        plain = PodClass(PodInfo(pod.obj, pod.facts), filters, preempts, local)
+        plain = PodClass(pod.copy(), filters, preempts, local)
         slot = self._new_slot(filters.requests(pod))
         # Topology masks are expensive to keep current, so only Pods that would pass without one get one.
         if not self._holds(slot, replace(plain)):
@@ -75,7 +75,7 @@ class Screen:
 
     def _nominated_row(self, pod: PodInfo) -> int | None:
         """The row where the Pod waits for its victims to terminate, -1 if it is not nominated, None in any state between."""
-        name = nominated_node(pod.obj)
+        name = pod.nominated_node
         if name != self._nominator.node_of(pod.uid):
             return None
         if not name:

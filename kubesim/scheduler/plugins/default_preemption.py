@@ -26,7 +26,7 @@ from kubesim.scheduler.evictable import Evictable
 from kubesim.scheduler.extender_preemption import ExtenderFailed, asked, through_extenders
 from kubesim.scheduler.nominator import Nominator
 from kubesim.scheduler.pod_facts import PodInfo
-from kubesim.scheduler.preemption import NO_VICTIMS, awaits_victims, nominated_node
+from kubesim.scheduler.preemption import NO_VICTIMS, awaits_victims
 
 NOT_HELPFUL = Rejection(UNRESOLVABLE, ("Preemption is not helpful for scheduling",))
 PERCENTAGE_DEFAULT, ABSOLUTE_DEFAULT = 10, 100
@@ -91,7 +91,7 @@ class DefaultPreemption(Plugin):
         """Why the Pod may not preempt, or ""."""
         if pod.facts.preemption_policy == "Never":
             return "not eligible due to preemptionPolicy=Never."
-        row = self.table.find(nominated_node(pod.obj))
+        row = self.table.find(pod.nominated_node)
         if row < 0:
             return ""
         rejected = diagnosis.rejection(row)

@@ -1,10 +1,9 @@
 """GangScheduling: the Pods of a PodGroup with the policy ``gang`` are bound when ``minCount`` of them have a node, and not before.
 
-A Pod stays out of the queue until its group and ``minCount`` Pods of it exist; one that has found a node waits there for the others, at
-most five minutes. Alpha in v1.36: no default plugin; to enable it in a profile is its gate.
+A Pod stays out of the queue until its group and ``minCount`` Pods of it exist. The scheduling loop then decides on them in one cycle
+(gang_cycle.py), and Permit holds each until all have their nodes. Alpha in v1.36: no default plugin; to enable it in a profile is its gate.
 
-Upstream: plugins/gangscheduling/gangscheduling.go. The cycle for whole groups (schedule_one_podgroup.go) is not modelled: Pods are tried
-one after the other.
+Upstream: plugins/gangscheduling/gangscheduling.go.
 """
 
 from collections.abc import Mapping
@@ -29,7 +28,7 @@ class GangScheduling(Plugin):
     def concerns(self, pod: PodInfo) -> bool:
         return bool(pod.facts.group)
 
-    def _min_count(self, pod: PodInfo) -> int | None:
+    def min_count(self, pod: PodInfo) -> int | None:
         """The group's ``minCount``; 0 for one that is no gang, None when there is no such group."""
         group = self.objects.get(GROUPS, f"{pod.namespace}/{pod.facts.group}")
         return None if group is None else min_count_of(group)
@@ -37,7 +36,7 @@ class GangScheduling(Plugin):
     def pre_enqueue(self, pod: PodInfo) -> str | None:
         if not pod.facts.group:
             return None
-        wanted = self._min_count(pod)
+        wanted = self.min_count(pod)
         if wanted is None:
             return f'waiting for pods\'s pod group "{pod.facts.group}" to appear in scheduling queue'
         if len(self.handle.gangs.of(pod).members) < wanted:
@@ -54,7 +53,7 @@ class GangScheduling(Plugin):
     def permit(self, pod: PodInfo, row: int) -> Rejection | Wait | None:
         if not pod.facts.group:
             return None
-        wanted = self._min_count(pod)
+        wanted = self.min_count(pod)
         if wanted is None:
             key = f"{pod.namespace}/{pod.facts.group}"
             return Rejection(ERROR, (f'failed to get podGroup {key}: podgroup.scheduling.k8s.io "{pod.facts.group}" not found',))
