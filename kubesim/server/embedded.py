@@ -9,8 +9,8 @@ import concurrent.futures
 import shutil
 import tempfile
 import threading
-from collections.abc import Callable, Coroutine, Iterator, Sequence
-from contextlib import AbstractContextManager, contextmanager
+from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from time import monotonic, sleep
@@ -31,6 +31,7 @@ from kubesim.server.http_client import Client
 
 T = TypeVar("T")
 START_SECONDS_MAX = 60.0
+STOP_SECONDS_MAX = 10.0
 PATIENCE_SECONDS = 20.0
 POLL_SECONDS = 0.002
 REACTION_SECONDS = 0.005
@@ -133,7 +134,7 @@ class Embedded:
 
     @property
     def _has_controllers(self) -> bool:
-        return "cluster" in vars(self._process) and bool(self._process.cluster.supervisor.controllers)
+        return "supervisor" in vars(self._process) and bool(self._process.supervisor.controllers)
 
     def wait(self, coroutine: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine in the server's loop and return what it returns."""
@@ -182,38 +183,37 @@ class Embedded:
         kubeconfig.write(path, kubeconfig.kubeconfig(self.url, authority.certificate, make_client(authority, user, groups)))
         return path
 
-    def kopf(self, path: Path | str, user: str = "operator") -> AbstractContextManager[threading.Thread]:
-        """Run a kopf operator for all namespaces, authenticated as ``user``: ``with served.kopf("operator.py"): ...``.
-
-        Its timers and back-offs follow the cluster's clock, and real time while that is paused. If the cluster has a data directory or
-        lacks components, they follow real time only. kopf's default back-offs are shortened to at most 0.2 s, and it posts no Events.
-        Raises RuntimeError if it does not start.
-        """
-        process = self._process
-        if isinstance(process.guest, Stepped) and process.cluster_parts is not None and not process.flags.data_dir:
-            return self._stepped_kopf(path, user)
-        from kubesim.server.kopf_operator import running
-
-        return running(path, self.kubeconfig_for(user))
-
     @contextmanager
-    def _stepped_kopf(self, path: Path | str, user: str) -> Iterator[Any]:
+    def kopf(
+        self, path: Path | str, user: str = "operator", *, namespaces: Sequence[str] = (), env: Mapping[str, str] | None = None
+    ) -> Iterator[threading.Thread]:
+        """Run a kopf operator, authenticated as ``user``: ``with served.kopf("operator.py"): ...``.
+
+        ``path``, ``namespaces`` and ``env`` are as for ``Cluster.add_operator``. Its timers and back-offs follow the cluster's clock,
+        and real time while that is paused. kopf's default back-offs are shortened to at most 0.2 s, and it posts no Events.
+        Raises OperatorError, a RuntimeError, if it does not start.
+        """
+        from kubesim.server.operators.program import Program
         from kubesim.server.operators.served_kopf import ServedKopf
 
-        supervisor = self._cluster.supervisor
-        operator = self.call(ServedKopf, supervisor, user, path, self._process.app)
+        operator = self.call(ServedKopf, self._process, user, Program([path], namespaces, env))
         self._operators.append(operator)
         try:
-            self.call(supervisor.add, operator)
-            self.call(operator.poll, self._process.guest.wake)
-            deadline = monotonic() + operator.timeout
-            while not self.call(operator.has_started, deadline):
-                sleep(POLL_SECONDS)
-            yield operator.thread
+            self.call(operator.supervisor.add, operator)
+            self.call(operator.poll)
+            self._repeat(operator.has_started, operator.timeout)
+            yield operator.thread  # type: ignore[misc]
         finally:
             self._operators.remove(operator)
-            self.call(operator.stop)
-            self.call(supervisor.remove, operator.name)
+            try:
+                self._repeat(operator.has_stopped, STOP_SECONDS_MAX)
+            finally:
+                self.call(operator.supervisor.remove, operator.name)
+
+    def _repeat(self, is_done: Callable[[float], bool], seconds: float) -> None:
+        deadline = monotonic() + seconds
+        while not self.call(is_done, deadline):
+            sleep(POLL_SECONDS)
 
     def wait_for(self, what: str | Callable[[Cluster], bool], timeout: Duration = "1h", patience: float = PATIENCE_SECONDS) -> Self:
         """Wait for a condition, advancing the clock whenever the cluster has work and the clients under test are idle.
@@ -310,7 +310,7 @@ class Embedded:
         self._clients = []
         if self._thread.is_alive():
             if self._has_controllers:
-                self.call(self._process.cluster.supervisor.close)
+                self.call(self._process.supervisor.close)
             self._loop.call_soon_threadsafe(self._process.server.end)
             self._thread.join()
         self._clean()

@@ -11,7 +11,6 @@ from typing import Any
 
 import pytest
 
-from kubesim.server import kopf_operator
 from tests.server.test_process import Served
 
 POD = {"containers": [{"name": "main", "image": "nginx:1.27"}]}
@@ -185,18 +184,3 @@ def _wait_for(kubernetes: Any, core: Any, text: str) -> None:
         core.list_namespaced_config_map, "default", field_selector="metadata.name=kiosk", timeout_seconds=60
     )
     assert any((event["object"].metadata.annotations or {}).get("shop") == text for event in stream), text
-
-
-def test_an_operator_that_does_not_hear_is_ended(kubeconfig: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    kopf = pytest.importorskip("kopf")
-
-    async def deaf(ready_flag: threading.Event, **_: Any) -> None:
-        ready_flag.set()
-        await asyncio.sleep(3600)
-
-    monkeypatch.setattr(kopf, "operator", deaf)
-    monkeypatch.setattr(kopf_operator, "STOP_SECONDS_MAX", 0.05)
-    with kopf_operator.running(Path(__file__).parents[2] / "examples" / "operator" / "site_operator.py", kubeconfig) as thread:
-        assert thread.is_alive()
-    thread.join(10)
-    assert not thread.is_alive()

@@ -19,9 +19,7 @@ from kubesim.kernel.time import SECOND, parse_time
 from kubesim.types import Object
 
 BLOCKING = frozenset((errors.NOT_FOUND, errors.REQUIRED, errors.TOO_LONG, errors.TOO_MANY, errors.TYPE_INVALID))
-NOT_CHECKED = (
-    "some validation rules were not checked because the object was invalid; correct the existing errors to complete validation"
-)
+NOT_CHECKED = "some validation rules were not checked because the object was invalid; correct the existing errors to complete validation"
 SELF_TYPES = {"apiVersion": {"type": "string"}, "kind": {"type": "string"}, "metadata": {"type": "object"}}
 
 
@@ -61,7 +59,7 @@ def kind_of(definition: Object, version: Object | None = None) -> Kind:
         prepare_create=_without_status if has_status else _same,
         prepare_update=_prepare_update if has_status else _same_of_two,
         prepare_status=_prepare_status,
-        validate=lambda obj: metadata_errors(obj, namespaced=namespaced),
+        validate=lambda obj: metadata_errors(obj, namespaced=namespaced, is_custom=True),
         validate_create=lambda obj: _object_errors(schema, rules, obj, None),
         validate_update=lambda new, old: [*metadata_update_errors(new, old), *_object_errors(schema, rules, new, old)],
         validate_status=lambda new, old: [*metadata_update_errors(new, old), *_object_errors(schema, rules, new, old)],
@@ -183,4 +181,3 @@ def version_rank(name: str) -> tuple[int, ...] | tuple[Any, ...]:
         if name.startswith("v") and head.isdigit() and (not word or (found and tail.isdigit())):
             return (0, stage, -int(head), -int(tail or 0))
     return (1, name)
-

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from kubesim.api import names
+from kubesim.api.kinds.parts.metadata import is_unqualified
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.warnings import words
@@ -47,6 +48,8 @@ def warn(resource: Resource, request: Request, obj: Object, old: Object | None) 
             template = (template or {}).get(step)
         if template:
             _tell(request, pod_warnings(template, "spec." + ".".join(_TEMPLATES[resource.name]) + "."))
+    if resource.kind.is_custom:
+        _tell(request, _finalizers(obj, old))
     if resource.name in _OTHERS:
         _tell(request, _OTHERS[resource.name](obj))
     if resource.name in _CREATED and old is None:
@@ -63,6 +66,13 @@ def _name(name: str, used_in: str) -> Iterator[str]:
     if wrong:
         what = f"this is used in {used_in}, which can result in surprising behavior; a DNS label is recommended"
         yield f"metadata.name: {what}: [{' '.join(wrong)}]"
+
+
+def _finalizers(obj: Object, old: Object | None) -> Iterator[str]:
+    added = set(obj["metadata"].get("finalizers") or ()).difference((old and old["metadata"].get("finalizers")) or ())
+    for name in sorted(filter(is_unqualified, added)):
+        preferred = "a domain-qualified finalizer name" + " including a path (/)" * ("." in name)
+        yield f'metadata.finalizers: "{name}": prefer {preferred} to avoid accidental conflicts with other finalizer writers'
 
 
 def warn_of_delete(resource: Resource, request: Request) -> None:

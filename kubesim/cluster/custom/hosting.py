@@ -48,7 +48,9 @@ class Hosting:
     def add_operator(
         self,
         operator: str | Path | Callable[[], object] | Sequence[str | Path],
-        *,
+        *more: str | Path,
+        namespaces: Sequence[str] = (),
+        env: Mapping[str, str] | None = None,
         name: str | None = None,
         timeout: float = 30,
         patience: float = 5,
@@ -56,8 +58,11 @@ class Hosting:
         """Run an unchanged operator against this cluster until the end of its ``with`` block. Needs the ``server`` extra.
 
         Args:
-            operator: The file of a kopf operator, or a function that declares kopf handlers: it runs on the cluster's clock.
-                Or a command as a list: it runs as a process, with KUBECONFIG set.
+            operator: A kopf operator, which runs on the cluster's clock: its file, the name of its module (as for ``kopf run -m``),
+                or a function that declares handlers. Or a command as a list: it runs as a process, with KUBECONFIG set.
+            *more: Further files and modules of a kopf operator.
+            namespaces: The namespaces or patterns that a kopf operator watches (``kopf run -n``); all by default.
+            env: Environment variables for the operator.
             name: The name in the timeline and in faults; ``operator`` by default.
             timeout: After so many real seconds, an operator that has not started or is still busy counts as hanging.
             patience: The real seconds that a process may sleep before it retries a request or polls again.
@@ -69,12 +74,15 @@ class Hosting:
         try:
             if isinstance(operator, str | Path) or callable(operator):
                 from kubesim.server.operators.kopf_operator import KopfOperator
+                from kubesim.server.operators.program import Program
 
-                controller = KopfOperator(self.supervisor, name, operator, timeout)
+                controller = KopfOperator(self.supervisor, name, Program([operator, *more], namespaces, env), timeout)
+            elif more or namespaces:
+                raise ValueError("further files and namespaces apply to kopf operators; give a command its own arguments")
             else:
                 from kubesim.server.operators.process_operator import ProcessOperator
 
-                controller = ProcessOperator(self.supervisor, name, operator, timeout, patience)
+                controller = ProcessOperator(self.supervisor, name, operator, timeout, patience, env or {})
         except ModuleNotFoundError as error:
             raise OperatorError(f'an operator needs {error.name}; run pip install ".[server,clients]" in the kubesim checkout') from None
         self.supervisor.add(controller)

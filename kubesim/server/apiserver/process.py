@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import cached_property, partial
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 from kubesim.api.errors import ApiError
@@ -116,8 +117,15 @@ class Process:
             raise RuntimeError("--components omits a component; the Cluster API needs all of them")
         config, parts = self.cluster_parts
         cluster = Cluster(config=config, parts=parts)
-        cluster.supervisor = Supervisor(parts, self.app.faults)
+        cluster.supervisor = self.supervisor
         return cluster
+
+    @cached_property
+    def supervisor(self) -> Supervisor:
+        """Runs the user's controllers. Of a cluster that lacks components it sees the apiserver alone."""
+        server = self.app.server
+        alone: Any = SimpleNamespace(kernel=server.kernel, apiserver=server, controller_names=(), hosts=None)
+        return Supervisor(self.cluster_parts[1] if self.cluster_parts else alone, self.app.faults)
 
     def listen(self) -> None:
         """Take the port, so that what is wrong with it is known before anything else. Raises CannotStart."""

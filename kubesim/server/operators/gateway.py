@@ -1,7 +1,7 @@
 """The HTTP API of a cluster for one operator, served from inside the cluster's own events."""
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any
 
@@ -52,11 +52,13 @@ class Gateway:
     Attributes:
         ordered_ports: Client ports whose requests wait for ``release``, so that their order does not depend on thread scheduling.
         open_count: How many other requests are not answered in full yet.
+        serve: Answers a request; ``app`` by default.
         on_request: Called with the path of each request.
     """
 
     def __init__(self, app: App, endpoint: Endpoint, user: str, loop: SteppedLoop) -> None:
         self.app = app
+        self.serve: Callable[[Scope, Receive, Send], Awaitable[None]] = app
         self.endpoint = endpoint
         self.loop = loop
         self.is_open = False
@@ -88,7 +90,7 @@ class Gateway:
         self.on_request(scope["path"])
         self.open_count += not is_ordered
         try:
-            await self.app(scope, receive, send)
+            await self.serve(scope, receive, send)
         finally:
             self.open_count -= not is_ordered
 

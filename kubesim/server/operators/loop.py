@@ -3,8 +3,8 @@
 import asyncio
 import math
 import selectors
-import time
 from collections.abc import Callable
+from time import monotonic
 from typing import Any
 
 RESOLUTION_SECONDS = 1e-6
@@ -16,7 +16,7 @@ class _Selector(selectors.DefaultSelector):
     loop: "SteppedLoop"
 
     def select(self, timeout: float | None = None) -> Any:
-        if time.monotonic() > self.loop.deadline:
+        if monotonic() > self.loop.deadline:
             self.loop.wait_seconds = 0
         if self.loop.reach_next_timer() or timeout == 0:
             return super().select(0)
@@ -43,12 +43,16 @@ class SteppedLoop(asyncio.SelectorEventLoop):
         """The time of the loop's clock."""
         return max(self.clock(), self._reached)
 
+    def skip_to(self, when: float) -> None:
+        """Let the time be at least ``when``."""
+        self._reached = max(self._reached, when)
+
     def reach_next_timer(self) -> bool:
         """Round the time up to a timer that is due within the resolution. Code that sleeps "for the rest" would spin otherwise."""
         heap = vars(self)["_scheduled"]
         is_due = bool(heap) and heap[0].when() < self.time() + RESOLUTION_SECONDS
         if is_due:
-            self._reached = max(self._reached, heap[0].when())
+            self.skip_to(heap[0].when())
         return is_due
 
     def call_soon(self, callback: Any, *arguments: Any, context: Any = None) -> asyncio.Handle:  # type: ignore[override]
@@ -60,15 +64,20 @@ class SteppedLoop(asyncio.SelectorEventLoop):
     def run_until_idle(self, wait_seconds: float = 0.0, deadline: float = math.inf) -> None:
         """Run until nothing is due and the sockets have been silent for ``wait_seconds`` of real time.
 
-        It does not wait past ``deadline``, a ``time.monotonic``. It may be called from a callback of another loop.
+        It does not wait past ``deadline``, a ``time.monotonic``. It may be called from a callback or task of another loop.
         """
         outer = asyncio._get_running_loop()
+        task = outer and asyncio.current_task(outer)
+        if task:  # from Python 3.14 on, a thread has one current task for all its loops
+            asyncio._leave_task(outer, task)
         asyncio._set_running_loop(None)
         self.wait_seconds, self.deadline = wait_seconds, deadline
         try:
             self.run_forever()
         finally:
             asyncio._set_running_loop(outer)
+            if task:
+                asyncio._enter_task(outer, task)
 
     def timers(self) -> list[float]:
         """When the pending timers are due."""

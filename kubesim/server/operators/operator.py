@@ -1,5 +1,6 @@
 """What kopf operators and operator processes share: they take turns with the cluster, and restart if a fault makes them exit."""
 
+from collections import deque
 from collections.abc import Callable
 
 from kubesim.cluster.custom.contract import Controller, HotLoop, OperatorError
@@ -10,13 +11,18 @@ from kubesim.kernel.wake import Wakeup
 from kubesim.server.operators.gateway import Gateway
 
 OUTPUT_LINES_MAX = 30
+LOG_LINES_MAX = 2_000
 TURNS_MAX = 5_000  # in one instant
 EXITS_MAX = 3  # in a row, without a new fault
 RESTART_NS = 10 * SECOND  # the kubelet's first back-off
 
 
 class Operator(Controller):
-    """A controller behind HTTP. The clock stands during its turn."""
+    """A controller behind HTTP. The clock stands during its turn.
+
+    Attributes:
+        log: The last lines that its handlers have logged or printed, each with the cluster's time in nanoseconds.
+    """
 
     gateway: Gateway
 
@@ -29,6 +35,7 @@ class Operator(Controller):
         self.timeout = timeout
         self.wakeup = Wakeup(self.kernel, self._on_wakeup, 0, PRIORITY_LATE)
         self.start_count = 0
+        self.log: deque[tuple[int, str]] = deque(maxlen=LOG_LINES_MAX)
         self._timer: int | None = None
         self._turns = (0, 0)  # an instant, and the turns in it
         self._exits = (0, 0)  # the number of faults so far, and the exits since the last of them

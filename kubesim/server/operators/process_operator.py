@@ -7,7 +7,7 @@ import subprocess
 import time
 import weakref
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -36,7 +36,9 @@ class ProcessOperator(Operator):
     is_deterministic = False
     combinations = 2
 
-    def __init__(self, supervisor: Supervisor, name: str | None, command: Sequence[Any], timeout: float, patience: float) -> None:
+    def __init__(
+        self, supervisor: Supervisor, name: str | None, command: Sequence[Any], timeout: float, patience: float, env: Mapping[str, str]
+    ) -> None:
         super().__init__(supervisor, name, timeout)
         if not command:
             raise ValueError("the command is empty; expected a program and its arguments")
@@ -44,6 +46,7 @@ class ProcessOperator(Operator):
         self.gateway.on_request = self._on_request
         self._command = [str(each) for each in command]
         self._patience = patience
+        self._env = env
         self._log = self.gateway.endpoint.home / "output"
         self._process: subprocess.Popen[bytes] | None = None
         self._requests: Counter[str] = Counter()  # by path, since the last change
@@ -68,7 +71,7 @@ class ProcessOperator(Operator):
         self._check_later()
 
     def _spawn(self) -> subprocess.Popen[bytes]:
-        environment = {name: value for name, value in os.environ.items() if name not in IN_CLUSTER}
+        environment = {name: value for name, value in {**os.environ, **self._env}.items() if name not in IN_CLUSTER}
         environment |= {"KUBECONFIG": str(self.gateway.endpoint.kubeconfig), "PYTHONUNBUFFERED": "1"}
         environment |= {name: f"{HOST},{environment.get(name, '')}".rstrip(",") for name in ("no_proxy", "NO_PROXY")}
         try:

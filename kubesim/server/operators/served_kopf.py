@@ -3,18 +3,23 @@
 import asyncio
 import time
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Awaitable
+from functools import partial
+from typing import Any
 
 import kopf
 
-from kubesim.cluster.custom.supervisor import Supervisor
+from kubesim.drive.stepped import Stepped
 from kubesim.kernel.time import MICROSECOND, MILLISECOND, SECOND
-from kubesim.server.apiserver.app import App
-from kubesim.server.kopf_operator import READY_SECONDS_MAX, impatient
+from kubesim.server.apiserver.app import Receive, Scope, Send
+from kubesim.server.apiserver.process import Process
 from kubesim.server.operators.kopf_operator import KopfOperator
-from kubesim.server.operators.kopf_thread import KopfThread, Source
+from kubesim.server.operators.kopf_thread import KopfThread
+from kubesim.server.operators.program import Program
 from kubesim.server.operators.threads import Worker
 
+READY_SECONDS_MAX = 30.0
+BACKOFFS = (0.01, 0.02, 0.05, 0.1, 0.2, 0.2, 0.2, 0.2, 0.2, 0.2)
 POLL_NS = 10 * MILLISECOND
 GRACE_NS = 100 * MILLISECOND  # shorter pauses of the test do not count, so that a test in virtual time stays deterministic
 STALL_SECONDS, STALL_CPU_SECONDS = 0.5, 0.01  # a handler that uses less CPU waits for something outside the cluster
@@ -23,10 +28,21 @@ SHORT_TIMER_NS_MAX = 60 * SECOND
 
 
 class ServedKopf(KopfOperator):
-    """Its clock is the cluster's, plus the real time for which that has been paused. Its default back-offs are short."""
+    """Its clock is the cluster's, plus the real time for which that has been paused. Its default back-offs are short.
 
-    def __init__(self, supervisor: Supervisor, user: str, source: Source, app: App) -> None:
-        super().__init__(supervisor, supervisor.free_name(None, user), source, READY_SECONDS_MAX, app)
+    A server that follows the wall clock or waits for a disk or etcd cannot answer inside a kernel event. The requests are then
+    passed to its event loop, and the cluster's clock does not wait for the operator.
+    """
+
+    def __init__(self, process: Process, user: str, program: Program) -> None:
+        supervisor = process.supervisor
+        super().__init__(supervisor, supervisor.free_name(None, user), program, READY_SECONDS_MAX, process.app)
+        self._driver = process.guest
+        self._server_loop = asyncio.get_running_loop()
+        self._is_in_step = isinstance(process.guest, Stepped) and not process.flags.data_dir
+        if not self._is_in_step:
+            self.gateway.serve, self.blocked_seconds = self._serve_in_server_loop, 0.001
+        self.is_stopping = False
         self._polled = time.monotonic_ns(), self.kernel.now_ns
         self._paused_ns = 0
         self._short_timers = _ShortTimers()
@@ -34,13 +50,40 @@ class ServedKopf(KopfOperator):
         self._detached: list[Worker] = []
 
     def _settings(self) -> kopf.OperatorSettings:
-        settings: kopf.OperatorSettings = impatient(super()._settings())
+        settings = super()._settings()
+        settings.posting.enabled = False
+        settings.networking.error_backoffs = settings.queueing.error_delays = BACKOFFS
+        settings.queueing._batch_window = settings.watching.reconnect_backoff = BACKOFFS[0]
+        settings.queueing.idle_timeout = 1.0
+        settings.execution.default_backoff = BACKOFFS[2]
+        settings.persistence.consistency_timeout = BACKOFFS[-1]
         return settings
 
-    def poll(self, wake: Callable[[], object]) -> None:
-        """From now on, serve the operator's timers and real sockets while the cluster's clock is paused. ``wake`` runs the kernel."""
+    async def _serve_in_server_loop(self, scope: Scope, receive: Receive, send: Send) -> None:
+        async def in_gateway(function: Any, *arguments: Any) -> Any:
+            self._server_loop.call_soon(self._wake)
+            return await _in_loop(self.gateway.loop, function(*arguments))
+
+        try:
+            await _in_loop(self._server_loop, self.gateway.app(scope, partial(in_gateway, receive), partial(in_gateway, send)))
+        finally:
+            self._server_loop.call_soon(self._wake)
+
+    def _wake(self) -> None:
+        self.wakeup.set()
+        self._driver.wake()
+
+    def poll(self) -> None:
+        """From now on, serve the operator's timers and real sockets while the cluster's clock is paused."""
         if self not in self.supervisor.controllers.values():
             return
+        self._server_loop.call_later(POLL_NS / SECOND, self.poll)
+        if isinstance(self._driver, Stepped):
+            self._count_pause()
+        if self._paused_ns or not self._is_in_step:
+            self._wake()
+
+    def _count_pause(self) -> None:
         before, self._polled = self._polled, (time.monotonic_ns(), self.kernel.now_ns)
         moved_ns = self._polled[1] - before[1]
         behind_ns = self._polled[0] - before[0] - moved_ns
@@ -49,10 +92,6 @@ class ServedKopf(KopfOperator):
         if self._paused_ns > GRACE_NS:
             self._lead_ns += max(behind_ns, 0) // MICROSECOND * MICROSECOND
             self._short_timers = _ShortTimers()
-        if self._paused_ns:
-            self.wakeup.set()
-            wake()
-        asyncio.get_running_loop().call_later(POLL_NS / SECOND, self.poll, wake)
 
     def has_started(self, deadline: float) -> bool:
         """Whether the startup handlers have succeeded. Raises OperatorError if they failed, or after a ``time.monotonic`` deadline."""
@@ -63,15 +102,34 @@ class ServedKopf(KopfOperator):
             raise self.failure("did not start")
         return False
 
+    def has_stopped(self, deadline: float) -> bool:
+        """Take one step towards a regular exit, with cleanup handlers. Timers are skipped; the cluster's clock stays where it is."""
+        thread, gateway = self.thread, self.gateway
+        if thread is None or not gateway.is_open:
+            return True
+        if not self.is_stopping:
+            self.is_stopping = True
+            thread.loop.call_soon_threadsafe(thread.stopping.set)
+        gateway.release()
+        if not self.run_round(thread) or thread.exit is not None or time.monotonic() > deadline:
+            self.kill()
+            return True
+        if not self._is_in_step:
+            self._lead_ns += POLL_NS
+        elif not gateway.waiting:
+            thread.skip_to_next_timer()
+        return False
+
     @property
     def waits_in_real_time(self) -> bool:
         """Whether a handler is blocked on something that the cluster's clock cannot bring about."""
-        return any(each.is_alive() for each in self._detached)
+        return not self._is_in_step or any(each.is_alive() for each in self._detached)
 
     def turn(self) -> None:
         """Answer the requests of the last round, and run the next."""
         self._active = time.monotonic(), time.process_time()
-        super().turn()
+        if not self.is_stopping:
+            super().turn()
 
     def _on_silence(self, thread: KopfThread) -> None:
         """Stop waiting for a blocked handler: it may be waiting for the test, which is waiting for the server."""
@@ -84,8 +142,16 @@ class ServedKopf(KopfOperator):
                 self._detached = [*filter(Worker.is_alive, self._detached), worker]
                 thread.loop.carry_on(worker)
 
+    def _follow_timers(self, thread: KopfThread) -> None:
+        if self._is_in_step:
+            super()._follow_timers(thread)
+
     def _own_timers(self, thread: KopfThread) -> list[int]:
         return self._short_timers.spaced(super()._own_timers(thread), self.kernel.now_ns)
+
+
+def _in_loop(loop: asyncio.AbstractEventLoop, work: Any) -> Awaitable[Any]:
+    return asyncio.wrap_future(asyncio.run_coroutine_threadsafe(work, loop))
 
 
 class _ShortTimers:

@@ -2,13 +2,18 @@
 
 import asyncio
 import ctypes
+import os
+import random
 import signal
 import socket
 import threading
 from collections import deque
 from collections.abc import Callable
+from contextlib import ExitStack, suppress
 from typing import Any
 
+from kubesim.kernel.time import MICROSECOND, SECOND
+from kubesim.server.operators.endpoint import HOST
 from kubesim.server.operators.loop import SteppedLoop
 
 
@@ -16,23 +21,68 @@ class Killed(BaseException):
     """Unwinds a thread of an operator that is dead."""
 
 
+class _Current(threading.local):
+    """The operator's loop, and the thread object with a virtual ``sleep``; None in all other threads."""
+
+    loop: "OperatorLoop | None" = None
+    thread: Any = None
+
+
+current = _Current()
+
+
 class OperatorLoop(SteppedLoop):
     """Starts a thread for each ``run_in_executor``, but only while the loop is idle and no other such thread runs.
 
-    ``clock`` counts from the Unix time ``epoch``, and ``on_error`` gets the errors that the operator logs.
+    ``clock`` counts from the Unix time ``epoch``, and ``on_output`` gets each text that the operator logs or prints, with its level.
     The local ports of the loop's own connections are added to ``ports``.
+
+    Attributes:
+        entropy: The source of ``uuid4`` and ``secrets``.
+        listeners: The protocol factory and TLS context of each of its servers, by port.
+        leftovers: Closes the servers and ends the processes that the operator has started.
+        own_threads: The threads that the operator or its libraries have started.
     """
 
-    def __init__(self, clock: Callable[[], float], epoch: int, ports: set[int], on_error: Callable[[str], object]) -> None:
+    def __init__(self, clock: Callable[[], float], epoch: int, ports: set[int], on_output: Callable[[str, int], object]) -> None:
         super().__init__(clock)
         self.epoch = epoch
-        self.on_error = on_error
+        self.on_output = on_output
+        self.pid = os.getpid()
+        self.entropy = random.Random(0)
+        self.listeners: dict[int, tuple[Any, Any]] = {}
+        self.leftovers = ExitStack()
+        self.own_threads: list[threading.Thread] = []
         self.workers: list[Worker] = []
         self.runnable: deque[Worker] = deque()
         self.running: set[Worker] = set()
         self._changed = threading.Condition()
         self.is_dead = False
         self._ports = ports
+        self._spawned: set[asyncio.Task[Any]] = set()
+
+    def unix_time_ns(self) -> int:
+        """What the operator's wall clock shows."""
+        return self.epoch * SECOND + round(self.time() * 1e6) * MICROSECOND
+
+    async def create_server(self, factory: Any, host: Any = None, port: Any = None, **options: Any) -> Any:  # type: ignore[override]
+        """Listen, on loopback in place of all interfaces."""
+        if options.get("sock") is None and host in (None, "", "0.0.0.0", "::"):
+            host = HOST
+        server = await super().create_server(factory, host, port, **options)
+        self.leftovers.callback(server.close)
+        self.listeners |= {each.getsockname()[1]: (factory, options.get("ssl")) for each in server.sockets}
+        return server
+
+    def spawn(self, work: Any) -> "asyncio.Task[Any]":
+        """Start a task and keep it alive."""
+        task = self.create_task(work)
+        self._spawned.add(task)
+        task.add_done_callback(self._spawned.discard)
+        return task
+
+    def add_signal_handler(self, *_: Any) -> None:  # type: ignore[override]
+        """Do nothing: the operator is sent no signals."""
 
     def run_in_executor(self, executor: Any, function: Any, *arguments: Any) -> Any:  # type: ignore[override]
         """Queue a call for a thread of its own."""
@@ -92,6 +142,7 @@ class Worker(threading.Thread):
 
     def run(self) -> None:
         """Make the call and pass its outcome to the loop."""
+        current.loop, current.thread = self.loop, self
         try:
             self._wait_for_turn()
             outcome = self._function()
@@ -118,7 +169,7 @@ class Worker(threading.Thread):
             self.loop.call_later(seconds, task.cancel)
 
     def _yield(self, callback: Callable[..., object], *arguments: Any) -> None:
-        if not self.loop.is_closed():
+        with suppress(RuntimeError):  # the loop is closed
             self.loop.call_soon_threadsafe(callback, *arguments)
         self.loop.carry_on(self)
 
@@ -129,5 +180,5 @@ class Worker(threading.Thread):
 
 
 def interrupt(thread: threading.Thread) -> None:
-    """Raise ``Killed`` in a thread that hangs, as soon as it executes Python code."""
+    """Raise ``Killed`` in a thread as soon as it executes Python code."""
     ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(thread.ident or 0), ctypes.py_object(Killed))

@@ -18,7 +18,9 @@ _STANDARD_FINALIZERS = frozenset(("orphan", "foregroundDeletion", "kubernetes"))
 NO_ERRORS: tuple[FieldError, ...] = ()
 
 
-def metadata_errors(obj: Object, *, namespaced: bool = True, check: names.Check = names.check_dns_subdomain) -> list[FieldError]:
+def metadata_errors(
+    obj: Object, *, namespaced: bool = True, check: names.Check = names.check_dns_subdomain, is_custom: bool = False
+) -> list[FieldError]:
     """Errors of ``metadata``; ``check`` is the syntax of the kind's names. Plain metadata cost one compiled call."""
     metadata = obj["metadata"]
     if texts.is_plain_metadata(metadata, namespaced) and (
@@ -43,7 +45,7 @@ def metadata_errors(obj: Object, *, namespaced: bool = True, check: names.Check 
     if references := metadata.get("ownerReferences"):
         wrong += owner_reference_errors(references)
     if finalizers := metadata.get("finalizers"):
-        wrong += finalizer_errors(finalizers)
+        wrong += finalizer_errors(finalizers, is_custom)
     return wrong
 
 
@@ -92,13 +94,18 @@ def _one_owner_errors(reference: Object, path: str) -> list[FieldError]:
     return wrong
 
 
-def finalizer_errors(finalizers: Sequence[str]) -> list[FieldError]:
+def is_unqualified(finalizer: str) -> bool:
+    """Whether a finalizer lacks a domain: an error for a built-in kind, a warning for a custom resource."""
+    return "/" not in finalizer and finalizer not in _STANDARD_FINALIZERS
+
+
+def finalizer_errors(finalizers: Sequence[str], is_custom: bool = False) -> list[FieldError]:
     """Errors of finalizers: qualified names, not both orphan and foregroundDeletion."""
     wrong: list[FieldError] = []
     for index, finalizer in enumerate(finalizers):
         at = "metadata.finalizers"
         wrong += [field.invalid(at, finalizer, message) for message in names.check_qualified_name(finalizer)]
-        if "/" not in finalizer and finalizer not in _STANDARD_FINALIZERS:
+        if not is_custom and is_unqualified(finalizer):
             detail = "name is neither a standard finalizer name nor is it fully qualified"
             wrong.append(field.invalid(f"{at}[{index}]", finalizer, detail))
     if "orphan" in finalizers and "foregroundDeletion" in finalizers:

@@ -1,6 +1,5 @@
 """What an access review may ask. Upstream: pkg/apis/authorization/validation/validation.go."""
 
-
 from kubesim.api import field, names
 from kubesim.api.errors import FieldError, invalid
 from kubesim.api.go_order import in_go_order

@@ -3,7 +3,6 @@
 Checked before the write, as the user of the call: ``escalate`` and ``bind`` lift the rule. Upstream: pkg/registry/rbac/*/policybased.
 """
 
-
 from kubesim.api.errors import ApiError, forbidden
 from kubesim.server.apiserver.auth.rbac import (
     BINDINGS,

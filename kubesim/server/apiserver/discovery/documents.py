@@ -3,7 +3,6 @@
 Upstream: apiserver/pkg/endpoints/discovery (and its aggregated package).
 """
 
-
 from kubesim.server.apiserver.discovery.routes import Route, Routes
 from kubesim.types import Object
 

@@ -1,6 +1,5 @@
 """Bodies to objects: JSON, YAML and protobuf, by what the Content-Type says; the rest is ``apiserver.decoding``."""
 
-
 import re
 
 from kubesim.api.errors import bad_request

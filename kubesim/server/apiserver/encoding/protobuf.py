@@ -1,6 +1,5 @@
 """Whole bodies in protobuf: the magic, the envelope with the type, and the frames of a watch stream."""
 
-
 from kubesim.api.errors import ApiError, bad_request
 from kubesim.api.kinds import KINDS
 from kubesim.api.limits import TOO_DEEP, is_too_deep

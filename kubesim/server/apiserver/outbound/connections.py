@@ -3,25 +3,32 @@
 What goes wrong is told in Go's words, for it becomes part of what the client of the apiserver reads. Upstream: net/http.
 """
 
+import re
 import socket
 import ssl
 from asyncio import StreamReader, StreamWriter
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import suppress
 from functools import lru_cache
 from typing import NamedTuple
-from urllib.parse import urlsplit
+from urllib.parse import urljoin, urlsplit
 
 import h11
 
-from kubesim.server.apiserver.outbound.dialer import Dialer
+from kubesim.server.apiserver.outbound.dialer import Connection
 
 REPLY_BYTES_MAX = 3 * 1024 * 1024
+HEADER_BYTES_MAX = 10 * 1024 * 1024
+REDIRECTS_MAX = 10
+NO_CHECK_TIME = 0x200000  # OpenSSL's X509_V_FLAG_NO_CHECK_TIME
+CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\s]*-----END CERTIFICATE-----")
 READ_BYTES = 65_536
 X509 = "tls: failed to verify certificate: x509"
 UNTRUSTED = frozenset((18, 19, 20, 21))  # OpenSSL's verify codes: self-signed, or no way to an authority that is trusted
 EXPIRED, NOT_YET, OTHER_NAME, OTHER_ADDRESS = 10, 9, 62, 64
 FAILURES = (OSError, ssl.SSLError, h11.ProtocolError, ValueError)  # what an exchange raises
 Headers = Sequence[tuple[str, str]]
+Dial = Callable[[str, int, ssl.SSLContext | None, str | None], Awaitable[Connection]]
 
 
 class Exchange(NamedTuple):
@@ -34,7 +41,7 @@ class Exchange(NamedTuple):
     address: tuple[str, int]
     server_name: str
     context: ssl.SSLContext | None
-    dial: Dialer
+    dial: Dial
 
 
 class Received(NamedTuple):
@@ -91,25 +98,33 @@ class Incoming:
 
 
 @lru_cache(maxsize=256)
-def trusting(authority: bytes, is_insecure: bool = False, pair: tuple[str, str] | None = None) -> ssl.SSLContext:
-    """TLS that trusts the given authorities (PEM), those of the system, or anybody; ``pair`` are the files of a client's certificate.
+def trusting(authority: bytes, is_insecure: bool = False, pair: tuple[str, str] | None = None, checks_time: bool = True) -> ssl.SSLContext:
+    """TLS that trusts the given certificates (PEM), those of the system, or anybody; ``pair`` are the files of a client's certificate.
 
-    Raises ValueError.
+    As in Go, any certificate of the bundle is an anchor, and the host is never matched against the common name. Raises ValueError.
     """
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.hostname_checks_common_name = False
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN | (0 if checks_time else NO_CHECK_TIME)
     if is_insecure:
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-    elif authority:
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        try:
-            context.load_verify_locations(cadata=authority.decode())
-        except ssl.SSLError:
-            raise ValueError("unable to load root certificates: unable to parse bytes as PEM block") from None
+    elif not authority:
+        context.load_default_certs()
     else:
-        context = ssl.create_default_context()
+        for block in CERTIFICATE.findall(authority):  # Go skips text, other blocks and broken certificates
+            with suppress(ssl.SSLError):
+                context.load_verify_locations(cadata=block.decode())
+        if not context.cert_store_stats()["x509"]:
+            raise ValueError("unable to load root certificates: unable to parse bytes as PEM block")
     if pair is not None:
         context.load_cert_chain(*pair)
     return context
+
+
+def address_of(url: str) -> tuple[str, int]:
+    """The host and port of a URL. Raises ValueError."""
+    parts = urlsplit(url)
+    return parts.hostname or "", parts.port or (80 if parts.scheme == "http" else 443)
 
 
 async def dialled(asked: Exchange) -> tuple[StreamReader, StreamWriter]:
@@ -122,7 +137,7 @@ async def opened(asked: Exchange) -> Incoming:
     """Send a request on a connection of its own and read the head of the answer. Raises one of FAILURES."""
     reader, writer = await dialled(asked)
     try:
-        connection = h11.Connection(h11.CLIENT)
+        connection = h11.Connection(h11.CLIENT, HEADER_BYTES_MAX)
         parts = urlsplit(asked.url)
         target = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
         headers = [("Host", parts.netloc), *asked.headers, ("Connection", "close")]
@@ -142,7 +157,30 @@ async def opened(asked: Exchange) -> Incoming:
 
 
 async def exchange(asked: Exchange) -> Received:
-    """Send a request and read the whole answer. Raises one of FAILURES, ValueError for one that is too long."""
+    """Send a request, follow redirects, and read the whole answer. Raises one of FAILURES, ValueError for one that is too long."""
+    for _ in range(REDIRECTS_MAX):
+        received = await _exchange_once(asked)
+        location = dict(received.headers).get("location")
+        if received.status not in (301, 302, 303, 307, 308) or not location:
+            return received
+        asked = _redirected(asked, received.status, urljoin(asked.url, location))
+    raise ValueError(f"stopped after {REDIRECTS_MAX} redirects")
+
+
+def _redirected(asked: Exchange, status: int, url: str) -> Exchange:
+    """Only 307 and 308 keep the method and the body. Another host goes through the dialer's checks again."""
+    scheme = urlsplit(url).scheme
+    if scheme not in ("http", "https"):
+        raise ValueError(f'unsupported protocol scheme "{scheme}"')
+    if status < 307:
+        asked = asked._replace(method="GET", body=b"", headers=[each for each in asked.headers if each[0] != "Content-Type"])
+    if address_of(url) != address_of(asked.url):
+        headers = [each for each in asked.headers if not each[0].startswith("X-Remote-")]
+        asked = asked._replace(address=address_of(url), server_name=address_of(url)[0], headers=headers)
+    return asked._replace(url=url, context=(asked.context or trusting(b"")) if scheme == "https" else None)
+
+
+async def _exchange_once(asked: Exchange) -> Received:
     incoming = await opened(asked)
     try:
         parts, size = [], 0
@@ -158,8 +196,7 @@ async def exchange(asked: Exchange) -> Received:
 
 def go_words(error: Exception, url: str, server_name: str = "") -> str:
     """How Go words a connection that failed; ``server_name`` is whose certificate was expected, if not that of the URL's host."""
-    parts = urlsplit(url)
-    host, port = parts.hostname or "", parts.port or (80 if parts.scheme == "http" else 443)
+    host, port = address_of(url)
     if isinstance(error, ssl.SSLCertVerificationError):
         if error.verify_code in UNTRUSTED:
             return f"{X509}: certificate signed by unknown authority"

@@ -17,7 +17,7 @@ from kubesim.apiserver.dynamic.simulated import ADDRESS
 from kubesim.apiserver.outside import DEADLINE, Callables, Done, Question, Reply
 from kubesim.apiserver.server import ApiServer
 from kubesim.kernel.time import SECOND
-from kubesim.server.apiserver.outbound.connections import FAILURES, Exchange, Headers, exchange, go_words, trusting
+from kubesim.server.apiserver.outbound.connections import Dial, Exchange, Headers, address_of, exchange, go_words, trusting
 from kubesim.server.apiserver.outbound.dialer import Dialer
 
 HEADER_CHARACTERS = "!#$&'*+-.^_`|~"  # that a header's name may have beside letters and digits
@@ -82,32 +82,49 @@ class HttpHooks:
         task.add_done_callback(self._tasks.discard)
 
     async def _post(self, question: Question, done: Done) -> None:
-        try:
-            received = await asyncio.wait_for(exchange(self.prepared(question)), question.timeout_ns / SECOND)
-            reply = Reply(received.status, received.body)
-        except TimeoutError:
-            reply = Reply(failure=DEADLINE)
-        except FAILURES as error:
-            reply = Reply(failure=go_words(error, question.url, server_name(question)))
+        reply = await post(question, lambda: self.prepared(question))
         self._wake()
         done(reply)
 
     def prepared(self, question: Question, headers: Headers | None = None) -> Exchange:
-        """The request that a question becomes. A body in bytes is sent as it is. Raises ValueError, Unresolved."""
-        parts = urlsplit(question.url)
-        address = (parts.hostname or "", parts.port or (80 if parts.scheme == "http" else 443))
-        if question.service is not None:
-            address = resolved(self._server, *question.service, self._pods is not None)
-        pair = None if question.user is None else self._pair
-        context = trusting(question.authority, question.is_insecure, pair) if parts.scheme == "https" else None
-        if headers is None:
-            headers = [("Accept", "application/json, */*"), ("User-Agent", "kube-apiserver-admission")]
-            if question.body is not None:
-                headers.append(("Content-Type", question.content_type))
-        if question.user is not None:
-            headers = [*headers, *identity_headers(question.user)]
-        body = question.body if isinstance(question.body, bytes) else b"" if question.body is None else orjson.dumps(question.body)
-        return Exchange(question.method, question.url, headers, body, address, server_name(question), context, self.dialer)
+        """The request that a question becomes. Raises ValueError, Unresolved."""
+        address = (
+            address_of(question.url) if question.service is None else resolved(self._server, *question.service, self._pods is not None)
+        )
+        return prepare(question, address, self.dialer, headers, None if question.user is None else self._pair)
+
+
+async def post(question: Question, request: Callable[[], Exchange]) -> Reply:
+    """Make a request and return the reply, or the failure, within the question's timeout."""
+    try:
+        async with asyncio.timeout(question.timeout_ns / SECOND):
+            received = await exchange(request())
+    except TimeoutError:
+        return Reply(failure=DEADLINE)
+    except Exception as error:  # the write that waits for it must get an answer
+        return Reply(failure=go_words(error, question.url, server_name(question)))
+    return Reply(received.status, received.body)
+
+
+def prepare(
+    question: Question,
+    address: tuple[str, int],
+    dial: Dial,
+    headers: Headers | None = None,
+    pair: tuple[str, str] | None = None,
+    checks_time: bool = True,
+) -> Exchange:
+    """The request that a question becomes. A body in bytes is sent as it is. Raises ValueError."""
+    is_tls = urlsplit(question.url).scheme == "https"
+    context = trusting(question.authority, question.is_insecure, pair, checks_time) if is_tls else None
+    if headers is None:
+        headers = [("Accept", "application/json, */*"), ("User-Agent", "kube-apiserver-admission")]
+        if question.body is not None:
+            headers.append(("Content-Type", question.content_type))
+    if question.user is not None:
+        headers = [*headers, *identity_headers(question.user)]
+    body = question.body if isinstance(question.body, bytes) else b"" if question.body is None else orjson.dumps(question.body)
+    return Exchange(question.method, question.url, headers, body, address, server_name(question), context, dial)
 
 
 def server_name(question: Question) -> str:

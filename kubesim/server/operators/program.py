@@ -1,0 +1,55 @@
+"""What ``kopf run`` is told: files, modules and namespaces."""
+
+import sys
+from collections.abc import Callable, Mapping, Sequence
+from importlib import import_module
+from importlib.machinery import SourceFileLoader
+from importlib.util import find_spec, module_from_spec, spec_from_loader
+from pathlib import Path
+
+Source = str | Path | Callable[[], object]
+SCRIPT = "__kopf_script_"
+
+
+class Program:
+    """The code and arguments of a kopf operator. Raises FileNotFoundError for a source that is neither a file nor a module.
+
+    Attributes:
+        sources: A ``Path`` is a file, a ``str`` a module, and a function declares handlers.
+    """
+
+    def __init__(self, sources: Sequence[Source], namespaces: Sequence[str] = (), env: Mapping[str, str] | None = None) -> None:
+        self.sources = [each if callable(each) else _find(each) for each in sources]
+        self.namespaces = [namespaces] if isinstance(namespaces, str) else [*namespaces]
+        self.env = {name: str(value) for name, value in (env or {}).items()}
+        self.directories = [str(each.parent) for each in self.sources if isinstance(each, Path)]
+        self.packages = {each.partition(".")[0] for each in self.sources if isinstance(each, str)}
+
+    def run(self) -> None:
+        """Execute the sources in order."""
+        for number, source in enumerate(self.sources):
+            if isinstance(source, Path):
+                _run_file(f"{SCRIPT}{number}__", source)
+            elif isinstance(source, str):
+                import_module(source)
+            else:
+                source()
+
+
+def _find(source: str | Path) -> str | Path:
+    if Path(source).is_file():
+        return Path(source).resolve()
+    parts = source.split(".") if isinstance(source, str) and not source.endswith(".py") else [""]
+    if all(map(str.isidentifier, parts)) and (parts[0] in sys.modules or find_spec(parts[0])):
+        return source
+    raise FileNotFoundError(f"{source}: no such file or module; expected a kopf operator, or a command as a list of strings")
+
+
+def _run_file(name: str, path: Path) -> None:
+    loader = SourceFileLoader(name, str(path))
+    spec = spec_from_loader(name, loader)
+    assert spec is not None
+    module = sys.modules[name] = module_from_spec(spec)
+    exec(
+        loader.source_to_code(path.read_bytes(), str(path)), vars(module)
+    )  # no .pyc: one second is too coarse for a file that a test rewrites

@@ -1,0 +1,119 @@
+"""The apiserver's calls to the webhook servers of a kopf operator.
+
+They go through TLS and HTTP, but over a socket pair and on the operator's own loop. So they take none of the cluster's time, need no
+name to resolve, and cannot reach another test's operator on the same port.
+"""
+
+import asyncio
+import socket
+import ssl
+from functools import partial
+from typing import TYPE_CHECKING, Any
+from urllib.parse import urlsplit
+
+from kubesim.apiserver.outside import DEADLINE, Callables, Done, Question, Reply
+from kubesim.apiserver.server import ApiServer
+from kubesim.kernel.time import SECOND
+from kubesim.server.apiserver.outbound.dialer import Connection, Refused
+from kubesim.server.apiserver.outbound.hooks import post, prepare
+from kubesim.server.operators.kopf_thread import KopfThread
+from kubesim.server.operators.threads import OperatorLoop
+
+if TYPE_CHECKING:
+    from kubesim.server.operators.kopf_operator import KopfOperator
+
+
+class OperatorWebhooks:
+    """Takes the place of ``server.outside`` until ``close``, and passes on the calls that are not for a port of the operator."""
+
+    def __init__(self, server: ApiServer, operator: "KopfOperator") -> None:
+        self.others: Any = server.outside
+        self._server = server
+        self._operator = operator
+        server.outside = self
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self.others, name)
+
+    @property
+    def functions(self) -> Callables:
+        """The Python functions that answer."""
+        functions: Callables = self.others.functions
+        return functions
+
+    def knows(self, question: Question) -> bool:
+        """Whether a Python function answers."""
+        return bool(self.others.knows(question))
+
+    def _port(self, question: Question) -> int | None:
+        """The operator's port that a question is for."""
+        thread = self._operator.thread
+        if thread is None or thread.loop.is_dead or not thread.loop.listeners or self.others.knows(question):
+            return None
+        ports = [urlsplit(question.url).port or 443]
+        if question.service is not None:
+            service = self._server.peek("services", *question.service[:2]) or {"spec": {}}
+            ports = [each.get("targetPort") for each in service["spec"].get("ports", ()) if each["port"] == question.service[2]]
+        return next((port for port in ports if port in thread.loop.listeners), None)
+
+    def ask(self, question: Question) -> Reply | None:
+        """Run the operator until it has answered. None for one of its own requests, which cannot wait in place."""
+        port, operator = self._port(question), self._operator
+        if port is None or operator.thread is None:
+            return self.others.ask(question)  # type: ignore[no-any-return]
+        if operator.gateway.loop.is_running():
+            return None
+        thread, replies = operator.thread, []
+        end = thread.loop.time() + question.timeout_ns / SECOND
+        self._send(thread, question, port, replies.append)
+        while not replies and operator.thread is thread and operator.gateway.is_open and thread.exit is None:
+            operator.gateway.release()
+            if not operator.run_round(thread) or thread.is_busy:
+                break
+            if not replies and not operator.gateway.waiting:
+                if thread.loop.time() >= end:
+                    break
+                thread.skip_to_next_timer(end)
+        return replies[0] if replies else Reply(failure=DEADLINE)
+
+    def ask_later(self, question: Question, done: Done) -> None:
+        """Post the question; ``done`` gets the answer within its timeout."""
+        port, operator = self._port(question), self._operator
+        if port is None or operator.thread is None:
+            self.others.ask_later(question, done)
+            return
+        pending = [done]
+
+        def finish(reply: Reply) -> None:
+            if pending:
+                operator.kernel.cancel(timer)
+                pending.pop()(reply)
+                operator.wakeup.set()
+
+        timer = operator.kernel.after(question.timeout_ns, finish, Reply(failure=DEADLINE))  # a blocked loop runs no timers
+        self._send(operator.thread, question, port, partial(operator.gateway.loop.call_soon_threadsafe, finish))
+
+    def _send(self, thread: KopfThread, question: Question, port: int, done: Done) -> None:
+        async def call() -> None:
+            dial = partial(_connect, thread.loop, port)
+            done(await post(question, lambda: prepare(question, ("", port), dial, checks_time=False)))
+
+        thread.loop.call_soon_threadsafe(lambda: thread.loop.spawn(call()))
+        self._operator.wakeup.set()
+
+    def close(self) -> None:
+        """Take this out of the chain."""
+        holder, name = self._server, "outside"
+        while getattr(holder, name) is not self:
+            holder, name = getattr(holder, name), "others"
+        setattr(holder, name, self.others)
+
+
+async def _connect(loop: OperatorLoop, own_port: int, host: str, port: int, context: ssl.SSLContext | None, name: str | None) -> Connection:
+    if host or port != own_port:
+        raise Refused(f"dial tcp {host}:{port}: an operator's webhook may redirect only to itself")
+    near, far = socket.socketpair()
+    factory, server_context = loop.listeners[port]
+    accepted = loop.spawn(loop.connect_accepted_socket(factory, far, ssl=server_context))
+    accepted.add_done_callback(lambda task: task.cancelled() or task.exception())  # the client reports a failed handshake
+    return await asyncio.open_connection(sock=near, ssl=context, server_hostname=name)

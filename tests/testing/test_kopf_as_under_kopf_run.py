@@ -1,0 +1,256 @@
+"""A kopf operator gets what its own process would give it, and leaves nothing behind."""
+
+import asyncio
+import builtins
+import os
+import random
+import secrets
+import socket
+import sys
+import textwrap
+import threading
+import time
+import uuid
+from datetime import UTC, datetime
+from importlib import import_module, invalidate_caches
+
+import pytest
+
+kopf = pytest.importorskip("kopf")
+import kubernetes  # noqa: E402
+
+from kubesim import ApiError, Cluster, ManifestError  # noqa: E402
+from kubesim.server.apiserver.auth import certificates  # noqa: E402
+from kubesim.testing import OperatorError  # noqa: E402
+from tests.testing.controllers import kit  # noqa: E402
+
+HANDLER = "import kopf\n@kopf.on.create('sites')\ndef seen(**_): return {}"
+
+
+def interpreter():
+    patched = time.sleep, time.monotonic, builtins.print, uuid.os, threading.Thread.start, kubernetes.client.Configuration._default
+    own = [name for name in sys.modules if name.startswith(("__kopf_script", "shop"))]
+    return (
+        patched,
+        own,
+        {**os.environ, "PYTEST_CURRENT_TEST": ""},
+        [*sys.path],
+        [*sys.meta_path],
+        random.getstate(),
+        set(threading.enumerate()),
+    )
+
+
+@pytest.fixture
+def cluster(tmp_path, monkeypatch):
+    monkeypatch.syspath_prepend(tmp_path / "site-packages")
+    monkeypatch.setattr(kopf._core.intents.registries, "_default_registry", kopf.OperatorRegistry())
+    with Cluster(nodes=0) as first:  # imports what the host needs
+        first.add_operator(bool)
+    before = interpreter()
+    with Cluster(nodes=0) as cluster:
+        cluster.apply(kit.definition(), kit.site())
+        yield cluster
+    assert interpreter() == before
+    assert time.time() != pytest.approx(cluster.kernel.now_ns / 1e9, abs=1)
+
+
+@pytest.fixture
+def write(tmp_path):
+    def write(name, text=""):
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(textwrap.dedent(text))
+        invalidate_caches()
+        return tmp_path / name
+
+    return write
+
+
+def status(cluster, name="blog"):
+    return cluster.run_for("1s").get("Site", name).get("status")
+
+
+def restart(cluster):
+    cluster.inject("crash", component="operator", duration="1s")
+    cluster.run_for("2s").apply(kit.site("shop"))
+
+
+@pytest.mark.parametrize("is_imported", [False, True])
+def test_an_installed_module_declares_its_handlers_at_every_start(cluster, write, monkeypatch, is_imported):
+    write("site-packages/shop/__init__.py", "calls = []")
+    write("site-packages/shop/handlers.py", "from shop import calls\n" + HANDLER.format("calls.append(1) or len(calls)"))
+    if is_imported:
+        import_module("shop.handlers")
+    cluster.add_operator("shop.handlers")
+    assert status(cluster) == {"seen": 1}
+    restart(cluster)
+    assert status(cluster, "shop") == {"seen": 1}
+    cluster.supervisor.close()
+    assert [bool(sys.modules.pop(name, None)) for name in ("shop", "shop.handlers")] == [is_imported] * 2
+
+
+def test_two_operators_keep_their_own_modules_and_variables(cluster, write):
+    for color in ("red", "blue"):
+        write(f"{color}/shop_color.py", f"import os\nNAME = '{color}' + os.environ['SHADE']")
+        path = write(
+            f"{color}/main.py", f"import kopf\n@kopf.on.event('sites')\ndef {color}(**_):\n  import shop_color\n  return shop_color.NAME"
+        )
+        cluster.add_operator(path, env={"SHADE": len(color)})
+    assert status(cluster) == {"red": "red3", "blue": "blue4"}
+
+
+def test_a_helper_that_the_test_has_imported_can_be_mocked(cluster, write):
+    helper = sys.modules["shop_cloud"] = type(sys)("shop_cloud")
+    helper.__file__, helper.PRICE = str(write("shop_cloud.py", "PRICE = 1")), 2
+    cluster.add_operator(write("main.py", "import shop_cloud\n" + HANDLER.format("shop_cloud.PRICE")))
+    assert status(cluster) == {"seen": 2}
+    del sys.modules["shop_cloud"]
+
+
+def test_several_files_and_namespaces(cluster, write):
+    cluster.apply({**kit.site(), "metadata": {"name": "news", "namespace": "kube-public"}})
+    cluster.add_operator(write("a.py", HANDLER.format(1)), write("b.py", HANDLER.format(2).replace("seen", "too")), namespaces=["*-public"])
+    assert status(cluster) is None
+    assert cluster.get("Site", "news", "kube-public")["status"] == {"seen": 1, "too": 2}
+
+
+@pytest.mark.parametrize("login", ["", "config.load_kube_config()", "config.load_incluster_config()"])
+def test_the_official_client_is_logged_in(cluster, write, login):
+    head = f"from kubernetes import client, config\n{login}\napi = client.CoreV1Api()\n"
+    head += "assert '//127.0.0.1:' in api.api_client.configuration.host\n"
+    cluster.add_operator(write("main.py", head + HANDLER.format("api.read_namespace('default').status.phase")))
+    assert status(cluster) == {"seen": "Active"}
+
+
+def test_clocks_and_random_values_follow_the_cluster():
+    def run(seed):
+        seen = []
+
+        async def create(**_):
+            start = time.monotonic()
+            time.sleep(90)  # noqa: ASYNC251
+            clocks = round(time.monotonic() - start), int(time.time()), f"{datetime.now(UTC):%F %R}"
+            seen.append((clocks, random.random(), uuid.uuid4(), secrets.token_hex()))
+
+        with Cluster(nodes=0, seed=seed) as cluster:
+            cluster.apply(kit.definition(), kit.site())
+            cluster.add_operator(lambda: kopf.on.create("sites", id="a")(create))
+            cluster.run_for("2m")
+            assert time.time() != pytest.approx(cluster.kernel.now_ns / 1e9, abs=1)
+        return seen[0]
+
+    first, other = run(1), run(2)
+    assert first[0] == other[0] == (90, 1767225690, "2026-01-01 00:01")
+    assert run(1) == first
+    assert all(a != b for a, b in zip(first[1:], other[1:], strict=True))
+
+
+def test_servers_metrics_threads_and_processes_end_with_each_life(cluster, write):
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        port = free.getsockname()[1]
+    head = f"""
+import prometheus_client, signal, subprocess, sys, threading, time
+signal.signal(signal.SIGTERM, print)
+prometheus_client.Counter("shop_sites", "Sites")
+prometheus_client.start_http_server({port}, "127.0.0.1")
+child = subprocess.Popen([sys.executable, "-c", "import time; time.sleep(600)"])
+def poll():
+    while True:
+        time.sleep(0.01)
+threading.Thread(target=poll).start()
+"""
+    cluster.add_operator(write("main.py", head + HANDLER.format("child.pid")))
+    restart(cluster)
+    pids = {status(cluster, name)["seen"] for name in ("blog", "shop")}
+    cluster.supervisor.close()
+    assert len(pids) == 2
+    for pid in pids:
+        with pytest.raises(ProcessLookupError):
+            os.kill(pid, 0)
+
+
+@pytest.mark.parametrize(
+    ("ending", "message"),
+    [
+        ("import shop_missing", "did not start.*shop_missing"),
+        ("def broken(:", "did not start.*SyntaxError"),
+        ("sys.exit(3)", "did not start.*SystemExit: 3"),
+        ("time.sleep(10**6)", "did not start"),
+        ("threading.Event().wait()", "hangs.*main.py"),
+        (HANDLER.format("sys.exit(4)"), "has exited.*SystemExit: 4"),
+        (HANDLER.format("os._exit(5)"), "has exited.*SystemExit: 5"),
+        (HANDLER.format("os.kill(os.getpid(), 15)"), "has exited.*SIGTERM"),
+    ],
+)
+def test_a_failure_shows_the_output(cluster, write, ending, message):
+    with pytest.raises(OperatorError, match=f"(?s){message}") as caught:
+        path = write("main.py", f"import os, sys, threading, time\nprint('no', 'licence')\n{ending}")
+        cluster.add_operator(path, timeout=1 if "hangs" in message else 30)
+        cluster.run_until_converged()
+    assert "no licence" in str(caught.value) or "Syntax" in message
+
+
+def test_an_unsupported_kopf_is_one_error(cluster, monkeypatch):
+    monkeypatch.setattr(kopf, "__version__", "1.37.2")
+    with pytest.raises(OperatorError, match=r"kopf 1\.37\.2 is not supported; run pip install"):
+        cluster.add_operator(bool)
+
+
+def test_webhooks_see_the_writes_of_the_test_and_of_the_operator(cluster, write):
+    authority = certificates.make_authority()
+    pair = certificates.make_server(authority, ["hooks.shop.example"])
+    pem = write("hook.pem", (pair.certificate + pair.key).decode())
+
+    def declare():
+        @kopf.on.startup()
+        def configure(settings, **_):
+            settings.admission.server = kopf.WebhookServer(
+                host="hooks.shop.example", cadata=authority.certificate, certfile=pem, pkeyfile=pem
+            )
+            settings.admission.managed = "shop.example"
+
+        @kopf.on.validate("sites", id="check")
+        async def check(name, **_):
+            await asyncio.sleep(60 if name == "slow" else 0.5)
+            if name == "bad":
+                raise kopf.AdmissionError("not this one")
+
+        @kopf.on.mutate("secrets", id="mark")
+        def mark(patch, **_):
+            patch.metadata.labels["phase"] = kubernetes.client.CoreV1Api().read_namespace("default").status.phase
+
+        @kopf.on.create("sites", id="key", when=lambda name, **_: name == "shop")
+        def key(body, **_):
+            kubernetes.client.CoreV1Api().create_namespaced_secret("default", kit.make("Secret", "key", body))
+
+    cluster.add_operator(declare)
+    cluster.run_for("1s").apply(kit.site("shop"), {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "mine"}})
+    assert [each["metadata"]["labels"]["phase"] for each in cluster.run_for("5s").list("Secret")] == ["Active"] * 2
+    for name, message in (("bad", "not this one"), ("slow", "context deadline exceeded")):
+        with pytest.raises((ApiError, ManifestError), match=message):
+            cluster.apply(kit.site(name))
+
+
+@pytest.mark.parametrize("flags", [{"time": "real"}, {"data_dir": "data"}, {"components": "scheduler"}])
+def test_every_served_cluster_hosts_it_the_same_way(kubesim_factory, write, tmp_path, monkeypatch, flags):
+    monkeypatch.chdir(tmp_path)
+    served, maps = kubesim_factory(**flags), "/api/v1/namespaces/default/configmaps"
+    program = """
+        import kopf, kubernetes
+        @kopf.on.create("configmaps", labels={"copy": "yes"})
+        def copy(**_):
+            kubernetes.client.CoreV1Api().create_namespaced_config_map("default", {"metadata": {"name": "copied"}})
+    """
+    with served.kopf(write("main.py", program)):
+        served.client.post(maps, {"metadata": {"name": "a", "labels": {"copy": "yes"}}})
+        assert any(time.sleep(0.02) or "last-handled" in str(served.client.get(f"{maps}/a")) for _ in range(1000))
+        assert served.client.get(f"{maps}/copied")
+
+
+def test_a_finalizer_without_a_slash_is_a_warning_on_a_custom_resource():
+    cluster = Cluster(nodes=0)
+    cluster.apply(kit.definition())
+    cluster.apply({**kit.site(), "metadata": {"name": "blog", "finalizers": ["shop.example", "cleanup", "shop.example/ok"]}})
+    assert ["including a path" in str(each) for each in cluster.warnings if "prefer a domain-qualified" in str(each)] == [False, True]
+    with pytest.raises(ManifestError, match="fully qualified"):
+        cluster.apply({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "a", "finalizers": ["cleanup"]}})
