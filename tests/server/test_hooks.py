@@ -78,8 +78,10 @@ async def babbling(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -
 
 async def silent(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
     """Never answer."""
-    await reader.read()
-    writer.close()
+    try:
+        await reader.read()
+    finally:
+        writer.close()
 
 
 def with_hooks(door) -> None:

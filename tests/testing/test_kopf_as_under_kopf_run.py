@@ -128,7 +128,7 @@ def test_clocks_and_random_values_follow_the_cluster():
 
         async def create(**_):
             start = time.monotonic()
-            time.sleep(90)  # noqa: ASYNC251
+            time.sleep(90)
             clocks = round(time.monotonic() - start), int(time.time()), f"{datetime.now(UTC):%F %R}"
             seen.append((clocks, random.random(), uuid.uuid4(), secrets.token_hex()))
 
