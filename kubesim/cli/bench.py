@@ -13,10 +13,11 @@ from typing import Any
 import click
 
 from kubesim.cli.errors import BadInput
+from kubesim.cli.reporting import print_json, print_report, print_text, print_warnings
 
 BYTES_PER_UNIT = 1024  # of getrusage's ru_maxrss on Linux
 SCALE_MAX = 1000
-HEAD = ("workload", "nodes", "Pods", "Pods/s", "µs/Pod", "with the API", "p50", "p99", "memory", "digest")
+HEAD = ("workload", "nodes", "Pods", "Pods/s", "µs/Pod", "with API", "p50 µs", "p99 µs", "MB", "digest")
 Row = dict[str, Any]
 
 
@@ -67,7 +68,7 @@ def scheduling(workload: str, path: str | None, labels: str, only_list: bool, as
     if not names or len(set(names)) < len(names):
         raise BadInput(f"{path}: expected at least one workload, and a different name for each")
     if only_list:
-        click.echo(json.dumps(names, indent=2) if as_json else "\n".join(names))
+        print_text(json.dumps(names, indent=2) if as_json else "\n".join(names))
         return
     chosen = list(find(cases, workload, labels.replace(",", " ").split()))
     if not chosen:
@@ -79,10 +80,17 @@ def scheduling(workload: str, path: str | None, labels: str, only_list: bool, as
 
 
 def _report(rows: list[Row], as_json: bool) -> None:
+    from kubesim.report import Section
+    from kubesim.report.units import counted
+
     gates = sorted({gate for row in rows for gate in row["ignored_feature_gates"]})
     if gates and not as_json:
-        click.echo(f"kubesim: warning: these feature gates keep their defaults: {', '.join(gates)}", err=True)
-    click.echo(json.dumps(rows, indent=2) if as_json else _table(rows))
+        print_warnings([f"these feature gates keep their defaults: {', '.join(gates)}"])
+    if as_json:
+        print_json(rows)
+    else:
+        answer = f"Scheduled {sum(row['scheduled'] for row in rows):,} Pods in {counted(len(rows), 'workload')}."
+        print_report(answer, [Section("", HEAD, list(map(_cells, rows)))])
     wrong = [f"{row['workload']}: {problem}" for row in rows for problem in row["problems"]]
     if wrong:
         raise click.ClickException("\n".join(wrong))
@@ -137,23 +145,7 @@ def _measure(case: Any, size: Any, scale: float, batch: int, seed: int, is_cpu: 
     }
 
 
-def _table(rows: list[Row]) -> str:
-    """A table in Markdown."""
-    lines = [HEAD, *(_cells(row) for row in rows)]
-    widths = [max(len(line[column]) for line in lines) for column in range(len(HEAD))]
-    texts = [f"| {' | '.join(map(_aligned, line, widths, range(len(HEAD))))} |" for line in lines]
-    rule = "|" + "|".join("-" * (width + 1) + ("-" if column in LEFT else ":") for column, width in enumerate(widths)) + "|"
-    return "\n".join([texts[0], rule, *texts[1:]])
-
-
-LEFT = (0, len(HEAD) - 1)
-
-
-def _aligned(cell: str, width: int, column: int) -> str:
-    return cell.ljust(width) if column in LEFT else cell.rjust(width)
-
-
-def _cells(row: Row) -> tuple[str, ...]:
+def _cells(row: Row) -> tuple[Any, ...]:
     rate, latency = row["pods_per_second"], row["latency_microseconds"]
     return (
         row["workload"],
@@ -162,12 +154,8 @@ def _cells(row: Row) -> tuple[str, ...]:
         f"{rate:,.0f}",
         f"{row['microseconds_per_pod']:.1f}",
         f"{row['pods_per_second_with_api']:,.0f}",
-        _duration(latency.get("p50", 0)),
-        _duration(latency.get("p99", 0)),
-        f"{row['peak_memory_bytes'] / 1e6:,.0f} MB",
-        row["digest"][:12],
+        latency.get("p50", 0),
+        latency.get("p99", 0),
+        f"{row['peak_memory_bytes'] / 1e6:,.0f}",
+        row["digest"][:8],
     )
-
-
-def _duration(microseconds: float) -> str:
-    return f"{microseconds / 1e3:.2f} ms" if microseconds >= 100 else f"{microseconds:.1f} µs"

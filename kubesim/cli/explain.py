@@ -6,8 +6,8 @@ from typing import Any
 import click
 
 from kubesim.cli.errors import BadInput
+from kubesim.cli.reporting import print_json, print_report, report_option, write_report
 from kubesim.cli.simulation import Simulation, simulation_options
-from kubesim.cli.text import printable
 
 
 @click.command()
@@ -18,6 +18,7 @@ from kubesim.cli.text import printable
 @click.option("--node", metavar="NAME", help="Explain this node.  [default: the Pod's node]")
 @click.option("--versus", metavar="NAME", help="Compare with this node.  [default: the best other one]")
 @click.option("--json", "as_json", is_flag=True, help="Print every node's scores or rejection as JSON.")
+@report_option
 def explain(
     pod: str,
     manifests: tuple[str, ...],
@@ -25,6 +26,7 @@ def explain(
     node: str | None,
     versus: str | None,
     as_json: bool,
+    report: str | None,
     **common: Any,
 ) -> None:
     """Show why the scheduler puts POD on its node, or on none.
@@ -54,13 +56,15 @@ def explain(
             found = cluster.explanation(name, namespace)
             answer = found.as_dict() if as_json else None
             seconds = time.perf_counter() - started
-        sentence = _sentence(found, node, versus)
+        document = found.report(top, node, versus)
     except ValueError as error:
         raise BadInput(str(error)) from error
     if answer is not None:
-        _print_json(found, answer, sentence, seconds)
+        _print_json(found, answer, found.comparison(node, versus), seconds)
     else:
-        click.echo("\n".join(map(printable, _lines(found, top, sentence))))
+        print_report(document.answer, document.sections, headings=True)
+    if report is not None:
+        write_report(report, document)
 
 
 def _find(cluster: Any, text: str) -> tuple[str, str]:
@@ -76,39 +80,10 @@ def _find(cluster: Any, text: str) -> tuple[str, str]:
     raise BadInput(f'there is no Pod "{text}"; ' + (f"expected one of {known}" if known else "the cluster has no Pods") + causes)
 
 
-def _sentence(found: Any, node: str | None, versus: str | None) -> str:
-    """Why this node and not that one; by default the Pod's node against the best other one."""
-    best = [name for name, _, _ in found.top(2)]
-    mine = node or found.bound_to or (best[0] if best else "")
-    other = versus or next((name for name in best if name != mine), "")
-    return found.why(mine, other) if mine and other else ""
-
-
-def _lines(found: Any, top: int, sentence: str) -> list[str]:
-    state = f"bound to {found.bound_to}" if found.bound_to else "pending"
-    lines = [f"Pod {found.pod}, {state}: {found.feasible_count:,} nodes can take it"]
-    if found.message:
-        lines.append(f"  {found.message}")
-    if sentence:
-        lines.append(f"  {sentence}")
-    rows = found.top(top or found.feasible_count)
-    if rows:
-        width = max(len(name) for name, _, _ in rows)
-        lines.append("best nodes:" if top else "nodes:")
-        lines += [f"  {name.ljust(width)}  {total:5}  " + ", ".join(f"{p} {n}" for p, n in points.items()) for name, total, points in rows]
-    if top:
-        reasons = [f"  {count:,} by {plugin}: {', '.join(rejection.reasons)}" for plugin, rejection, count in found.rejections()]
-    else:
-        reasons = [f"  {name} by {plugin}: {', '.join(rejection.reasons)}" for name, plugin, rejection in found.rejected()]
-    return [*lines, *(["rejected:", *reasons] if reasons else [])]
-
-
 def _print_json(found: Any, answer: dict[str, Any], sentence: str, seconds: float) -> None:
-    import orjson
-
     rejected = {
         name: {"plugin": plugin, "code": rejection.code, "reasons": rejection.reasons}
         for name, (plugin, rejection) in answer["rejected"].items()
     }
     head = {"pod": found.pod, "node": found.bound_to, "message": found.message, "why": sentence, "seconds": round(seconds, 6)}
-    click.echo(orjson.dumps({**head, **answer, "rejected": rejected}, option=orjson.OPT_INDENT_2).decode())
+    print_json({**head, **answer, "rejected": rejected})

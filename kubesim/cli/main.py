@@ -1,11 +1,12 @@
-"""The command's front door: subcommands, and errors as sentences with an exit status.
+"""The ``kubesim`` command: its subcommands, and errors as sentences with an exit status.
 
-0 is success, 1 a run that failed, 2 bad input (a bad option or manifest, nothing applied from it), 130 an interrupt. Results go to stdout,
-everything else to stderr. Imports of the simulator happen inside the subcommands, so that ``--help`` is fast.
+Results go to stdout, everything else to stderr. Subcommands import the simulator when they run, so that ``--help`` is fast.
 """
 
 import os
+import re
 import sys
+import traceback
 from collections.abc import Sequence
 from contextlib import suppress
 from importlib import import_module
@@ -13,10 +14,12 @@ from typing import NoReturn
 
 import click
 
-from kubesim.cli.text import printable
+from kubesim.cli.reporting import print_error
+from kubesim.version import VERSION
 
 EXIT_FAILED = 1
 EXIT_BAD_INPUT = 2
+EXIT_INTERNAL = 70  # EX_SOFTWARE; not 1, which a pipeline reads as "harmful"
 EXIT_INTERRUPTED = 130
 
 
@@ -38,6 +41,11 @@ COMMANDS = {  # subcommand -> module and name; imported when it is called, or li
     "serve": "kubesim.cli.serve:serve",
     "snapshot": "kubesim.cli.snapshot:snapshot",
 }
+GROUPS = {
+    "Simulate and study scheduling": ("run", "explain", "replay", "compare", "schedule", "bench"),
+    "Ask about your own cluster": ("snapshot", "capacity", "drain", "outage", "plan"),
+    "Test controllers and clients": ("explore", "serve", "etcd", "scenarios"),
+}
 
 
 class Commands(click.Group):
@@ -53,10 +61,23 @@ class Commands(click.Group):
             return super().get_command(ctx, cmd_name)
         module, _, name = COMMANDS[cmd_name].partition(":")
         command: click.Command = getattr(import_module(module), name)
+        if ctx.resilient_parsing:  # a shell is completing, and offers file names only for parameters of this type
+            for each in command.params:
+                if each.type is click.STRING and (isinstance(each, click.Argument) or re.search("FILE|PATH|DIR|DUMP", each.metavar or "")):
+                    each.type = click.Path()
         return command
 
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """List the subcommands by use."""
+        others = [name for name in self.list_commands(ctx) if not any(name in names for names in GROUPS.values())]
+        for heading, names in {**GROUPS, "Other commands": others}.items():
+            commands = {name: command for name in names if (command := self.get_command(ctx, name))}
+            with formatter.section(heading):
+                formatter.write_dl([(f"{name:<11}", command.get_short_help_str(100)) for name, command in commands.items()])
 
-@click.group(cls=Commands, invoke_without_command=True, context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 110})
+
+@click.group(cls=Commands, invoke_without_command=True, context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100})
+@click.version_option(VERSION, message="kubesim %(version)s")
 @click.pass_context
 def cli(context: click.Context) -> None:
     """Run a whole Kubernetes control plane in this process, in virtual time.
@@ -78,9 +99,21 @@ def version(as_json: bool) -> None:
     Example:
       kubesim version
     """
-    from kubesim.version import VERSION
-
     click.echo(f'{{"version": "{VERSION}"}}' if as_json else f"kubesim {VERSION}")
+
+
+@cli.command()
+@click.argument("shell", type=click.Choice(["bash", "zsh", "fish"]))
+def completion(shell: str) -> None:
+    """Print the script that completes commands, options and files in a shell.
+
+    \b
+    Example:
+      eval "$(kubesim completion bash)"
+    """
+    from click.shell_completion import shell_complete
+
+    shell_complete(cli, {}, "kubesim", "_KUBESIM_COMPLETE", f"{shell}_source")
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -98,6 +131,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
         # The reader of our output went away (``| head``): nothing to say, and nothing more to flush at exit.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return EXIT_FAILED
+    except Exception:
+        return _complain(f"{traceback.format_exc()}internal error in kubesim {VERSION} or in a plugin; there is no result", EXIT_INTERNAL)
     return result if isinstance(result, int) else 0
 
 
@@ -121,6 +156,5 @@ def _bad_usage(error: click.UsageError) -> int:
 
 
 def _complain(message: str, status: int) -> int:
-    for line in message.splitlines():
-        click.echo(f"kubesim: {printable(line)}", err=True)
+    print_error(message)
     return status

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from kubesim.cli.errors import BadInput
-from kubesim.cli.text import warn
+from kubesim.cli.reporting import print_warnings
 
 if TYPE_CHECKING:
     from kubesim.results import Results
@@ -145,7 +145,7 @@ def bad_input() -> Iterator[None]:
 def check_output(output: str | None, table_format: str) -> None:
     """Refuse, before the run, a folder that the results could not be written to."""
     if output is None:
-        return warn(["--format has no effect without --output"] if table_format != "csv" else [])
+        return print_warnings(["--format has no effect without --output"] if table_format != "csv" else [])
     from kubesim.results import folder
 
     with bad_input():

@@ -33,7 +33,9 @@ class StatusLine:
         if self._status is not None:
             from rich.text import Text
 
-            self._status.update(Text(text))
+            from kubesim.report.units import printable
+
+            self._status.update(Text(printable(text)))
 
 
 class Progress(StatusLine):
@@ -57,6 +59,6 @@ class Progress(StatusLine):
         running = cluster.metrics.running_count
         passed = format_duration(cluster.kernel.now_ns - cluster.start_ns)
         self.show(
-            f"virtual {passed} · {cluster.kernel.dispatched_count:,} events · {cluster.metrics.write_count:,} writes · "
+            f"virtual {passed} · {cluster.metrics.write_count:,} writes · "
             f"{running:,} Pods running ({running / seconds if seconds else 0:,.0f}/s)"
         )

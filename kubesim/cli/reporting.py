@@ -1,6 +1,12 @@
-"""The ``--report`` option of every command that has one, and reports on the terminal."""
+"""The one printer of all commands: answers with tables, JSON, warnings, errors, and the file of ``--report``.
 
+Names from users' files pass through ``printable``, so that they cannot act on the terminal.
+"""
+
+import shutil
+import sys
 from collections.abc import Iterable
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -11,7 +17,8 @@ from kubesim.cli.errors import BadInput
 if TYPE_CHECKING:
     from kubesim.report import Report, Section
 
-NOTE_STYLES = {"good": "green", "bad": "red", "": "dim"}
+WARNINGS_MAX = 30
+WIDTH_MIN = 60
 
 
 def _check_path(context: click.Context, option: click.Parameter, path: str | None) -> str | None:
@@ -33,17 +40,31 @@ def write_report(path: str, report: "Report") -> None:
     try:
         report.write(path)
     except OSError as error:
-        raise click.FileError(path, error.strerror or "cannot be written") from error
+        raise BadInput(f"{path}: {error.strerror or 'cannot be written'}") from error
 
 
-def _printable(text: str) -> str:
-    return "".join(letter if letter.isprintable() or letter == "\n" else repr(letter)[1:-1] for letter in text)
+def print_error(message: str, prefix: str = "kubesim") -> None:
+    """Print a message on stderr, each line after the prefix."""
+    from kubesim.report.units import printable
+
+    for line in message.rstrip("\n").split("\n"):
+        click.echo(f"{prefix}: {printable(line)}", err=True)
 
 
-def print_warnings(warnings: Iterable[str]) -> None:
-    """Print warnings on stderr."""
-    for warning in warnings:
-        click.echo(f"kubesim: warning: {_printable(warning)}", err=True)
+def print_warnings(warnings: Iterable[object]) -> None:
+    """Print the first ``WARNINGS_MAX`` distinct warnings on stderr, one line each."""
+    lines = list(dict.fromkeys(map(str, warnings)))
+    if len(lines) > WARNINGS_MAX:
+        lines[WARNINGS_MAX:] = [f"... and {len(lines) - WARNINGS_MAX:,} more"]
+    for line in lines:
+        print_error(line.replace("\n", r"\n"), "kubesim: warning")
+
+
+def print_text(text: str) -> None:
+    """Print lines that are laid out already."""
+    from kubesim.report.units import printable
+
+    click.echo("\n".join(map(printable, text.split("\n"))))
 
 
 def print_json(value: Any) -> None:
@@ -53,22 +74,18 @@ def print_json(value: Any) -> None:
     click.echo(orjson.dumps(value, option=orjson.OPT_INDENT_2).decode())
 
 
-def print_report(answer: str, sections: Iterable["Section"], headings: bool = False) -> None:
-    """Print an answer and the tables of some sections."""
-    from rich.table import Table
-    from rich.text import Text
+def print_report(answer: str, sections: Iterable["Section"], headings: bool = False, rows_max: int | None = None) -> None:
+    """Print an answer and the tables of some sections, as wide as the terminal, or 100 columns wide in a pipe."""
+    from kubesim.report.document import WIDTH
+    from kubesim.report.terminal import render
 
-    from kubesim.cli.output import console
-    from kubesim.report.cells import Cell, alignments, cell_text
+    is_terminal = sys.stdout.isatty()
+    width = max(shutil.get_terminal_size().columns, WIDTH_MIN) if is_terminal else WIDTH
+    click.echo(render(answer, [_shortened(section, rows_max) for section in sections], width, headings, is_terminal), nl=False)
 
-    out = console()
-    out.print(Text(_printable(answer), style="bold"))
-    for section in (section for section in sections if section.rows):
-        table = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="bold", show_header=any(section.columns))
-        for name, alignment in zip(section.columns, alignments(section.rows)):
-            table.add_column(Text(_printable(name)), justify="right" if alignment == "figure" else "left", overflow="fold")
-        for row in section.rows:
-            notes = [(f" ({cell.note})", NOTE_STYLES[cell.verdict]) if isinstance(cell, Cell) and cell.note else "" for cell in row]
-            table.add_row(*(Text.assemble(_printable(cell_text(cell)), note) for cell, note in zip(row, notes)))
-        out.print(Text(f"\n{_printable(section.heading)}:" if headings else "", style="bold"))
-        out.print(table, *([Text(_printable(section.text), style="dim")] if section.text else []), soft_wrap=False)
+
+def _shortened(section: "Section", rows_max: int | None) -> "Section":
+    if rows_max is None or len(section.rows) <= rows_max:
+        return section
+    more = f"... and {len(section.rows) - rows_max:,} more; --json has all. {section.text}"
+    return replace(section, rows=section.rows[:rows_max], text=more.strip())

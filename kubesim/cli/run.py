@@ -1,7 +1,4 @@
-"""``kubesim run``: a cluster, manifests or generated Pods, until it has converged or for a time; then what happened.
-
-``simulation`` has the options and steps shared with ``explain``; ``output`` prints the result.
-"""
+"""``kubesim run``: a cluster, manifests or generated Pods, until it has converged or for a time."""
 
 import resource
 import sys
@@ -14,10 +11,11 @@ import click
 
 from kubesim.cli import options as shared
 from kubesim.cli.errors import BadInput
-from kubesim.cli.reporting import report_option, write_report
+from kubesim.cli.reporting import print_json, print_report, report_option, write_report
 from kubesim.cli.simulation import Simulation, simulation_options
 
 FLOW_REPLICAS = 2
+ROWS_MAX = 20
 
 
 @click.command()
@@ -59,6 +57,7 @@ def run(
     shared.check_output(output, table_format)
     from kubesim._core.support.arenas import use_large_pages
     from kubesim.drive.session import steady_collector
+    from kubesim.observe.report import summary_report, with_results
 
     use_large_pages()
     click.get_current_context().with_resource(steady_collector())  # also while modules are read and the result is put together
@@ -69,12 +68,17 @@ def run(
         raise BadInput("--flow follows a Deployment, and the manifests have none; add one, or pass no MANIFEST")
     simulation.run(cluster)
     result = _result(cluster, time.perf_counter() - started)
-    _print(result, follower, as_json)
+    document = summary_report(result, follower, " ".join(["kubesim run", *manifests]))
+    if as_json:
+        print_json(result if follower is None else {**result, "flow": [step.as_dict() for step in follower.steps]})
+    else:
+        sections = [section for section in document.sections if not section.collapsed]
+        print_report(document.answer, sections, headings=True, rows_max=None if flow else ROWS_MAX)
     if cluster.config.record:
         results = cluster.results()
         shared.save_output(output, table_format, results)
         if report is not None:
-            _write_report(report, results.report(" ".join(["kubesim run", *manifests])), result, follower)
+            write_report(report, with_results(document, results.report()))
 
 
 def _check(manifests: tuple[str, ...], pods: int | None, flow: bool) -> None:
@@ -115,24 +119,3 @@ def _peak_memory_bytes() -> int:
         status = Path("/proc/self/status").read_text(encoding="ascii")
         return int(status.partition("VmHWM:")[2].split(maxsplit=1)[0]) * 1024
     return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * (1 if sys.platform == "darwin" else 1024)
-
-
-def _print(result: dict[str, Any], follower: Any, as_json: bool) -> None:
-    if as_json:
-        import orjson
-
-        if follower is not None:
-            result["flow"] = [step.as_dict() for step in follower.steps]
-        click.echo(orjson.dumps(result, option=orjson.OPT_INDENT_2).decode())
-        return
-    from kubesim.cli import output
-
-    if follower is not None:
-        output.print_flow(follower)
-    output.print_summary(result)
-
-
-def _write_report(path: str, report: Any, result: dict[str, Any], follower: Any) -> None:
-    from kubesim.observe.report import with_summary
-
-    write_report(path, with_summary(report, result, follower.steps if follower else ()))

@@ -10,6 +10,7 @@ from kubesim.apiserver.admission import OFF_BY_DEFAULT
 from kubesim.cli import options as shared
 from kubesim.cli.dumps import from_option
 from kubesim.cli.main import EXIT_BAD_INPUT
+from kubesim.cli.reporting import print_error
 from kubesim.server.apiserver.flags import BadFlags, Flags
 
 DEFAULTS = Flags()
@@ -90,6 +91,5 @@ def serve(manifests: tuple[str, ...], nodes_file: str | None, as_json: bool, **g
     try:
         run(Flags(**given), manifests, as_json)
     except (BadFlags, CannotStart) as error:
-        for line in str(error).splitlines():
-            print(f"kubesim serve: {line}", file=sys.stderr)
+        print_error(str(error), "kubesim serve")
         raise SystemExit(EXIT_BAD_INPUT) from None

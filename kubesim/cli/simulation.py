@@ -10,7 +10,7 @@ from kubesim.cli import options as shared
 from kubesim.cli.dumps import from_option, open_cluster
 from kubesim.cli.errors import Interrupted
 from kubesim.cli.progress import Progress
-from kubesim.cli.text import printable, warn
+from kubesim.cli.reporting import print_error, print_warnings
 
 if TYPE_CHECKING:
     from kubesim.cluster.cluster import Cluster
@@ -57,7 +57,7 @@ class Simulation:
             if faults is not None and has_nodes:  # a fault may name them
                 cluster.inject_file(faults)
         finally:  # a skipped folder may be the cause of an error
-            warn(cluster.warnings)
+            print_warnings(cluster.warnings)
         return cluster, flow
 
     def run(self, cluster: "Cluster") -> None:
@@ -76,5 +76,5 @@ class Simulation:
             passed = format_duration(cluster.kernel.now_ns - cluster.start_ns)
             raise Interrupted(f"interrupted after {passed} of virtual time, {cluster.metrics.running_count} Pods had started") from None
         if diagnosis:
-            click.echo(f"kubesim: {printable(diagnosis)}", err=True)
-        warn(cluster.warnings[printed:])
+            print_error(diagnosis)
+        print_warnings(cluster.warnings[printed:])

@@ -6,6 +6,8 @@ from kubesim.types import Object
 
 CHANGES_MAX = 8
 IGNORED = frozenset(("managedFields", "resourceVersion", "generation", "hostIPs", "podIPs", "qosClass", "startTime", "labels"))
+IGNORED |= {"observedGeneration", "terminatingReplicas", "fullyLabeledReplicas", "unavailableReplicas"}
+IMPLIED_CONDITIONS = ("ContainersReady", "PodReadyToStartContainers")  # by Ready, and by the containers' states
 LISTS = ("conditions", "containerStatuses", "initContainerStatuses")
 
 
@@ -44,7 +46,7 @@ def _listed(key: str, old: list[Object], new: list[Object], found: list[str]) ->
     before = {_name(each): _state(key, each) for each in old}
     for each in new:
         name, state = _name(each), _state(key, each)
-        if before.get(name) != state:
+        if before.get(name) != state and name not in IMPLIED_CONDITIONS:
             found.append(f"{name}={state}" if key == "conditions" else f"container {name} {state}")
 
 

@@ -5,12 +5,15 @@ or a reconcile that led to a write, with the revision of the object that the con
 the objects followed tell what happened outside the API (the scheduler's choice, the container runtime).
 """
 
-from collections.abc import Callable
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
 from typing import Any, NamedTuple
 
 from kubesim.apiserver.requests import Request
 from kubesim.kernel.time import SECOND
 from kubesim.observe.changes import changes, conditions_of
+from kubesim.report import Report, Section
 from kubesim.types import Object
 
 PODS_MAX = 2  # Pods followed; of the others only the number is told
@@ -20,6 +23,8 @@ EVENT_RESOURCES = ("events", "events.events.k8s.io")
 FOLLOWED = ("deployments.apps", "replicasets.apps", "pods")
 # A kubelet's Events about its container runtime.
 RUNTIME_REASONS = frozenset(("Pulling", "Pulled", "Created", "Started", "Killing", "BackOff", "Failed"))
+RECONCILES = "sees it on its watch and reconciles"
+REPEATS_A_WRITE = tuple(f"event {reason}:" for reason in ("ScalingReplicaSet", "SuccessfulCreate", "Scheduled", "Created"))
 NODE_USER = "system:node:"
 Peek = Callable[[str, str, str], Object | None]
 
@@ -84,16 +89,23 @@ class Flow:
         namespace, _, name = key.rpartition("/")
         obj = self._peek(resource, namespace, name)
         if obj is not None and obj["metadata"]["uid"] in self._followed:
-            self._reconciles[controller] = (time_ns, "sees it on its watch and reconciles", obj)
+            self._reconciles[controller] = (time_ns, RECONCILES, obj)
+
+    def section(self) -> Section:
+        """Return the main steps as a table of a report."""
+        section = flow_section(self.steps)
+        return replace(section, text=" ".join([section.text, *self.omitted()]))
 
     def omitted(self) -> list[str]:
-        """What was not told, in sentences."""
-        lines = []
-        if self.pods_omitted:
-            lines.append(f"… and {self.pods_omitted:,} more Pods the same way")
-        if self.steps_omitted:
-            lines.append(f"… and {self.steps_omitted:,} more steps")
-        return lines
+        """What was not followed, in sentences."""
+        counts = {"Pods the same way": self.pods_omitted, "steps": self.steps_omitted}
+        return [f"… and {count:,} more {what}" for what, count in counts.items() if count]
+
+    def __repr__(self) -> str:
+        return f"<Flow: {len(self.steps)} steps of Deployment {self.namespace}/{self.name}>" if self.name else "<Flow: no Deployment yet>"
+
+    def _repr_html_(self) -> str:
+        return Report("kubesim", repr(self)[1:-1], sections=[self.section()])._repr_html_()
 
     def _object_written(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
         metadata = obj["metadata"]
@@ -162,6 +174,35 @@ class Flow:
             return
         name = f"{obj['kind']} {obj['metadata']['namespace']}/{obj['metadata']['name']}"
         self.steps.append(Step(time_ns - self._start_ns, component, text, name, revision))
+
+
+def flow_section(steps: Sequence[Step]) -> Section:
+    """Return the main steps as a table. The route that most writes take is stated once, below it."""
+    routes = Counter(route for step in steps if (route := step.component.partition(" → ")[2]) not in ("", "CRI"))
+    usual = routes.most_common(1)[0][0] if routes else ""
+    rows = []
+    for step in _main_steps(steps):
+        component, _, route = step.component.partition(" → ")
+        kind, _, name = step.object.partition(" ")
+        text = f"runtime: {step.text.partition(': ')[2]}" if route == "CRI" else step.text
+        text += "" if route in ("", "CRI", usual) else f" (via {route})"
+        label = f"Pod {name.rpartition('-')[2]}" if kind == "Pod" else kind
+        rows.append((f"{step.time_ns / SECOND:.3f}", component, label, text))
+    note = f"Writes go component → {usual}. Shown are {len(rows)} of {len(steps)} steps; --json has all."
+    heading = f"The path of {steps[0].object}, in virtual seconds" if steps else ""
+    return Section(heading, ("time", "component", "object", "step"), rows, note)
+
+
+def _main_steps(steps: Sequence[Step]) -> Iterator[Step]:
+    """Leave out Events that repeat a write, a controller's later reconciles, and its status updates that change no readiness."""
+    reconciled: set[str] = set()
+    for step in sorted(steps, key=lambda step: step.time_ns):
+        is_count = step.text.startswith("update status") and not step.object.startswith("Pod ") and "readyReplicas" not in step.text
+        is_minor = is_count and "Failure" not in step.text and "Progressing=False" not in step.text
+        if not (is_minor or step.text.startswith(REPEATS_A_WRITE) or (step.text == RECONCILES and step.component in reconciled)):
+            yield step
+        if step.text == RECONCILES:
+            reconciled.add(step.component)
 
 
 def _born(obj: Object) -> str:

@@ -1,83 +1,111 @@
-"""The tables of a cluster's summary, as sections of a report."""
+"""A cluster's summary as a report, for the terminal, Markdown, HTML and notebooks."""
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Any
 
-from kubesim.observe.flow import Step
-from kubesim.observe.waits import Wait
+from kubesim.observe.flow import Flow, Step, flow_section
 from kubesim.report import Report, Section
+from kubesim.report.units import counted, duration
 from kubesim.types import Object
 
-WAITS = "Not running, and why"
-Table = tuple[str, Sequence[str], list[Sequence[str]]]  # heading, columns, rows
+LISTED_MAX = 10  # of a longer list, only what is wrong is shown
+RATE_PODS_MIN = 1000  # with fewer Pods, a rate would measure Python's start-up
+LATENCIES = {"create_to_scheduled": "bound to a node", "create_to_running": "Running"}
 
 
-def _sections(result: Object, steps: Sequence[Step] = (), collapsed: bool = True) -> list[Section]:
-    """Return the sections for ``Cluster.summary()``, with wall time and memory if it has them, and for the steps of a flow."""
-    return [Section(*table, collapsed=collapsed and table[0] != WAITS) for table in _tables(result, steps)]
+def summary_report(result: Object, flow: Flow | None = None, title: str = "kubesim run") -> Report:
+    """Return the report of ``Cluster.summary()``, with wall time and memory if it has them, and with the steps of a flow."""
+    waits = [(each["object"], each["count"], each["waits_for"]) for each in result["waits"]]
+    sections = [
+        Section("Not running, and why", ("object", "count", "waits for"), waits),
+        *([flow.section()] if flow else []),
+        *_workloads(result),
+        _latencies(result),
+        Section("Run", ("", ""), list(_facts(result))),
+        *_writes(result),
+    ]
+    is_well = not waits and result["pods"]["phases"].keys() <= {"Running", "Succeeded"}
+    return Report(title, _answer(result), "good" if is_well else "bad", sections=[each for each in sections if each.rows])
 
 
-def with_summary(report: Report, result: Object, steps: Sequence[Step]) -> Report:
-    """Return a run's report with the summary added, which also knows of workloads whose Pods were never created."""
-    if result["waits"] and report.verdict == "good":
-        report = replace(report, verdict="", answer=f"{report.answer} {Wait(**result['waits'][0])}.")
-    return replace(report, sections=sorted([*report.sections, *_sections(result, steps)], key=lambda section: section.collapsed))
+def with_results(summary: Report, results: Report) -> Report:
+    """Add the figures, charts and warnings of ``Results.report``, which also knows of Pods that are gone."""
+    sections = sorted([*summary.sections, *results.sections], key=lambda section: (section.collapsed, section.heading == "Run"))
+    verdict = "bad" if results.verdict == "bad" else summary.verdict
+    return replace(results, title=summary.title, answer=summary.answer, verdict=verdict, sections=sections)
 
 
 def render(result: Object, form: str, steps: Sequence[Step] = ()) -> str:
-    """Return a report of the summary alone, as "html" or "md". ``Cluster.results().report()`` has charts."""
-    return Report("kubesim run", f"Pods: {dict(_facts(result))['Pods']}.", sections=_sections(result, steps, False)).render(form)
+    """Return the report of a summary as "html" or "md"."""
+    report = summary_report(result)
+    return replace(report, sections=[*report.sections, *([flow_section(steps)] if steps else [])]).render(form)
 
 
-def _tables(result: Object, steps: Sequence[Step]) -> Iterable[Table]:
-    rows: list[Sequence[str]]
-    yield "Run", ("", ""), [(name, text) for name, text in _facts(result)]
-    yield "Latencies (virtual seconds)", ("", "Pods", "p50", "p99", "maximum"), [
-        (name.replace("_", " "), *(_number(each[key]) for key in ("count", "p50_seconds", "p99_seconds", "max_seconds")))
-        for name, each in result["latencies"].items()
+def _answer(result: Object) -> str:
+    count, phases, nodes = result["pods"]["count"], result["pods"]["phases"], counted(result["nodes"]["count"], "node")
+    if not count:
+        state = f"There are no Pods on the {nodes}."
+    elif phases.keys() == {"Running"}:
+        state = f"{'All ' * (count > 2)}{counted(count, 'Pod')} {'is' if count == 1 else 'are'} Running in a cluster of {nodes}."
+    else:
+        state = f"{counted(count, 'Pod')} in a cluster of {nodes}: {', '.join(f'{n:,} {phase}' for phase, n in phases.items())}."
+    if waiting := list(dict.fromkeys(each["object"] for each in result["waits"])):
+        state += f" {waiting[0]}{f' and {len(waiting) - 1:,} more wait' if waiting[1:] else ' waits'}."
+    span = f"{duration(result['virtual_seconds'])} of virtual time"
+    cost = f"; simulating that took {duration(result['wall_seconds'])}" if "wall_seconds" in result else ""
+    return f"{state}\nThe cluster was {'idle' if result['converged'] else 'still busy'} after {span}{cost}."
+
+
+def _workloads(result: Object) -> Iterator[Section]:
+    deployments = [(_place(each), each["available"], each["replicas"]) for each in result["deployments"]]
+    lacking = [row for row in deployments if row[1] < row[2]]
+    yield _listed("Deployments", ("name", "available", "replicas"), deployments, lacking, "have all their replicas available")
+    services = [(name, each["endpoints"]) for each in result["services"] if (name := _place(each)) != "default/kubernetes"]
+    yield _listed("Services", ("name", "endpoints"), services, [row for row in services if not row[1]], "have endpoints")
+
+
+def _listed(heading: str, columns: Sequence[str], rows: Sequence[Any], wrong: Sequence[Any], healthy: str) -> Section:
+    if len(rows) <= LISTED_MAX or len(wrong) == len(rows):
+        return Section(heading, columns, rows)
+    if not wrong:
+        return Section(heading, ("",), [(f"All {len(rows):,} {healthy}.",)])
+    return Section(heading, columns, wrong, f"The other {len(rows) - len(wrong):,} {healthy}.")
+
+
+def _latencies(result: Object) -> Section:
+    rows = [
+        (label, each["count"], *(f"{each[key]:,.3f}" for key in ("p50_seconds", "p99_seconds", "max_seconds")))
+        for name, label in LATENCIES.items()
+        if (each := result["latencies"][name])["count"]
     ]
-    if result["waits"]:
-        rows = [(each["object"], _number(each["count"]), each["waits_for"]) for each in result["waits"]]
-        yield WAITS, ("object", "count", "waits for"), rows
-    if result["deployments"]:
-        rows = [(_place(each), _number(each["available"]), _number(each["replicas"])) for each in result["deployments"]]
-        yield "Deployments", ("name", "available", "replicas"), rows
-    if result["services"]:
-        rows = [(_place(each), _number(each["endpoints"])) for each in result["services"]]
-        yield "Services", ("name", "endpoints"), rows
+    return Section("Pod start-up, in virtual seconds", ("from created to", "Pods", "median", "99th percentile", "longest"), rows)
+
+
+def _facts(result: Object) -> Iterator[tuple[str, str]]:
+    placed, events = result["pods"]["placements"], sum(result["writes"].get("events", {}).values())
+    yield "nodes", f"{result['nodes']['ready']:,} of {result['nodes']['count']:,} ready, {placed['nodes_used']:,} with Pods"
+    yield "Pods per node", f"{placed['pods_per_node_min']} to {placed['pods_per_node_max']}"
+    yield "API writes", f"{result['write_count']:,}, of which {events:,} record Events"
+    if result.get("faults"):
+        yield "faults", ", ".join(f"{count:,} {kind}" for kind, count in result["faults"].items())
+    if "wall_seconds" in result:
+        if result["latencies"]["create_to_running"]["count"] >= RATE_PODS_MIN:
+            yield "speed", f"{result['pods_per_second']:,.0f} Pods started per second of real time"
+        yield "peak memory", f"{result['peak_memory_bytes'] / 2**20:,.0f} MiB"
+    yield "seed", str(result["seed"])
+    yield "digest", f"{result['digest']} (equal runs have equal digests)"
+
+
+def _writes(result: Object) -> Iterator[Section]:
     writes: Counter[str] = Counter()
     for name, count in result["writes_by_component"].items():
         writes["kubelets" if name.startswith(("kubelet", "system:node:")) else name] += count
-    yield "Writes by component", ("component", "writes"), [(name, _number(count)) for name, count in writes.items()]
-    yield "Writes by resource", ("resource", "operation", "writes"), [
-        (resource, operation, _number(count)) for resource, row in result["writes"].items() for operation, count in row.items()
-    ]
-    if steps:
-        rows = [(step.time, step.component, step.text, step.object, str(step.revision)) for step in steps]
-        yield "The path of a Deployment", ("virtual time", "component", "step", "object", "resourceVersion"), rows
-
-
-def _facts(result: Object) -> Iterable[tuple[str, str]]:
-    pods, placed = result["pods"], result["pods"]["placements"]
-    yield "nodes", f"{result['nodes']['count']:,}, {result['nodes']['ready']:,} ready"
-    yield "Pods", ", ".join([f"{pods['count']:,} in all", *(f"{count:,} {phase}" for phase, count in pods["phases"].items())])
-    yield "Pods a node", f"{placed['pods_per_node_min']} to {placed['pods_per_node_max']}, mean {placed['pods_per_node_mean']}"
-    yield "virtual time", f"{result['virtual_seconds']:,.3f} s, {'converged' if result['converged'] else 'not converged'}"
-    yield "writes, revision, events", f"{result['write_count']:,}, {result['revision']:,}, {result['events']:,}"
-    if "wall_seconds" in result:
-        yield "wall time", f"{result['wall_seconds']:,.2f} s, {result['pods_per_second']:,.0f} Pods/s"
-        yield "peak memory", f"{result['peak_memory_bytes'] / 2**20:,.0f} MiB"
-    yield "seed", str(result["seed"])
-    yield "digest", result["digest"]
+    yield Section("Writes by component", ("component", "writes"), list(writes.items()), collapsed=True)
+    rows = [(resource, operation, count) for resource, row in result["writes"].items() for operation, count in row.items()]
+    yield Section("Writes by resource", ("resource", "operation", "writes"), rows, collapsed=True)
 
 
 def _place(row: Object) -> str:
     return f"{row['namespace']}/{row['name']}"
-
-
-def _number(value: Any) -> str:
-    if value is None:
-        return "none"
-    return f"{value:,.3f}" if isinstance(value, float) else f"{value:,}"

@@ -9,6 +9,7 @@ from typing import Any
 from kubesim.report.charts import Chart
 
 FORMATS = ("html", "md")
+WIDTH = 100  # of text
 
 
 @dataclass(frozen=True)
@@ -25,7 +26,7 @@ class Section:
 
 @dataclass(frozen=True)
 class Report:
-    """A report. Every string is plain text and is escaped on output.
+    """A report. Every string is plain text and is escaped on output. ``print(report)`` shows it as a command does.
 
     Attributes:
         title: What was run.
@@ -54,6 +55,14 @@ class Report:
     def write(self, path: str | Path) -> None:
         """Write the report to a file whose name ends in .html or .md."""
         Path(path).write_text(self.render(Path(path).suffix[1:]), encoding="utf-8")
+
+    def __str__(self) -> str:
+        from kubesim.report.terminal import render
+
+        return render(self.answer, [each for each in self.sections if not each.collapsed], WIDTH).rstrip()
+
+    def __repr__(self) -> str:
+        return f"<Report: {self.answer}>"
 
     def _repr_html_(self) -> str:
         style = "width:100%;height:720px;border:0"

@@ -10,6 +10,7 @@ from typing import Any
 import jinja2
 
 from kubesim.report.cells import alignments, cell_text
+from kubesim.report.units import printable
 from kubesim.version import VERSION
 
 ROWS_MAX = 200  # per HTML table
@@ -44,5 +45,5 @@ def _chart_library() -> str:
 
 
 def _markdown(value: Any) -> str:
-    line = "".join(char if char.isprintable() else ascii(char)[1:-1] for char in " ".join(cell_text(value).split()))
+    line = printable(" ".join(cell_text(value).split()))
     return re.sub(r"[\\`*_\[\]<>|&~$#]", r"\\\g<0>", line)

@@ -1,4 +1,4 @@
-"""Format numbers for reading. A missing value is a dash."""
+"""Format numbers and names for reading. A missing value is a dash."""
 
 MISSING = "–"
 _TIME_UNITS = (("d", 86400.0), ("h", 3600.0), ("min", 60.0))
@@ -17,11 +17,11 @@ def number(value: float | None) -> str:
     return f"{value:,.0f}" if abs(value) >= 100 else f"{value:.3g}"
 
 
-def duration(seconds: float | None) -> str:
-    """Return a duration such as "12 ms" or "3.5 h"."""
+def duration(seconds: float | None, like: float | None = None) -> str:
+    """Return a duration such as "12 ms" or "3.5 h". The durations of a column or a cell take the unit of one value, ``like``."""
     if seconds is None:
         return MISSING
-    name, length = time_unit(seconds)
+    name, length = time_unit(seconds if like is None else like)
     return f"{number(seconds / length)} {name}"
 
 
@@ -33,3 +33,9 @@ def percent(fraction: float | None) -> str:
 def counted(count: int, noun: str) -> str:
     """Return "1 Pod" or "1,200 Pods"."""
     return f"{count:,} {noun}{'' if count == 1 else 's'}"
+
+
+def printable(text: object) -> str:
+    """Return one line that cannot act on a terminal: control characters and bidirectional overrides are written as escapes."""
+    line = str(text)
+    return line if line.isprintable() else "".join(char if char.isprintable() else ascii(char)[1:-1] for char in line)

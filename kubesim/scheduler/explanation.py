@@ -9,6 +9,8 @@ from typing import Any
 
 import numpy as np
 
+from kubesim.report import Report, Section
+from kubesim.report.units import counted
 from kubesim.scheduler.contract import Rejection
 from kubesim.scheduler.cycle import SignatureState
 from kubesim.scheduler.pod_facts import PodInfo
@@ -113,6 +115,49 @@ class Explanation:
             return f"{name} and {other} have {mine[0]} points each{details}: a draw decides"
         order = "beats" if mine[0] > theirs[0] else "loses to"
         return f"{name} {order} {other}, {mine[0]} points to {theirs[0]}: {', '.join(differences)}"
+
+    def comparison(self, node: str | None = None, versus: str | None = None) -> str:
+        """Return ``why``, by default for the Pod's node and the best other one; "" if there are no two."""
+        mine, other = self._pair(node, versus)
+        return self.why(mine, other) if mine and other else ""
+
+    def _pair(self, node: str | None, versus: str | None) -> tuple[str, str]:
+        best = [name for name, _, _ in self.top(2)]
+        mine = node or self.bound_to or next(iter(best), "")
+        return mine, versus or next((name for name in best if name != mine), "")
+
+    # ---- reports -------------------------------------------------------------------------------------------------------------
+
+    def report(self, top: int = TOP_DEFAULT, node: str | None = None, versus: str | None = None) -> Report:
+        """Return the ``top`` best nodes (0: all nodes), always with the Pod's own and the two that ``comparison`` names."""
+        state = f"is on {self.bound_to}" if self.bound_to else "is pending"
+        lines = [f"Pod {self.pod} {state}. {self.feasible_count:,} of {counted(len(self._rows), 'node')} can take it.", self.message]
+        named = {name: self.node(name) for name in (self.bound_to, *self._pair(node, versus)) if name}
+        scored = {name: (found[0], found[1]) for name, found in named.items() if isinstance(found[0], int)}
+        scored |= {name: (total, points) for name, total, points in self.top(top or self.feasible_count)}
+        if top:
+            rejected: list[Any] = [(count, plugin, ", ".join(each.reasons)) for plugin, each, count in self.rejections()]
+        else:
+            rejected = [(name, plugin, ", ".join(each.reasons)) for name, plugin, each in self.rejected()]
+        sections = [self._scores(scored), Section("Rejected", ("nodes" if top else "node", "plugin", "reason"), rejected)]
+        answer = "\n".join(filter(None, [*lines, self.comparison(node, versus)]))
+        verdict = "good" if self.feasible_count else "bad"
+        return Report(f"kubesim explain {self.pod}", answer, verdict, sections=[each for each in sections if each.rows])
+
+    def _scores(self, scored: dict[str, Any]) -> Section:
+        ranked = sorted(scored.items(), key=lambda item: -item[1][0])
+        values = {plugin: {points[plugin] for _, points in scored.values()} for plugin in self._points}
+        differing = [plugin for plugin, found in values.items() if len(found) > 1]
+        equal = ", ".join(f"{plugin} {min(found)}" for plugin, found in values.items() if len(found) == 1 and any(found))
+        rows = [(name + " (chosen)" * (name == self.bound_to), total, *map(points.get, differing)) for name, (total, points) in ranked]
+        heading = "Scores of the best nodes" + ", if the Pod were scheduled again now" * bool(self.bound_to)
+        return Section(heading, ("node", "total", *differing), rows, equal and f"Equal on these nodes: {equal}.")
+
+    def __repr__(self) -> str:
+        return f"<Explanation: {self.report().answer.splitlines()[0]}>"
+
+    def _repr_html_(self) -> str:
+        return self.report()._repr_html_()
 
     def _points_at(self, place: int) -> dict[str, int]:
         return {plugin: int(points[place]) for plugin, points in self._points.items()}

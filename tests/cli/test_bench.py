@@ -9,13 +9,14 @@ from kubesim.cli.main import main
 
 def test_a_workload_as_a_table_and_as_json(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["bench", "scheduling", "SchedulingBasic/500Nodes", "--scale", "0.02"]) == 0
-    head, _, row = capsys.readouterr().out.splitlines()
-    assert [cell.strip() for cell in head.split("|")[1:6]] == ["workload", "nodes", "Pods", "Pods/s", "µs/Pod"]
-    assert [cell.strip() for cell in row.split("|")[1:4]] == ["SchedulingBasic/500Nodes", "10", "200"]
+    answer, _, head, row = capsys.readouterr().out.splitlines()
+    assert answer == "Scheduled 200 Pods in 1 workload."
+    assert head.split()[:5] == ["workload", "nodes", "Pods", "Pods/s", "µs/Pod"]
+    assert row.split()[:3] == ["SchedulingBasic/500Nodes", "10", "200"]
     assert main(["bench", "scheduling", "SchedulingBasic/500Nodes", "--scale", "0.02", "--json"]) == 0
     (figures,) = json.loads(capsys.readouterr().out)
     assert (figures["scheduled"], figures["unschedulable"]) == (200, 0)
-    assert figures["digest"].startswith(row.split("|")[-2].strip())
+    assert figures["digest"].startswith(row.split()[-1])
     assert set(figures["latency_microseconds"]) == {"p50", "p90", "p95", "p99", "max"}
 
 

@@ -35,10 +35,12 @@ def manifest(tmp_path: Path) -> str:
 def test_a_pending_pod_is_told_why_nowhere(manifest: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["explain", "big", manifest, "--nodes", "3"]) == 0
     assert capsys.readouterr().out.splitlines() == [
-        "Pod default/big, pending: 0 nodes can take it",
-        "  0/3 nodes are available: 3 Insufficient cpu.",
-        "rejected:",
-        "  3 by NodeResourcesFit: Insufficient cpu",
+        "Pod default/big is pending. 0 of 3 nodes can take it.",
+        "0/3 nodes are available: 3 Insufficient cpu.",
+        "",
+        "Rejected:",
+        "nodes  plugin            reason",
+        "    3  NodeResourcesFit  Insufficient cpu",
     ]
 
 
@@ -53,7 +55,14 @@ def test_a_bound_pod_is_seen_without_itself(manifest: str, capsys: pytest.Captur
     out = capsys.readouterr().out
     assert f"{others[0]} loses to {found['best'][0]}, " in out and "NodeResourcesFit -" in out
     assert main(["explain", "web", manifest, "--nodes", "3", "--top", "0"]) == 0
-    assert "nodes:" in capsys.readouterr().out
+    assert len([line for line in capsys.readouterr().out.partition("Scores")[2].splitlines() if line.startswith("node-")]) == 3
+
+
+def test_the_chosen_node_is_shown_among_many_equal_ones(manifest, capsys):
+    assert main(["explain", "web", manifest, "--nodes", "40", "--top", "1", "--json"]) == 0
+    node = json.loads(capsys.readouterr().out)["node"]
+    assert main(["explain", "web", manifest, "--nodes", "40", "--top", "1"]) == 0
+    assert f"\n{node} (chosen)" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize(

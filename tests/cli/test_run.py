@@ -1,6 +1,7 @@
 """``kubesim run``: what it prints, in which form, and how it ends."""
 
 import json
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -9,6 +10,7 @@ import pytest
 
 from kubesim.cli.main import main
 from kubesim.version import VERSION
+from kubesim.workload.generators import deployment
 
 ROOT = Path(__file__).resolve().parents[2]
 KEYS = {
@@ -60,34 +62,53 @@ def test_the_summary_for_people(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["run", "--nodes", "2", "--pods", "3"]) == 0
     out, err = capsys.readouterr()
     assert err == ""
-    for text in ("3: 3 Running", "2, 2 ready", "default/load-1", "3/3", "digest", "converged"):
-        assert text in out
+    assert out.startswith("All 3 Pods are Running in a cluster of 2 nodes.\nThe cluster was idle after")
+    assert "default/load-1" in out and "digest" in out and "per second" not in out
+
+
+def test_a_long_list_is_summed_up_but_for_what_is_wrong(tmp_path, capsys):
+    apps = [deployment(f"app-{index}", 1, "nginx", {"cpu": "100m" if index else "99"}) for index in range(12)]
+    (tmp_path / "apps.json").write_text(json.dumps({"apiVersion": "v1", "kind": "List", "items": apps}))
+    assert main(["run", str(tmp_path / "apps.json")]) == 0
+    out = capsys.readouterr().out
+    assert "default/app-0 " in out and "default/app-1" not in out and "The other 11 have all their replicas available." in out
 
 
 def test_the_flow_names_every_station_in_order(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["run", "--flow"]) == 0
-    lines = [line for line in capsys.readouterr().out.splitlines() if line.lstrip().startswith("+")]
+    out = capsys.readouterr().out
     stations = [
-        ("kubectl → apiserver → etcd", "Deployment default/hello", "create"),
-        ("deployment-controller", "Deployment default/hello", "sees"),
-        ("deployment-controller → apiserver → etcd", "ReplicaSet default/hello-", "create"),
-        ("replicaset-controller", "ReplicaSet default/hello-", "sees"),
-        ("replicaset-controller → apiserver → etcd", "Pod default/hello-", "create"),
-        ("kube-scheduler → apiserver → etcd", "Pod default/hello-", "create binding: spec.nodeName node-"),
-        ("kubelet node-", "Pod default/hello-", "update status"),
-        ("→ CRI", "Pod default/hello-", "event Pulled"),
-        ("→ CRI", "Pod default/hello-", "event Started"),
-        ("kubelet node-", "Pod default/hello-", "phase Pending → Running"),
-        ("replicaset-controller → apiserver → etcd", "ReplicaSet default/hello-", "readyReplicas"),
-        ("deployment-controller → apiserver → etcd", "Deployment default/hello", "availableReplicas"),
+        r"kubectl +Deployment +create",
+        r"deployment-controller +Deployment +sees",
+        r"deployment-controller +ReplicaSet +create",
+        r"replicaset-controller +ReplicaSet +sees",
+        r"replicaset-controller +Pod \w+ +create",
+        r"kube-scheduler +Pod \w+ +create binding: spec.nodeName node-",
+        r"kubelet node-\d+ +Pod \w+ +runtime: Pulling",
+        r"kubelet node-\d+ +Pod \w+ +runtime: Container started",
+        r"kubelet node-\d+ +Pod \w+ +update status: phase Pending → Running",
+        r"replicaset-controller +ReplicaSet +update status: readyReplicas",
+        r"deployment-controller +Deployment +update status: readyReplicas",
+        r"Writes go component → apiserver → etcd",
     ]
-    position = 0
-    for component, name, text in stations:
-        found = [index for index, line in enumerate(lines) if index >= position and component in line and name in line and text in line]
-        assert found, (component, name, text)
-        position = found[0]
-    written = [int(line.split("  ")[-2].strip()) for line in lines if "→ etcd" in line]
-    assert written == sorted(set(written)), "every write has a revision of its own, in order"
+    assert re.search(".*?".join(stations), out, re.DOTALL)
+    assert max(map(len, out.splitlines())) <= 100
+
+
+def test_an_internal_error_has_its_own_status(capsys, monkeypatch):
+    monkeypatch.setattr("kubesim.cli.run._generate", lambda *_: {}["\x1b[2J"])
+    assert main(["run", "--pods", "1"]) == 70
+    assert "KeyError" in (err := capsys.readouterr().err) and "internal error" in err and "\x1b" not in err
+
+
+def test_a_shell_completes_commands_and_files(capsys, monkeypatch):
+    assert main(["completion", "zsh"]) == 0 and "_KUBESIM_COMPLETE" in capsys.readouterr().out
+    for words, expected in (("kubesim rep", "plain,replay"), ("kubesim run --nodes-file no", "file,no")):
+        for name, value in (("_KUBESIM_COMPLETE", "bash_complete"), ("COMP_WORDS", words), ("COMP_CWORD", str(words.count(" ")))):
+            monkeypatch.setenv(name, value)
+        with pytest.raises(SystemExit):
+            main([])
+        assert capsys.readouterr().out.strip() == expected
 
 
 def test_the_flow_in_json(capsys: pytest.CaptureFixture[str]) -> None:
@@ -99,6 +120,8 @@ def test_the_flow_in_json(capsys: pytest.CaptureFixture[str]) -> None:
         "object": "Deployment default/hello",
         "resourceVersion": steps[0]["resourceVersion"],
     }
+    written = [int(step["resourceVersion"]) for step in steps if "→ etcd" in step["component"]]
+    assert written == sorted(set(written)), "every write has a revision of its own, in order"
     assert [step["seconds"] for step in steps] == sorted(step["seconds"] for step in steps)
 
 
@@ -108,7 +131,7 @@ def test_no_nodes_everything_waits_and_says_so(capsys: pytest.CaptureFixture[str
     (wait,) = [each for each in result["waits"] if each["count"] == 7]
     assert wait == {"object": "Deployment default/load-1", "waits_for": "a node: no nodes available to schedule pods", "count": 7}
     assert main(["run", "--nodes", "0", "--pods", "7"]) == 0
-    assert "7 Pods of Deployment default/load-1 wait for a node: no nodes available to schedule pods" in capsys.readouterr().out
+    assert "Deployment default/load-1      7  a node: no nodes available to schedule pods" in capsys.readouterr().out
 
 
 def test_until_a_time(capsys: pytest.CaptureFixture[str]) -> None:
@@ -123,7 +146,7 @@ def test_a_report(suffix: str, tmp_path: Path, capsys: pytest.CaptureFixture[str
     result = run_json(capsys, "--flow", "--report", str(path))
     text = path.read_text()
     assert result["digest"] in text
-    assert "default/hello" in text and "create_to_running".replace("_", " ") in text
+    assert "default/hello" in text and "Pod start-up" in text
     assert ("<table>" in text) is (suffix == "html")
     assert "://" not in text, "a report needs nothing from elsewhere"
 
@@ -148,8 +171,8 @@ def test_a_forgotten_separator_is_a_warning(tmp_path: Path, capsys: pytest.Captu
 def test_version_and_help(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["version", "--json"]) == 0
     assert json.loads(capsys.readouterr().out) == {"version": VERSION}
-    assert main(["version"]) == 0
-    assert capsys.readouterr().out == f"kubesim {VERSION}\n"
+    assert main(["version"]) == main(["--version"]) == 0
+    assert capsys.readouterr().out == f"kubesim {VERSION}\n" * 2
     for arguments in ([], ["--help"], ["run", "--help"], ["version", "--help"]):
         assert main(arguments) == 0
         assert "Example" in capsys.readouterr().out

@@ -184,7 +184,7 @@ def test_a_report_has_every_table_and_nothing_that_could_break_out(form: str) ->
     summary = cluster.summary()
     summary["waits"].append({"object": "<script>", "waits_for": "a | b", "count": 3})
     text = render(summary, form, flow.steps)
-    for heading in ("Run", "Latencies", "Not running, and why", "Deployments", "Services", "Writes by component", "The path of a"):
+    for heading in ("Run", "Pod start-up", "Not running, and why", "Deployments", "Services", "Writes by component", "The path of"):
         assert heading in text
     if form == "html":
         assert "<script>" not in text and "&lt;script&gt;" in text
