@@ -1,8 +1,8 @@
-"""The guest driver: the kernel lives in somebody else's event loop, at the wall clock's pace or a number of times faster.
+"""The wall-clock driver: a kernel runs on an asyncio event loop, in real time or a multiple of it.
 
-Whatever comes from outside calls ``wake()`` first, so that the kernel's time is now; what it sets off runs in the same turn of the loop. A
-kernel that has more to do than the time allows works in slices of ``SLICE_EVENTS``, so that requests are answered in between, and
-its time lags behind until it has caught up; it never goes back.
+Code that handles input calls ``wake()`` first, so that the kernel's time is current. The end of that loop iteration runs ``work``, the
+kernel's due events, then ``flush``, once for all the input of the iteration. A kernel that cannot keep up works in slices, so that
+requests are answered in between. Its time then lags until it has caught up; it never goes back.
 """
 
 import time
@@ -15,24 +15,27 @@ from kubesim.kernel.time import SECOND
 
 
 class Guest:
-    """Runs a kernel on an event loop from now on, ``factor`` virtual seconds per second of ``clock_ns``."""
+    """Runs a kernel from now on, at ``factor`` virtual seconds per second of ``clock_ns`` and at most ``slice_events`` at a time."""
 
     def __init__(
-        self, kernel: Kernel, loop: AbstractEventLoop, factor: float = 1.0, clock_ns: Callable[[], int] = time.monotonic_ns
+        self,
+        kernel: Kernel,
+        loop: AbstractEventLoop,
+        factor: float = 1.0,
+        clock_ns: Callable[[], int] = time.monotonic_ns,
+        slice_events: int = SLICE_EVENTS,
     ) -> None:
         if not 0 < factor < float("inf"):
             raise ValueError(f"factor is {factor}; expected a finite number above 0: virtual seconds per real second")
-        self.kernel = kernel
-        self.is_watched: Callable[[], bool] = bool  # whether somebody is to be told of each instant of ``advance``
-        self.factor = factor
-        self._loop = loop
-        self._clock_ns = clock_ns
-        self._clock_start_ns = clock_ns()
-        self._start_ns = kernel.now_ns
+        self.kernel, self.factor = kernel, factor
+        self.is_watched: Callable[[], bool] = bool  # whether a client has to see each instant of ``advance``
+        self.work: list[Callable[[], object]] = []
+        self.flush: list[Callable[[], object]] = []
+        self._loop, self._clock_ns, self._slice_events = loop, clock_ns, slice_events
+        self._clock_start_ns, self._start_ns = clock_ns(), kernel.now_ns
         self._timer: Handle | None = None
         self._timer_ns = -1
-        self._is_pumping = False
-        self._is_stopped = False
+        self._is_scheduled = self._is_stopped = False
 
     def now_ns(self) -> int:
         """The time that the kernel should have."""
@@ -40,38 +43,45 @@ class Guest:
         return self._start_ns + (elapsed_ns if self.factor == 1.0 else int(elapsed_ns * self.factor))
 
     def wake(self) -> None:
-        """Bring the kernel's time up to date, and see to it that what comes of this call runs before the loop waits again."""
-        self.kernel.run_due(self.now_ns(), SLICE_EVENTS)
-        if not self._is_pumping:
-            self._is_pumping = True
-            self._loop.call_soon(self._pump)
+        """Bring the kernel's time up to date, and run again before the loop waits."""
+        self.kernel.run_due(self.now_ns(), self._slice_events)
+        self.soon()
 
-    def _pump(self) -> None:
-        self._is_pumping = False
-        if self._is_stopped:
-            return
-        kernel = self.kernel
-        now_ns = self.now_ns()
-        if kernel.run_due(now_ns, SLICE_EVENTS) >= SLICE_EVENTS:
-            self._is_pumping = True
-            self._loop.call_soon(self._pump)
-            return
-        next_ns = kernel.next_time()
-        if self._timer is not None:
-            if self._timer_ns == next_ns:
-                return
-            self._timer.cancel()
-            self._timer = None
-        if next_ns >= 0:
-            self._timer_ns = next_ns
-            self._timer = self._loop.call_later(max(next_ns - now_ns, 0) / SECOND / self.factor, self._on_timer)
+    def soon(self) -> None:
+        """Run before the loop waits again."""
+        if not self._is_scheduled:
+            self._is_scheduled = True
+            self._loop.call_soon(self._on_soon)
+
+    def _on_soon(self) -> None:
+        self._is_scheduled = False
+        self._run()
 
     def _on_timer(self) -> None:
         self._timer = None
-        self._pump()
+        self._run()
+
+    def _run(self) -> None:
+        if self._is_stopped:
+            return
+        for work in self.work:
+            work()
+        is_behind = self.kernel.run_due(self.now_ns(), self._slice_events) >= self._slice_events
+        for flush in self.flush:
+            flush()
+        if is_behind:
+            self.soon()
+        elif self._timer is None or self._timer_ns != self.kernel.next_time():
+            self._set_timer(self.kernel.next_time())
+
+    def _set_timer(self, time_ns: int) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        self._timer_ns = time_ns
+        self._timer = None if time_ns < 0 else self._loop.call_later(max(time_ns - self.now_ns(), 0) / SECOND / self.factor, self._on_timer)
 
     async def advance(self, duration_ns: int, until: Callable[[], bool] | None = None) -> bool:
-        """Let time pass at once, beside what passes by itself; whether ``until`` held, which ends it earlier."""
+        """Skip ahead by a duration, or until ``until`` holds; return whether it did."""
         held = await run_ahead(self.kernel, self.now_ns() + duration_ns, until, self.is_watched)
         self._start_ns += max(self.kernel.now_ns - self.now_ns(), 0)
         self.wake()
@@ -80,6 +90,4 @@ class Guest:
     def stop(self) -> None:
         """Run nothing any more."""
         self._is_stopped = True
-        if self._timer is not None:
-            self._timer.cancel()
-            self._timer = None
+        self._set_timer(-1)

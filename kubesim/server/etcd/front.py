@@ -4,10 +4,10 @@ import asyncio
 import socket
 from typing import Any
 
+from kubesim.drive.guest import Guest
 from kubesim.etcd.api.context import Context
 from kubesim.etcd.api.exchange import LeaderMonitor
 from kubesim.server.etcd import grpc
-from kubesim.server.etcd.clock import Clock
 from kubesim.server.etcd.errors import code_and_message
 from kubesim.server.etcd.http1 import Http1
 from kubesim.server.http import http2
@@ -18,7 +18,7 @@ WRITE_BYTES_HIGH = 1 << 20
 class Front:
     """What all connections share: the member's API, the clock to wake, and the connections themselves."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, context: Context, clock: Clock) -> None:
+    def __init__(self, loop: asyncio.AbstractEventLoop, context: Context, clock: Guest) -> None:
         self.loop = loop
         self.context = context
         self.monitor = LeaderMonitor(context)

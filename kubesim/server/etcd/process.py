@@ -13,6 +13,7 @@ import traceback
 from collections.abc import Callable
 from urllib.parse import urlsplit
 
+from kubesim.drive.guest import Guest
 from kubesim.etcd.alarms import NoSpace
 from kubesim.etcd.api.context import Context
 from kubesim.etcd.errors import EtcdError
@@ -20,9 +21,9 @@ from kubesim.etcd.member import Member
 from kubesim.etcd.membership import MemberInfo, cluster_id_of, member_id_of
 from kubesim.etcd.raft.messages import NONE
 from kubesim.etcd.service import Service
+from kubesim.kernel.loop import Kernel
 from kubesim.server.datadir.directory import RELEASE_LOOK_SECONDS, RELEASE_SECONDS_MAX, BadDataDir
 from kubesim.server.datadir.filesystem import FileSystem
-from kubesim.server.etcd.clock import Clock
 from kubesim.server.etcd.compaction import Compactor
 from kubesim.server.etcd.disk import FileDisk, is_full
 from kubesim.server.etcd.errors import UNAVAILABLE, Refused
@@ -54,7 +55,7 @@ class Process:
         self.loop = loop
         self.stopped = asyncio.Event()
         self.directory = DataDir(flags.directory, door)
-        self.clock: Clock
+        self.clock: Guest
         self.member: Member
         self.context: Context
         self.peers: Peers
@@ -108,7 +109,7 @@ class Process:
         flags.check()
         self.directory.open()
         member_id, cluster_id, infos, is_first = self._identify()
-        self.clock = Clock(self.loop, member_id ^ time.time_ns())
+        self.clock = Guest(Kernel(member_id ^ time.time_ns(), time.time_ns()), self.loop, slice_events=sys.maxsize)  # leases expire on time
         self._disk = FileDisk(self.directory, self.loop, self.clock.wake, is_synced=not flags.unsafe_no_fsync)
         host = ",".join(urls(flags.initial_advertise_peer_urls, "initial-advertise-peer-urls"))
         own = next((info for info in infos if info.member_id == member_id), MemberInfo(member_id, host))
