@@ -1,5 +1,6 @@
 """Workload files of the scheduler: the shipped ones run at smoke size and give the same placements however they are decided."""
 
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -10,6 +11,7 @@ from kubesim.workload.manifests import ManifestError
 from kubesim.workload.scheduling import Case, Outcome, Workload, read_cases, run, shipped
 from kubesim.workload.scheduling.cases import find
 
+UPSTREAM = Path(__file__).resolve().parents[3] / "shared" / "inputs" / "scheduler_perf"
 SMOKE = 0.004
 CASES = [(case, size) for path in shipped() for case in read_cases(path) for size in case.workloads]
 
@@ -129,3 +131,13 @@ def test_a_bad_quantity_has_its_line(tmp_path: Path) -> None:
         read_cases(tmp_path / "absent.yaml")
     with pytest.raises(ManifestError, match="expected a list of test cases"):
         read_cases(written(tmp_path, "name: x"))
+
+
+@pytest.mark.shared
+@pytest.mark.skipif(not UPSTREAM.is_dir(), reason="upstream's scheduler_perf files are not beside the checkout")
+@pytest.mark.parametrize("folder", ["misc", "batching", "dra"])
+def test_every_upstream_case_runs_at_its_smallest_size(folder: str) -> None:
+    for case in read_cases(UPSTREAM / folder / "performance-config.yaml"):
+        size = min(case.workloads, key=lambda each: sum(value for value in each.params.values() if type(value) is int))
+        outcome = run(case, replace(size, params={**size.params, "duration": "100ms"}), Clock())
+        assert not outcome.problems and outcome.node_count, outcome.name

@@ -42,6 +42,11 @@ TEMPLATES = {
     "claims": DRA + f"ResourceClaimTemplate\nmetadata: {{name: t}}\nspec: {{spec: {DEVICES}}}",
     "group": "apiVersion: scheduling.k8s.io/v1alpha2\nkind: PodGroup\nmetadata: {name: 'g-{{.Index}}'}\n"
     "spec: {schedulingPolicy: {gang: {minCount: 3} } }",
+    "taint": "apiVersion: resource.k8s.io/v1beta2\nkind: DeviceTaintRule\nmetadata: {name: t}\n"
+    "spec: {deviceSelector: {device: instance-0}, taint: {key: example.com/t, effect: NoSchedule}}",
+    "capitals": pod(container="Resources: {LIMITS: {cpu: 2}}"),
+    "sized": pod(container="resources: {limits: {{ JSON .limits }} }, args: [{{ range (Int 2.0) }}a,{{ end }}]"),
+    "newer": "apiVersion: scheduling.k8s.io/v1beta1\nkind: PodGroup",
     "profile": "apiVersion: kubescheduler.config.k8s.io/v1\nkind: KubeSchedulerConfiguration\nprofiles: [{schedulerName: other}]",
 }
 NODE, START = "createNodes, count: 1", "startCollectingMetrics, namespaces: [a]"
@@ -107,6 +112,10 @@ CASES = {
     "migrated volume limits": ([NODE + TWO_DISKS, MEASURED + VOLUMES + "ebs"], 2, 2),
     "claims of deleted Pods": ([NODE, WAITING + VOLUMES + "csi", "deletePods, namespace: a", MEASURED + "sharing"], 2, 2),
     "allocated claims": ([*DRIVER, "createAny, templatePath: claim, namespace: b", "allocResourceClaims", MEASURED + "claiming"], 3, 1),
+    "a taint rule after the devices": ([*DRIVER, "createAny, templatePath: taint", MEASURED + "claiming"], 3, 1),
+    "a taint rule before the devices": (["createAny, templatePath: taint", *DRIVER, MEASURED + "claiming"], 3, 1),
+    "field names match in any case": ([NODE, MEASURED + "capitals"], 2, 2),
+    "a template parameter has a default": ([NODE, MEASURED + "sized, templateParams: {limits: '$absent|cpu: 3'}"], 1, 3),
     "churn creates": ([NODE, "churn, mode: create, number: 1, templatePaths: [half]", "sleep, duration: 2s", MEASURED + "half"], 1, 3),
     "churn deletes": (
         [NODE, "churn, mode: recreate, number: 1, templatePaths: [half, service, closed]", "sleep, duration: 0.6s", MEASURED + "wide"],
@@ -128,7 +137,7 @@ def test_a_steady_state_reuses_the_devices_of_deleted_pods(outcome):
 
 
 def test_the_feature_gate_enables_gangs(outcome):
-    groups = ["createAny, templatePath: group, count: 2, namespace: a", "waitForPodGroups, count: 2, namespace: a"]
+    groups = ["createPodGroups, templatePath: group, count: 2, namespace: a", "waitForPodGroups, count: 2, namespace: a"]
     pods = "createPods, namespace: a, count: 2, countMultiplierParam: $size, podTemplatePath: member, templateParams: {size: $size}"
     assert outcome([NODE, *groups, START, pods], "featureGates: {GangScheduling: true}").scheduled_count == 3
 
@@ -143,6 +152,7 @@ def test_a_case_may_configure_the_scheduler(outcome):
     [
         (UPDATE + "named", r'workloadTemplate\[0\] \(updateAny\): .*"p-0" not found'),
         (MEASURED + "member", 'member: line 3: error calling "DivideInt"'),
+        ("createPodGroups, count: 1, namespace: a, templatePath: newer", "scheduling.k8s.io/v1beta1.*v1.36.*scheduling.k8s.io/v1alpha2"),
         ("stopCollectingMetrics", "expected startCollectingMetrics first"),
         ("sleep, duration: soon", "expected a duration"),
     ],

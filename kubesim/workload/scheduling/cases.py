@@ -5,15 +5,16 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from kubesim.api.checker import Checker, Record
+from kubesim.api.checker import Checker, Record, check, satisfying
 from kubesim.api.documents import Document
-from kubesim.api.files import load_documents, read_text, strict
-from kubesim.api.problems import ManifestError
+from kubesim.api.files import load_documents, parse_documents, read_text, strict
+from kubesim.api.problems import ManifestError, Problem
 from kubesim.types import Object
 from kubesim.workload.scheduling.fields import CASE, COUNT, OPERATIONS, TEMPLATE_KINDS, WORKLOAD, duration
 from kubesim.workload.scheduling.object_template import ObjectTemplate
 
 SHIPPED = Path(__file__).parent
+CASES = satisfying(lambda value: isinstance(value, list), "a list of test cases")
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,9 +50,27 @@ def shipped() -> list[Path]:
     return sorted(SHIPPED.glob("*.yaml"))
 
 
-def read_cases(path: Path) -> list[Case]:
-    """The cases of a file. Raises ManifestError with every problem: file, line, field, value, expectation."""
-    return [case for document in load_documents(path) for case in _Reader(path, strict(document, str(path))).cases()]
+def read_cases(path: Path, refused: dict[str, list[Problem]] | None = None) -> list[Case]:
+    """The cases of a file. Raises ManifestError with every problem: file, line, field, value, expectation.
+
+    With ``refused``, a case that is wrong goes there with its problems, by name; only a file without a usable case is an error.
+    """
+    cases: list[Case] = []
+    wrong: dict[str, list[Problem]] = {}
+    for document in load_documents(path):
+        for index, entry in enumerate(check(strict(document, str(path)).value, CASES, str(path), document)):
+            reader = _Reader(path, document)
+            case = reader.case(f"[{index}]", entry)
+            if case is None or reader.problems:
+                name = entry.get("name") if isinstance(entry, dict) else None
+                wrong.setdefault(str(name or f"[{index}]"), []).extend(dict.fromkeys(reader.problems))
+            else:
+                cases.append(case)
+    if wrong and (refused is None or not cases):
+        raise ManifestError([problem for problems in wrong.values() for problem in problems])
+    if refused is not None:
+        refused |= wrong
+    return cases
 
 
 def find(cases: list[Case], pattern: str, labels: Collection[str] = ()) -> Iterator[tuple[Case, Workload]]:
@@ -73,25 +92,22 @@ def is_parameter(value: Any) -> bool:
     return isinstance(value, str) and value.startswith("$")
 
 
-class _Reader(Checker):
-    """One document of a file."""
+def template_parameter(value: Any, params: Mapping[str, Any]) -> Any:
+    """A value of ``templateParams``: ``$name`` is that parameter, and ``$name|default`` falls back on a YAML value."""
+    if not is_parameter(value):
+        return value
+    name, _, default = value[1:].partition("|")
+    return params[name] if name in params else next((each.value for each in parse_documents(default, value)), None)
 
-    document: Document
+
+class _Reader(Checker):
+    """Reads one case."""
 
     def __init__(self, path: Path, document: Document) -> None:
         super().__init__(str(path), document, any_case=True)
         self._path = path
 
-    def cases(self) -> list[Case]:
-        entries = self.document.value
-        if not isinstance(entries, list):
-            self.invalid("", entries, "expected a list of test cases")
-            entries = []
-        found = [self._case(f"[{index}]", entry) for index, entry in enumerate(entries)]
-        self.finish()
-        return [case for case in found if case is not None]
-
-    def _case(self, at: str, value: Any) -> Case | None:
+    def case(self, at: str, value: Any) -> Case | None:
         entry = self.record(at, value, CASE)
         if entry is None:
             return None
@@ -127,11 +143,11 @@ class _Reader(Checker):
         return entry
 
     def _check_parameter(self, at: str, parameter: str, kind: Any, workloads: Mapping[str, Workload]) -> None:
-        name = parameter.removeprefix("$")
+        name, has_default, _ = parameter.removeprefix("$").partition("|") if kind is object else (parameter.removeprefix("$"), "", "")
         for place, workload in workloads.items():
             if name in workload.params:
                 self.value(f"{place}.params.{name}", workload.params[name], kind)
-            else:
+            elif not has_default:
                 self.invalid(at, parameter, f'expected a parameter of every workload; "{workload.name}" lacks it')
 
     def _read_templates(self, at: str, entry: Object) -> None:

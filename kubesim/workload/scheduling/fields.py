@@ -61,6 +61,7 @@ OPERATIONS = {
     "createAny": Record(ANY_OBJECT, ("templatePath",)),
     "updateAny": Record({**ANY_OBJECT, "updatePerSecond": COUNT, "subresources": list[str]}, ("templatePath",)),
     "createResourceClaims": Record(ANY_OBJECT, ("count", "namespace", "templatePath")),
+    "createPodGroups": Record(ANY_OBJECT, ("count", "namespace", "templatePath")),
     "createResourceDriver": Record(
         {"driverName": str, "nodes": str, "maxClaimsPerNode": COUNT, "structuredParameters": bool},
         ("driverName", "nodes", "maxClaimsPerNode"),
@@ -81,8 +82,12 @@ OPERATIONS = {
     ),
     "barrier": Record({"namespaces": list[str], "labelSelector": LABELS, "stageRequirement": ("Scheduled", "Attempted")}),
     "sleep": Record({"duration": duration}, ("duration",)),
-    "startCollectingMetrics": Record({"name": str, "namespaces": list[str], "labelSelector": LABELS}, ("namespaces",)),
+    "startCollectingMetrics": Record(
+        {"name": str, "namespaces": list[str], "labelSelector": LABELS, "collectors": list[str]}, ("namespaces",)
+    ),
     "stopCollectingMetrics": Record({}),
+    "startCollectingProfile": Record({"type": str, "filePath": str}),
+    "stopCollectingProfile": Record({"type": str}),
 }
 # The kind that each template field holds; "" is any.
 TEMPLATE_KINDS = {

@@ -21,7 +21,7 @@ from kubesim.scheduler import PluginConfig, SchedulerConfig
 from kubesim.scheduler.configuration import ConfigurationError, read_configuration
 from kubesim.types import Object
 from kubesim.workload.scheduling import fixtures
-from kubesim.workload.scheduling.cases import Case, Workload, is_parameter
+from kubesim.workload.scheduling.cases import Case, Workload, template_parameter
 from kubesim.workload.scheduling.fields import COUNT_MAX, duration
 from kubesim.workload.scheduling.metrics import Collector, Outcome, Selects
 from kubesim.workload.scheduling.testbed import Testbed
@@ -31,6 +31,7 @@ __all__ = ["FEATURE_GATES", "Outcome", "run"]
 POD_INTERVAL_NS, BURST_PODS = MILLISECOND, 250
 CHURN_INTERVAL_MILLISECONDS = 500
 GANGS = "GangScheduling"
+NOT_MODELLED = ("DRAExtendedResource", "TopologyAwareWorkloadScheduling", "WorkloadAwarePreemption")
 FEATURE_GATES = (GANGS, "GenericWorkload")  # the others keep the defaults of the modelled release
 
 
@@ -81,6 +82,7 @@ class _Run:
             "createAny": self._create_any,
             "updateAny": self._update_any,
             "createResourceClaims": self._create_any,
+            "createPodGroups": self._create_any,
             "createResourceDriver": partial(fixtures.create_resource_driver, testbed),
             "allocResourceClaims": partial(fixtures.allocate_claims, testbed),
             "waitForPodGroups": self._check_pod_groups,
@@ -89,6 +91,8 @@ class _Run:
             "sleep": lambda operation: testbed.sleep(operation["duration"]),
             "startCollectingMetrics": self._start_collecting,
             "stopCollectingMetrics": lambda _: self._collector.stop(),
+            "startCollectingProfile": lambda _: None,  # of Go's runtime
+            "stopCollectingProfile": lambda _: None,
         }
 
     def run(self, case: Case) -> Outcome:
@@ -112,9 +116,7 @@ class _Run:
         }
         if "durationParam" in given:
             found["duration"] = duration(found["duration"])
-        found["templateParams"] = {
-            key: params[item[1:]] if is_parameter(item) else item for key, item in given.get("templateParams", {}).items()
-        }
+        found["templateParams"] = {key: template_parameter(item, params) for key, item in given.get("templateParams", {}).items()}
         is_scaled = "countParam" in given or given["opcode"] in ("createNodes", "createPods")
         found["count"] = (self._scaled(found["count"]) if is_scaled else found.get("count", 1)) * found.get("countMultiplier", 1)
         if found["count"] > COUNT_MAX:
@@ -135,6 +137,8 @@ class _Run:
         for name, found in (("scheduled", outcome.scheduled_count), ("unschedulable", outcome.unschedulable_count)):
             if found != expected.get(name, 0):
                 outcome.problems.append(f"{found} Pods {name}; expected {expected.get(name, 0)}")
+        if outcome.problems:
+            outcome.problems += [f"kubesim does not model {gate}" for gate in NOT_MODELLED if self._workload.feature_gates.get(gate)]
         outcome.problems += [f"node {name} holds more than it has" for name in self._testbed.scheduler.engine.overcommitted()]
 
     # ---- objects ---------------------------------------------------------------------------------------------------------------
@@ -168,6 +172,9 @@ class _Run:
 
     def _create_any(self, operation: Object) -> None:
         for obj in operation["template"].objects(operation["count"], operation["templateParams"]):
+            if obj["kind"] == "DeviceTaintRule":
+                self._testbed.add_taint_rule(obj.get("spec") or {})
+                continue
             created = self._testbed.create(obj, operation.get("namespace", ""))
             if obj["kind"] == "Pod":
                 self._collector.offer(created)

@@ -1,6 +1,7 @@
 """What scheduler_perf runs on: an apiserver, the scheduler, the controllers that claims need, and no kubelets."""
 
 from collections.abc import Callable
+from functools import reduce
 from typing import Any
 
 from kubesim.api.errors import ApiError
@@ -50,6 +51,7 @@ class Testbed:
         self.pending: dict[str, Object] = {}
         self.bound_to: dict[str, str] = {}
         self.victim_count = 0
+        self._taint_rules: list[Object] = []
         self._namespaces = {each["metadata"]["name"] for each in self.list("namespaces")}
         informers = InformerFactory(self._link)
         informers.informer("pods").add_handler(self._on_pod)
@@ -84,6 +86,7 @@ class Testbed:
     def create(self, obj: Object, namespace: str = "") -> Object:
         """Create an object, and its namespace if that is new. An object without a name gets a generated one."""
         kind = self._kind(obj)
+        obj = reduce(_tainted, self._taint_rules, obj) if kind.kind == "ResourceSlice" else obj
         metadata = self._placed(obj, namespace)
         if not metadata.get("name"):
             metadata.setdefault("generateName", f"{kind.kind.lower()}-")
@@ -93,6 +96,12 @@ class Testbed:
         if kind.kind == "Namespace":
             self._namespaces.add(created["metadata"]["name"])
         return created
+
+    def add_taint_rule(self, rule: Object) -> None:
+        """Stand in for a DeviceTaintRule, which is not served: write its taint into the ResourceSlices, also into later ones."""
+        self._taint_rules.append(rule)
+        for each in self.list("resourceslices.resource.k8s.io"):
+            self.call(update("resourceslices.resource.k8s.io", _tainted(each, rule)))
 
     def add_namespace(self, metadata: Object) -> None:
         """Create a namespace unless it exists."""
@@ -113,7 +122,9 @@ class Testbed:
     def _kind(self, obj: Object) -> Kind:
         kind = self._kinds.find_gvk(str(obj["apiVersion"]), str(obj["kind"]))
         if kind is None:
-            raise ValueError(f'no matches for kind "{obj["kind"]}" in version "{obj["apiVersion"]}"')
+            served = [each.api_version for each in self._kinds if each.kind == obj["kind"]]
+            hint = f"it has {' and '.join(served)}" if served else "it does not have this kind"
+            raise ValueError(f'no matches for kind "{obj["kind"]}" in version "{obj["apiVersion"]}"; kubesim models v1.36, and {hint}')
         return kind
 
     def _placed(self, obj: Object, namespace: str) -> Object:
@@ -132,3 +143,18 @@ class Testbed:
         self.sleep()
         while any(map(is_awaited, self.pending.values())) and not self.kernel.quiet and self.kernel.now_ns < deadline_ns:
             self.kernel.run_due(self.kernel.next_time() + POLL_NS)
+
+
+def _tainted(resource_slice: Object, rule: Object) -> Object:
+    """A ResourceSlice whose devices have the rule's taint if its selector matches them. A rule without a selector matches none."""
+    spec, selector = resource_slice["spec"], rule.get("deviceSelector")
+    if selector is None or not spec.get("devices"):
+        return resource_slice
+
+    def tainted(device: Object) -> Object:
+        facts = {"driver": spec["driver"], "pool": spec["pool"]["name"], "device": device["name"]}
+        if not selector.keys() <= facts.keys():
+            raise ValueError(f"spec.deviceSelector: expected only {', '.join(facts)}")
+        return {**device, "taints": [*device.get("taints", ()), rule.get("taint")]} if selector.items() <= facts.items() else device
+
+    return {**resource_slice, "spec": {**spec, "devices": [tainted(device) for device in spec["devices"]]}}
