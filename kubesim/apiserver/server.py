@@ -140,6 +140,15 @@ class ApiServer(Driver):
         )
         return listed["items"], int(listed["metadata"]["resourceVersion"]), watch
 
+    def defer_watch(self, resource: str, on_needed: Callable[[str], object]) -> bool:
+        """Put off the watch of an empty built-in resource until ``on_needed(resource)``; false if it must begin now."""
+        found = self.registry.by_name.get(resource)
+        return found is not None and not found.kind.is_custom and self.watch_cache.defer(found, on_needed)
+
+    def watch_deferred(self, resource: str, on_ready: OnReady) -> Watch:
+        """Begin a watch that was put off. It starts from an empty list."""
+        return self.watch_cache.watch_deferred(self.registry.resource(resource), on_ready)
+
     # -- housekeeping --
 
     def followed(self) -> None:

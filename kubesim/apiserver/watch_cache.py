@@ -139,6 +139,7 @@ class WatchCache:
         self._told: dict[Resource, Callable[[Any], object]] = dict(self._policies)
         self._by_key: dict[tuple[Resource, tuple[str, str, str]], Selection] = {}
         self._indexed: dict[Resource, IndexedSelections] = {}
+        self._deferred: dict[Resource, list[Callable[[str], object]]] = {}
         self._woken: dict[Selection, None] = {}
         self._wakeup = Wakeup(kernel, self.drain)
         # The writer stamps the revision into the object after the store has called us, so the log is read in an event of its own.
@@ -159,13 +160,8 @@ class WatchCache:
         """Watch the changes after ``revision`` (None: from now). Raises 400 for a bad selector, 410 for a compacted revision."""
         if revision is not None and revision < self._store.compact_revision and not self._reaches_back_to(revision):
             raise gone("The resourceVersion for the provided watch is too old.")
-        key = (namespace, label_selector, field_selector)
-        selection = self._by_key.get((resource, key))
         self.drain()
-        if selection is None:
-            matches = compile_selection(resource, namespace, label_selector, field_selector)
-            selection = Selection(resource, key, matches)
-            self._keep(selection)
+        selection = self._selection(resource, (namespace, label_selector, field_selector))
         backlog: list[WatchEvent] = []
         if revision is not None and revision < self.revision:
             backlog = self._history(resource, selection.matches, revision)
@@ -173,6 +169,47 @@ class WatchCache:
         if backlog:
             on_ready()
         return watch
+
+    def defer(self, resource: Resource, on_needed: Callable[[str], object]) -> bool:
+        """Put off watching an empty resource; false if it is not empty or is watched already.
+
+        ``on_needed(resource name)`` is called before its first change is distributed, or another watch begins. ``watch_deferred`` then
+        misses nothing.
+        """
+        self.drain()
+        if resource not in self._deferred:
+            if resource in self._selections or resource in self._indexed or resource.name == EVENTS:
+                return False
+            if self._store.range(*resource.range(""), limit=1).kvs:
+                return False
+            self._told[resource] = self._first_change
+        self._deferred.setdefault(resource, []).append(on_needed)
+        return True
+
+    def watch_deferred(self, resource: Resource, on_ready: OnReady) -> Watch:
+        """Watch all of a deferred resource, including the changes that are not distributed yet."""
+        return Watch(self, self._selection(resource, ("", "", "")), on_ready, [])
+
+    def _first_change(self, change: Any) -> None:
+        resource = self._resource_of(change)
+        assert resource is not None
+        self._end_deferral(resource)
+        if resource in self._told:
+            self._told[resource](change)
+
+    def _end_deferral(self, resource: Resource) -> None:
+        del self._told[resource]
+        if resource in self._policies:
+            self._told[resource] = self._policies[resource]
+        for on_needed in self._deferred.pop(resource):
+            on_needed(resource.name)
+
+    def _selection(self, resource: Resource, key: tuple[str, str, str]) -> Selection:
+        if resource in self._deferred:
+            self._end_deferral(resource)
+        if (resource, key) not in self._by_key:
+            self._keep(Selection(resource, key, compile_selection(resource, *key)))
+        return self._by_key[resource, key]
 
     def forget(self, selection: Selection) -> None:
         """Drop a selection that nobody watches any more."""

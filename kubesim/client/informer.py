@@ -10,15 +10,17 @@ parts of an object are the very same ones in its next version. No resync period:
 Upstream: client-go/tools/cache (shared_informer.go, delta_fifo.go, thread_safe_store.go).
 """
 
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from functools import reduce
+from functools import lru_cache, reduce
 from operator import or_
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 
 from kubesim._core.support.delivery import PARTS_MAX, Cache, Listener, Parts
 from kubesim.api.meta import key_of
 from kubesim.apiserver.requests import WatchEvent
 from kubesim.client.contract import Link
+from kubesim.client.link import DirectLink
 from kubesim.types import Object
 
 Handler = Callable[[Object | None, Object | None], Any]
@@ -29,9 +31,10 @@ Function = TypeVar("Function", bound=Callable[..., Any])
 CHANGED, ADDED, GONE, FIRST_PART = 1, 2, 4, 8  # what ``Informer.changed`` says, see ``_core.delivery``
 EVERY_CHANGE = CHANGED | ADDED | GONE
 FIRST_SIGNAL = FIRST_PART << PARTS_MAX  # from here on bits are set by keyed handlers, to tell plain ones: see ``told_by``
+MASKS_MAX = 1024
 EMPTY: Mapping[str, Object] = {}
 # What the informers of a resource look at, all together: so the states of an object are compared once, whoever hears of the change.
-_parts: dict[str, Parts] = {}
+_parts: dict[str, Parts] = defaultdict(Parts)
 
 
 def looks_at(*parts: str) -> Callable[[Function], Function]:
@@ -115,7 +118,7 @@ class Informer(Cache):
         self, link: Link | None, resource: str, *, namespace: str = "", label_selector: str = "", field_selector: str = ""
     ) -> None:
         # What the informers of a resource look at they look at together: each part is one bit.
-        super().__init__(Parts() if link is None else _parts.setdefault(resource, Parts()))
+        super().__init__(Parts() if link is None else _parts[resource])
         self.resource = resource
         self.synced = False
         self._link = link
@@ -160,7 +163,7 @@ class Informer(Cache):
         if signal is not None:
             return signal
         looks_at: Sequence[str] | None = getattr(function, "looks_at", None)
-        return EVERY_CHANGE if looks_at is None else reduce(or_, map(self.part, looks_at), ADDED | GONE)
+        return EVERY_CHANGE if looks_at is None else _mask(self.parts, tuple(looks_at))
 
     def part(self, name: str) -> int:
         """The bit of ``changed`` that says that a part ("spec", "metadata.labels") is another one."""
@@ -238,15 +241,24 @@ class Informer(Cache):
         self.tell(key, old, new)
 
 
+@lru_cache(MASKS_MAX)
+def _mask(parts: Parts, names: tuple[str, ...]) -> int:
+    return reduce(or_, map(parts.bit, names), ADDED | GONE)
+
+
 class InformerFactory:
     """The informers of one component: everybody inside it who asks for the same selection gets the same informer.
 
-    After ``start()`` an informer that is asked for the first time starts at once.
+    After ``start()`` an informer that is asked for the first time starts at once. Most resources of a cluster stay empty, so an informer
+    that is only named in ``when_needed`` is not made before its first object, if the link can tell when that comes.
     """
 
     def __init__(self, link: Link) -> None:
         self.link = link
+        self.can_defer = isinstance(link, DirectLink)
         self._informers: dict[tuple[str, str, str, str], Informer] = {}
+        self._set_ups: dict[str, list[tuple[Any, ...]]] = {}  # of informers that are not made yet: (function, arguments...)
+        self._deferred: set[str] = set()  # resources whose subscription the link has put off; for membership only
         self._started = False
         self._when_synced: list[Callable[[], object]] = []
 
@@ -259,12 +271,37 @@ class InformerFactory:
                 self.link, resource, namespace=namespace, label_selector=label_selector, field_selector=field_selector
             )
             informer.on_synced = self._on_synced
-            if self._started:
+            is_whole = not any(selection[1:])
+            for set_up, *arguments in self._set_ups.pop(resource, ()) if is_whole else ():
+                set_up(*arguments)
+            if is_whole and resource in self._deferred:
+                informer._started = True
+                cast(DirectLink, self.link).subscribe_deferred(resource, informer)
+            elif self._started:
                 informer.start()
         return informer
 
+    def when_needed(self, resource: str, set_up: Callable[..., object], *arguments: Any) -> None:
+        """Call ``set_up(*arguments)``, which adds handlers, when the resource's informer exists: perhaps now. Calls keep their order."""
+        if (resource, "", "", "") in self._informers:
+            set_up(*arguments)
+            return
+        self._set_ups.setdefault(resource, []).append((set_up, *arguments))
+        if self._started and resource not in self._deferred:
+            self._defer(resource)
+
+    def _defer(self, resource: str) -> None:
+        if self.can_defer and cast(DirectLink, self.link).defer(resource, self.informer):
+            self._deferred.add(resource)
+        else:
+            self.informer(resource)
+
     def start(self) -> None:
         """Start every informer, in the order they were first asked for."""
+        while waiting := [resource for resource in self._set_ups if resource not in self._deferred]:
+            for resource in waiting:
+                if resource in self._set_ups:
+                    self._defer(resource)
         self._started = True
         for informer in list(self._informers.values()):
             informer.start()

@@ -51,6 +51,12 @@ class Server(Protocol):
     ) -> tuple[Sequence[Object], int, Watch]:
         """List, and open a watch from there."""
 
+    def defer_watch(self, resource: str, on_needed: Callable[[str], object]) -> bool:
+        """Put off the watch of an empty resource until ``on_needed(resource)``; false if it must begin now."""
+
+    def watch_deferred(self, resource: str, on_ready: Callable[[], object]) -> Watch:
+        """Begin a watch that was put off."""
+
 
 def _forgotten(outcome: Any) -> None:
     """Nobody waits for the outcome."""
@@ -122,6 +128,14 @@ class DirectLink(RequestSender):
         selection = {"namespace": namespace, "label_selector": label_selector, "field_selector": field_selector}
         _Subscription(self, resource, selection, subscriber).list()
 
+    def defer(self, resource: str, on_needed: Callable[[str], object]) -> bool:
+        """Put off subscribing to an empty resource; false if it has objects. ``on_needed(resource)`` must call ``subscribe_deferred``."""
+        return self._apiserver.defer_watch(resource, on_needed)
+
+    def subscribe_deferred(self, resource: str, subscriber: Subscriber) -> None:
+        """Subscribe as if that had happened at the time of ``defer``."""
+        _Subscription(self, resource, {}, subscriber).resume()
+
     def stand(self, request: Request, period_ns: int) -> "StandingLease":
         """Write a lease now and let it count as renewed every ``period_ns`` until it is cancelled.
 
@@ -148,6 +162,11 @@ class _Subscription:
         on_ready = partial(link.kernel.after, link.watch_latency_ns, self._deliver)
         items, revision, self._watch = link._apiserver.watch_list(self._resource, on_ready=on_ready, **self._selection)
         self._subscriber.on_list(items, revision)
+
+    def resume(self) -> None:
+        link = self._link
+        self._subscriber.on_list((), 0)
+        self._watch = link._apiserver.watch_deferred(self._resource, partial(link.kernel.after, link.watch_latency_ns, self._deliver))
 
     def _deliver(self) -> None:
         if self._link.is_halted:

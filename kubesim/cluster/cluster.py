@@ -139,7 +139,7 @@ class Cluster(Operations, Copies, Hosting, Failing):
         'Running'
     """
 
-    @virtual.POSTPONEMENT.during_call()
+    @virtual.POSTPONEMENT.during_creation()
     def __init__(
         self,
         nodes: Nodes = DEFAULT_NODES,

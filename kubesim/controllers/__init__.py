@@ -5,10 +5,15 @@ A module (or package) of this folder that exports a factory ``CONTROLLER`` is a 
 
 import importlib
 import pkgutil
+from functools import cache
+from types import ModuleType
 
 from kubesim.controllers.contract import Controller
 
-_MODULES = sorted(pkgutil.iter_modules(__path__), key=lambda found: found.name)
+
+@cache
+def _modules() -> list[ModuleType]:
+    return [importlib.import_module(f"{__name__}.{name}") for name in sorted(found.name for found in pkgutil.iter_modules(__path__))]
 
 
 def all_controllers(for_clients: bool = False, for_cloud: bool = False) -> list[Controller]:
@@ -17,8 +22,8 @@ def all_controllers(for_clients: bool = False, for_cloud: bool = False) -> list[
     ``for_clients``: with those that only write what clients outside can see; ``for_cloud``: with those of a cloud.
     """
     controllers: list[Controller] = []
-    for module in _MODULES:
-        factory = getattr(importlib.import_module(f"{__name__}.{module.name}"), "CONTROLLER", None)
+    for module in _modules():
+        factory = getattr(module, "CONTROLLER", None)
         if factory is None or (factory.is_for_clients and not for_clients) or (factory.is_for_cloud and not for_cloud):
             continue
         controllers.append(factory())

@@ -23,6 +23,7 @@ class ClusterRoleAggregationController(ControllerBase):
 
     name = "clusterrole-aggregation-controller"
     resource = RESOURCE
+    dormant_without = (resource,)
     watches: Mapping[str, Mapper] = {RESOURCE: aggregating}
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:

@@ -124,6 +124,7 @@ class ControllerBase:
     late_ns: int = 0
     rationed: frozenset[str] = frozenset()
     defers_status = False
+    dormant_without: tuple[str, ...] = ()  # it has no work, and gets no events, until one of these resources has an object
 
     def custom(self, resource: str) -> Mapper | None:
         """The mapper of a custom resource's changes, as its definition comes; None when the controller is not about every kind."""

@@ -31,6 +31,7 @@ class CsiAttacher(ControllerBase):
 
     name = "csi-attacher"
     resource = ATTACHMENTS
+    dormant_without = (resource,)
     watches: Mapping[str, Mapper] = {ATTACHMENTS: unattached, DRIVERS: driver_to_attachments}
 
     def __init__(self) -> None:

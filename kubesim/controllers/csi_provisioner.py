@@ -97,6 +97,7 @@ class CsiProvisioner(ControllerBase):
 
     name = "csi-provisioner"
     resource = CLAIMS
+    dormant_without = ("persistentvolumeclaims", "persistentvolumes")
     watches: Mapping[str, Mapper] = {
         CLAIMS: claim_to_keys,
         VOLUMES: volume_to_key,

@@ -46,6 +46,7 @@ class CsiResizer(ControllerBase):
 
     name = "csi-resizer"
     resource = CLAIMS
+    dormant_without = (resource,)
     watches: Mapping[str, Mapper] = {CLAIMS: grown, VOLUMES: nobody, DRIVERS: driver_to_claims}
 
     def __init__(self) -> None:

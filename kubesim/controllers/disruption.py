@@ -47,6 +47,7 @@ class DisruptionController(ControllerBase):
     name = "disruption-controller"
     component = "controllermanager"
     resource = BUDGETS
+    dormant_without = (resource,)
     watches: Mapping[str, Mapper] = {
         BUDGETS: own_key,
         "pods": pod_to_budget,

@@ -10,6 +10,7 @@ Upstream: pkg/controller/garbagecollector/{graph,graph_builder}.go. Theirs has a
 from __future__ import annotations  # else each closure evaluates and keeps its own
 
 from collections.abc import Sequence
+from functools import cache
 
 from kubesim.api.kinds import KINDS
 from kubesim.client.informer import Informer, KeyedHandler, looks_at
@@ -23,6 +24,7 @@ IGNORED = frozenset(("events",))
 Place = tuple[str, str]  # resource, key
 
 
+@cache
 def watched_resources() -> tuple[str, ...]:
     """Every resource whose objects may have owners, sorted."""
     return tuple(sorted(kind.resource for kind in KINDS.all() if kind.resource not in IGNORED))
@@ -55,6 +57,9 @@ class OwnerGraph:
         self._discovery.on_new.append(self._watch)
 
     def _watch(self, resource: str) -> None:
+        self._caches.when_needed(resource, OwnerGraph._listen, self, resource)
+
+    def _listen(self, resource: str) -> None:
         informer = self._caches.informer(resource)
         informer.add_keyed_handler(self._listener(resource, informer))
 

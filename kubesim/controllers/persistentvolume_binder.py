@@ -99,6 +99,7 @@ class PersistentVolumeBinder(ControllerBase):
     name = "persistentvolume-binder-controller"
     component = "persistentvolume-controller"
     resource = CLAIMS
+    dormant_without = ("persistentvolumeclaims", "persistentvolumes")
     watches: Mapping[str, Mapper] = {CLAIMS: claim_to_keys, VOLUMES: volume_to_keys, CLASSES: class_to_claims}
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {
         CLAIMS: {"unbound": class_index},

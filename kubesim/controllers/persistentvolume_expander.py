@@ -33,6 +33,7 @@ class PersistentVolumeExpander(ControllerBase):
     name = "persistentvolume-expander-controller"
     component = "volume_expand"
     resource = CLAIMS
+    dormant_without = (resource,)
     watches: Mapping[str, Mapper] = {CLAIMS: grown, VOLUMES: nobody}
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:

@@ -15,6 +15,7 @@ class VolumeProtectionController(ControllerBase):
 
     name = "persistentvolume-protection-controller"
     resource = VOLUMES
+    dormant_without = (resource,)
     watches: Mapping[str, Mapper] = {VOLUMES: own_key}
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:

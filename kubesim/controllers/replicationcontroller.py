@@ -26,6 +26,7 @@ class ReplicationControllerController(ReplicaSetController):
     name = "replicationcontroller-controller"
     component = "replication-controller"
     resource = RESOURCE
+    dormant_without = (resource,)
     selector_of: SelectorOf = staticmethod(selector_of)
     has_terminating = False
     watches: Mapping[str, Mapper] = {RESOURCE: own_key, "pods": pod_mapper("ReplicationController", RESOURCE, selector_of)}

@@ -49,6 +49,7 @@ class ResourceClaimReservations(ControllerBase):
     name = "resourceclaim-reservations"
     component = "resource_claim"
     resource = CLAIMS
+    dormant_without = (resource,)
     watches: Mapping[str, Mapper] = {CLAIMS: own_key, "pods": ended_pod_to_claims}
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {CLAIMS: {"reserved": reserved_for, "pod": pod_of_claim}}
 

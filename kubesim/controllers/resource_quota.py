@@ -37,6 +37,7 @@ def counted_resources() -> list[str]:
     return sorted(kind.resource for kind in KINDS.all() if kind.namespaced and kind.resource not in IGNORED)
 
 
+@lru_cache(QUOTA_SHAPES_MAX)
 def mapper_of(resource: str) -> Mapper:
     """The mapper of a counted resource: the quotas of the namespace, when the usage may have fallen or changed."""
 
@@ -74,6 +75,7 @@ class ResourceQuotaController(ControllerBase):
 
     name = "resourcequota-controller"
     resource = RESOURCE
+    dormant_without = (resource,)
     rationed = frozenset((RESOURCE,))
     derives: Sequence[Callable[[Any], Any]] = (Discovery,)
 

@@ -14,8 +14,8 @@ Upstream: cmd/kube-controller-manager, the processNextWorkItem of every controll
 from __future__ import annotations  # else each closure evaluates and keeps its own
 
 from collections import deque
-from collections.abc import Callable, Container, Iterable, Sequence
-from functools import partial, wraps
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
+from functools import cached_property, partial
 
 from kubesim.api import meta
 from kubesim.api.errors import ApiError
@@ -23,7 +23,7 @@ from kubesim.apiserver.requests import Request
 from kubesim.client.contract import Link
 from kubesim.client.events import EventRecorder
 from kubesim.client.expectations import Expectations
-from kubesim.client.informer import GONE, Handler, Informer, InformerFactory, told_by
+from kubesim.client.informer import ADDED, GONE, Handler, IndexFunction, Informer, InformerFactory, told_by
 from kubesim.client.workqueue import WorkQueue
 from kubesim.controllers.contract import Again, Burst, Controller, EventIntent, Intent, Mapper, Result
 from kubesim.controllers.discovery import Discovery
@@ -69,11 +69,12 @@ class ControllerManager:
         self.busy_ns = busy_ns
         self.new_ration = partial(Ration, reports_per_second, reports_burst)
         self.informers = InformerFactory(link)
-        self.caches = Caches(self.informers.informer)
+        self.caches = Caches(self.informers.informer, self.informers.when_needed)
         self.observers: list[Observer] = []  # told of every reconcile before it happens
         self.workers = [_Worker(self, controller) for controller in controllers]
         # By watched resource: the keys that wait until its cache moves on, as (controller, key), and how each gets into its queue.
         self.blocked: dict[str, dict[tuple[str, str], AddKey]] = {}
+        self._is_started = False
         names = [controller.name for controller in controllers]
         if len(set(names)) < len(names):
             raise ValueError(f"controllers: every name may occur once, got {names}")
@@ -82,8 +83,9 @@ class ControllerManager:
         """List and watch; work begins when every cache has had its list."""
         for worker in self.workers:
             worker.wire()
+        self._is_started = True
         for resource in list(self.blocked):
-            self._release_with(resource)
+            self.informers.when_needed(resource, self._release_with, resource)
         discovery = self.caches.built(Discovery)
         if discovery is not None:  # a controller is about every kind
             discovery.on_new.append(self._watch_custom)
@@ -103,8 +105,13 @@ class ControllerManager:
             mapper = worker.controller.custom(resource)
             if mapper is not None:
                 worker.watch(resource, mapper, worker.queue.add)
-        if resource in self.blocked:
-            self._release_with(resource)
+
+    def note_watched(self, resource: str) -> None:
+        """Let keys wait for the cache of a resource."""
+        if resource not in self.blocked:
+            self.blocked[resource] = {}
+            if self._is_started:
+                self.informers.when_needed(resource, self._release_with, resource)
 
     def _release_with(self, resource: str) -> None:
         """Let go of the keys that wait for a cache with its next change, after whatever that is mapped to."""
@@ -133,11 +140,11 @@ class ControllerManager:
 def _queueing(mapper: Mapper, view: Caches, add: AddKey) -> Handler:
     """The handler that adds the keys to which a mapper maps a change; it hears of what the mapper has declared."""
 
-    @wraps(mapper)
     def on_change(old: Object | None, new: Object | None) -> None:
         for key in mapper(view, old, new):
             add(key)
 
+    on_change.__dict__.update(getattr(mapper, "__dict__", ()))
     return on_change
 
 
@@ -150,42 +157,85 @@ class _Worker:
         self.kernel = manager.kernel
         self.link = manager.link
         self.user = controller.name
-        self.recorder = EventRecorder(manager.link, controller.component or controller.name, user=controller.name)
-        self.wakeup = Wakeup(manager.kernel, self.process)
-        self.queue = WorkQueue(manager.kernel, self.wakeup.set)
-        self._informers: dict[str, Informer] = {}  # of the watched resources
+        self._watched: set[str] = set()  # for membership only
         self.reads_own_writes = manager.mode == MODES[0]
         self.reserved: set[str] = set()  # keys that wait for a turn, and may then write a status; for membership only
-        self.expectations = Expectations(self._informers.get, patient=self.reads_own_writes)
-        self.ration = manager.new_ration()
         self.reconcile_count = 0
         self._gathered: dict[str, int] = {}  # keys that wait for what else comes
-        self._going = False
+        self._going = self._is_connected = False
+
+    # Most controllers of a small cluster never work, so their parts are made on first use.
+
+    @cached_property
+    def wakeup(self) -> Wakeup:
+        return Wakeup(self.kernel, self.process)
+
+    @cached_property
+    def queue(self) -> WorkQueue:
+        return WorkQueue(self.kernel, self.wakeup.set)
+
+    @cached_property
+    def recorder(self) -> EventRecorder:
+        return EventRecorder(self.link, self.controller.component or self.user, user=self.user)
+
+    @cached_property
+    def expectations(self) -> Expectations:
+        return Expectations(self._watched_informer, patient=self.reads_own_writes)
+
+    @cached_property
+    def ration(self) -> Ration:
+        return self.manager.new_ration()
+
+    def _watched_informer(self, resource: str) -> Informer | None:
+        return self.manager.caches.cached(resource) if resource in self._watched else None
 
     def wire(self) -> None:
-        """Ask for the caches, indexes and derived views, and to be told of what is watched."""
+        """Connect the controller to its caches: now, or for a dormant one at the first object that may give it work."""
+        for resource, indexes in self.controller.indexes.items():  # other controllers may read them too
+            self.manager.caches.when_needed(resource, _Worker._index, self, resource, indexes)
+        resources: tuple[str, ...] = getattr(self.controller, "dormant_without", ())
+        if not resources or not self.manager.informers.can_defer:
+            self._connect()
+            return
+        if Discovery in self.controller.derives:
+            self.manager.caches.derived(Discovery)
+        for resource in resources:
+            self.manager.caches.when_needed(resource, _Worker._wake_with, self, resource)
+
+    def _wake_with(self, resource: str) -> None:
+        self.manager.caches.informer(resource).add_keyed_handler(told_by(ADDED)(lambda key, old, new: self._connect()))
+
+    def _connect(self) -> None:
+        """Ask for the derived views, and to be told of what is watched."""
+        if self._is_connected:
+            return
+        self._is_connected = True
         caches, controller = self.manager.caches, self.controller
-        for resource, indexes in controller.indexes.items():
-            for name, function in indexes.items():
-                caches.informer(resource).add_index(name, function)
         for build in controller.derives:
             caches.derived(build)
         for watches, add in ((controller.watches, self.queue.add), (controller.late_watches, self._gather)):
             for resource, mapper in watches.items():
                 self.watch(resource, mapper, add)
-        if controller.resource in self._informers:
-            self._informers[controller.resource].add_keyed_handler(self._forget)
+        if controller.resource in self._watched:
+            caches.when_needed(controller.resource, lambda: caches.informer(controller.resource).add_keyed_handler(self._forget))
+
+    def _index(self, resource: str, indexes: Mapping[str, IndexFunction]) -> None:
+        for name, function in indexes.items():
+            self.manager.caches.informer(resource).add_index(name, function)
 
     def watch(self, resource: str, mapper: Mapper, add: AddKey) -> None:
         """Give ``add`` the keys to which a mapper maps the changes of a resource."""
+        self._watched.add(resource)
+        self.manager.caches.when_needed(resource, _Worker._listen, self, resource, mapper, add)
+        self.manager.note_watched(resource)
+
+    def _listen(self, resource: str, mapper: Mapper, add: AddKey) -> None:
         caches = self.manager.caches
-        informer = self._informers[resource] = caches.informer(resource)
-        self.manager.blocked.setdefault(resource, {})
         handler = _queueing(mapper, caches, add)
         if resource in self.controller.only_deleted:
             handler = told_by(GONE)(handler)
         condition: str | None = getattr(mapper, "only_while_any", None)
-        informer.add_handler(handler, None if condition is None else caches.informer(condition).objects)
+        caches.informer(resource).add_handler(handler, None if condition is None else caches.informer(condition).objects)
 
     @told_by(GONE)
     def _forget(self, key: str, old: Object | None, new: Object | None) -> None:
@@ -195,7 +245,7 @@ class _Worker:
     def go(self) -> None:
         """The caches are filled: work."""
         self._going = True
-        if len(self.queue):
+        if self._is_connected and len(self.queue):
             self.wakeup.set()
 
     def keep_only(self, keys: Container[str]) -> None:

@@ -42,6 +42,7 @@ class TokensController(ControllerBase):
 
     name = "serviceaccount-token-controller"
     resource = "secrets"
+    dormant_without = (resource,)
     watches: Mapping[str, Mapper] = {"secrets": own_key, "serviceaccounts": account_to_secrets}
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {"secrets": {"account": account_of}}
 

@@ -35,6 +35,7 @@ class TtlAfterFinishedController(ControllerBase):
 
     name = "ttl-after-finished-controller"
     resource = RESOURCE
+    dormant_without = (resource,)
     watches: Mapping[str, Mapper] = {RESOURCE: job_to_keys}
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:

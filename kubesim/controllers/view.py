@@ -47,15 +47,21 @@ class _Asked(dict[str, Informer]):
         return informer
 
 
+def _now(resource: str, set_up: Callable[..., object], *arguments: Any) -> None:
+    set_up(*arguments)
+
+
 class Caches:
-    """The caches of one component. ``informer`` gives the shared informer of a resource."""
+    """The caches of one component. ``informer`` gives the shared informer of a resource; ``when_needed`` is its factory's."""
 
-    __slots__ = ("_derived", "_informers", "informer")
+    __slots__ = ("_derived", "_informers", "cached", "informer", "when_needed")
 
-    def __init__(self, informer: Callable[[str], Informer]) -> None:
+    def __init__(self, informer: Callable[[str], Informer], when_needed: Callable[..., None] | None = None) -> None:
         self.informer = informer
+        self.when_needed = when_needed or _now
         self._derived: dict[Callable[..., Any], Any] = {}
         self._informers = _Asked(informer)
+        self.cached = self._informers.__getitem__  # as ``informer``, for hot paths
 
     def get(self, resource: str, key: str) -> Object | None:
         """The object at ``namespace/name`` (or ``name``), or None. O(1)."""

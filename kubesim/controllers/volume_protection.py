@@ -40,6 +40,7 @@ class ClaimProtectionController(ControllerBase):
 
     name = "persistentvolumeclaim-protection-controller"
     resource = CLAIMS
+    dormant_without = (resource,)
     watches: Mapping[str, Mapper] = {CLAIMS: own_key, "pods": gone_pod_to_claims}
     only_deleted = frozenset(("pods",))
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {"pods": {"claim": claims_of_pod}}

@@ -33,6 +33,7 @@ class AttributesClassProtection(ControllerBase):
 
     name = "volumeattributesclass-protection-controller"
     resource = CLASSES
+    dormant_without = (resource,)
     watches: Mapping[str, Mapper] = {CLASSES: own_key, CLAIMS: user_to_classes, VOLUMES: user_to_classes}
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {CLAIMS: {"attributes": classes_of}, VOLUMES: {"attributes": classes_of}}
 

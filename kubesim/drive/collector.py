@@ -43,12 +43,19 @@ class Postponement:
                         gc.set_threshold(*self._saved)
                     self._saved = None
 
+    @contextmanager
+    def during_creation(self) -> Iterator[None]:
+        """Like ``during_call``, for a block that builds a simulation. An earlier one that is garbage is freed while it is young."""
+        self.catch_up()
+        with self.during_call():
+            yield
+
     def catch_up(self) -> None:
         """Run the skipped middle collections, so that Python's own rule for a full one frees earlier clusters.
 
         Only the first has anything to scan; the others advance the counter, which matters up to its threshold of 10.
         """
-        due, self._skipped_count = divmod(self._skipped_count, 10)
+        due, self._skipped_count = -(-self._skipped_count // 10), 0
         for _ in range(min(due, 11) if gc.isenabled() else 0):
             gc.collect(1)
             self._young_count = 0

@@ -82,12 +82,15 @@ class Scheduler(SchedulingLoop):
         self._pods.add_handler(self._on_pod)
         alpha = [found for plugin, found in WATCHED_FOR.items() if self.config.enables(plugin)]
         for resource, known_as in [item for found in (WATCHED, *alpha) for item in found.items()]:
-            handler = partial(self._on_object, known_as)
-            if known_as in SIGNATURE_RESOURCES and not self._has_own_plugins:  # a user's plugin may look at a status
-                handler = looks_at("metadata.labels", "spec")(handler)
-            self._factory.informer(resource).add_handler(handler)
+            self._factory.when_needed(resource, self._watch_objects, resource, known_as)
         self._factory.start()
         self._factory.when_synced(self.begin)
+
+    def _watch_objects(self, resource: str, known_as: str) -> None:
+        handler = partial(self._on_object, known_as)
+        if known_as in SIGNATURE_RESOURCES and not self._has_own_plugins:  # a user's plugin may look at a status
+            handler = looks_at("metadata.labels", "spec")(handler)
+        self._factory.informer(resource).add_handler(handler)
 
     # ---- what the informers show ---------------------------------------------------------------------------------------------
 

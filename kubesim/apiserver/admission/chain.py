@@ -35,6 +35,8 @@ class AdmissionChain:
         # The resources of which a cacheable plugin reads more than the namespace; "" stands for all.
         readers = (plugin for plugin in plugins if plugin.of_template and not plugin.of_namespace)
         self._read = {resource for plugin in readers for resource in plugin.resources or ("",)}
+        # Likewise, those of a plugin that may be idle.
+        self._conditional = {resource for plugin in plugins if plugin.applies is not None for resource in plugin.resources or ("",)}
 
     def _idle_in(self, namespace: str) -> tuple[str, ...]:
         """The plugins that have nothing to do in a namespace, and so do not keep its templates from being cached."""
@@ -42,6 +44,9 @@ class AdmissionChain:
 
     def _choose(self, operation: str, resource: str, namespace: str) -> tuple[Runs, tuple[Plugin, ...]]:
         """The plugins of an operation in a namespace: runs of cacheable and other mutating ones, and validating ones."""
+        if resource not in self._conditional and "" not in self._conditional:
+            key: tuple[str, str, tuple[str, ...]] = (operation, resource, ())
+            return self._chosen.get(key) or self._chosen.setdefault(key, self._select(*key))
         entry = self._idle.get(namespace)
         if entry is None or entry[0] != self.policy_revision:
             make_room(self._idle, TEMPLATES_MAX)
@@ -52,6 +57,8 @@ class AdmissionChain:
     def _select(self, operation: str, resource: str, idle: tuple[str, ...]) -> tuple[Runs, tuple[Plugin, ...]]:
         fit = [plugin for plugin in self.plugins if operation in plugin.operations and resource in (plugin.resources or (resource,))]
         fit = [plugin for plugin in fit if plugin.name not in idle]
+        if not fit:
+            return (), ()
         mutating = [plugin for plugin in fit if plugin.mutate is not None]
         runs = groupby(mutating, lambda plugin: operation == CREATE and plugin.of_template)
         return tuple((once, tuple(plugins)) for once, plugins in runs), tuple(_validating(fit, operation, resource))

@@ -44,6 +44,7 @@ class CronJobController(ControllerBase):
 
     name = "cronjob-controller"
     resource = RESOURCE
+    dormant_without = (resource,)
     watches: Mapping[str, Mapper] = {RESOURCE: own_key, JOBS: job_to_cronjobs}
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {JOBS: {"controller": by_controller}}
 

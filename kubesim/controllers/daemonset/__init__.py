@@ -65,6 +65,7 @@ class DaemonSetController(ControllerBase):
 
     name = "daemonset-controller"
     resource = RESOURCE
+    dormant_without = (resource,)
     watches: Mapping[str, Mapper] = {
         RESOURCE: own_key,
         "pods": pod_mapper("DaemonSet", RESOURCE, selector_of),

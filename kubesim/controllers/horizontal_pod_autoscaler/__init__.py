@@ -79,6 +79,7 @@ class HorizontalController(ControllerBase):
     name = "horizontal-pod-autoscaler-controller"
     component = "horizontal-pod-autoscaler"
     resource = RESOURCE
+    dormant_without = (resource,)
     watches: Mapping[str, Mapper] = {}
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {RESOURCE: {"target": by_target, "rivalled": rivalled}}
     late_ns = PERIOD_NS

@@ -59,6 +59,7 @@ class StatefulSetController(ControllerBase):
 
     name = "statefulset-controller"
     resource = RESOURCE
+    dormant_without = (resource,)
     watches: Mapping[str, Mapper] = {
         RESOURCE: own_key,
         "pods": pod_mapper("StatefulSet", RESOURCE, selector_of),

@@ -1,11 +1,13 @@
 """The modes of kube-proxy: how each chooses an endpoint, and what its dump of rules looks like. One file a mode, found by its ``MODE``."""
 
+from functools import cache
 from importlib import import_module
 from pkgutil import iter_modules
 
 from kubesim.proxy.modes.contract import Mode
 
 
+@cache
 def all_modes() -> dict[str, Mode]:
     """The modes by name, sorted. Raises ValueError when two files claim one name."""
     modes: dict[str, Mode] = {}
