@@ -21,6 +21,11 @@ COUNT, SECONDS = click.IntRange(min=0), click.FloatRange(0, 3600, min_open=True)
 @click.option("--seed", type=COUNT, default=0, help="Seed of the cluster and of the combinations.")
 @click.option("--replay", metavar="STRING", help="Repeat only the run that a violation named.")
 @click.option("--ignore", metavar="FIELD", multiple=True, help="Leave a field or kind out of the checks: Site:status.attempts.")
+@click.option("--keep-going", is_flag=True, help="Go on after a violation, and report one example of each cause.")
+@click.option("--accept", metavar="NAME", multiple=True, help="Count a known finding instead of failing; * is a wildcard.")
+@click.option("--fault", "faults", metavar="KIND[:VERB[:RESOURCE]]", multiple=True, help="Try only these faults: lost-answer:create.")
+@click.option("--skip-fault", "skip_faults", metavar="KIND[:VERB[:RESOURCE]]", multiple=True, help="Do not try these faults: crash*.")
+@click.option("--workers", type=click.IntRange(1, 1024), default=1, metavar="N", help="Local processes, each with an operator of its own.")
 @click.option("--budget", type=COUNT, help="Combinations of faults to try after the systematic runs.  [default: 2]")
 @click.option("--max-runs", type=COUNT, default=2000, help="Run a sample of this size if there are more systematic runs.")
 @click.option("--timeout", type=SECONDS, default=30, help="Real seconds after which the operator counts as hanging.")
@@ -30,11 +35,12 @@ def explore(scenario: str, command: tuple[str, ...], timeout: float, patience: f
     """Find bugs in an operator written in any language.
 
     Starts COMMAND with KUBECONFIG set and plays SCENARIO (an Exploration, or plain manifests), first without faults and then with a
-    fault at each of the operator's writes and watch events. The exit status is 1 if a run fails a check.
+    fault at each of the operator's requests and watch events. The exit status is 1 if a run fails a check.
 
     \b
     Example:
       kubesim explore examples/operator/scenario.yaml -- python examples/operator/key_operator.py
+      kubesim explore --keep-going --workers 4 --accept 'leak/*' scenario.yaml -- ./manager
     """
     from kubesim import testing
     from kubesim.testing.exploration.scenario_file import read_scenario_file
@@ -42,7 +48,8 @@ def explore(scenario: str, command: tuple[str, ...], timeout: float, patience: f
     start = methodcaller("add_operator", command, timeout=timeout, patience=patience)
     try:
         file = read_scenario_file(scenario)
-        options["ignore"] = [*file.ignore, *options["ignore"]]
+        options |= {name: [*getattr(file, name), *options[name]] for name in ("ignore", "accept", "skip_faults")}
+        options["faults"] = options["faults"] or file.faults
         with _interrupted_by(signal.SIGTERM, signal.SIGHUP), _progress() as progress:
             covered = testing.explore(partial(file.play, start), nodes=file.nodes, progress=progress, **options)
     except (ValueError, testing.OperatorError) as error:
@@ -50,7 +57,9 @@ def explore(scenario: str, command: tuple[str, ...], timeout: float, patience: f
     except testing.Violation as violation:
         if violation.oracle == "scenario" and not violation.faults:
             raise BadInput(f"{scenario}: the scenario fails without faults: {violation.__cause__}") from None
-        click.echo(orjson.dumps({"passed": False, "violation": violation.as_dict()}) if as_json else str(violation))
+        findings = [each.as_dict() for each in violation.findings]
+        result = {"passed": False, "violation": findings[0], "findings": findings, "coverage": violation.coverage}
+        click.echo(orjson.dumps(result) if as_json else str(violation))
         return 1
     click.echo(orjson.dumps({"passed": True, "coverage": covered}) if as_json else str(covered))
     return 0

@@ -49,6 +49,7 @@ class Reconciler(Controller):
         self._timers: dict[str, tuple[int, int]] = {}  # key -> when it is requeued; the progress count at its last idle poll
         self._life = self._pause_count = 0
         self.had_choice = False  # whether several objects were ever queued together
+        self.failures: dict[str, tuple[int, int, int]] = {}  # key -> the first and last time, and the count, of errors since a success
 
     def start(self) -> None:
         self._reconcile = _function_of(self._source)
@@ -136,7 +137,12 @@ class Reconciler(Controller):
             result = self._reconcile(self._client, *meta.split_key(key))
         except Exception as error:
             self.last_error = _traceback_of(error)
+            first_ns, _, failure_count = self.failures.get(key, (self._kernel.now_ns, 0, 0))
+            self.failures[key] = first_ns, self._kernel.now_ns, failure_count + 1
             result = True
+        else:
+            if key in self.failures and self._is_wanted(connection, key):
+                del self.failures[key]
         finally:
             queue.done(key)
             if queue:
@@ -144,6 +150,11 @@ class Reconciler(Controller):
         if not connection.is_closed:
             self._requeue(key, result, count)
             self._count_streak(key)
+
+    def _is_wanted(self, connection: Connection, key: str) -> bool:
+        """Whether the object is there and not terminating; if not, a reconcile succeeds without doing what failed before."""
+        obj = connection.informer(self._resource.name).objects.get(key)
+        return obj is not None and not meta.is_terminating(obj)
 
     def _requeue(self, key: str, result: Any, count: int) -> None:
         now_ns, timer = self._kernel.now_ns, self._timers.get(key)

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator, Mapping
 from itertools import pairwise
-from math import inf
 
+from kubesim.api import meta
 from kubesim.cluster.custom.contract import Controller
 from kubesim.cluster.custom.reconciler import Reconciler
 from kubesim.faults import api
@@ -16,11 +16,12 @@ LONG_SECONDS = 60  # outlasts the start of a Pod, a short Job and the default gr
 
 def candidates(trace: Trace, controllers: Mapping[str, Controller]) -> list[Plan]:
     """The plans for the part of a run after its last fault, those that are easiest to understand first."""
-    writes = [point for point in trace.points if point.attempt.verb != "event"]
+    writes = [point for point in trace.points if point.attempt.verb in api.WRITES]
     steps: dict[int, list[Write]] = {}
     for action in trace.actions:
         steps.setdefault(action.step, []).append(action)
     plans = [plan for point in writes for plan in _at_write(trace, point)]
+    plans += [(_at(point, api.INTERNAL),) for point in trace.points if point.attempt.verb in api.READS]
     plans += [plan for point in trace.points if point.attempt.verb == "event" for plan in _at_event(point)]
     plans += [plan for point in writes for plan in _behind_own_write(trace, point)]
     for name, controller in controllers.items():
@@ -32,6 +33,7 @@ def candidates(trace: Trace, controllers: Mapping[str, Controller]) -> list[Plan
         if isinstance(controller, Reconciler) and not trace.hit_count:
             plans += _across_steps(name, own, {step: steps[step] for step in later})
             plans += _hidden_edits(trace, name, steps)
+            plans += _hidden_creates(trace, name, steps)
     return list(dict.fromkeys(plans))
 
 
@@ -44,8 +46,7 @@ def _at_write(trace: Trace, point: Point) -> Iterator[Plan]:
     yield (_at(point, api.INTERNAL),)
     yield (_at(point, api.LOST_ANSWER),)
     for kind, last in ((api.CRASH_BEFORE, point.number - 1), (api.CRASH_AFTER, point.number)):
-        # kopf marks a handler as done before it stores the handler's status. A crash between loses that in every kopf operator.
-        if not any(last in span for span in trace.split_patches):
+        if not any(last in span for span in trace.split_patches.spans):  # see frameworks.SPLIT_STATUS
             yield (_at(point, kind, SHORT_SECONDS),)
     if point.attempt.verb == "update":  # not ``conflict``: a real 409 comes with a change, and so with a watch event
         yield (_at(point, api.CONCURRENT),)
@@ -71,9 +72,10 @@ def _time_travel(trace: Trace, writes: list[Point], step: int) -> Iterator[Plan]
     It never goes back before a deletion that ran a finalizer: any controller would provision again for an object that is gone.
     """
     finalized = [
-        trace.deletions[each.uid]
+        deletion.revision
         for each in trace.reactions
-        if each.verb != "delete" and trace.deletions.get(each.uid, inf) <= min(each.revision, trace.step_revisions[step])
+        if each.verb != "delete" and (deletion := trace.deletions.get(each.uid))
+        if deletion.revision <= min(each.revision, trace.step_revisions[step])
     ]
     for point in writes:
         if max(finalized, default=0) <= point.revision < trace.step_revisions[step]:
@@ -81,9 +83,9 @@ def _time_travel(trace: Trace, writes: list[Point], step: int) -> Iterator[Plan]
 
 
 def _across_steps(name: str, writes: list[Point], steps: dict[int, list[Write]]) -> Iterator[Plan]:
-    """A scenario that does not wait for the controller: two edits of an object coalesce, or a deletion meets unfinished work."""
+    """A scenario that does not wait for the controller: two changes of an object coalesce, or a deletion meets unfinished work."""
     for step, following in pairwise(steps):
-        if {each.place for each in steps[step] if each.verb != "create"} & {each.place for each in steps[following]}:
+        if {each.place for each in steps[step]} & {each.place for each in steps[following]}:
             yield (Injection("pause", name, after=step, through=following),)
         if all(each.verb == "delete" for each in steps[following]):
             creates = (point for point in writes if step <= point.step < following and point.attempt.verb == "create")
@@ -99,3 +101,14 @@ def _hidden_edits(trace: Trace, name: str, steps: dict[int, list[Write]]) -> Ite
             events = (each for each in trace.points if each.step == step and each.attempt[:2] == ("event", resource))
             if first := next((each for each in events if each.attempt.user == name), None):
                 yield (_at(first, api.COALESCE, LONG_SECONDS)._replace(through=step + 1),)
+
+
+def _hidden_creates(trace: Trace, name: str, steps: dict[int, list[Write]]) -> Iterator[Plan]:
+    """A cache that still lacks the controller's own create when the scenario next deletes something."""
+    deletions = [step for step, actions in steps.items() if any(each.verb == "delete" for each in actions)]
+    for birth in trace.reactions:
+        through = next((step for step in deletions if step > birth.step), 0)
+        if through and birth.user == name and birth.verb == "create":
+            event = "event", birth.resource, meta.namespace_of(birth.obj), meta.name_of(birth.obj), name
+            if first := next((each for each in trace.points if each.attempt[:5] == event and each.revision >= birth.revision), None):
+                yield (_at(first, api.COALESCE, LONG_SECONDS)._replace(through=through),)

@@ -1,11 +1,13 @@
 """Checks of an end state that equality with the fault-free one does not cover."""
 
 import re
+from collections import Counter
 
 from kubesim.api import meta
+from kubesim.cluster.cluster import USER
 from kubesim.testing.exploration.report import Finding
 from kubesim.testing.exploration.state import State
-from kubesim.testing.exploration.trace import Write, title
+from kubesim.testing.exploration.trace import Trace, Write, title
 from kubesim.types import Object
 
 CLAIMS = "persistentvolumeclaims"
@@ -15,7 +17,8 @@ def stuck(state: State) -> Finding | None:
     """An object that a finalizer keeps terminating."""
     for obj in state.live.values():
         if meta.is_terminating(obj) and obj["metadata"].get("finalizers") and not state.ignore.covers(obj):
-            return Finding("terminating", f"{title(obj)} is stuck terminating on the finalizer {', '.join(obj['metadata']['finalizers'])}")
+            finalizers = ", ".join(obj["metadata"]["finalizers"])
+            return Finding("terminating", f"{title(obj)} is stuck terminating on the finalizer {finalizers}", symptom=obj["kind"])
     return None
 
 
@@ -33,7 +36,8 @@ def leaked(state: State) -> Finding | None:
             name = meta.name_of(deletion.obj)
             if last.revision < deletion.revision and _mentions(obj, name) and not any(_mentions(obj, each) for each in living):
                 hint = f'if it is meant to stay, ignore "{obj["kind"]}/{meta.name_of(obj)}"'
-                return Finding("leak", f"{title(obj)} is leaked: it has no owner, and {title(deletion.obj)} is gone ({hint})")
+                summary = f"{title(obj)} is leaked: it has no owner, and {title(deletion.obj)} is gone ({hint})"
+                return Finding("leak", summary, symptom=obj["kind"])
     return None
 
 
@@ -42,17 +46,37 @@ def _mentions(obj: Object, name: str) -> bool:
     return re.search(rf"(?<![a-z0-9]){re.escape(name)}(?![a-z0-9])", texts) is not None
 
 
-def lost_data(reference: State, state: State) -> Finding | None:
-    """A volume claim that survives without faults and was deleted. Its replacement looks equal, but is empty."""
-    kept = {birth.place: birth.step for uid, birth in reference.trace.births.items() if birth.resource == CLAIMS and uid in reference.live}
-    expected = {_deleted_life(reference, write) for write in reference.trace.reactions}
-    for write in state.trace.reactions:
-        life = _deleted_life(state, write)
-        if life and life not in expected and life[1] == kept.get(write.place) and not state.ignore.covers(write.obj):
-            return Finding("data-loss", f"{write.user} deleted {title(write.obj)}, which keeps its data in the run without faults")
-    return None
+def lost(reference: State, state: State) -> Finding | None:
+    """An object that the run without faults keeps, and that was deleted and made again. A new volume claim looks equal, but is empty."""
+    trace, found = state.trace, []
+    surplus = Counter(each.place for each in trace.deletions.values()) - Counter(each.place for each in reference.trace.deletions.values())
+    for uid, deletion in trace.deletions.items():
+        birth = trace.births.get(uid)
+        if birth is None or deletion.place not in surplus or deletion.user == USER or state.ignore.covers(deletion.obj):
+            continue
+        if _is_kept(reference.trace, birth, deletion.step) and not _is_orphan_from_birth(trace, birth):
+            deed, kind = f"{deletion.user} deleted {title(deletion.obj)}", deletion.obj["kind"]
+            if deletion.resource == CLAIMS:
+                return Finding("data-loss", f"{deed}, which keeps its data in the run without faults", symptom=kind)
+            if _is_made_again(trace, birth, deletion):
+                found.append(Finding("recreated", f"{deed} and it was made again; the run without faults keeps it", symptom=kind))
+    return found[0] if found else None
 
 
-def _deleted_life(state: State, write: Write) -> tuple[tuple[str, str], int] | None:
-    birth = state.trace.births.get(write.uid)
-    return (write.place, birth.step) if birth is not None and write.verb == "delete" else None
+def _is_kept(reference: Trace, birth: Write, step: int) -> bool:
+    """Whether the object that the run without faults made in the same step is still there after ``step``."""
+    same = (uid for uid, each in reference.births.items() if (each.place, each.step) == (birth.place, birth.step))
+    return any(uid not in reference.deletions or reference.deletions[uid].step > step for uid in same)
+
+
+def _is_orphan_from_birth(trace: Trace, birth: Write) -> bool:
+    """Whether a controller whose cache lags made it for an owner that was deleted already."""
+    deletions = (trace.deletions.get(owner["uid"]) for owner in meta.owner_references_of(birth.obj))
+    return any(each is not None and each.revision < birth.revision for each in deletions)
+
+
+def _is_made_again(trace: Trace, birth: Write, deletion: Write) -> bool:
+    """Not counted: the Pods of workloads, one of several equal objects with generated names, and a create that is undone at once."""
+    is_own = any(each is birth for each in trace.writes) and "generateName" not in birth.obj["metadata"]
+    has_successor = any(each.place == birth.place and each.revision > birth.revision for each in trace.births.values())
+    return is_own and has_successor and deletion.time_ns > birth.time_ns

@@ -1,64 +1,111 @@
 """The results of an exploration."""
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from copy import copy
 from dataclasses import dataclass, field
-from textwrap import indent
+from textwrap import fill, indent
 from typing import NamedTuple
 
 from kubesim.errors import PicklableError
+from kubesim.testing.exploration.difference import Difference
+from kubesim.testing.exploration.naming import name_of
 from kubesim.testing.exploration.plan import Plan, encode
-from kubesim.testing.exploration.state import Difference
 from kubesim.types import Object
 
 DIFFERENCES_SHOWN_MAX = 8
+WIDTH = 100
+SLOWNESS = ("end-state", "terminating", "leak", "scenario", "convergence", "idle")  # the oracles that a sleeping program can trip
 
 
 class Finding(NamedTuple):
-    """What an oracle holds against a run."""
+    """What an oracle holds against a run. ``symptom`` tells it from the oracle's other findings."""
 
     oracle: str
     summary: str
     differences: Sequence[Difference] = ()
     cause: BaseException | None = None
+    symptom: str = ""
+
+
+class Evidence(NamedTuple):
+    """What a run leaves for its report."""
+
+    timeline: list[str]
+    last_error: str
+    logs: Mapping[str, list[str]]  # by operator
+    patience: float  # that of a program in real time, or 0
+    framework_fault: str
 
 
 class Violation(PicklableError, AssertionError):
     """A run that failed a check.
 
     Attributes:
-        oracle: ``end-state``, ``convergence``, ``hot-loop``, ``terminating``, ``leak``, ``data-loss``, ``invariant``, ``scenario``,
-            ``operator`` or ``determinism``.
+        oracle: ``end-state``, ``convergence``, ``hot-loop``, ``terminating``, ``leak``, ``data-loss``, ``recreated``, ``invariant``,
+            ``scenario``, ``operator``, ``failing``, ``idle`` or ``determinism``.
+        name: The oracle, the symptom and the trigger, as ``end-state/Secret-missing/create-secrets``. Findings are grouped and
+            accepted by it.
         summary: What is wrong.
         faults: The faults that it takes, none of which can be left out. Empty if the scenario fails without faults.
         timeline: The writes of the scenario and the controllers, and the faults between them.
         differences: The objects that differ from the run without faults.
         last_error: The controllers' last exceptions, as text.
+        log: The operators' own log around the first fault.
         replay: A string with which ``explore(scenario, replay=...)`` repeats the run.
+        coverage: With ``keep_going``, what was covered; otherwise None.
     """
 
-    def __init__(self, finding: Finding, seed: int, faults: Plan, timeline: list[str], last_error: str) -> None:
+    def __init__(self, finding: Finding, seed: int, faults: Plan, evidence: Evidence) -> None:
         self.oracle, self.summary, self.differences = finding.oracle, finding.summary, list(finding.differences)
+        self.name = evidence.framework_fault or name_of(finding.oracle, finding.symptom, faults)
         self.faults = faults
-        self.timeline = timeline
-        self.last_error = last_error.strip()
+        self.timeline = evidence.timeline
+        self.last_error = evidence.last_error.strip()
+        self.log = [line for lines in evidence.logs.values() for line in lines]
         self.replay = encode(seed, faults)
+        self.coverage: Coverage | None = None
+        self._findings: list[Violation] = []
         self.__cause__ = finding.cause
-        lines = [self.summary if faults or self.oracle == "determinism" else f"the scenario fails without faults: {self.summary}"]
-        for heading, items in (("faults", faults), ("differences", self.differences[:DIFFERENCES_SHOWN_MAX]), ("timeline", timeline)):
+        super().__init__(self._text(evidence))
+
+    def _text(self, evidence: Evidence) -> str:
+        lines = [self.summary if self.faults or self.oracle == "determinism" else f"the scenario fails without faults: {self.summary}"]
+        hidden = len(self.differences) - DIFFERENCES_SHOWN_MAX
+        differences = [*self.differences[:DIFFERENCES_SHOWN_MAX], *([f"... {hidden} more"] if hidden > 0 else [])]
+        logs = {f"log of {name}": each for name, each in evidence.logs.items()}
+        for heading, items in {"faults": self.faults, "differences": differences, "timeline": self.timeline, **logs}.items():
             lines += [f"{heading}:", *(indent(str(item), "  ") for item in items)] if items else []
-        lines += [self.last_error] if self.last_error not in self.summary else []
-        super().__init__("\n".join([*lines, f"replay: {self.replay}"]))
+        if not self.log and self.last_error not in self.summary:
+            lines.append(self.last_error)
+        is_surplus = bool(self.differences) and all(len(each.found) > len(each.expected) > 0 for each in self.differences)
+        if evidence.patience and self.oracle in SLOWNESS and not is_surplus:
+            lines.append(f"If the program was only slow, as in a long back-off, raise --patience (patience=) from {evidence.patience:g} s.")
+        return "\n".join([*lines, f"name: {self.name}", f"replay: {self.replay}"])
+
+    @property
+    def findings(self) -> list["Violation"]:
+        """With ``keep_going``, one violation for each name, in the order found; otherwise only this one."""
+        return self._findings or [self]
+
+    @staticmethod
+    def of_all(findings: list["Violation"], coverage: "Coverage") -> "Violation":
+        """The first of the findings, with a message that reports them all."""
+        whole = copy(findings[0])
+        whole._findings, whole.coverage, whole.__cause__ = findings, coverage, findings[0].__cause__
+        reports = (f"finding {number} of {len(findings)}: {each}" for number, each in enumerate(findings, 1))
+        whole.args = ("\n\n".join([str(coverage), *reports]),)
+        return whole
 
     def as_dict(self) -> Object:
         """The attributes as JSON."""
-        plain = {name: getattr(self, name) for name in ("oracle", "summary", "timeline", "last_error", "replay")}
+        plain = {name: getattr(self, name) for name in ("oracle", "name", "summary", "timeline", "last_error", "log", "replay")}
         return {**plain, **{name: [each._asdict() for each in getattr(self, name)] for name in ("faults", "differences")}}
 
 
 @dataclass
 class Coverage:
-    """What a passing exploration covered.
+    """What an exploration covered.
 
     Attributes:
         writes: The controllers' write requests in the run without faults.
@@ -69,6 +116,11 @@ class Coverage:
         inconclusive: Runs without a verdict, because a fault made the scenario itself take another course.
         unreached: Runs that never came to the request at which a fault was placed.
         skipped: Systematic runs left out because of ``max_runs``.
+        reads: The controllers' get and list requests in the run without faults, except those that fill a cache.
+        excluded: Systematic runs left out because of ``faults`` and ``skip_faults``.
+        failed: With ``keep_going``, how many runs had each finding.
+        accepted: How many runs had each accepted finding.
+        warnings: What is no failure but worth knowing, by name: faults of the framework, and single errors without faults.
     """
 
     writes: int = 0
@@ -79,8 +131,19 @@ class Coverage:
     inconclusive: int = 0
     unreached: int = 0
     skipped: int = 0
+    reads: int = 0
+    excluded: int = 0
+    failed: Counter[str] = field(default_factory=Counter)
+    accepted: Counter[str] = field(default_factory=Counter)
+    warnings: dict[str, str] = field(default_factory=dict)
 
     def __str__(self) -> str:
-        gaps = "".join(f"; {getattr(self, name)} {name}" for name in ("inconclusive", "unreached", "skipped") if getattr(self, name))
-        head = f"no violation in {self.runs} runs ({self.combinations} combinations) over {self.writes} writes and {self.events} events"
-        return "\n".join([head + gaps, *(f"  {count:5} {kind}" for kind, count in sorted(self.faults.items()))])
+        verdict = f"{len(self.failed)} finding(s)" if self.failed else "no new violation" if self.accepted else "no violation"
+        places = f"{self.writes} writes{f', {self.reads} reads' if self.reads else ''} and {self.events} events"
+        gaps = (f"; {getattr(self, name)} {name}" for name in ("inconclusive", "unreached", "skipped", "excluded") if getattr(self, name))
+        lines = [fill(f"{verdict} in {self.runs} runs ({self.combinations} combinations) over {places}{''.join(gaps)}", WIDTH)]
+        for heading, counts in (("findings", self.failed), ("accepted", self.accepted), ("faults", dict(sorted(self.faults.items())))):
+            lines += [f"{heading}:", *(f"  {count:5} {name}" for name, count in counts.items())] if counts else []
+        for name, text in self.warnings.items():
+            lines.append(fill(f"warning {name}: {text}", WIDTH, subsequent_indent="  ", break_long_words=False, break_on_hyphens=False))
+        return "\n".join(lines)

@@ -2,8 +2,8 @@
 
 import traceback
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field, replace
 from typing import Any, Self
 
 from kubesim.api.errors import ApiError
@@ -16,9 +16,11 @@ from kubesim.faults.api import Fault
 from kubesim.faults.contract import End
 from kubesim.faults.interceptor import CATCH_UP_NS, Attempt
 from kubesim.kernel.time import HOUR, MINUTE, SECOND
+from kubesim.testing.exploration import timeline
 from kubesim.testing.exploration.fields import Ignore
 from kubesim.testing.exploration.plan import Injection, Plan
-from kubesim.testing.exploration.report import Finding
+from kubesim.testing.exploration.report import Evidence, Finding, Violation
+from kubesim.testing.exploration.selection import Selection
 from kubesim.testing.exploration.state import State
 from kubesim.testing.exploration.trace import Trace, title
 from kubesim.types import Object
@@ -37,13 +39,15 @@ class Setup:
     config: ClusterConfig
     ignore: Ignore
     max_writes: int
+    selection: Selection = field(default_factory=Selection)
+    steps: int = 0  # if not 0, the scenario ends after so many
     variation: int = 0  # if not 0: other generated values, times and revisions
     shuffles_work: bool = False
     is_patient: bool = False  # each step also waits for convergence
 
 
 class _Stop(BaseException):
-    """Ends a run that has failed, past any ``except Exception`` of the scenario."""
+    """Ends the scenario, past any ``except Exception`` of the scenario."""
 
 
 class ExploredCluster(Cluster):
@@ -63,9 +67,13 @@ class ExploredCluster(Cluster):
 
     def run_until_converged(self, timeout: Duration = "1h", progress: Callable[[], object] | None = None) -> Self:
         """See ``Cluster.run_until_converged``."""
-        with self._explored.step():
-            if any(each.verb == "watch" and each.through == self._explored.trace.step + 1 for each in self._explored.plan):
-                return super().run_for(SECOND)  # convergence would wait for the held cache
+        run = self._explored
+        with run.step():
+            if any(each.verb == "watch" and each.through > run.trace.step for each in run.plan):
+                with suppress(NotConverged):
+                    super().run_until(lambda _: run.is_held or self.converged, timeout)
+                if run.is_held:
+                    return super().run_for(SECOND)  # convergence would wait for the held cache
             return super().run_until_converged(self._extended(timeout), progress)
 
     def _extended(self, timeout: Duration) -> int:
@@ -79,15 +87,18 @@ class Run:
         finding: What went wrong while it ran.
         is_overtaken: Whether the scenario went on while the controller was still recovering from a fault.
         is_interrupted: Whether the scenario raised at such a moment, which is no verdict on the controller.
+        is_held: Whether a fault has begun to hold a cache until a later step.
         unseen_steps: The steps that the controller missed.
+        step_states: The state at the end of each step; in a run with faults, from the first fault on.
     """
 
     def __init__(self, setup: Setup, plan: Plan = ()) -> None:
         self.setup = setup
         self.plan = plan
         self.finding: Finding | None = None
-        self.is_overtaken = self.is_interrupted = False
+        self.is_overtaken = self.is_interrupted = self.is_held = False
         self.unseen_steps = range(0)
+        self.step_states: dict[int, State] = {}
         self.unchecked: dict[int, Exception | None] = dict.fromkeys(range(len(setup.invariants)))  # that never found their objects
         cluster = self.cluster = ExploredCluster(config=replace(setup.config, seed=setup.config.seed ^ setup.variation))
         cluster._explored = self
@@ -137,7 +148,17 @@ class Run:
 
     def state(self) -> State:
         """The objects as they are now."""
-        return State(self.cluster, self.trace, self.setup.ignore)
+        server = self.cluster.apiserver
+        objects = {name: list(self.cluster.objects(name)) for name in server.registry.by_name if name not in NOISE}
+        return State(objects, self.trace, self.setup.ignore)
+
+    def violation(self, finding: Finding) -> Violation:
+        """The report of a finding in this run."""
+        trace, start_ns, controllers = self.trace, self.cluster.start_ns, self._supervisor.controllers
+        logs = {name: timeline.log(list(each.log), trace.log_lengths.get(name), start_ns) for name, each in controllers.items()}
+        patience = max((each.patience for each in controllers.values()), default=0)
+        evidence = Evidence(timeline.writes(trace.lines, start_ns), self._supervisor.errors(), logs, patience, trace.framework_fault)
+        return Violation(finding, self.setup.config.seed, self.plan, evidence)
 
     def _settle(self) -> None:
         try:
@@ -167,7 +188,8 @@ class Run:
         elif self.is_overtaken and not self.setup.is_patient:
             self.is_interrupted = True
         else:
-            self.finding = self.finding or Finding("scenario", f"the scenario raised {_described(error)}", cause=error)
+            summary = f"the scenario raised {_described(error)}"
+            self.finding = self.finding or Finding("scenario", summary, cause=error, symptom=_origin(error))
 
     @contextmanager
     def step(self) -> Iterator[None]:
@@ -175,6 +197,8 @@ class Run:
         trace, controllers = self.trace, self._supervisor.controllers
         trace.first_steps = dict.fromkeys(controllers, trace.step) | trace.first_steps
         own = [each for each in self.plan if not each.verb and each.after == trace.step and each.user in controllers]
+        if 0 < self.setup.steps <= trace.step:
+            own = []
         self._reseed_uids(self.cluster.config.seed, f"during/{trace.step}")
         if trace.step == self.unseen_steps.stop:
             self._come_back()
@@ -191,7 +215,11 @@ class Run:
         finally:
             self.is_overtaken |= bool(trace.hit_count) and not self.cluster.converged
             self._reseed_uids(self.setup.config.seed, f"after/{trace.step}")
+            if trace.hit_count or not self.plan:
+                self.step_states[trace.step] = self.state()
             trace.step_revisions.append(self.cluster.parts.store.revision)
+        if trace.step == self.setup.steps:
+            raise _Stop
 
     def _inject(self, fault: Injection) -> None:
         self.trace.on_fault(f"{fault.kind} of {fault.user}")
@@ -208,8 +236,11 @@ class Run:
 
     def _on_attempt(self, attempt: Attempt, kind: str) -> None:
         for each in self.plan:
-            if each.through and each.kind == kind and each.verb != "watch":
-                self._stay_away(each)
+            if each.through and each.kind == kind:
+                if each.verb == "watch":
+                    self.is_held = True
+                else:
+                    self._stay_away(each)
 
     def _stay_away(self, fault: Injection) -> None:
         [number] = self.cluster.faults.start({"fault": "pause" if fault.kind == "pause" else "crash", "component": fault.user})
@@ -234,17 +265,18 @@ class Run:
                 self._check(index, invariant, f"{request.verb} {title(obj)} by {request.user}")
 
     def _check(self, index: int, invariant: Invariant, write: str) -> None:
-        summary = f"the invariant {getattr(invariant, '__name__', invariant)} does not hold after {write}"
+        name = getattr(invariant, "__name__", type(invariant).__name__)
+        summary = f"the invariant {name} does not hold after {write}"
         try:
             result = invariant(self.cluster)
             if result is not None and result in (False,):  # numpy's False too
-                self._fail(Finding("invariant", summary))
+                self._fail(Finding("invariant", summary, symptom=name))
             self.unchecked.pop(index, None)
         except BaseException as error:
             if not _is_failure(error):
                 raise
             if not (isinstance(error, ApiError) and error.code == 404):
-                self._fail(Finding("invariant", f"{summary}: {_described(error)}", cause=error))
+                self._fail(Finding("invariant", f"{summary}: {_described(error)}", cause=error, symptom=name))
             elif index in self.unchecked:
                 self.unchecked[index] = error
 
@@ -266,6 +298,13 @@ def _is_hot(error: NotConverged) -> bool:
 def _is_failure(error: BaseException) -> bool:
     """Whether it is a failed check; ``pytest.fail`` raises no Exception, and hypothesis' ``assume`` has to pass through."""
     return type(error).__name__ == "Failed" or (isinstance(error, Exception) and not type(error).__module__.startswith("hypothesis."))
+
+
+def _origin(error: BaseException) -> str:
+    """The type of an error, and the innermost function outside kubesim that it passed through."""
+    frames = (frame for frame, _ in traceback.walk_tb(error.__traceback__))
+    functions = [each.f_code.co_name for each in frames if not each.f_globals.get("__name__", "").startswith("kubesim.")]
+    return "-in-".join([type(error).__name__, *functions[-1:]])
 
 
 def _described(error: BaseException) -> str:

@@ -20,6 +20,7 @@ from kubesim.workload import manifests
 KIND = "Exploration"
 DELETE = Record({"kind": str, "name": str, "namespace": str}, ("kind", "name"))
 PATCH = Record({**DELETE.fields, "body": satisfying(bool, "a merge patch or a JSON patch")}, ("kind", "name", "body"))
+LISTS = {"ignore": "ignore", "accept": "accept", "faults": "faults", "skipFaults": "skip_faults"}  # field -> argument of explore
 WAITS = ("runFor", "waitFor")
 SETUP_KINDS = ("CustomResourceDefinition", "Namespace")
 Action = Callable[[Cluster], object]
@@ -34,6 +35,9 @@ class ScenarioFile:
     steps: list[Action] = field(default_factory=list)
     ignore: list[str] = field(default_factory=list)
     nodes: Any = 3
+    accept: list[str] = field(default_factory=list)
+    faults: list[str] = field(default_factory=list)
+    skip_faults: list[str] = field(default_factory=list)
 
     def play(self, start_operator: Action, cluster: Cluster) -> None:
         """Run the scenario."""
@@ -68,7 +72,8 @@ def _from_manifests(path: str) -> ScenarioFile:
 def _from_exploration(path: str, document: Document) -> ScenarioFile:
     sources = partial(_sources, Path(path).parent)
     step = {"apply": sources, "patch": PATCH, "delete": DELETE, "runFor": read_duration, "waitFor": _condition}
-    fields: dict[str, Any] = {"apiVersion": (API_VERSION,), "kind": (KIND,), "metadata": dict, "ignore": _listed, "setup": sources}
+    fields: dict[str, Any] = {"apiVersion": (API_VERSION,), "kind": (KIND,), "metadata": dict, "setup": sources}
+    fields |= dict.fromkeys(LISTS, _listed)
     fields |= {"nodes": lambda nodes: sources(nodes)[0] if isinstance(nodes, str) else nodes, "steps": satisfying(bool, "a list of steps")}
     value = check(document.value, Record(fields, ("apiVersion", "kind", "steps")), path, document)
     checker = Checker(path, document)
@@ -77,7 +82,7 @@ def _from_exploration(path: str, document: Document) -> ScenarioFile:
         if each is not None and (len(each) != 1 or each.get("apply") == []):
             checker.complain(f"steps[{index}]", "expected exactly one of apply, patch, delete, runFor and waitFor")
     checker.finish()
-    scenario = ScenarioFile(ignore=value.get("ignore", []), nodes=value.get("nodes", ScenarioFile.nodes))
+    scenario = ScenarioFile(nodes=value.get("nodes", ScenarioFile.nodes), **{name: value.get(key, []) for key, name in LISTS.items()})
     scenario.setup = [_action("apply", value["setup"])] if value.get("setup") else []
     for index, each in enumerate(steps):
         is_timed = any(wait in other for wait in WAITS for other in (steps[index - 1], each)) if index else True

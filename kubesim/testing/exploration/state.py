@@ -3,11 +3,12 @@
 import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping
+from functools import cached_property
 from typing import Any, NamedTuple
 
 from kubesim.api import meta
-from kubesim.cluster.cluster import Cluster
-from kubesim.cluster.custom.progress import NOISE, TIME
+from kubesim.cluster.custom.progress import TIME
+from kubesim.testing.exploration.difference import Difference
 from kubesim.testing.exploration.fields import Ignore
 from kubesim.testing.exploration.trace import Trace, title
 from kubesim.types import Object
@@ -22,6 +23,7 @@ VOLATILE = (
     "CronJob:status", "Deployment:status.conditions.message", "HorizontalPodAutoscaler:status",
 )  # fmt: skip
 REVISERS = ("deployment-controller", "statefulset-controller", "daemonset-controller")
+RANDOM_CHARS_MIN = 5  # a shorter random part of a name would be found in other text too
 DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
 _GENERATED = re.compile(
     rf"(?P<time>{TIME.pattern})|[0-9a-f]{{8}}(?:-[0-9a-f]{{4}}){{3}}-[0-9a-f]{{12}}|\b\d+\.\d+\.\d+\.\d+\b"
@@ -31,48 +33,76 @@ Fields = tuple[tuple[str, str], ...]
 Mask = Mapping[tuple[str, str], bool]  # the object name and path of each field that may have any value -> whether it must be set
 
 
-class Difference(NamedTuple):
-    """The objects of one name that differ between two runs. A ``*`` in ``name`` stands for a generated suffix.
+class NamePattern(NamedTuple):
+    """The form of names that a controller makes up for a resource: ``middle`` is a regular expression for the random part."""
 
-    Attributes:
-        name: Kind, namespace and name.
-        expected: The objects of the run without faults.
-        found: Those of the run with faults.
-        fields: The path, the expected value and the found value of each field that differs; None for an absent one.
-    """
+    resource: str
+    prefix: str
+    middle: str
+    suffix: str
+    fixed: frozenset[str]  # names that fit it only by chance
 
-    name: str
-    expected: list[Object]
-    found: list[Object]
-    fields: list[tuple[str, str | None, str | None]]
-
-    def __str__(self) -> str:
-        if not self.fields:
-            names = ", ".join(meta.name_of(obj) for obj in self.found[:5])
-            return f"{self.name}: expected {len(self.expected)}, found {len(self.found)}" + (f" ({names})" if len(self.found) > 1 else "")
-        lines = (f"  {path}: expected {old or 'nothing':.120}, found {new or 'nothing':.120}" for path, old, new in self.fields[:8])
-        return "\n".join([f"{self.name}:", *lines])
+    def random_part(self, resource: str, name: str) -> str:
+        """The random part of a name; empty if it does not have this form."""
+        found = re.fullmatch(f"{re.escape(self.prefix)}({self.middle}){re.escape(self.suffix)}", name)
+        return found[1] if found and resource == self.resource and name not in self.fixed else ""
 
 
 class State:
-    """The objects of a cluster at one moment."""
+    """The objects of a cluster at one moment, by resource. It is cheap to make, and does its work when it is compared."""
 
-    def __init__(self, cluster: Cluster, trace: Trace, ignore: Ignore) -> None:
-        self.objects = {name: list(cluster.objects(name)) for name in cluster.apiserver.registry.by_name if name not in NOISE}
-        self.live = {meta.uid_of(obj): obj for objects in self.objects.values() for obj in objects}
+    def __init__(self, objects: Mapping[str, list[Object]], trace: Trace, ignore: Ignore, patterns: tuple[NamePattern, ...] = ()) -> None:
+        self.objects = objects
         self.trace = trace
         self.ignore = ignore
-        self._written = {write.resource for write in trace.actions} - {DEFINITIONS} | {write.resource for write in trace.reactions}
+        self._patterns = patterns
         self._groups: dict[str, dict[str, list[tuple[Fields, Object]]]] = {}
-        self._addresses = {obj.get("status", {}).get("podIP") for obj in self.objects["pods"]}
-        self._addresses |= {obj["spec"].get("clusterIP") for obj in self.objects["services"]}
-        self._names = sorted(dict(self._generated_names()).items(), key=lambda pair: -len(pair[0]))
+        self._renamed: dict[tuple[NamePattern, ...], State] = {}
+
+    def renamed(self, patterns: tuple[NamePattern, ...]) -> "State":
+        """The same state, in which names of these forms count as generated."""
+        if patterns and patterns not in self._renamed:
+            self._renamed[patterns] = State(self.objects, self.trace, self.ignore, patterns)
+        return self._renamed.get(patterns, self)
+
+    @cached_property
+    def live(self) -> dict[str, Object]:
+        """The objects by uid."""
+        return {meta.uid_of(obj): obj for objects in self.objects.values() for obj in objects}
+
+    @cached_property
+    def chosen_names(self) -> dict[str, list[str]]:
+        """By resource, the names that the controllers gave to new objects, unless the cluster generated a part of them."""
+        names = defaultdict(list)
+        for write in self.trace.reactions:
+            name = meta.name_of(write.obj)
+            if self.trace.births.get(write.uid) is write and self._text(name) == _GENERATED.sub(self._placeholder, name):
+                names[write.resource].append(name)
+        return names
+
+    @cached_property
+    def _written(self) -> set[str]:
+        return {write.resource for write in self.trace.actions} - {DEFINITIONS} | {write.resource for write in self.trace.reactions}
+
+    @cached_property
+    def _addresses(self) -> set[str]:
+        addresses = {obj.get("status", {}).get("podIP") for obj in self.objects["pods"]}
+        return addresses | {obj["spec"].get("clusterIP") for obj in self.objects["services"]}
+
+    @cached_property
+    def _names(self) -> list[tuple[str, str]]:
+        return sorted(dict(self._generated_names()).items(), key=lambda pair: -len(pair[0]))
 
     def _generated_names(self) -> Iterator[tuple[str, str]]:
         for uid, birth in self.trace.births.items():
             name, prefix = meta.name_of(birth.obj), birth.obj["metadata"].get("generateName")
+            star = "*" if uid in self.live else "*(deleted)"
             if prefix and name[:-5] == prefix[:58]:
-                yield name, name[:-5] + ("*" if uid in self.live else "*(deleted)")
+                yield name, name[:-5] + star
+            elif pattern := next((each for each in self._patterns if each.random_part(birth.resource, name)), None):
+                yield name, pattern.prefix + star + pattern.suffix
+                if len(part := pattern.random_part(birth.resource, name)) >= RANDOM_CHARS_MIN and part != name:
+                    yield part, "*"
             if birth.resource in ("replicasets.apps", "controllerrevisions.apps") and birth.user in REVISERS:
                 yield name.rpartition("-")[2], "*"  # the hash of a template, which may hold generated values
 
@@ -107,6 +137,11 @@ class State:
                 if fields:
                     group.setdefault(self._text(title(obj)), []).append((fields, obj))
         return self._groups[resource]
+
+    def values(self, name: str, path: str) -> list[tuple[Object, str]]:
+        """The objects of a name as in a Difference, each with its value of a field."""
+        rows = (row for resource in sorted(self._written) for row in self._group(resource).get(name, ()))
+        return [(obj, value) for fields, obj in rows for own_path, value in fields if own_path == path]
 
     def differences(self, other: "State", mask: Mask | None = None) -> list[Difference]:
         """How ``other`` differs, in the kinds that the scenario or a controller wrote."""

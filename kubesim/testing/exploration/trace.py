@@ -7,16 +7,15 @@ from kubesim.api import meta
 from kubesim.apiserver.requests import Request
 from kubesim.cluster.cluster import USER, Cluster
 from kubesim.cluster.custom.progress import NOISE
-from kubesim.faults.api import WRITES
+from kubesim.faults.api import LOST_ANSWER, READS, WRITES
 from kubesim.faults.interceptor import Attempt
 from kubesim.kernel.time import SECOND
+from kubesim.testing.exploration import frameworks
 from kubesim.types import Object
-
-TIMELINE_LINES_MAX = 24
 
 
 class Point(NamedTuple):
-    """A write request or a watch event of a controller: a place for a fault."""
+    """A request or a watch event of a controller: a place for a fault."""
 
     attempt: Attempt
     after: int  # earlier ones of the same user, verb and resource
@@ -35,6 +34,8 @@ class Write(NamedTuple):
     obj: Object
     step: int
     revision: int
+    time_ns: int
+    is_bookkeeping: bool  # kopf changed only its own annotations and finalizer
 
     @property
     def uid(self) -> str:
@@ -54,14 +55,17 @@ class Trace:
         points: Where a further fault can go: after the last one that hit, without repeats in an unchanged cluster.
         writes: Those of the scenario and of the controllers.
         births: The create of each object, by uid.
+        deletions: The first delete of each object, by uid.
         step_revisions: The revision at the end of each step.
-        split_patches: The numbers of the requests after which kopf has patched an object, but not yet its status.
         stale_readers: The controllers that accept a list from a lagging apiserver.
+        lines: The time and the text of each write and fault.
+        log_lengths: The length of each controller's log at the first fault.
+        framework_fault: The name of a fault of the controller's framework that this run has triggered.
     """
 
     def __init__(self, cluster: Cluster, planned: set[str]) -> None:
         self._planned = planned  # the kinds of faults; any other is part of the scenario
-        self.deletions: dict[str, int] = {}  # uid -> the revision of its first delete
+        self.deletions: dict[str, Write] = {}
         self.points: list[Point] = []
         self.writes: list[Write] = []
         self.births: dict[str, Write] = {}
@@ -72,15 +76,18 @@ class Trace:
         self.first_steps: dict[str, int] = {}  # of each controller
         self.active_ns = 0  # the time of the controllers' last write request
         self.burst_count = 0  # their writes since the last pause
-        self.split_patches: list[range] = []
-        self._kopf_patches: dict[tuple[str, ...], tuple[int | None, bool]] = {}
+        self.split_patches = frameworks.SplitPatches()
+        self.log_lengths: dict[str, int] = {}
+        self.framework_fault = ""
+        self._kopf_requests: dict[str, str] = {}  # user -> the fault of its last write request, if kopf itself sent that
+        self._latest: dict[str, Object] = {}  # by uid
         self.hit_count = 0
         self.hit_step = -1
         self._cluster = cluster
         self._progress = cluster.supervisor.progress
         self._progress_count = -1
         self._attempted: dict[Attempt, int] = {}  # -> the progress count at the last time
-        self._lines: list[tuple[int, str]] = []
+        self.lines: list[tuple[int, str]] = []
 
     @property
     def step(self) -> int:
@@ -106,24 +113,16 @@ class Trace:
             now_ns = self._cluster.kernel.now_ns
             self.burst_count *= now_ns - self.active_ns < SECOND
             self.active_ns = now_ns
-        if verb == "patch" and attempt.agent.startswith("kopf/"):
-            self._on_kopf_patch(attempt, fault)
+            self._kopf_requests.pop(user, None)
+        if verb == "patch" and frameworks.is_kopf(attempt):
+            self.split_patches.on_patch(attempt, self.counts.total(), bool(fault))
+            self._kopf_requests[user] = fault
         if fault in self._planned:
             self.on_fault(f"{fault} at {verb} {resource} {name}".rstrip())
-        elif verb in (*WRITES, "event") and resource not in NOISE and self._is_new(attempt):
+        elif _is_place(attempt) and self._is_new(attempt):
             counts, place = self.counts, (self._cluster.parts.store.revision, self.counts.total())
             self.points.append(Point(attempt, counts[user, verb, resource], counts[user, "event", resource], self.step, *place))
         self.counts[user, verb, resource] += 1
-
-    def _on_kopf_patch(self, attempt: Attempt, fault: str) -> None:
-        place, number = attempt[1:5], self.counts.total()
-        first, is_retry = self._kopf_patches.pop(place, (None, False))
-        if not attempt.subresource:
-            self._kopf_patches[place] = (first if is_retry else number), bool(fault)
-        elif first is not None:
-            self.split_patches.append(range(first, number))
-            if fault:
-                self._kopf_patches[place] = first, False
 
     def _is_new(self, attempt: Attempt) -> bool:
         is_recent = attempt.verb == "event" and self._cluster.kernel.now_ns - self._progress.time_ns < SECOND // 10
@@ -132,38 +131,44 @@ class Trace:
 
     def on_fault(self, text: str) -> None:
         """Record that a fault has hit."""
+        if not self.hit_count:
+            self.log_lengths = {name: len(each.log) for name, each in self._cluster.supervisor.controllers.items()}
         self.hit_count += 1
         self.hit_step = self.step
         self.points.clear()
-        self._lines.append((self._cluster.kernel.now_ns, f"FAULT {text}"))
+        self.lines.append((self._cluster.kernel.now_ns, f"FAULT {text}"))
 
     def on_write(self, request: Request, obj: Object, revision: int) -> None:
         """Record a committed write."""
         is_change, self._progress_count = self._progress_count != self._progress.count, self._progress.count
         verb = f"{request.verb} {request.subresource}".rstrip()
-        write = Write(request.user, verb, request.resource, obj, self.step, revision)
+        now_ns = self._cluster.kernel.now_ns
+        write = Write(request.user, verb, request.resource, obj, self.step, revision, now_ns, self._is_bookkeeping(request.user, obj))
         is_reaction = request.user in self._cluster.supervisor.controllers
         self.burst_count += is_reaction
         if verb == "create" or (request.options.get("patchType") == "apply" and write.uid not in self.births):
             self.births[write.uid] = write
         elif verb.startswith("delete"):
-            self.deletions.setdefault(write.uid, revision)
+            self.deletions.setdefault(write.uid, write)
         elif verb == "create binding" and not is_reaction:
             self.scheduled.add(write.uid)
         if request.user == USER or (is_change and is_reaction):
             self.writes.append(write)
-            self._lines.append((self._cluster.kernel.now_ns, f"{request.user if is_reaction else 'scenario'}: {verb} {title(obj)}"))
+            self.lines.append((now_ns, f"{request.user if is_reaction else 'scenario'}: {verb} {title(obj)}"))
 
-    def timeline(self) -> list[str]:
-        """The writes and faults in order; of a long run, those around the first fault and the last ones."""
-        lines = [f"{(time_ns - self._cluster.start_ns) / SECOND:8.3f}s {text}" for time_ns, text in self._lines]
-        half = TIMELINE_LINES_MAX // 2
-        first = next((index for index, (_, text) in enumerate(self._lines) if text.startswith("FAULT")), 0)
-        if len(lines) > TIMELINE_LINES_MAX and first > half // 2:
-            lines[: first - half // 2] = [f"     ... {first - half // 2} earlier"]
-        if len(lines) > TIMELINE_LINES_MAX:
-            lines[half:-half] = [f"     ... {len(lines) - 2 * half} more"]
-        return lines
+    def _is_bookkeeping(self, user: str, obj: Object) -> bool:
+        before, self._latest[meta.uid_of(obj)] = self._latest.get(meta.uid_of(obj)), obj
+        if before is None or user not in self._kopf_requests or not frameworks.is_bookkeeping(before, obj):
+            return False
+        if self._kopf_requests[user] == LOST_ANSWER and frameworks.adds_finalizer(before, obj):
+            self.framework_fault = frameworks.LOST_FINALIZER
+        return True
+
+
+def _is_place(attempt: Attempt) -> bool:
+    """A list that fills a cache is retried by the framework, so a fault there would not reach the controller's code."""
+    is_own_read = attempt.verb in READS and attempt.version != "0" and not frameworks.is_kopf(attempt)
+    return attempt.resource not in NOISE and (is_own_read or attempt.verb in (*WRITES, "event"))
 
 
 def title(obj: Object) -> str:

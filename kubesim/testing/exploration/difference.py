@@ -1,0 +1,52 @@
+"""How the objects of one name differ between two runs, and how that is shown."""
+
+from itertools import takewhile
+from typing import NamedTuple
+
+from kubesim.api import meta
+from kubesim.types import Object
+
+FIELDS_SHOWN_MAX = 8
+VALUE_CHARS_MAX = 76
+CONTEXT_CHARS = 24  # before the first character that differs
+
+
+class Difference(NamedTuple):
+    """The objects of one name that differ between two runs. A ``*`` in ``name`` stands for a generated part.
+
+    Attributes:
+        name: Kind, namespace and name.
+        expected: The objects of the run without faults.
+        found: Those of the run with faults.
+        fields: The path, the expected value and the found value of each field that differs; None for an absent one.
+    """
+
+    name: str
+    expected: list[Object]
+    found: list[Object]
+    fields: list[tuple[str, str | None, str | None]]
+
+    def __str__(self) -> str:
+        if not self.fields:
+            names = ", ".join(meta.name_of(obj) for obj in self.found[:5])
+            return f"{self.name}: expected {len(self.expected)}, found {len(self.found)}" + (f" ({names})" if len(self.found) > 1 else "")
+        lines = [_field_text(path, old or "nothing", new or "nothing") for path, old, new in self.fields[:FIELDS_SHOWN_MAX]]
+        more = [f"  ... {len(self.fields) - len(lines)} more fields"] if len(self.fields) > len(lines) else []
+        return "\n".join([f"{self.name}:", *lines, *more])
+
+
+def _field_text(path: str, old: str, new: str) -> str:
+    if len(path) + len(old) + len(new) <= VALUE_CHARS_MAX:
+        return f"  {path}: expected {old}, found {new}"
+    start = max(len(common_start(old, new)) - CONTEXT_CHARS, 0) if max(len(old), len(new)) > VALUE_CHARS_MAX else 0
+    return f"  {path}:\n    expected {_excerpt(old, start)}\n    found    {_excerpt(new, start)}"
+
+
+def common_start(one: str, two: str) -> str:
+    """The characters with which both strings begin."""
+    return "".join(pair[0] for pair in takewhile(lambda pair: pair[0] == pair[1], zip(one, two)))
+
+
+def _excerpt(value: str, start: int) -> str:
+    end = start + VALUE_CHARS_MAX
+    return f"{'...' if start else ''}{value[start:end]}{'...' if end < len(value) else ''}"

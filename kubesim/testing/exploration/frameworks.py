@@ -1,0 +1,63 @@
+"""What kopf does by itself, and its own faults, which no handler can prevent."""
+
+from typing import Any
+
+from kubesim.cluster.custom.progress import BOOKKEEPING
+from kubesim.faults.interceptor import Attempt
+from kubesim.types import Object
+
+LOST_FINALIZER = "kopf-lost-finalizer-patch"
+SPLIT_STATUS = "kopf-split-status-patch"
+EXPLANATIONS = {
+    LOST_FINALIZER: "if the response to its finalizer patch is lost, kopf skips the handlers until the object changes again",
+    SPLIT_STATUS: "kopf marks a handler as done before it stores the handler's status; a crash between loses that status, and is not tried",
+}
+
+
+def is_kopf(attempt: Attempt) -> bool:
+    """Whether kopf itself sent a request, and not a handler's client."""
+    return attempt.agent.startswith("kopf/")
+
+
+def adds_finalizer(before: Object, after: Object) -> bool:
+    """Whether a write added a finalizer."""
+    return bool({*after["metadata"].get("finalizers", ())} - {*before["metadata"].get("finalizers", ())})
+
+
+def is_bookkeeping(before: Object, after: Object) -> bool:
+    """Whether a write changed only finalizers and kopf's record of its progress."""
+    return _essence(before) == _essence(after)
+
+
+def _essence(obj: Object) -> Object:
+    metadata = {key: value for key, value in obj["metadata"].items() if key not in (*BOOKKEEPING, "finalizers")}
+    metadata["annotations"] = {key: value for key, value in metadata.get("annotations", {}).items() if not _is_progress(key, value)}
+    status: Any = obj.get("status") or {}
+    return {**obj, "metadata": metadata, "status": {**status, "kopf": None} if isinstance(status, dict) else status}
+
+
+def _is_progress(key: str, value: str) -> bool:
+    return "kopf" in key or key.endswith(("/last-handled-configuration", "/touch-dummy")) or value.startswith('{"started":')
+
+
+class SplitPatches:
+    """Finds where kopf has patched an object, but not yet its status.
+
+    Attributes:
+        spans: The numbers of the requests after which that is so.
+    """
+
+    def __init__(self) -> None:
+        self.spans: list[range] = []
+        self._patches: dict[tuple[str, ...], tuple[int | None, bool]] = {}
+
+    def on_patch(self, attempt: Attempt, number: int, is_hit: bool) -> None:
+        """Record one of kopf's patches, which is request ``number`` of the run."""
+        place = attempt[1:5]
+        first, is_retry = self._patches.pop(place, (None, False))
+        if not attempt.subresource:
+            self._patches[place] = (first if is_retry else number), is_hit
+        elif first is not None:
+            self.spans.append(range(first, number))
+            if is_hit:
+                self._patches[place] = first, False

@@ -1,0 +1,90 @@
+"""What changes with the cluster's seed, clock and revisions alone, learned from several runs without faults."""
+
+import re
+from base64 import b64decode
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from itertools import permutations
+
+from kubesim.api import meta
+from kubesim.testing.exploration.difference import Difference, common_start
+from kubesim.testing.exploration.state import Mask, NamePattern, State
+
+Field = tuple[str, str]  # the name of an object, as in a Difference, and a path
+COPY_CHARS_MIN = 6  # shorter values, such as revisions and ports, are often equal by chance
+_TIME_LIKE = re.compile(r"(?<!\d)1[6-9]\d{8}|20\d\d[-/]?[01]\d[-/]?[0-3]\d|\d\d:\d\d:\d\d")
+
+
+class Generated:
+    """The random names and values of a scenario. They may be anything, but a copy of a value has to stay equal to it."""
+
+    def __init__(self, reference: State, variations: Sequence[State]) -> None:
+        self._patterns = name_patterns(reference, variations)
+        states = [each.renamed(self._patterns) for each in (reference, *variations)]
+        differences = (each for state in states[1:] for each in states[0].differences(state))
+        changes = {(each.name, path, bool(old and new)) for each in differences for path, old, new in each.fields}
+        self._mask: Mask = {(name, path): (name, path, False) not in changes for name, path, is_set in changes if is_set}
+        self._copies = _copies(sorted(field for field, is_required in self._mask.items() if is_required), states)
+
+    def differences(self, reference: State, state: State) -> list[Difference]:
+        """How ``state`` differs from a state without faults, beyond what is generated."""
+        reference, state = reference.renamed(self._patterns), state.renamed(self._patterns)
+        return reference.differences(state, self._mask) or list(self._broken_copies(reference, state))
+
+    def _broken_copies(self, reference: State, state: State) -> Iterator[Difference]:
+        reported = set()
+        for source, copy in self._copies:
+            originals, found = _values(state, source), _values(state, copy)
+            if found and not _is_copied(originals, found) and not {source, copy} <= reported:
+                reported |= {source, copy}
+                field = copy[1], f"a copy of {source[1]} of {source[0]}", ", ".join(value for _, value in state.values(*copy))
+                yield Difference(copy[0], *([obj for obj, _ in each.values(*copy)] for each in (reference, state)), [field])
+
+
+def _copies(fields: list[Field], states: list[State]) -> list[tuple[Field, Field]]:
+    """The pairs of which the second holds the first in every run. Two times or node names can be equal without being copies."""
+    nodes = {meta.name_of(node) for node in states[0].objects["nodes"]}
+    samples = {field: [_values(state, field) for state in states] for field in fields}
+    values = {field: [value for run in runs for value in run] for field, runs in samples.items()}
+    sources = {
+        field
+        for field, seen in values.items()
+        if all(len(each) >= COPY_CHARS_MIN and each not in nodes for each in seen) and not all(map(_TIME_LIKE.search, seen))
+    }
+    return [(one, two) for one, two in permutations(fields, 2) if one in sources and all(map(_is_copied, samples[one], samples[two]))]
+
+
+def _is_copied(originals: list[str], copies: list[str]) -> bool:
+    return all(any(original in copy for copy in copies) for original in originals)
+
+
+def _values(state: State, field: Field) -> list[str]:
+    return [_plain(obj["kind"], field[1], value.strip("'\"")) for obj, value in state.values(*field)]
+
+
+def _plain(kind: str, path: str, value: str) -> str:
+    with suppress(ValueError):
+        if kind == "Secret" and path.startswith("data."):
+            return b64decode(value, validate=True).decode()
+    return value
+
+
+def name_patterns(reference: State, variations: Sequence[State]) -> tuple[NamePattern, ...]:
+    """The forms of the names that a controller makes up. Objects of two runs are paired in the order of their creation."""
+    found = set()
+    for resource, ours in reference.chosen_names.items():
+        others = [each.chosen_names.get(resource, []) for each in variations]
+        stable = frozenset(ours).intersection(*others)
+        for theirs in others:
+            pairs = zip([name for name in ours if name not in theirs], [name for name in theirs if name not in ours])
+            found |= {NamePattern(resource, *_form(*pair), stable) for pair in pairs}
+    return tuple(sorted(found, key=lambda each: (len(each.prefix + each.suffix), each[:4])))
+
+
+def _form(one: str, two: str) -> tuple[str, str, str]:
+    """The words with which both names begin, a regular expression for the rest, and the words with which both end."""
+    prefix = re.sub(r"[^-.]*$", "", common_start(one, two))
+    suffix = re.sub(r"^[^-.]*", "", common_start(*(each[len(prefix) :][::-1] for each in (one, two)))[::-1])
+    middles = (each[len(prefix) : len(each) - len(suffix)] for each in (one, two))
+    shapes = {re.sub(r"[^-.]+", lambda word: f"[^-.]{{{len(word[0])}}}", each) for each in middles}
+    return prefix, shapes.pop() if len(shapes) == 1 else ".+", suffix

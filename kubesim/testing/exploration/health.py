@@ -1,0 +1,110 @@
+"""Whether the controllers work in the run without faults. If they do not, equal results under faults prove nothing."""
+
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from kubesim.api.errors import ApiError
+from kubesim.cluster.cluster import Cluster
+from kubesim.cluster.custom.contract import Controller
+from kubesim.cluster.custom.progress import NOISE
+from kubesim.cluster.custom.reconciler import Reconciler
+from kubesim.faults.api import WRITES
+from kubesim.faults.interceptor import Attempt
+from kubesim.kernel.time import MINUTE
+from kubesim.testing.exploration import frameworks
+from kubesim.testing.exploration.report import Finding
+from kubesim.testing.exploration.trace import Trace
+
+FAILURES_MAX = 3  # without a success after them
+WAIT_NS_MAX = MINUTE  # a handler that fails for less may only be waiting for something
+MESSAGE_CHARS_MAX = 300
+_HANDLER = re.compile(r"(?:\[(?P<object>[^]\s]+)\] )?(?P<handler>(?:Handler|Timer|Daemon) '[^']+') (?P<outcome>succeeded|failed.*)")
+
+
+@dataclass
+class _Streak:
+    """Failures of one request or handler since its last success."""
+
+    first_ns: int
+    last_ns: int = 0
+    count: int = 0
+    message: str = ""
+
+    def add(self, time_ns: int, message: str) -> None:
+        self.last_ns, self.count, self.message = time_ns, self.count + 1, message[:MESSAGE_CHARS_MAX]
+
+    @property
+    def is_lasting(self) -> bool:
+        return self.count >= FAILURES_MAX and self.last_ns - self.first_ns >= WAIT_NS_MAX
+
+
+class Health:
+    """Observes the responses that the controllers of a cluster get."""
+
+    def __init__(self, cluster: Cluster, trace: Trace) -> None:
+        self._cluster = cluster
+        self._trace = trace
+        self._refused: dict[Attempt, _Streak] = {}
+        self._writers: set[str] = set()  # whose own code has had a write accepted
+        cluster.supervisor.response_observers.append(self._on_response)
+
+    def _on_response(self, attempt: Attempt, error: ApiError | None) -> None:
+        if attempt.verb not in WRITES or attempt.resource in NOISE:
+            return
+        if error is None:
+            self._refused.pop(attempt, None)
+            if not frameworks.is_kopf(attempt):
+                self._writers.add(attempt.user)
+        elif not self._is_routine(attempt, error):
+            now_ns = self._cluster.kernel.now_ns
+            self._refused.setdefault(attempt, _Streak(now_ns)).add(now_ns, f"{error.code} {error}")
+
+    def _is_routine(self, attempt: Attempt, error: ApiError) -> bool:
+        """Whether a correct controller meets this error, because the cluster changes while it works."""
+        server = self._cluster.apiserver
+        if error.code == 404 and attempt.verb != "create" and attempt.resource in server.registry.by_name:
+            return server.peek(attempt.resource, attempt.namespace, attempt.name) is None
+        return error.code in (409, 410, 429) or any(text in str(error) for text in ("is being terminated", "testing value"))
+
+    def findings(self) -> Iterator[tuple[Finding, bool]]:
+        """What failed and never succeeded afterwards, each with whether it is grave enough to fail the exploration."""
+        for attempt, streak in self._refused.items():
+            request = " ".join(filter(None, (attempt.verb, attempt.resource, attempt.name, attempt.subresource)))
+            summary = f"{attempt.user} keeps failing: the apiserver refused {request} {streak.count} time(s), with {streak.message}"
+            is_grave = streak.count >= FAILURES_MAX or attempt.user not in self._writers
+            yield Finding("failing", summary, symptom=f"{attempt.verb}-{attempt.resource.partition('.')[0]}"), is_grave
+        for controller in self._cluster.supervisor.controllers.values():
+            yield from _failed_reconciles(controller) if isinstance(controller, Reconciler) else _failed_handlers(controller)
+
+    def idle(self) -> Iterator[Finding]:
+        """A finding if the controllers have changed nothing, or only kopf's annotations and finalizer."""
+        if all(each.is_bookkeeping for each in self._trace.reactions):
+            names = ", ".join(self._cluster.supervisor.controllers)
+            hint = 'If it only acts outside the cluster, accept "idle".'
+            yield Finding("idle", f"{names} does nothing: it changes no object, so faults would test nothing.\n{hint}")
+
+
+def _failed_reconciles(controller: Reconciler) -> Iterator[tuple[Finding, bool]]:
+    for key, (first_ns, last_ns, count) in controller.failures.items():
+        if _Streak(first_ns, last_ns, count).is_lasting:
+            summary = f"{controller.name} keeps failing: the reconcile of {key} raised {count} times, and did not succeed afterwards"
+            yield Finding("failing", summary, symptom="reconcile"), True
+
+
+def _failed_handlers(controller: Controller) -> Iterator[tuple[Finding, bool]]:
+    """From kopf's log."""
+    streaks: dict[tuple[str, str], _Streak] = {}
+    working = set()
+    for time_ns, line in controller.log:
+        if found := _HANDLER.search(line):
+            key = found["handler"], found["object"] or "an object"
+            if found["outcome"] == "succeeded":
+                streaks.pop(key, None)
+                working.add(found["handler"])
+            else:
+                streaks.setdefault(key, _Streak(time_ns)).add(time_ns, found["outcome"])
+    for (handler, subject), streak in streaks.items():
+        is_broken = handler not in working and "exception" in streak.message and not handler.startswith("Daemon")
+        summary = f"{controller.name} keeps failing: {handler} of {subject} failed {streak.count} time(s); at last it {streak.message}"
+        yield Finding("failing", summary, symptom=handler.split("'")[1]), streak.is_lasting or is_broken

@@ -1,0 +1,40 @@
+"""The name of a finding: ``oracle/symptom/trigger``. It holds no number, time or generated name, so it outlasts edits of the scenario."""
+
+import re
+from collections.abc import Container, Sequence
+
+from kubesim.faults import api
+from kubesim.testing.exploration.difference import Difference
+from kubesim.testing.exploration.plan import Injection, Plan
+
+SYMPTOMS_MAX = 3
+
+
+def name_of(oracle: str, symptom: str, faults: Plan) -> str:
+    """As ``end-state/Secret-missing/create-secrets``. It needs no quoting in a shell."""
+    trigger = "+".join(sorted({_trigger(each) for each in faults}))
+    return "/".join(re.sub(r"[^\w.,+-]+", "-", part).strip("-") for part in (oracle, symptom, trigger) if part)
+
+
+def _trigger(fault: Injection) -> str:
+    if fault.kind.startswith("crash") or fault.kind == "stale-restart":
+        return "restart"
+    return "lag" if fault.kind in ("pause", *api.ON_EVENTS) else f"{fault.verb}-{fault.resource.partition('.')[0]}"
+
+
+def symptom_of(differences: Sequence[Difference], own_kinds: Container[str]) -> str:
+    """What differs, without what follows from it: objects count before fields, and the controller's own kinds before others."""
+    ranked = [(bool(each.fields), _kind(each) not in own_kinds, _symptom(each)) for each in differences]
+    first = min(ranked)[:2]
+    return ",".join(sorted({each[2] for each in ranked if each[:2] == first})[:SYMPTOMS_MAX])
+
+
+def _kind(difference: Difference) -> str:
+    return difference.name.partition(" ")[0]
+
+
+def _symptom(difference: Difference) -> str:
+    if not difference.fields:
+        return f"{_kind(difference)}-{'missing' if len(difference.found) < len(difference.expected) else 'extra'}"
+    path = min((path for path, _, _ in difference.fields), key=lambda path: path.startswith("metadata"))
+    return ".".join([_kind(difference), *re.sub(r"\[[^]]*\]", "", path).split(".")[:2]])

@@ -1,0 +1,82 @@
+"""The run without faults, and whether another run ends differently. What only a suspicious run needs is computed at its first use."""
+
+from dataclasses import replace
+from functools import cached_property
+
+from kubesim.api import meta
+from kubesim.cluster.custom.reconciler import Reconciler
+from kubesim.testing.exploration.difference import Difference
+from kubesim.testing.exploration.generated import Generated
+from kubesim.testing.exploration.run import Run, Setup
+from kubesim.testing.exploration.state import State
+
+VARIATIONS = 4
+ORDERS = 24
+
+
+class Reference:
+    """The end state of a run without faults whose cluster is still open."""
+
+    def __init__(self, run: Run) -> None:
+        self.setup = run.setup
+        self.state = run.state()
+        self.controllers = dict(run.cluster.supervisor.controllers)
+        self.is_deterministic = all(each.is_deterministic for each in self.controllers.values())
+
+    def is_comparable(self, run: Run) -> bool:
+        """Whether the scenario did the same as without faults, or had no excuse not to."""
+        ours, theirs = ([(each.verb, each.resource) for each in trace.actions] for trace in (self.state.trace, run.trace))
+        return not run.is_overtaken or ours == theirs
+
+    def resembles(self, state: State) -> bool:
+        """Whether a state equals this one but for generated values."""
+        return not self.state.differences(state) or not self._generated.differences(self.state, state)
+
+    def differences(self, run: Run) -> list[Difference]:
+        """What no fault-free run explains, and what does not heal with time."""
+        state = run.state()
+        if not self.state.differences(state) or not self._unexplained(run, self.state, state):
+            return []
+        if any(not self._unexplained(run, other, state) for other in self._other_orders):
+            return []
+        run.linger()
+        state = run.state()
+        return self._unexplained(run, self.state, state) and self._unexplained(run, self._later, state)
+
+    def _unexplained(self, run: Run, reference: State, state: State) -> list[Difference]:
+        differences = self._generated.differences(reference, state)
+        return [each for each in differences if not (run.is_overtaken and _was_never_due(run, reference, each))]
+
+    @cached_property
+    def _generated(self) -> Generated:
+        numbers = range(1, 1 + (VARIATIONS if self.is_deterministic else 1))
+        return Generated(self.state, [*filter(None, (end_state(replace(self.setup, variation=number)) for number in numbers))])
+
+    @cached_property
+    def _other_orders(self) -> list[State]:
+        """The end states when objects that are queued together are reconciled in other orders."""
+        numbers = range(ORDERS if any(isinstance(each, Reconciler) and each.had_choice for each in self.controllers.values()) else 0)
+        return [*filter(None, (end_state(replace(self.setup, variation=number, shuffles_work=True)) for number in numbers))]
+
+    @cached_property
+    def _later(self) -> State:
+        return end_state(self.setup, lingers=True) or self.state
+
+
+def end_state(setup: Setup, lingers: bool = False) -> State | None:
+    """The end state of a run without faults; None if it fails."""
+    run = Run(setup)
+    with run.cluster:
+        run.play()
+        if lingers and run.finding is None:
+            run.linger()
+        return run.state() if run.finding is None else None
+
+
+def _was_never_due(run: Run, reference: State, difference: Difference) -> bool:
+    """Whether objects are missing only because the scenario went on before any controller could have made them."""
+    missing = len(difference.expected) - len(difference.found)
+    births = filter(None, (reference.trace.births.get(meta.uid_of(obj)) for obj in difference.expected))
+    actions = zip(reference.trace.actions, run.trace.actions)
+    unfinalized = [ours.step for ours, theirs in actions if meta.is_terminating(ours.obj) and not meta.is_terminating(theirs.obj)]
+    return 0 < missing <= sum(birth.step in run.unseen_steps or birth.step <= max(unfinalized, default=-1) for birth in births)

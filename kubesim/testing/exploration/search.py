@@ -1,0 +1,126 @@
+"""The order of the runs, and what becomes of their violations: each single fault first, then seeded combinations."""
+
+from collections import Counter
+from collections.abc import Callable, Sequence
+from functools import cache
+
+from kubesim.faults.api import READS, WRITES
+from kubesim.kernel.rng import Stream
+from kubesim.testing.exploration import frameworks
+from kubesim.testing.exploration.candidates import candidates
+from kubesim.testing.exploration.judge import Judge
+from kubesim.testing.exploration.plan import Plan
+from kubesim.testing.exploration.report import Coverage, Violation
+from kubesim.testing.exploration.selection import accepts
+from kubesim.testing.exploration.trial import Outcome
+from kubesim.testing.exploration.workers import Runner
+
+POOL_MAX = 2_000
+GENERATION = 25  # combinations that are drawn together, so that workers can try them at once
+REPEATS = 3  # of the fault-free run, before a violation is blamed on its faults
+
+
+class Search:
+    """One exploration. Raises Violation at the first finding, or with ``keep_going`` from ``result``."""
+
+    def __init__(self, judge: Judge, accepted: Sequence[str], keep_going: bool, progress: Callable[[int, int], object] | None) -> None:
+        self._judge = judge
+        self._accepted = accepted
+        self._keep_going = keep_going
+        self._progress = progress
+        self._random = Stream(judge.setup.config.seed, "explore")
+        self._pool: list[Plan] = []
+        self._repeats: list[Plan] = []
+        self._findings: dict[str, Violation] = {}
+        self._total = 1
+        self._confirm_determinism = cache(self._repeat_fault_free)
+        verbs = Counter(point.attempt.verb for point in judge.trace.points)
+        writes, reads = (sum(verbs[verb] for verb in group) for group in (WRITES, READS))
+        self._coverage = Coverage(writes, verbs["event"], reads=reads, warnings=dict(judge.warnings))
+        for violation in judge.violations:
+            self._report(violation)
+        judge.check_determinism()
+        if not judge.reference.controllers:
+            raise ValueError("the scenario has no controller to test; expected a call of cluster.add_controller or cluster.add_operator")
+
+    def only(self, runner: Runner, plan: Plan) -> None:
+        """Try one plan."""
+        self._try(runner, [plan])
+
+    def everything(self, runner: Runner, max_runs: int, budget: int | None) -> None:
+        """Try the systematic plans, then ``budget`` combinations."""
+        plans, coverage = self._systematic(max_runs), self._coverage
+        if budget is None:
+            budget = min(each.combinations for each in self._judge.reference.controllers.values())
+        self._total = len(plans) + budget
+        self._try(runner, plans)
+        while plans := self._combinations(min(budget - coverage.combinations, GENERATION)):
+            coverage.combinations += len(plans)
+            self._try(runner, plans)
+        if self._judge.trace.split_patches.spans:
+            coverage.warnings[frameworks.SPLIT_STATUS] = frameworks.EXPLANATIONS[frameworks.SPLIT_STATUS]
+        for pattern in self._accepted if not coverage.skipped and not coverage.excluded else ():
+            if not any(accepts(pattern, name) for name in coverage.accepted):
+                coverage.warnings[f"not-found/{pattern}"] = "no run has this accepted finding; if it is fixed, stop accepting it"
+
+    def result(self) -> Coverage:
+        """What was covered. Raises Violation if there are findings."""
+        if self._findings:
+            raise Violation.of_all(list(self._findings.values()), self._coverage)
+        return self._coverage
+
+    def _systematic(self, max_runs: int) -> list[Plan]:
+        possible = candidates(self._judge.trace, self._judge.reference.controllers)
+        plans = [*filter(self._judge.setup.selection.allows, possible)]
+        if possible and not plans:
+            places = sorted({":".join(filter(None, (each.kind, each.verb, each.resource))) for plan in possible for each in plan})
+            raise ValueError(f"faults and skip_faults leave nothing to try; this scenario has {', '.join(places)}")
+        self._coverage.excluded = len(possible) - len(plans)
+        if len(plans) > max_runs:
+            self._coverage.skipped = len(plans) - max_runs
+            self._random.shuffle(plans)
+        return plans[:max_runs]
+
+    def _combinations(self, count: int) -> list[Plan]:
+        """Up to a third let a request fail once more, since code that retries is rarely tested."""
+        plans = [self._draw(self._repeats) for _ in range(min(count // 3, len(self._repeats)))]
+        return plans + [self._draw(self._pool) for _ in range(min(count - len(plans), len(self._pool)))]
+
+    def _draw(self, plans: list[Plan]) -> Plan:
+        return plans.pop(self._random.below(len(plans)))
+
+    def _try(self, runner: Runner, plans: Sequence[Plan]) -> None:
+        for outcome in runner(plans):
+            self._count(outcome)
+            if outcome.violation is not None:
+                self._confirm_determinism()
+                self._report(outcome.violation)
+            self._pool += outcome.extensions
+            self._repeats += outcome.repeats
+            while len(self._pool) > POOL_MAX:
+                self._draw(self._pool)
+            if self._progress is not None:
+                self._progress(self._coverage.runs, self._total)
+
+    def _count(self, outcome: Outcome) -> None:
+        coverage = self._coverage
+        coverage.runs += 1
+        coverage.faults.update(each.kind for each in outcome.plan)
+        coverage.unreached += outcome.gap == "unreached"
+        coverage.inconclusive += outcome.gap == "inconclusive"
+
+    def _repeat_fault_free(self) -> None:
+        for _ in range(REPEATS if self._judge.reference.is_deterministic else 0):
+            self._judge.check_determinism()
+
+    def _report(self, violation: Violation) -> None:
+        name = violation.name
+        if name in frameworks.EXPLANATIONS:
+            self._coverage.warnings.setdefault(name, f"{frameworks.EXPLANATIONS[name]} (replay: {violation.replay})")
+        elif any(accepts(pattern, name) for pattern in self._accepted):
+            self._coverage.accepted[name] += 1
+        elif not self._keep_going:
+            raise violation
+        else:
+            self._coverage.failed[name] += 1
+            self._findings[name] = min(self._findings.get(name, violation), violation, key=lambda each: len(each.faults))

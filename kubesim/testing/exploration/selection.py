@@ -1,0 +1,53 @@
+"""The patterns that select and skip faults, and those that accept known findings."""
+
+from collections.abc import Iterable
+from fnmatch import fnmatchcase
+
+from kubesim.faults import api
+from kubesim.testing.exploration.plan import STEP_KINDS, Injection, Plan
+
+KINDS = (api.INTERNAL, api.LOST_ANSWER, api.CRASH_BEFORE, api.CRASH_AFTER, api.CONCURRENT, api.DELAY_EVENT, api.COALESCE, *STEP_KINDS)
+
+
+def strings(argument: str, value: Iterable[str]) -> tuple[str, ...]:
+    """One string or several as a tuple. Raises ValueError."""
+    found = tuple(value) if isinstance(value, Iterable) and not isinstance(value, str) else (value,)
+    for each in found:
+        if not isinstance(each, str) or not each:
+            raise ValueError(f"{argument} has {each!r}; expected strings that are not empty")
+    return found  # type: ignore[return-value]
+
+
+class Selection:
+    """The faults to try, by patterns of the form ``kind``, ``kind:verb`` or ``kind:verb:resource``, with ``*`` as a wildcard."""
+
+    def __init__(self, wanted: Iterable[str] = (), skipped: Iterable[str] = ()) -> None:
+        self._wanted = [_parts("faults", each) for each in strings("faults", wanted)]
+        self._skipped = [_parts("skip_faults", each) for each in strings("skip_faults", skipped)]
+
+    def allows(self, plan: Plan) -> bool:
+        """Whether every fault of a plan is wanted, and none is skipped."""
+        return all((not self._wanted or _matches(self._wanted, each)) and not _matches(self._skipped, each) for each in plan)
+
+
+def _parts(argument: str, pattern: str) -> list[str]:
+    parts = [each or "*" for each in pattern.split(":")]
+    if len(parts) > 3:
+        raise ValueError(f'{argument} has {pattern!r}; expected kind, kind:verb or kind:verb:resource, such as "lost-answer:create:jobs"')
+    for part, what, known in zip(parts, ("kind", "verb"), (KINDS, api.REQUESTS)):
+        if not any(fnmatchcase(each, part) for each in known):
+            raise ValueError(f"{argument} has the {what} {part!r}; expected one of {', '.join(known)}")
+    return [*parts, "*", "*"][:3]
+
+
+def _matches(patterns: list[list[str]], fault: Injection) -> bool:
+    names = fault.resource, fault.resource.partition(".")[0]
+    return any(
+        fnmatchcase(fault.kind, kind) and fnmatchcase(fault.verb, verb) and any(fnmatchcase(name, resource) for name in names)
+        for kind, verb, resource in patterns
+    )
+
+
+def accepts(pattern: str, name: str) -> bool:
+    """Whether a pattern covers the name of a finding. A pattern also covers the names below it."""
+    return fnmatchcase(name, pattern) or fnmatchcase(name, f"{pattern}/*")

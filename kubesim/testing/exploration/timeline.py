@@ -1,0 +1,53 @@
+"""The parts of a long run that a report shows: the writes and the operator's log around the first fault."""
+
+import re
+from collections.abc import Iterable, Iterator, Sequence
+
+from kubesim.kernel.time import SECOND
+
+LINES_MAX = 24
+LOG_LINES_BEFORE = 4
+LOG_CHARS_MAX = 200
+Entry = tuple[int, str]  # the cluster's time in ns, and a text
+_FRAME = re.compile(r'\s*File "(?P<file>[^"]*)", line \d+')
+_LIBRARY = re.compile(r"-packages[/\\]|[/\\]lib[/\\]python3|[/\\](?:kubesim[/\\]server|kopf[/\\]_\w+|kubernetes\w*[/\\]client)[/\\]|^<")
+
+
+def writes(entries: Sequence[Entry], start_ns: int) -> list[str]:
+    """The writes and faults in order; of a long run, those around the first fault and the last ones."""
+    first = next((index for index, (_, text) in enumerate(entries) if text.startswith("FAULT")), 0)
+    return _shortened(_stamped(entries, start_ns), first - LINES_MAX // 4)
+
+
+def log(entries: Sequence[Entry], first_fault: int | None, start_ns: int) -> list[str]:
+    """An operator's log from shortly before the entry ``first_fault``, or its end. Tracebacks lose the frames of libraries."""
+    if first_fault is None:
+        return _stamped(list(_lines(entries))[-LINES_MAX:], start_ns)
+    before = list(_lines(entries[:first_fault]))[-LOG_LINES_BEFORE:]
+    lines = _stamped([*before, *_lines(entries[first_fault:])], start_ns)
+    return lines[:LINES_MAX] + ([f"     ... {len(lines) - LINES_MAX} more"] if len(lines) > LINES_MAX else [])
+
+
+def _lines(entries: Iterable[Entry]) -> Iterator[Entry]:
+    is_hidden = False
+    for time_ns, text in entries:
+        for line in filter(str.strip, text.splitlines()):
+            if frame := _FRAME.match(line):
+                is_hidden = bool(_LIBRARY.search(frame["file"]))
+            elif not line.startswith("    "):
+                is_hidden = False
+            if not is_hidden and line.strip(" ^~"):
+                yield time_ns, line[:LOG_CHARS_MAX]
+
+
+def _stamped(entries: Iterable[Entry], start_ns: int) -> list[str]:
+    return [f"{(time_ns - start_ns) / SECOND:8.3f}s {text}" for time_ns, text in entries]
+
+
+def _shortened(lines: list[str], start: int) -> list[str]:
+    half = LINES_MAX // 2
+    if len(lines) > LINES_MAX and start > 0:
+        lines[:start] = [f"     ... {start} earlier"]
+    if len(lines) > LINES_MAX:
+        lines[half:-half] = [f"     ... {len(lines) - 2 * half} more"]
+    return lines

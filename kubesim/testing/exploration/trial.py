@@ -1,0 +1,67 @@
+"""Try one plan of faults: judge the run, then shrink the plan if it fails or extend it if it passes. Workers call this too."""
+
+from typing import Literal, NamedTuple
+
+from kubesim.api.memo import clear_memos
+from kubesim.faults.api import INTERNAL, LOST_ANSWER
+from kubesim.kernel.rng import Stream
+from kubesim.testing.exploration.candidates import candidates
+from kubesim.testing.exploration.judge import Judge
+from kubesim.testing.exploration.plan import Plan, encode
+from kubesim.testing.exploration.report import Violation
+from kubesim.testing.exploration.run import Run
+
+FAULTS_MAX = 4  # a plan of this size is not extended
+EXTENSIONS = 8  # drawn from each run
+CLEAR_RUNS = 50  # after so many, the objects of finished runs are dropped from the process-wide caches
+
+
+class Outcome(NamedTuple):
+    """The result of a plan. It depends on no other plan, so any worker gives the same."""
+
+    plan: Plan
+    violation: Violation | None = None
+    gap: Literal["", "unreached", "inconclusive"] = ""
+    extensions: tuple[Plan, ...] = ()  # each adds a fault from the run's own trace, so it also reaches the requests of recovery
+    repeats: tuple[Plan, ...] = ()  # the extension whose fault hits the retry of the last one
+
+
+class Trials:
+    """Tries plans against one judge."""
+
+    def __init__(self, judge: Judge) -> None:
+        self._judge = judge
+        self._count = 0
+
+    def __call__(self, plan: Plan) -> Outcome:
+        """Try a plan."""
+        self._count += 1
+        if self._count % CLEAR_RUNS == 0:
+            clear_memos()
+        run, violation = self._judge.attempt(plan)
+        if violation is not None:
+            return Outcome(plan, self._shrunk(violation))
+        if run.trace.hit_count < len(plan):
+            return Outcome(plan, gap="unreached")
+        if not self._judge.reference.is_comparable(run):
+            return Outcome(plan, gap="inconclusive")
+        return self._extended(run) if 0 < len(plan) < FAULTS_MAX and not any(each.through for each in plan) else Outcome(plan)
+
+    def _extended(self, run: Run) -> Outcome:
+        plan, seed = run.plan, run.setup.config.seed
+        more = [*filter(run.setup.selection.allows, candidates(run.trace, self._judge.reference.controllers))]
+        retry = (plan[-1]._replace(after=plan[-1].after + 1),)
+        repeats = (plan + retry,) if retry in more and plan[-1].kind in (INTERNAL, LOST_ANSWER) else ()
+        Stream(seed, encode(seed, plan)).shuffle(more)
+        return Outcome(plan, extensions=tuple(plan + each for each in more[:EXTENSIONS] if each != retry), repeats=repeats)
+
+    def _shrunk(self, violation: Violation) -> Violation:
+        """Leave out faults for as long as the run still fails."""
+        plan = violation.faults
+        for index in range(len(plan) if len(plan) > 1 else 0):
+            rest = plan[index + 1 :]
+            earlier = tuple(each._replace(after=max(each.after - 1, 0)) if each[1:4] == plan[index][1:4] else each for each in rest)
+            for tail in dict.fromkeys((rest, earlier)):  # without the fault its retry is gone too, and later requests move up
+                if (smaller := self._judge.attempt(plan[:index] + tail)[1]) is not None:
+                    return self._shrunk(smaller)
+        return violation

@@ -1,0 +1,65 @@
+"""Try plans in this process, or on the executors of ``sweep``. Outcomes come in the order of their plans."""
+
+import threading
+from collections import deque
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import BrokenExecutor, Executor, Future, wait
+from contextlib import contextmanager
+from functools import partial
+from typing import TYPE_CHECKING
+
+from kubesim.cluster.custom.contract import OperatorError
+from kubesim.testing.exploration.judge import Judge
+from kubesim.testing.exploration.plan import Plan
+from kubesim.testing.exploration.trial import Outcome, Trials
+from kubesim.version import VERSION
+
+if TYPE_CHECKING:
+    from kubesim.studies.executors import ExecutorSpec
+
+IN_FLIGHT_MAX = 256
+CHUNKS_MIN = 32  # of a batch, before a task takes more than one plan
+CHUNK_PLANS_MAX = 4
+Runner = Callable[[Sequence[Plan]], Iterator[Outcome]]
+_worker = threading.local()  # the packed setup that this worker saw last, and its Trials
+
+
+@contextmanager
+def open_runner(judge: Judge, workers: "ExecutorSpec") -> Iterator[Runner]:
+    """Yield a function from plans to their outcomes. Raises ValueError if the scenario cannot be sent to a worker."""
+    if workers in (1, "serial"):
+        yield partial(map, Trials(judge))
+        return
+    from kubesim.studies.executors import open_executor
+    from kubesim.studies.packing import pack
+
+    packed = pack(judge.setup)
+    running: deque[Future[list[Outcome]]] = deque()
+    with open_executor(workers) as executor:
+        try:
+            yield partial(_outcomes, executor, packed, running)
+        except BrokenExecutor as error:
+            raise OperatorError(f"{error}, or the controller has ended it; try workers=1") from None
+        except Exception:
+            wait([each for each in running if not each.cancel()])  # so that they stop their operators and remove their files
+            raise
+
+
+def _outcomes(executor: Executor, packed: bytes, running: deque[Future[list[Outcome]]], plans: Sequence[Plan]) -> Iterator[Outcome]:
+    size = min(max(len(plans) // CHUNKS_MIN, 1), CHUNK_PLANS_MAX)
+    for start in range(0, len(plans), size):
+        running.append(executor.submit(_try_plans, VERSION, packed, plans[start : start + size]))
+        while len(running) > IN_FLIGHT_MAX or (running and running[0].done()):
+            yield from running.popleft().result()
+    while running:
+        yield from running.popleft().result()
+
+
+def _try_plans(version: str, packed: bytes, plans: Sequence[Plan]) -> list[Outcome]:
+    from kubesim.studies.packing import unpack
+
+    if version != VERSION:
+        raise ValueError(f"a worker has kubesim {VERSION}; expected {version}, since results differ between versions")
+    if getattr(_worker, "packed", None) != packed:
+        _worker.trials, _worker.packed = Trials(Judge(unpack(packed))), packed
+    return [_worker.trials(plan) for plan in plans]
