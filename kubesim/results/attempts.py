@@ -27,6 +27,7 @@ class State(IntEnum):
     TIMED_OUT = 6
     DELETED = 7
     EVICTED = 8
+    SCHEDULER_ERROR = 9
 
 
 class Status(NamedTuple):
@@ -47,6 +48,7 @@ STATES = {
     State.TIMED_OUT: Status("Failed", TIMED_OUT, finished=True),
     State.DELETED: Status("Running", "Deleted"),
     State.EVICTED: Status("Running", "EvictionByEvictionAPI"),
+    State.SCHEDULER_ERROR: Status("Pending", "SchedulerError"),
 }
 
 

@@ -1,6 +1,7 @@
 """``replay``: run a trace of Pods on a list of nodes."""
 
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -21,6 +22,7 @@ def replay(
     saturate: float | None = None,
     faults: str | Path | None = None,
     until: Duration | None = None,
+    mode: str = "auto",
     progress: Callable[[Cluster], object] | None = None,
     **options: Any,
 ) -> Results:
@@ -34,7 +36,9 @@ def replay(
         saturate: Ignore the trace's times, and submit its Pods in random order until they request this percentage of the cluster.
         faults: A FaultScenario file.
         until: Stop after this virtual time instead of when nothing more happens.
-        progress: Called with the cluster from time to time.
+        mode: ``"direct"`` runs only the scheduler, its queue and a clock, and ``"cluster"`` a whole cluster, with equal results.
+            ``"auto"`` is direct unless something needs a cluster. ``Results.mode`` and ``mode_reason`` say which ran, and why.
+        progress: Called with the cluster from time to time, so it needs one.
         options: Other arguments of ``Cluster``, such as ``scheduler_config``, ``scheduler_plugins`` and ``tie_break``.
 
     Raises:
@@ -46,5 +50,5 @@ def replay(
         120
     """
     workload = read_workload(trace, limit=limit, saturate=saturate, faults=faults, until=until)
-    run = workload.start(workload.configure({"nodes": nodes, **options}), seed)
-    return run.finish(None if progress is None else lambda: progress(run.cluster))
+    run = workload.start(workload.configure({"nodes": nodes, **options}), seed, mode=mode, need="progress=" if progress else "")
+    return run.finish(None if progress is None or run.cluster is None else partial(progress, run.cluster))

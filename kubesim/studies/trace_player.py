@@ -1,97 +1,176 @@
-"""Submit the Pods of a trace to a cluster as they arrive, as a batch system would."""
+"""Cluster mode: submit the Pods of a trace to an apiserver, as a batch system would."""
 
-from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
+from typing import Any
+
+import numpy as np
 
 from kubesim.api.errors import ApiError
-from kubesim.api.resources import PODS, amounts_of
-from kubesim.apiserver.requests import Request, create, delete
-from kubesim.cluster.cluster import Cluster
-from kubesim.kernel.rng import Stream
-from kubesim.kernel.time import SECOND
-from kubesim.observe.pod_outcome import PodOutcome, amounts, pod_amounts
+from kubesim.apiserver.requests import Request, create, delete, patch
+from kubesim.cluster.cluster import Cluster, NotConverged
+from kubesim.kernel.wake import Wakeup
+from kubesim.observe.pod_outcome import PodOutcome
+from kubesim.results import Results
+from kubesim.results.attempts import STATES, State
+from kubesim.results.tabulate import tabulate
+from kubesim.scheduler.loop import SchedulingLoop
+from kubesim.scheduler.pod_facts import PodInfo
+from kubesim.studies.player import TIMEOUT_NS, Player
+from kubesim.studies.trace_pods import TracePods, prerequisites
+from kubesim.studies.variant import with_share_resource
 from kubesim.types import Object
-from kubesim.workload import traces
-from kubesim.workload.csv_rows import ROWS_MAX
-from kubesim.workload.traces import Stay
+from kubesim.workload.traces import Trace
+
+PASSING_REFUSALS = ("exceeded quota", "status unknown for quota")
+ENDS = {STATES[state].reason: state for state in (State.PREEMPTED, State.TIMED_OUT, State.DELETED)}
 
 
-class TracePlayer:
-    """Creates each Pod on arrival and deletes it when it has finished. One that is preempted or evicted is submitted again."""
+class ClusterPlayer(Player):
+    """Deletes each Pod when it has ended. One that a ResourceQuota refuses is submitted again when the quota's usage changes."""
 
-    def __init__(self, cluster: Cluster, stays: Sequence[Stay], stop_when_done: bool) -> None:
+    def __init__(self, cluster: Cluster, trace: Trace) -> None:
         if cluster.recorder is None or cluster.config.is_spread:
             raise ValueError("a trace needs record=True and a control plane in one process")
-        self._cluster, self._stop_when_done = cluster, stop_when_done
-        self._unfinished = {(stay.pod["metadata"]["namespace"], stay.pod["metadata"]["name"]): stay for stay in stays}
-        cluster.apply(_prerequisites(stays))
-        for pod in {id(stay.pod["spec"]): stay.pod for stay in stays}.values():
-            self._send(create("pods", pod["metadata"]["namespace"], pod, dryRun=True))
-        cluster.recorder.on_pod_end.append(lambda pod: cluster.kernel.after(0, self._ended, pod))
-        traces.replay(cluster.kernel, self._send, stays)
+        self.cluster, self.pods, self._recorder = cluster, TracePods(trace, cluster.kernel.now_ns), cluster.recorder
+        self._existing: dict[tuple[str, str], int] = {}  # by namespace and name
+        self._refused: list[int] = []
+        self._retry = Wakeup(cluster.kernel, self._create_refused)
+        cluster.apply(prerequisites(trace))
+        for job in np.flatnonzero(trace.gang_J).tolist():
+            group = self.pods.group(job)
+            self._send(create("podgroups.scheduling.k8s.io", group["metadata"]["namespace"], group))
+        for pod in _samples(trace):
+            self._send_pod(self.pods.submitted(pod), dryRun=True)
+        self._recorder.on_pod_end.append(lambda outcome: cluster.kernel.after(0, self._ended, outcome))
+        cluster.apiserver.audit.append(self._written)
+        super().__init__(cluster.kernel, trace)
 
     @property
-    def done(self) -> bool:
-        """Whether every Pod has finished."""
-        return not self._unfinished
+    def scheduler(self) -> SchedulingLoop:
+        return self.cluster.parts.scheduler
+
+    def run(self, until_ns: int | None = None, progress: Callable[[], object] | None = None) -> None:
+        self._prepare_run(until_ns)
+        try:
+            if until_ns is not None:
+                self.cluster.run_for(until_ns - self.now_ns, progress)
+            elif not self.done:
+                self.cluster.run_until_converged(TIMEOUT_NS, progress)
+        except NotConverged:
+            if not self.done:
+                raise
+
+    def results(self, warnings: Iterable[object] = ()) -> Results:
+        cluster = self.cluster
+        faults, notes = cluster.faults.log if "faults" in vars(cluster) else (), [*warnings, *cluster.warnings]
+        if self._refused:
+            notes.append(f"a ResourceQuota still refuses {len(self._refused):,} Pods, the first at {self._place(self._refused[0])}")
+        return tabulate(self._recorder, self.kernel.now_ns, faults, notes, trace=self.trace, origin_ns=self.origin_ns)
+
+    def _place(self, pod: int) -> str:
+        return self.trace.place(self.trace.job_P[pod])
+
+    # ---- Pods ----------------------------------------------------------------------------------------------------------------
 
     def _send(self, request: Request) -> None:
         request.user = "trace"
+        self.cluster.apiserver.call(request)
+
+    def _send_pod(self, pod: Object, **options: Any) -> bool:
+        """Create a Pod; false if a quota has no room for it now."""
         try:
-            self._cluster.apiserver.call(request)
+            self._send(create("pods", pod["metadata"]["namespace"], pod, **options))
         except ApiError as error:
-            if request.verb != "delete":  # a preempted Pod is gone already
-                raise ValueError(f"the apiserver refuses a Pod of the trace: {error}") from error
+            if any(text in error.message for text in PASSING_REFUSALS):
+                return False
+            raise ValueError(f"the apiserver refuses a Pod of the trace: {error}") from error
+        return True
 
-    def _ended(self, pod: PodOutcome) -> None:
-        stay = self._unfinished.get((pod.namespace, pod.name))
-        if stay is None:
+    def create(self, pod: int) -> int:
+        obj = self.pods.submitted(pod)
+        if self._send_pod(obj):
+            self._existing[_key(obj)] = pod
+        else:
+            self._refused.append(pod)
+        return 0
+
+    def _create_refused(self) -> None:
+        """Try in order, but no Pod that requests as much as one of its template that was just refused."""
+        trace, waiting, self._refused = self.trace, self._refused, []
+        too_much: dict[int, list[list[int]]] = {}
+        for pod, template, requests in zip(waiting, trace.template_P[waiting].tolist(), trace.requests_PR[waiting].tolist()):
+            if any(all(map(int.__ge__, requests, other)) for other in too_much.get(template, ())):
+                self._refused.append(pod)
+                continue
+            self.create(pod)
+            if self._refused[-1:] == [pod]:
+                too_much.setdefault(template, []).append(requests)
+
+    def interrupt(self, pod: int, state: int) -> int:
+        namespace, name = _key(self.trace.pod(pod))
+        if pod in self._refused and state == State.DELETED:
+            self._refused.remove(pod)
+            return self.settle(pod, state)
+        with suppress(ApiError):  # it is gone already
+            if state == State.DELETED:
+                self._send(delete("pods", namespace, name))
+                return 0
+            condition = {"type": "DisruptionTarget", "status": "True", "reason": STATES[State(state)].reason}
+            self._send(patch("pods", namespace, name, {"status": {"conditions": [condition]}}, "strategic", "status"))
+            self._send(delete("pods", namespace, name, gracePeriodSeconds=0))
+        return 0
+
+    def _ended(self, outcome: PodOutcome) -> None:
+        pod = self._existing.pop((outcome.namespace, outcome.name), None)
+        if pod is not None:
+            with suppress(ApiError):  # a preempted Pod is gone already
+                self._send(delete("pods", outcome.namespace, outcome.name, gracePeriodSeconds=0))
+            self.settle(pod, ENDS.get(outcome.reason, State.COMPLETED if outcome.finished else State.EVICTED))
+
+    def _written(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
+        if request.resource == "resourcequotas" and self._refused:
+            self._retry.set()
+        elif request.resource == "pods" and request.user == "kube-scheduler" and (pod := self._existing.get(_key(obj))) is not None:
+            if request.subresource == "binding":
+                for callback in self.on_bind:
+                    callback(pod, obj["spec"]["nodeName"])
+            elif request.subresource == "status" and not obj["spec"].get("nodeName") and not self._is_assumed(obj):
+                for callback in self.on_unschedulable:
+                    callback(pod, obj["status"].get("nominatedNodeName", ""))
+
+    def _is_assumed(self, pod: Object) -> bool:
+        return self.engine.cache.is_assumed(pod["metadata"]["uid"])
+
+    def _pods_on(self, node_name: str) -> list[int]:
+        stored = (record.state for record in self._recorder.pods.values() if record.ended_ns is None)
+        return [self._existing[_key(obj)] for obj in stored if obj["spec"].get("nodeName", "") == node_name and _key(obj) in self._existing]
+
+    def _pod_of(self, info: PodInfo) -> int | None:
+        return self._existing.get(_key(info.obj))
+
+    # ---- nodes ---------------------------------------------------------------------------------------------------------------
+
+    def set_node(self, node: Object) -> None:
+        kubelets, name = self.cluster.parts.kubelets, node["metadata"]["name"]
+        if name not in kubelets.nodes:
+            kubelets.add_node(with_share_resource(node))
             return
-        self._send(delete("pods", pod.namespace, pod.name, gracePeriodSeconds=0))
-        if not pod.finished and stay.gone_ns is None:
-            self._send(create("pods", pod.namespace, stay.pod))
-            return
-        del self._unfinished[pod.namespace, pod.name]
-        if self.done and self._stop_when_done:
-            self._cluster.kernel.stop()
+        spec, labels = node.get("spec") or {}, node["metadata"].get("labels") or {}
+        dropped = [key for key in self.cluster.get("Node", name)["metadata"]["labels"] if "kubernetes.io/" not in key]
+        changes = {"taints": spec.get("taints") or None, "unschedulable": spec.get("unschedulable") or None}
+        self._send(patch("nodes", "", name, {"metadata": {"labels": dict.fromkeys(dropped) | labels}, "spec": changes}, "merge"))
+
+    def _remove_node(self, name: str) -> None:
+        self.cluster.parts.kubelets.remove(name)
 
 
-def _prerequisites(stays: Sequence[Stay]) -> list[Object]:
-    specs = [stay.pod["spec"] for stay in stays if "priorityClassName" in stay.pod["spec"]]
-    objects = [
-        {"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "metadata": {"name": name}, "value": value}
-        for name, value in {spec["priorityClassName"]: spec["priority"] for spec in specs}.items()
-    ]
-    for name in dict.fromkeys(stay.pod["metadata"]["namespace"] for stay in stays):
-        objects.append({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}})
-        objects.append({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default", "namespace": name}})
-    return objects
+def _key(pod: Object) -> tuple[str, str]:
+    return pod["metadata"]["namespace"], pod["metadata"]["name"]
 
 
-def saturating(stays: Sequence[Stay], nodes: Sequence[Object], percent: float, seed: int) -> list[Stay]:
-    """Return the Pods in random order, repeated as needed and never finishing, until they request ``percent`` of the scarcest resource.
-
-    One percent arrives per second, so the time axis of the results reads as demand.
-    """
-    capacity: Counter[str] = Counter()
-    demand: Counter[str] = Counter()
-    pods = [(stay.pod, pod_amounts(stay.pod)) for stay in stays]
-    for node in nodes:
-        capacity.update(amounts(amounts_of(node["status"]["allocatable"])))
-    for _, requests in pods:
-        demand.update(requests)
-    scarcest = max(capacity, key=lambda name: demand[name] / capacity[name], default=PODS)
-    wanted = capacity[scarcest] * percent / 100
-    if not 0 < wanted * len(pods) <= ROWS_MAX * demand[scarcest]:
-        raise ValueError(f"saturate is {percent:g} %; expected a positive percentage that 1 to {ROWS_MAX:,} of these Pods reach")
-    stream, requested = Stream(seed, "trace/saturate"), 0
-    drawn: list[Stay] = []
-    while requested < wanted:
-        if len(drawn) % len(pods) == 0:
-            stream.shuffle(pods)
-        pod, requests = pods[len(drawn) % len(pods)]
-        requested += requests.get(scarcest, 0)
-        metadata = {**pod["metadata"], "name": f"{pod['metadata']['name']}-{len(drawn) // len(pods) + 1}", "annotations": {}}
-        endless = {**pod, "metadata": metadata, "spec": {**pod["spec"], "restartPolicy": "Always"}}
-        drawn.append(Stay(100 * SECOND * requested // capacity[scarcest], None, endless))
-    return drawn
+def _samples(trace: Trace) -> Iterator[int]:
+    """One Pod of each template; of Pods that were given as objects, one of each spec."""
+    if trace.objects is not None:
+        return iter({id(obj["spec"]): pod for pod, obj in enumerate(trace.objects)}.values())
+    return iter(trace.first_pod_J[np.unique(trace.template_J, return_index=True)[1]].tolist())

@@ -10,6 +10,8 @@ from kubesim.cluster.config import ClusterConfig
 from kubesim.kubelet.models.contract import Image
 from kubesim.kubelet.models.default import DefaultModel, Latencies
 from kubesim.scheduler.pod_facts import DEFAULT_SCHEDULER_NAME
+from kubesim.scheduler.plugins.gang_scheduling import GangScheduling
+from kubesim.scheduler.settings import with_plugin
 from kubesim.studies.gpu_devices import GpuDevices
 from kubesim.studies.plugins import with_plugins
 from kubesim.types import Object
@@ -18,6 +20,13 @@ from kubesim.workload.trace_rows import IMAGE
 from kubesim.workload.traces import Trace
 
 INSTANT = Latencies(sandbox_ns=(0, 0), start_ns=(0, 0), resolve_ns=(0, 0), stop_ns=(0, 0))  # a recorded duration includes these
+
+
+class InstantModel(DefaultModel):
+    """Containers of a trace start and stop at once."""
+
+    def __init__(self) -> None:
+        super().__init__(latencies=INSTANT, images={IMAGE: Image(0)})
 
 
 def part_of(nodes: Sequence[Object], count: int | None) -> list[Object]:
@@ -32,14 +41,15 @@ def part_of(nodes: Sequence[Object], count: int | None) -> list[Object]:
 
 def for_trace(config: ClusterConfig) -> ClusterConfig:
     """Return the configuration with containers that start at once, and with GPUs that can be shared."""
-    model = config.model or (config.kubelet.model if config.kubelet else None) or DefaultModel(latencies=INSTANT, images={IMAGE: Image(0)})
-    return replace(config, nodes=tuple(map(_with_share_resource, config.nodes)), model=model)
+    model = config.model or (config.kubelet.model if config.kubelet else None) or InstantModel()
+    return replace(config, nodes=tuple(map(with_share_resource, config.nodes)), model=model)
 
 
-def _with_share_resource(node: Object) -> Object:
+def with_share_resource(node: Object) -> Object:
+    """Return a node whose GPUs are also counted in thousandths."""
     status = dict(node["status"])
     for field in ("capacity", "allocatable"):
-        if gpus := amounts_of(status.get(field)).get(GPU):
+        if GPU in (status.get(field) or ()) and (gpus := amounts_of(status[field])[GPU]):
             status[field] = {**status[field], SHARE_RESOURCE: str(gpus * WHOLE)}
     return {**node, "status": status}
 
@@ -47,10 +57,12 @@ def _with_share_resource(node: Object) -> Object:
 def scheduler_arguments(options: Mapping[str, Any], trace: Trace | None, warn: Warn) -> dict[str, Any]:
     """Return the scheduler's arguments with all plugins enabled, and with a profile for Pods that name no scheduler."""
     plugins = tuple(options.get("scheduler_plugins", ()))
-    has_shares = trace is not None and any(SHARE_LABEL in stay.pod["metadata"].get("labels", ()) for stay in trace.stays)
+    has_shares = trace is not None and any(SHARE_LABEL in template.labels for template in trace.templates)
     if has_shares and not any(issubclass(plugin, GpuDevices) for plugin in plugins):
         plugins = (GpuDevices, *plugins)
     scheduler = with_plugins(options.get("scheduler_config"), plugins)
+    if trace is not None and trace.gang_J.any():
+        scheduler = with_plugin(scheduler, GangScheduling)
     profiles, names = scheduler.profiles, [profile.scheduler_name for profile in scheduler.profiles]
     if len(names) > 1:
         used = DEFAULT_SCHEDULER_NAME if DEFAULT_SCHEDULER_NAME in names else names[0]

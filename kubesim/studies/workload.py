@@ -15,37 +15,49 @@ from kubesim.faults.scenario import parse_scenario
 from kubesim.results import Results
 from kubesim.snapshot import Snapshot, read_snapshot
 from kubesim.studies import rescheduling, variant
-from kubesim.studies.trace_player import TracePlayer, saturating
+from kubesim.studies.direct_player import DirectPlayer
+from kubesim.studies.modes import AUTO, DIRECT, choose_mode, cluster_needs
+from kubesim.studies.player import Player
+from kubesim.studies.saturation import saturating
+from kubesim.studies.trace_player import ClusterPlayer
 from kubesim.types import Object
 from kubesim.workload import generators, sources
 from kubesim.workload.manifests import Manifest
 from kubesim.workload.node_pool import price_of
-from kubesim.workload.traces import SPAN_NS_MAX, Trace, read_trace
+from kubesim.workload.traces import Trace, read_trace
 
-TIMEOUT, TRACE_TIMEOUT_NS = "24h", 10 * SPAN_NS_MAX
+TIMEOUT = "24h"
 
 
 class Run(NamedTuple):
-    """A cluster that has been given its workload."""
+    """A workload that is ready to run. It has a ``cluster`` unless the mode is direct, and a ``player`` if there is a trace."""
 
-    cluster: Cluster
+    cluster: Cluster | None
     until_ns: int | None
-    player: TracePlayer | None
+    player: Player | None
     warnings: Sequence[str]
+    mode: str
+    mode_reason: str
 
     def finish(self, progress: Callable[[], object] | None = None) -> Results:
         """Run to the end and return the results."""
         warnings = list(self.warnings)
         try:
-            if self.until_ns is not None:
-                self.cluster.run_for(self.until_ns, progress)
-            else:
-                self.cluster.run_until_converged(TRACE_TIMEOUT_NS if self.player else TIMEOUT, progress)
+            self._run(progress)
         except NotConverged as error:
-            if not (self.player and self.player.done):
-                warnings.append(f"{str(error).splitlines()[0]}; set the length of the run with --until")
-        results = self.cluster.results()
-        return replace(results, warnings=[*warnings, *results.warnings])
+            warnings.append(f"{str(error).splitlines()[0]}; set the length of the run with --until")
+        source = self.player or self.cluster
+        assert source is not None
+        results = source.results()
+        return replace(results, warnings=[*warnings, *results.warnings], mode=self.mode, mode_reason=self.mode_reason)
+
+    def _run(self, progress: Callable[[], object] | None) -> None:
+        if self.player is not None:
+            self.player.run(self.until_ns, progress)
+        elif self.cluster is not None and self.until_ns is not None:
+            self.cluster.run_for(self.until_ns, progress)
+        elif self.cluster is not None:
+            self.cluster.run_until_converged(TIMEOUT, progress)
 
 
 @dataclass
@@ -93,12 +105,30 @@ class Workload:
             raise ValueError("the trace has no nodes; expected --nodes-file FILE or --nodes N (nodes= in Python)")
         return {"nodes": DEFAULT_NODES if nodes is None else nodes}
 
-    def start(self, config: ClusterConfig, seed: int, reference_nodes: Sequence[Object] = ()) -> Run:
-        """Build a cluster and give it the workload. Raises ValueError.
+    def cluster_need(self, config: ClusterConfig) -> str:
+        """Return the first part of this workload or the configuration that needs a cluster, or ""."""
+        if self.trace is None:
+            return "a workload that is no trace"
+        needs = {"manifests": self.manifest, "generated Deployments": self.pods, "faults": self.faults}
+        return next((need for need, given in needs.items() if given), "") or next(cluster_needs(config, self.trace), "")
 
-        A generated workload is sized for ``reference_nodes``, if given, so that it is the same on different nodes.
+    def start(self, config: ClusterConfig, seed: int, reference_nodes: Sequence[Object] = (), *, mode: str = AUTO, need: str = "") -> Run:
+        """Prepare a run. Raises ValueError.
+
+        A generated workload is sized for ``reference_nodes``, if given, so that it is the same on different nodes. ``need`` is what the
+        caller needs a cluster for.
         """
-        cluster, nodes = Cluster(config=replace(config, seed=seed)), reference_nodes or config.all_nodes
+        mode, reason = choose_mode(mode, need or self.cluster_need(config))
+        config, nodes, trace = replace(config, seed=seed), reference_nodes or config.all_nodes, self.trace
+        if trace is not None and self.saturate is not None:
+            trace = saturating(trace, nodes, self.saturate, seed)
+        if trace is not None and mode == DIRECT:
+            return Run(None, self.until_ns, DirectPlayer(config, trace), self.warnings, mode, reason)
+        cluster = self._cluster(config, nodes)
+        return Run(cluster, self.until_ns, None if trace is None else ClusterPlayer(cluster, trace), self.warnings, mode, reason)
+
+    def _cluster(self, config: ClusterConfig, nodes: Sequence[Object]) -> Cluster:
+        cluster = Cluster(config=config)
         if self.reschedule:
             rescheduling.release(cluster)
         if self.manifest is not None:
@@ -107,11 +137,7 @@ class Workload:
             cluster.apply(generators.deployments(self.pods, nodes, cluster.kernel.rng("workload")))
         for fault in parse_scenario(self.faults[0], ClusterTarget(cluster), self.faults[1]) if self.faults else ():
             cluster.faults.schedule(fault)
-        player = None
-        if self.trace is not None:
-            stays = self.trace.stays if self.saturate is None else saturating(self.trace.stays, nodes, self.saturate, seed)
-            player = TracePlayer(cluster, stays, stop_when_done=self.until_ns is None)
-        return Run(cluster, self.until_ns, player, self.warnings)
+        return cluster
 
 
 def read_workload(
@@ -136,8 +162,8 @@ def read_workload(
     if limit is not None and limit < 1:
         raise ValueError(f"limit is {limit}; expected 1 or more")
     if trace is not None:
-        trace = trace if isinstance(trace, Trace) else read_trace(trace, warn=workload.warnings.append)
-        workload.trace = Trace(trace.nodes, trace.stays[:limit])
+        trace = trace.refreshed() if isinstance(trace, Trace) else read_trace(trace, warn=workload.warnings.append)
+        workload.trace = trace.head(limit)
     if manifests:
         workload.manifest = sources.load(manifests, render=render, recursive=recursive)
     if snapshot:

@@ -27,6 +27,7 @@ cdef class Demand:
     cdef int64_t nominal0
     cdef int64_t nominal1
 
+    cdef int allocate(self, Py_ssize_t size) except -1
     cdef int64_t amount_of(self, Py_ssize_t column) noexcept
     cdef bytes key(self)
 
@@ -34,3 +35,6 @@ cdef class Demand:
 cdef class FitKernel:
     cdef Rows rows
     cdef Demand demand
+
+
+cdef Demand new_demand(const int64_t *requests, const int64_t *order, const int64_t *columns, Py_ssize_t count)

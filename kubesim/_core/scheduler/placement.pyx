@@ -62,19 +62,11 @@ cdef class Demand:
     The nominal amounts count once the Pod is on a node, the scored ones while it is being scheduled.
     """
 
-    def __cinit__(self, columns, amounts, int64_t nominal0=0, int64_t nominal1=0, int64_t scored0=0, int64_t scored1=0):
+    def __init__(self, columns, amounts, int64_t nominal0=0, int64_t nominal1=0, int64_t scored0=0, int64_t scored1=0):
         cdef Py_ssize_t index, kept = 0
         if len(columns) != len(amounts):
             raise ValueError(f"amounts: {len(amounts)} for {len(columns)} columns")
-        for amount in amounts:
-            self.size += amount != 0
-        if self.size > COLUMNS_MAX:
-            raise ValueError(f"columns: a demand names at most {COLUMNS_MAX} resources, got {self.size}")
-        self.columns = <int64_t *> PyMem_Malloc((2 * self.size + 2) * sizeof(int64_t))
-        if not self.columns:
-            raise MemoryError()
-        self.amounts = self.columns + self.size
-        self.scored = self.amounts + self.size
+        self.allocate(sum([amount != 0 for amount in amounts]))
         for index in range(len(columns)):
             if amounts[index] != 0:
                 self.columns[kept], self.amounts[kept] = columns[index], amounts[index]
@@ -83,6 +75,16 @@ cdef class Demand:
                 kept += 1
         self.nominal0, self.nominal1 = nominal0, nominal1
         self.scored[0], self.scored[1] = scored0, scored1
+
+    cdef int allocate(self, Py_ssize_t size) except -1:
+        if size > COLUMNS_MAX:
+            raise ValueError(f"columns: a demand names at most {COLUMNS_MAX} resources, got {size}")
+        PyMem_Free(self.columns)
+        self.columns = <int64_t *> PyMem_Malloc((2 * size + 2) * sizeof(int64_t))
+        if not self.columns:
+            raise MemoryError()
+        self.size, self.amounts, self.scored = size, self.columns + size, self.columns + 2 * size
+        return 0
 
     def __dealloc__(self):
         PyMem_Free(self.columns)
@@ -106,6 +108,23 @@ cdef class Demand:
     def nominal(self):
         """The nominal amounts of columns 0 and 1."""
         return (self.nominal0, self.nominal1)
+
+
+cdef Demand new_demand(const int64_t *requests, const int64_t *order, const int64_t *columns, Py_ssize_t count):
+    """The demand of ``requests[order[i]]`` in ``columns[i]``. The first two requests are cpu and memory, which need no default."""
+    cdef Demand demand = Demand.__new__(Demand)
+    cdef Py_ssize_t index, size = 0
+    for index in range(count):
+        size += requests[order[index]] != 0
+    demand.allocate(size)
+    size = 0
+    for index in range(count):
+        if requests[order[index]]:
+            demand.columns[size], demand.amounts[size] = columns[index], requests[order[index]]
+            size += 1
+    demand.nominal0 = demand.scored[0] = requests[0]
+    demand.nominal1 = demand.scored[1] = requests[1]
+    return demand
 
 
 cdef class FitKernel:

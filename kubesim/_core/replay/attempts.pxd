@@ -1,0 +1,35 @@
+from libc.stdint cimport int64_t
+
+from kubesim._core.kernel.agenda cimport Wakeup
+from kubesim._core.replay.feed cimport Feed
+from kubesim._core.scheduler.pods cimport Facts, PodInfo
+
+
+cdef class Attempt:
+    cdef readonly Py_ssize_t number, pod
+    cdef public PodInfo info
+    cdef public object failure, nominated  # as stored: (reason, message) of its condition, and its nominated node
+    cdef public object seen_failure        # as the scheduler has seen it
+    cdef bint is_seen_bound
+    cdef int outcome                       # the state that its kubelet is about to report
+
+
+cdef class DirectPods(Feed):
+    cdef readonly dict attempts  # by uid, until the scheduler has seen their end
+    cdef dict current            # by Pod, until they end
+    cdef readonly Py_ssize_t attempt_count
+    cdef int64_t[:, ::1] log_FA
+    cdef const int64_t[::1] duration_ns_J, deadline_ns_J
+    cdef int64_t latency_ns
+    cdef list written, travelling, reporting
+    cdef Wakeup drain, flush
+    cdef object deliver_call, exit_call, settle_call
+    cdef public dict node_numbers
+    cdef public object watcher
+
+    cdef int write(self, int change, Attempt attempt, detail) except -1
+    cdef int grow(self) except -1
+    cpdef bint bind(self, PodInfo info, node_name, annotations) except -1
+    cdef int end(self, Attempt attempt, int state) except -1
+    cdef int start(self, Attempt attempt) except -1
+    cdef int report(self, Attempt attempt, int outcome) except -1

@@ -1,0 +1,29 @@
+from collections.abc import Mapping
+from typing import Any
+
+from kubesim._core.replay.feed import Feed
+from kubesim._core.scheduler.pods import PodInfo
+from kubesim.kernel.loop import Kernel
+
+class Attempt:
+    number: int
+    pod: int
+    info: PodInfo
+    failure: tuple[str, str] | None
+    nominated: str
+    seen_failure: tuple[str, str] | None
+
+class DirectPods(Feed):
+    attempts: dict[str, Attempt]
+    attempt_count: int
+    node_numbers: dict[str, int]
+    watcher: Any
+    def __init__(self, kernel: Kernel, trace: Any, duration_ns_J: Any, deadline_ns_J: Any, latency_ns: int) -> None: ...
+    def columns(self) -> Any: ...
+    def write_status(
+        self, attempt: Attempt, failure: tuple[str, str] | None, nominated: str | None, state: int = 0, wait_reason: int = 0
+    ) -> None: ...
+    def bind(self, info: PodInfo, node_name: str, annotations: Mapping[str, str] | None) -> bool: ...
+    def set_shared_gpu(self, uid: str, device: int) -> None: ...
+    def pods_on(self, node: int) -> list[int]: ...
+    def end_attempt(self, uid: str, state: int) -> None: ...

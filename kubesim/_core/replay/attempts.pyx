@@ -1,0 +1,194 @@
+"""The Pods of a direct replay: what an apiserver would store, a watch deliver and a kubelet do, with a cluster's delays and order.
+
+A write reaches the scheduler and the kubelets in a batch that leaves with the first write and takes ``latency_ns``. A kubelet starts a
+Pod at once, and reports at the end of the instant. The reference is cluster mode (tests/property/test_replay_modes.py).
+
+Dimension key: J jobs, A attempts, F fields of the log.
+"""
+
+cimport cython
+from libc.stdint cimport int64_t
+
+from kubesim._core.kernel.agenda cimport Wakeup
+from kubesim._core.replay.feed cimport COMPLETED, NEVER, RUNNING, STARTING, TIMED_OUT, UNSCHEDULED, Feed
+from kubesim._core.scheduler.pods cimport PodInfo
+
+import numpy as np
+
+from kubesim._core.kernel.agenda import PRIORITY_STANDING
+from kubesim._core.replay.feed import integers
+
+cdef enum:  # the fields of the log, in the order of ``Attempts``
+    POD, CREATED_NS, BOUND_NS, READY_NS, ENDED_NS, NODE, STATE, WAIT_REASON, SHARED_GPU, FIELDS
+
+cdef enum:  # writes
+    CREATED, FAILED, BOUND, STARTED, ENDED
+
+cdef int PRIORITY_LATE = 100
+cdef int64_t SECOND = 1_000_000_000
+
+
+@cython.no_gc
+cdef class Attempt:
+    """One Pod object, from its creation to its end."""
+
+
+cdef class DirectPods(Feed):
+    """The base of ``DirectPlayer``. ``watcher`` is the scheduler, which gets each write; a Pod is known to it by ``attempt.info``."""
+
+    def __init__(self, kernel, trace, duration_ns_J, deadline_ns_J, int64_t latency_ns):
+        Feed.__init__(self, kernel, trace)
+        self.duration_ns_J, self.deadline_ns_J, self.latency_ns = integers(duration_ns_J), integers(deadline_ns_J), latency_ns
+        self.log_FA = np.empty((FIELDS, trace.pod_count + 1), np.int64)
+        self.attempts, self.current, self.node_numbers = {}, {}, {}
+        self.written, self.travelling, self.reporting = [], [], []
+        self.drain, self.flush = Wakeup(kernel, self._drain), Wakeup(kernel, self._flush, priority=PRIORITY_LATE)
+        self.deliver_call, self.exit_call, self.settle_call = self._deliver, self._exit, (<object> self).settle
+
+    def columns(self):
+        """The fields of ``Attempts`` without the texts: a view (F, A)."""
+        return np.asarray(self.log_FA)[:, : self.attempt_count]
+
+    # ---- the apiserver -------------------------------------------------------------------------------------------------------
+
+    cpdef int create(self, Py_ssize_t pod) except -1:
+        cdef Attempt attempt = Attempt.__new__(Attempt)
+        cdef Py_ssize_t field, number = self.attempt_count
+        if number == self.log_FA.shape[1]:
+            self.grow()
+        self.attempt_count += 1
+        for field in range(FIELDS):
+            self.log_FA[field, number] = NEVER
+        self.log_FA[POD, number], self.log_FA[CREATED_NS, number] = pod, self.kernel.now_ns - self.origin_ns
+        self.log_FA[STATE, number], self.log_FA[WAIT_REASON, number] = UNSCHEDULED, 0
+        attempt.number, attempt.pod, attempt.nominated = number, pod, ""
+        self.current[pod] = attempt
+        return self.write(CREATED, attempt, None)
+
+    cdef int grow(self) except -1:
+        longer = np.empty((FIELDS, self.attempt_count + self.attempt_count // 4 + 1), np.int64)
+        longer[:, : self.attempt_count] = self.log_FA
+        self.log_FA = longer
+        return 0
+
+    def write_status(self, Attempt attempt not None, failure, nominated, int state=UNSCHEDULED, Py_ssize_t wait_reason=0):
+        """Patch a pending Pod's condition, with the state and wait reason that it means, and its nominated node. None leaves either."""
+        if self.log_FA[ENDED_NS, attempt.number] != NEVER:
+            return
+        if failure in (None, attempt.failure) and nominated in (None, attempt.nominated):
+            return
+        if nominated is not None:
+            attempt.nominated = nominated
+        if failure is not None:
+            attempt.failure, self.log_FA[STATE, attempt.number], self.log_FA[WAIT_REASON, attempt.number] = failure, state, wait_reason
+        self.write(FAILED, attempt, (attempt.failure, attempt.nominated))
+        for callback in self.on_unschedulable if attempt.failure is not None else ():
+            callback(attempt.pod, attempt.nominated)
+
+    cpdef bint bind(self, PodInfo info, node_name, annotations) except -1:
+        """Bind a Pod that the scheduler has assumed as ``info``; false if it is gone."""
+        cdef Attempt attempt = self.attempts[info.uid]
+        if self.log_FA[ENDED_NS, attempt.number] != NEVER:
+            return False
+        attempt.info = info
+        self.log_FA[BOUND_NS, attempt.number] = self.kernel.now_ns - self.origin_ns
+        self.log_FA[NODE, attempt.number], self.log_FA[STATE, attempt.number] = self.node_numbers[node_name], STARTING
+        self.write(BOUND, attempt, annotations)
+        for callback in self.on_bind:
+            callback(attempt.pod, node_name)
+        return True
+
+    def set_shared_gpu(self, uid, int64_t device):
+        """Record the GPU that a Pod has a share of."""
+        self.log_FA[SHARED_GPU, (<Attempt?> self.attempts[uid]).number] = device
+
+    def pods_on(self, int64_t node):
+        """The Pods that exist on a node, by its number; for -1, the pending ones."""
+        return [pod for pod, attempt in self.current.items() if self.log_FA[NODE, (<Attempt> attempt).number] == node]
+
+    cpdef int interrupt(self, Py_ssize_t pod, int state) except -1:
+        return self.end(self.current[pod], state) if pod in self.current else 0
+
+    def end_attempt(self, uid, int state):
+        """End an attempt that the scheduler knows, unless it has ended already."""
+        self.end(self.attempts[uid], state)
+
+    cdef int end(self, Attempt attempt, int state) except -1:
+        if self.log_FA[ENDED_NS, attempt.number] == NEVER:
+            self.log_FA[ENDED_NS, attempt.number], self.log_FA[STATE, attempt.number] = self.kernel.now_ns - self.origin_ns, state
+            del self.current[attempt.pod]
+            self.write(ENDED, attempt, None)
+            self.kernel.insert(self.kernel.now_ns, 0, self.settle_call, (attempt.pod, state))
+        return 0
+
+    # ---- the watch -----------------------------------------------------------------------------------------------------------
+
+    cdef int write(self, int change, Attempt attempt, detail) except -1:
+        if not self.written:
+            self.drain.set()
+        self.written.append((change, attempt, detail))
+        return 0
+
+    def _drain(self):
+        if not self.travelling:
+            self.kernel.insert(self.kernel.now_ns + self.latency_ns, 0, self.deliver_call, ())
+        self.travelling.extend(self.written)
+        del self.written[:]
+
+    def _deliver(self):
+        cdef list batch = self.travelling
+        cdef Attempt attempt
+        cdef int change
+        self.travelling = []
+        for change, attempt, detail in batch:
+            if change == CREATED:
+                attempt.info = self.watcher.created(attempt.pod, str(attempt.number))
+                self.attempts[attempt.info.uid] = attempt
+            elif change == FAILED:
+                attempt.seen_failure = detail[0]
+                self.watcher.updated(attempt, detail[1])
+            elif change == BOUND:
+                attempt.is_seen_bound = True
+                self.watcher.bound(attempt.info, detail)
+                self.start(attempt)
+            elif change == STARTED:
+                self.watcher.started(attempt.info, (self.origin_ns + self.log_FA[READY_NS, attempt.number]) // SECOND)
+            else:
+                del self.attempts[attempt.info.uid]
+                self.watcher.ended(attempt.info, attempt.is_seen_bound)
+
+    # ---- the kubelets --------------------------------------------------------------------------------------------------------
+
+    cdef int start(self, Attempt attempt) except -1:
+        """Timers are not cancelled when a Pod ends early: like a kubelet's, they keep a run from being idle."""
+        cdef Py_ssize_t job = self.job_P[attempt.pod]
+        cdef int64_t now_ns = self.kernel.now_ns
+        if self.log_FA[ENDED_NS, attempt.number] != NEVER:
+            return 0
+        self.report(attempt, RUNNING)
+        if self.duration_ns_J[job] != NEVER:
+            self.kernel.insert(now_ns + self.duration_ns_J[job], 0, self.exit_call, (attempt, COMPLETED))
+        if self.deadline_ns_J[job] != NEVER:
+            self.kernel.insert(now_ns + self.deadline_ns_J[job], PRIORITY_STANDING, self.exit_call, (attempt, TIMED_OUT))
+        return 0
+
+    def _exit(self, Attempt attempt, int outcome):
+        if self.log_FA[ENDED_NS, attempt.number] == NEVER:
+            self.report(attempt, outcome)
+
+    cdef int report(self, Attempt attempt, int outcome) except -1:
+        if not self.reporting:
+            self.flush.set()
+        attempt.outcome = outcome
+        self.reporting.append(attempt)
+        return 0
+
+    def _flush(self):
+        cdef Attempt attempt
+        for attempt in self.reporting:
+            if attempt.outcome != RUNNING:
+                self.end(attempt, attempt.outcome)
+            elif self.log_FA[ENDED_NS, attempt.number] == NEVER:
+                self.log_FA[READY_NS, attempt.number], self.log_FA[STATE, attempt.number] = self.kernel.now_ns - self.origin_ns, RUNNING
+                self.write(STARTED, attempt, None)
+        del self.reporting[:]

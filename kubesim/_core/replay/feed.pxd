@@ -1,0 +1,32 @@
+from libc.stdint cimport int64_t, uint8_t
+
+from kubesim._core.kernel.agenda cimport Agenda
+
+cdef enum:  # kubesim.results.attempts.State
+    UNSCHEDULED, UNSCHEDULABLE, STARTING, RUNNING, COMPLETED, PREEMPTED, TIMED_OUT, DELETED, EVICTED, SCHEDULER_ERROR
+
+cdef enum:
+    NEVER = -1
+
+
+cdef class Feed:
+    cdef readonly Agenda kernel
+    cdef readonly object trace
+    cdef readonly int64_t origin_ns
+    cdef public object gate
+    cdef public bint stops_when_done
+    cdef readonly list on_bind, on_unschedulable, on_end, on_job_end
+    cdef readonly Py_ssize_t arrived_count, ended_count  # jobs
+    cdef const int64_t[::1] arrival_ns_J, first_pod_J, size_J, job_P, gone_ns_P
+    cdef const uint8_t[::1] gang_J
+    cdef int64_t[::1] live_J        # Pods that were submitted and have not ended
+    cdef uint8_t[::1] restarts_J    # a gang whose Pods are being ended, to be created again
+    cdef bint has_departures
+    cdef object arrive_call
+
+    cpdef int submit(self, Py_ssize_t job) except -1
+    cpdef int settle(self, Py_ssize_t pod, int state) except -1
+    cpdef int create(self, Py_ssize_t pod) except -1
+    cpdef int interrupt(self, Py_ssize_t pod, int state) except -1
+    cdef int create_job(self, Py_ssize_t job) except -1
+    cdef int plan(self) except -1

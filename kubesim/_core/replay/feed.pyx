@@ -1,0 +1,107 @@
+"""The submitting side of a replay: jobs arrive, their Pods are created, and interrupted ones are created again.
+
+Dimension key: J jobs, P Pods of the trace.
+"""
+
+from libc.stdint cimport int64_t
+
+from kubesim._core.kernel.agenda cimport Agenda
+
+import numpy as np
+
+cdef int64_t LIFE_NS_MIN = 1_000_000_000  # of a Pod that is deleted at a recorded time
+cdef int DEPARTURE_PRIORITY = 1           # after the arrivals of the same instant
+
+
+cdef class Feed:
+    """The base of ``Player``, which documents it. A subclass defines ``create`` and ``interrupt``, and calls ``settle``."""
+
+    def __init__(self, Agenda kernel not None, trace):
+        self.kernel, self.trace, self.origin_ns = kernel, trace, kernel.now_ns
+        self.on_bind, self.on_unschedulable, self.on_end, self.on_job_end = [], [], [], []
+        self.arrival_ns_J, self.first_pod_J = integers(trace.arrival_ns_J), integers(trace.first_pod_J)
+        self.size_J, self.job_P = integers(trace.size_J), integers(trace.job_P)
+        self.gang_J = np.ascontiguousarray(trace.gang_J, bool).view(np.uint8)
+        self.live_J, self.restarts_J = np.zeros(trace.job_count, np.int64), np.zeros(trace.job_count, np.uint8)
+        self.has_departures = trace.gone_ns_P is not None
+        if self.has_departures:
+            self.gone_ns_P = integers(trace.gone_ns_P)
+        self.arrive_call = self._arrive
+        self.plan()
+
+    @property
+    def done(self):
+        """Whether every job has ended."""
+        return self.ended_count == self.size_J.shape[0]
+
+    cdef int plan(self) except -1:
+        if self.arrived_count < self.size_J.shape[0]:
+            self.kernel.insert(self.origin_ns + self.arrival_ns_J[self.arrived_count], 0, self.arrive_call, ())
+        return 0
+
+    def _arrive(self):
+        cdef int64_t now_ns = self.kernel.now_ns - self.origin_ns
+        while self.arrived_count < self.size_J.shape[0] and self.arrival_ns_J[self.arrived_count] <= now_ns:
+            self.arrived_count += 1
+            if self.gate is None:
+                self.submit(self.arrived_count - 1)
+            else:
+                self.gate(self.arrived_count - 1)
+        self.plan()
+
+    cpdef int submit(self, Py_ssize_t job) except -1:
+        """Create the Pods of a job. Raises ValueError unless it has arrived and has no Pods."""
+        cdef Py_ssize_t pod
+        cdef int64_t time_ns
+        if not 0 <= job < self.arrived_count or self.live_J[job]:
+            raise ValueError(f"job {job} has not arrived, or was submitted already")
+        self.create_job(job)
+        for pod in range(self.first_pod_J[job], self.first_pod_J[job] + self.size_J[job] * self.has_departures):
+            if self.gone_ns_P[pod] != NEVER:
+                time_ns = max(self.origin_ns + self.gone_ns_P[pod], self.kernel.now_ns + LIFE_NS_MIN)
+                self.kernel.insert(time_ns, DEPARTURE_PRIORITY, (<object> self).interrupt, (pod, DELETED))
+        return 0
+
+    cdef int create_job(self, Py_ssize_t job) except -1:
+        cdef Py_ssize_t pod
+        self.live_J[job], self.restarts_J[job] = self.size_J[job], False
+        for pod in range(self.first_pod_J[job], self.first_pod_J[job] + self.size_J[job]):
+            self.create(pod)
+        return 0
+
+    cpdef int settle(self, Py_ssize_t pod, int state) except -1:
+        """An attempt has ended and its object is gone. Unless it finished, the Pod is created again; in a gang, all of them."""
+        cdef Py_ssize_t other, job = self.job_P[pod]
+        cdef bint is_final = state == COMPLETED or state == TIMED_OUT or (self.has_departures and self.gone_ns_P[pod] != NEVER)
+        for callback in self.on_end:
+            callback(pod, state)
+        if not is_final and not self.gang_J[job]:
+            return self.create(pod)
+        self.live_J[job] -= 1
+        if not is_final and not self.restarts_J[job]:
+            self.restarts_J[job] = True
+            for other in range(self.first_pod_J[job], self.first_pod_J[job] + self.size_J[job]):
+                self.interrupt(other, PREEMPTED if state == PREEMPTED else EVICTED)
+        if self.live_J[job]:
+            return 0
+        if self.restarts_J[job]:
+            return self.create_job(job)
+        self.ended_count += 1
+        for callback in self.on_job_end:
+            callback(job)
+        if self.stops_when_done and self.ended_count == self.size_J.shape[0]:
+            self.kernel.stop_requested = True
+        return 0
+
+    cpdef int create(self, Py_ssize_t pod) except -1:
+        """Create a Pod of the trace."""
+        raise NotImplementedError
+
+    cpdef int interrupt(self, Py_ssize_t pod, int state) except -1:
+        """End a Pod now as PREEMPTED, EVICTED or DELETED; nothing happens if it does not exist."""
+        raise NotImplementedError
+
+
+def integers(values):
+    """The values as a contiguous int64 array."""
+    return np.ascontiguousarray(values, np.int64)

@@ -1,0 +1,45 @@
+"""The scheduler's record of a Pod, straight from the columns of a trace. ``FactsMemo.info`` of the Pod's object is the reference.
+
+Dimension key: P Pods, J jobs, R resources.
+"""
+
+from libc.stdint cimport int64_t, uint8_t
+from libc.string cimport memcmp
+
+from kubesim._core.scheduler.placement cimport Demand, new_demand
+from kubesim._core.scheduler.pods cimport Facts, PodInfo
+
+import numpy as np
+
+from kubesim._core.replay.feed import integers
+
+
+cdef class Infos:
+    """Makes records without objects.
+
+    Args:
+        trace: A trace from a table: cpu and memory come first, and are requested even when they are 0.
+        columns: (resource of the trace, column of the node table), in the order of a ``Demand``.
+        template_of: Returns the full record of a Pod; it is called once per template.
+        source: Builds the objects that are read.
+    """
+
+    def __init__(self, trace, columns, template_of, source):
+        self.source, self.template_of, self.templates, self.last_pod = source, template_of, {}, -1
+        self.requests_PR, self.job_P, self.template_J = integers(trace.requests_PR), integers(trace.job_P), integers(trace.template_J)
+        self.gang_J = np.ascontiguousarray(trace.gang_J, bool).view(np.uint8)
+        self.order_R, self.column_R = map(integers, zip(*columns))
+
+    cpdef PodInfo info(self, Py_ssize_t pod, uid):
+        """A new record. Consecutive equal Pods of a job share their facts."""
+        cdef Py_ssize_t job = self.job_P[pod], width = self.requests_PR.shape[1]
+        cdef const int64_t *requests = &self.requests_PR[pod, 0]
+        cdef PodInfo template = self.templates.get(self.template_J[job])
+        if template is None:
+            template = self.templates[self.template_J[job]] = self.template_of(pod)
+            template.counted_as = template.group_key()
+        if self.last_pod < 0 or self.job_P[self.last_pod] != job or memcmp(requests, &self.requests_PR[self.last_pod, 0], 8 * width):
+            demand = new_demand(requests, &self.order_R[0], &self.column_R[0], self.order_R.shape[0])
+            self.last_pod, self.last_facts = pod, template.facts.derived(demand, self.source, pod)
+            self.last_facts.group = self.source.group_name(job) if self.gang_J[job] else ""
+        return template.derived(self.last_facts, uid, self.source, pod)

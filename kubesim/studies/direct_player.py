@@ -1,0 +1,84 @@
+"""Direct mode: replay a trace on the scheduler, its queue and a clock, without an apiserver or kubelets."""
+
+from collections.abc import Callable, Iterable
+
+from kubesim._core.replay.attempts import DirectPods
+from kubesim.cluster.config import ClusterConfig
+from kubesim.drive import virtual
+from kubesim.kernel.loop import Kernel
+from kubesim.kernel.time import MILLISECOND
+from kubesim.kubelet.config import KubeletConfig
+from kubesim.kubelet.registration import complete_node
+from kubesim.observe.recorder import NodeState
+from kubesim.results import Results
+from kubesim.results.attempts import Attempts
+from kubesim.results.tabulate import tabulate_replay
+from kubesim.scheduler.pod_facts import PodInfo
+from kubesim.studies.direct_scheduler import DirectScheduler
+from kubesim.studies.player import TIMEOUT_NS, Player
+from kubesim.studies.trace_pods import TracePods
+from kubesim.studies.variant import with_share_resource
+from kubesim.types import Object
+from kubesim.workload.traces import Trace
+
+LATENCY_NS = MILLISECOND  # a cluster's default, of every watch
+BOOT_NS = 11 * MILLISECOND  # after which a cluster is idle; it matters, because back-offs end on whole seconds
+KUBELET = KubeletConfig()
+
+
+class DirectPlayer(DirectPods, Player):
+    """Gives each Pod the node and the times that it gets in a cluster. ``modes.cluster_reason`` says for which inputs."""
+
+    def __init__(self, config: ClusterConfig, trace: Trace) -> None:
+        kernel = Kernel(config.seed, config.start_ns)
+        self.pods = TracePods(trace, config.start_ns + BOOT_NS)
+        self._scheduler = self.watcher = DirectScheduler(kernel, config, self, trace, self.pods)
+        kernel.run_due(config.start_ns + BOOT_NS)
+        DirectPods.__init__(self, kernel, trace, self.pods.duration_ns_J, self.pods.deadline_ns_J, LATENCY_NS)
+        self._nodes: dict[str, list[NodeState]] = {}
+        for node in config.nodes:
+            self.engine.add_node(self._store_node(node))
+        self._scheduler.begin()
+
+    @property
+    def scheduler(self) -> DirectScheduler:
+        return self._scheduler
+
+    def run(self, until_ns: int | None = None, progress: Callable[[], object] | None = None) -> None:
+        self._prepare_run(until_ns)
+        if until_ns is not None:
+            virtual.run(self.kernel, self.origin_ns + until_ns, progress=progress)
+        elif not self.done:
+            virtual.run(self.kernel, self.origin_ns + TIMEOUT_NS, progress=progress, until_quiet=True)
+
+    def results(self, warnings: Iterable[object] = ()) -> Results:
+        *columns, shared_gpu_A = self.columns() if self.done else self.columns().copy()
+        attempts = Attempts._make((*columns, list(self._scheduler.wait_reasons), shared_gpu_A))
+        return tabulate_replay(self.trace, attempts, self._nodes, self.now_ns, warnings)
+
+    def _pods_on(self, node_name: str) -> list[int]:
+        return self.pods_on(self.node_numbers[node_name] if node_name else -1)
+
+    def _pod_of(self, info: PodInfo) -> int | None:
+        return self.attempts[info.uid].pod
+
+    # ---- nodes ---------------------------------------------------------------------------------------------------------------
+
+    def _stored(self, name: str) -> Object | None:
+        return self._nodes[name][-1].node if name in self._nodes else None
+
+    def _store_node(self, node: Object) -> Object:
+        name = node["metadata"]["name"]
+        number = self.node_numbers.setdefault(name, len(self.node_numbers))
+        node = complete_node(node, number, KUBELET.node_capacity, KUBELET.version, self.kernel.now_ns)
+        self._nodes.setdefault(name, []).append(NodeState(self.now_ns, node, True))
+        return node
+
+    def set_node(self, node: Object) -> None:
+        old = self._stored(node["metadata"]["name"])
+        new = self._store_node(with_share_resource(node) if old is None else {**node, "status": old["status"]})
+        self.kernel.after(LATENCY_NS, self._scheduler.node_changed, old, new)
+
+    def _remove_node(self, name: str) -> None:
+        self.kernel.after(LATENCY_NS, self._scheduler.node_changed, self._stored(name), None)
+        self._nodes[name].append(NodeState(self.now_ns, None, False))
