@@ -104,6 +104,12 @@ output_options = option_group(
 trace_options = option_group(
     click.option("--limit", type=click.IntRange(1), metavar="N", help="Use only the first N Pods of the trace."),
     click.option("--saturate", type=float, metavar="PERCENT", help="Fill this share of the cluster with random, endless trace Pods."),
+    click.option(
+        "--mode",
+        type=click.Choice(["auto", "direct", "cluster"]),
+        default="auto",
+        help="Replay on the scheduler alone, or in a whole cluster.  [default: auto, direct unless something needs a cluster]",
+    ),
 )
 
 

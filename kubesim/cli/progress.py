@@ -5,7 +5,7 @@ import time
 from types import TracebackType
 from typing import Any, Self
 
-from kubesim.kernel.time import format_duration
+from kubesim.kernel.time import SECOND, format_duration
 
 INTERVAL_SECONDS = 0.1
 
@@ -55,10 +55,23 @@ class Progress(StatusLine):
         if now < self._next:
             return
         self._next = now + INTERVAL_SECONDS
-        cluster, seconds = self._cluster, now - self._started
+        self.show(self._text(now - self._started))
+
+    def _text(self, seconds: float) -> str:
+        cluster = self._cluster
         running = cluster.metrics.running_count
         passed = format_duration(cluster.kernel.now_ns - cluster.start_ns)
-        self.show(
+        return (
             f"virtual {passed} · {cluster.metrics.write_count:,} writes · "
             f"{running:,} Pods running ({running / seconds if seconds else 0:,.0f}/s)"
         )
+
+
+class ReplayProgress(Progress):
+    """The line for the player of a trace."""
+
+    def _text(self, seconds: float) -> str:
+        player = self._cluster
+        ended, total = player.ended_count, player.trace.job_count
+        passed = format_duration(player.now_ns // SECOND * SECOND)
+        return f"virtual {passed} · {player.arrived_count:,} of {total:,} jobs arrived · {ended:,} ended ({ended / seconds:,.0f}/s)"

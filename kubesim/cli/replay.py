@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from kubesim.cli import options as shared
-from kubesim.cli.progress import Progress
+from kubesim.cli.progress import ReplayProgress
 from kubesim.cli.reporting import print_json, print_report, print_warnings, report_option, write_report
 
 if TYPE_CHECKING:
@@ -46,14 +46,15 @@ def replay(trace: str, as_json: bool, output: str | None, table_format: str, rep
         seed = options.get("seed", 0)
         workload = read_workload(trace, **inputs)
         run = workload.start(workload.configure(options), seed)
-    with Progress(run.cluster) as progress:
+    with ReplayProgress(run.player) as progress:
         results = run.finish(progress.update)
     shared.save_output(output, table_format, results)
     if report is not None:
         write_report(report, results.report(f"kubesim replay {trace}"))
     print_warnings(results.warnings)
     if as_json:
-        facts = {"seed": seed, "digest": run.cluster.digest, "wall_seconds": round(time.perf_counter() - started, 3)}
+        facts = {"seed": seed, "mode": run.mode, "mode_reason": run.mode_reason}
+        facts |= {"digest": run.digest, "wall_seconds": round(time.perf_counter() - started, 3)}
         series = _sample(results.series, JSON_SAMPLES)
         print_json({**facts, "nodes": len(results.nodes), "metrics": results.metrics, "warnings": results.warnings, "series": list(series)})
     else:

@@ -33,6 +33,7 @@ def compare(
     faults: str | Path | None = None,
     until: Duration | None = None,
     recursive: bool = False,
+    mode: str = "auto",
     seeds: Seeds = 5,
     executor: ExecutorSpec = None,
     output: str | Path | None = None,
@@ -54,6 +55,7 @@ def compare(
         faults: A FaultScenario file.
         until: Stop each run after this virtual time instead of when nothing more happens.
         recursive: Also read the subfolders of a folder of manifests.
+        mode: As in ``replay``; the columns ``mode`` and ``mode_reason`` of ``runs`` say which ran.
         seeds: As in ``sweep``.
         executor: As in ``sweep``.
         output: As in ``sweep``; it also gets the tables ``runs`` and ``comparison``.
@@ -70,9 +72,8 @@ def compare(
         raise ValueError("there is no workload; expected a trace, manifests, a dump or a number of Pods")
     folders.check_format(table_format)
     seeds = seed_list(seeds)
-    workload = read_workload(
-        trace, manifests, snapshot, reschedule, pods=pods, limit=limit, saturate=saturate, faults=faults, until=until, recursive=recursive
-    )
+    inputs: dict[str, Any] = {"pods": pods, "limit": limit, "saturate": saturate, "faults": faults, "until": until}
+    workload = read_workload(trace, manifests, snapshot, reschedule, recursive=recursive, mode=mode, **inputs)
     configs = _checked(workload, variants, options, seeds[0])
     function = partial(_run, workload, next(iter(configs.values())).all_nodes, seeds[0])
     comparison = Comparison(run_sweep(function, {"variant": configs}, seeds, executor, output, progress))
@@ -111,4 +112,5 @@ def _with_equal_sampling(configs: dict[str, Any], configured: Sequence[str]) -> 
 
 def _run(workload: Workload, reference_nodes: Sequence[Object], first_seed: int, variant: ClusterConfig, seed: int) -> dict[str, Any]:
     results = workload.start(variant, seed, reference_nodes).finish()
-    return {**results.metrics, "warnings": results.warnings, "details": details_of(results) if seed == first_seed else None}
+    modes = {"mode": results.mode, "mode_reason": results.mode_reason}
+    return {**results.metrics, **modes, "warnings": results.warnings, "details": details_of(results) if seed == first_seed else None}

@@ -1,8 +1,10 @@
 """Direct mode: replay a trace on the scheduler, its queue and a clock, without an apiserver or kubelets."""
 
 from collections.abc import Callable, Iterable
+from hashlib import blake2b
 
 from kubesim._core.replay.attempts import DirectPods
+from kubesim.api.meta import name_of
 from kubesim.cluster.config import ClusterConfig
 from kubesim.drive import virtual
 from kubesim.kernel.loop import Kernel
@@ -35,7 +37,8 @@ class DirectPlayer(DirectPods, Player):
         self._scheduler = self.watcher = DirectScheduler(kernel, config, self, trace, self.pods)
         kernel.run_due(config.start_ns + BOOT_NS)
         DirectPods.__init__(self, kernel, trace, self.pods.duration_ns_J, self.pods.deadline_ns_J, LATENCY_NS)
-        self._nodes: dict[str, list[NodeState]] = {}
+        self._nodes: dict[str, list[NodeState]] = {name: [] for name in sorted(map(name_of, config.nodes))}  # as a cluster lists them
+        self.node_numbers = {name: number for number, name in enumerate(self._nodes)}
         for node in config.nodes:
             self.engine.add_node(self._store_node(node))
         self._scheduler.begin()
@@ -43,6 +46,14 @@ class DirectPlayer(DirectPods, Player):
     @property
     def scheduler(self) -> DirectScheduler:
         return self._scheduler
+
+    @property
+    def digest(self) -> str:
+        """A hash of the times, nodes and states of all attempts, as 32 hexadecimal digits."""
+        digest = blake2b("\n".join(self._nodes).encode(), digest_size=16)
+        for column_A in self.columns():
+            digest.update(column_A.astype("<i8"))
+        return digest.hexdigest()
 
     def run(self, until_ns: int | None = None, progress: Callable[[], object] | None = None) -> None:
         self._prepare_run(until_ns)

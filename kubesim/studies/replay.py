@@ -49,6 +49,6 @@ def replay(
         >>> round(replay(pods, nodes=1).metrics["makespan_seconds"])
         120
     """
-    workload = read_workload(trace, limit=limit, saturate=saturate, faults=faults, until=until)
-    run = workload.start(workload.configure({"nodes": nodes, **options}), seed, mode=mode, need="progress=" if progress else "")
+    workload = read_workload(trace, limit=limit, saturate=saturate, faults=faults, until=until, mode=mode)
+    run = workload.start(workload.configure({"nodes": nodes, **options}), seed, need="progress=" if progress else "")
     return run.finish(None if progress is None or run.cluster is None else partial(progress, run.cluster))

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, cast
 
 from kubesim.api.files import read_text
 from kubesim.api.meta import name_of
@@ -12,6 +12,7 @@ from kubesim.cluster.config import DEFAULT_NODES, ClusterConfig, Duration, confi
 from kubesim.cluster.fault_target import ClusterTarget
 from kubesim.drive.render import render
 from kubesim.faults.scenario import parse_scenario
+from kubesim.kubelet.config import KubeletConfig
 from kubesim.results import Results
 from kubesim.snapshot import Snapshot, read_snapshot
 from kubesim.studies import rescheduling, variant
@@ -38,6 +39,11 @@ class Run(NamedTuple):
     warnings: Sequence[str]
     mode: str
     mode_reason: str
+
+    @property
+    def digest(self) -> str:
+        """A hash of the run so far. Equal runs in one mode have equal digests."""
+        return self.player.digest if isinstance(self.player, DirectPlayer) else cast("Cluster", self.cluster).digest
 
     def finish(self, progress: Callable[[], object] | None = None) -> Results:
         """Run to the end and return the results."""
@@ -72,6 +78,7 @@ class Workload:
     saturate: float | None = None
     faults: tuple[str, str] | None = None  # the text of a FaultScenario, and its file
     until_ns: int | None = None
+    mode: str = AUTO
     warnings: list[str] = field(default_factory=list)
 
     def __getstate__(self) -> dict[str, Any]:
@@ -112,18 +119,20 @@ class Workload:
         needs = {"manifests": self.manifest, "generated Deployments": self.pods, "faults": self.faults}
         return next((need for need, given in needs.items() if given), "") or next(cluster_needs(config, self.trace), "")
 
-    def start(self, config: ClusterConfig, seed: int, reference_nodes: Sequence[Object] = (), *, mode: str = AUTO, need: str = "") -> Run:
+    def start(self, config: ClusterConfig, seed: int, reference_nodes: Sequence[Object] = (), *, mode: str = "", need: str = "") -> Run:
         """Prepare a run. Raises ValueError.
 
-        A generated workload is sized for ``reference_nodes``, if given, so that it is the same on different nodes. ``need`` is what the
-        caller needs a cluster for.
+        A generated workload is sized for ``reference_nodes``, if given, so that it is the same on different nodes. ``mode`` replaces the
+        workload's, and ``need`` is what the caller needs a cluster for.
         """
-        mode, reason = choose_mode(mode, need or self.cluster_need(config))
+        mode, reason = choose_mode(mode or self.mode, need or self.cluster_need(config))
         config, nodes, trace = replace(config, seed=seed), reference_nodes or config.all_nodes, self.trace
         if trace is not None and self.saturate is not None:
             trace = saturating(trace, nodes, self.saturate, seed)
         if trace is not None and mode == DIRECT:
             return Run(None, self.until_ns, DirectPlayer(config, trace), self.warnings, mode, reason)
+        if not self.cluster_need(config):  # a report of the trace's one image could only prolong the run
+            config = replace(config, kubelet=KubeletConfig(report_images=False))
         cluster = self._cluster(config, nodes)
         return Run(cluster, self.until_ns, None if trace is None else ClusterPlayer(cluster, trace), self.warnings, mode, reason)
 
@@ -152,9 +161,10 @@ def read_workload(
     faults: str | Path | None = None,
     until: Duration | None = None,
     recursive: bool = False,
+    mode: str = AUTO,
 ) -> Workload:
     """Read the inputs of ``replay`` or ``compare``, which document them. Raises ValueError."""
-    workload = Workload(pods=pods, saturate=saturate, until_ns=None if until is None else duration_ns("until", until))
+    workload = Workload(pods=pods, saturate=saturate, mode=mode, until_ns=None if until is None else duration_ns("until", until))
     if trace is None and (limit is not None or saturate is not None):
         raise ValueError("limit and saturate apply to a trace, and there is none")
     if (snapshot and trace is not None) or (reschedule and not snapshot):

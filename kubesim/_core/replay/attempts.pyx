@@ -75,7 +75,7 @@ cdef class DirectPods(Feed):
         """Patch a pending Pod's condition, with the state and wait reason that it means, and its nominated node. None leaves either."""
         if self.log_FA[ENDED_NS, attempt.number] != NEVER:
             return
-        if failure in (None, attempt.failure) and nominated in (None, attempt.nominated):
+        if (failure is None or failure == attempt.failure) and (nominated is None or nominated == attempt.nominated):
             return
         if nominated is not None:
             attempt.nominated = nominated
