@@ -28,7 +28,7 @@ class Comparison:
     def __init__(self, runs: Table) -> None:
         self.variants: list[str] = list(dict.fromkeys(runs["variant"]))
         self.runs = Table({name: values for name, values in runs.columns.items() if name not in ("details", "warnings")})
-        metrics = [name for name in self.runs.columns if name not in ("variant", "seed", "error")]
+        metrics = [name for name in self.runs.columns if name not in ("variant", "seed", "error", "mode", "mode_reason")]
         self.table = Table.from_rows(row for metric in metrics for row in self._rows(metric))
         self.warnings = _warnings(runs)
         self._details = {run["variant"]: run["details"] for run in runs if run.get("details")}

@@ -9,8 +9,8 @@ from kubesim.api.resources import amounts_of
 from kubesim.cluster.config import ClusterConfig
 from kubesim.kubelet.models.contract import Image
 from kubesim.kubelet.models.default import DefaultModel, Latencies
-from kubesim.scheduler.pod_facts import DEFAULT_SCHEDULER_NAME
 from kubesim.scheduler.plugins.gang_scheduling import GangScheduling
+from kubesim.scheduler.pod_facts import DEFAULT_SCHEDULER_NAME
 from kubesim.scheduler.settings import with_plugin
 from kubesim.studies.gpu_devices import GpuDevices
 from kubesim.studies.plugins import with_plugins

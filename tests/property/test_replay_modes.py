@@ -33,7 +33,10 @@ pods = st.fixed_dictionaries({
     "priority": st.sampled_from([0, 0, 0, 100, 1000]),
     "node_selector": st.sampled_from(["", "", "", "", "size=big", "size=none"]),
 })  # fmt: skip
-NODES = [{"name": "small", "count": 2, "cpu": 4, "memory_gib": 8}, {"name": "big", "cpu": 8, "memory_gib": 8, "gpu": 2, "labels": "size=big"}]
+NODES = [
+    {"name": "small", "count": 2, "cpu": 4, "memory_gib": 8},
+    {"name": "big", "cpu": 8, "memory_gib": 8, "gpu": 2, "labels": "size=big"},
+]
 options = st.fixed_dictionaries({
     "tie_break": st.sampled_from(["first", "seeded"]),
     "seed": st.integers(0, 3),
