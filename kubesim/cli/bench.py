@@ -46,7 +46,8 @@ def scheduling(workload: str, path: str | None, labels: str, only_list: bool, as
 
     WORKLOAD is the name of a test case ("TopologySpreading") or of one of its sizes ("SchedulingBasic/500Nodes"); without one, all that
     are labelled "performance" run. "Pods/s" and the latencies count scheduling cycles only: filter, score, choose. "with the API" is Pods
-    per second from create to bound, as scheduler_perf measures it. The exit status is 1 if Pods stay pending unexpectedly.
+    per second from create to bound, as scheduler_perf measures it. The exit status is 1 if Pods stay pending unexpectedly. A workload that
+    cannot run is skipped with a warning; the exit status is 2 if none is left.
 
     \b
     Examples:
@@ -54,16 +55,13 @@ def scheduling(workload: str, path: str | None, labels: str, only_list: bool, as
       kubesim bench scheduling SchedulingBasic --json
       kubesim bench scheduling --file misc/performance-config.yaml --labels integration-test
     """
-    from kubesim.workload.scheduling.cases import find, read_cases, shipped
+    from kubesim.workload.scheduling.cases import find
 
     if not 0 < settings["scale"] <= SCALE_MAX:
         raise BadInput(f"--scale is {settings['scale']}; expected a number above 0, at most {SCALE_MAX}")
     if settings["batch"] < 1:
         raise BadInput(f"--batch is {settings['batch']}; expected 1 or more")
-    try:
-        cases = [case for each in ([Path(path)] if path is not None else shipped()) for case in read_cases(each)]
-    except ValueError as error:
-        raise BadInput(str(error)) from error
+    cases = _read(path, workload)
     names = [f"{case.name}/{size.name}" for case in cases for size in case.workloads]
     if not names or len(set(names)) < len(names):
         raise BadInput(f"{path}: expected at least one workload, and a different name for each")
@@ -76,7 +74,25 @@ def scheduling(workload: str, path: str | None, labels: str, only_list: bool, as
         raise BadInput(f"there is no workload {wanted}; expected one of {', '.join(names)}")
     with click.progressbar(chosen, label="workloads", file=sys.stderr) if sys.stderr.isatty() else nullcontext(chosen) as each:
         rows = [_measure(*pair, **settings) if len(chosen) == 1 else _in_process(*pair, path, **settings) for pair in each]
-    _report(rows, as_json)
+    if not any(rows):
+        raise BadInput("none of the workloads can run")
+    _report([row for row in rows if row], as_json)
+
+
+def _read(path: str | None, workload: str) -> list[Any]:
+    """The usable cases. One that is not is an error if ``workload`` names it, and otherwise a warning."""
+    from kubesim.workload.scheduling.cases import read_cases, shipped
+
+    refused: dict[str, list[Any]] = {}
+    try:
+        cases = [case for each in ([Path(path)] if path is not None else shipped()) for case in read_cases(each, refused)]
+    except ValueError as error:
+        raise BadInput(str(error)) from error
+    for name, problems in refused.items():
+        if workload == name or workload.startswith(f"{name}/"):
+            raise BadInput("\n".join(map(str, problems)))
+        print_warnings([] if workload else [f"skipped {name}: {problem}" for problem in problems])
+    return cases
 
 
 def _report(rows: list[Row], as_json: bool) -> None:
@@ -97,11 +113,14 @@ def _report(rows: list[Row], as_json: bool) -> None:
 
 
 def _in_process(case: Any, size: Any, path: str | None, is_cpu: bool, **numbers: float) -> Row:
-    """The figures of one workload from a fresh process, whose memory is its own."""
+    """The figures of one workload from a fresh process, whose memory is its own; empty, after a warning, if it cannot run."""
     name = f"{case.name}/{size.name}"
     options = [f"--{option}={value}" for option, value in {**numbers, "file": path}.items() if value is not None] + ["--cpu"] * is_cpu
     command = [sys.executable, "-m", "kubesim", "bench", "scheduling", "--json", *options, "--", name]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
+    if done.returncode == BadInput.exit_code:
+        print_warnings([f"skipped {done.stderr.removeprefix('kubesim: ').strip()}"])
+        return {}
     if not done.stdout:
         click.echo(done.stderr or f"kubesim: {name}: the process ended with status {done.returncode}\n", err=True, nl=False)
         raise click.exceptions.Exit(max(done.returncode, 1))

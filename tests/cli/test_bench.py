@@ -39,3 +39,16 @@ def test_several_workloads_run_in_processes_of_their_own(capsys: pytest.CaptureF
 def test_bad_options(options: list[str], message: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["bench", "scheduling", *options]) == 2
     assert message in capsys.readouterr().err
+
+
+def test_a_case_that_cannot_run_is_named_and_the_others_run(tmp_path, capsys) -> None:
+    (tmp_path / "new.yaml").write_text("apiVersion: scheduling.k8s.io/v9\nkind: PodGroup")
+    operations = {"Odd": "jump", "New": "createAny, templatePath: new.yaml", "Good": "createNodes, count: 2"}
+    cases = [f"- {{name: {name}, workloadTemplate: [{{opcode: {each}}}], workloads: [{{name: w}}]}}" for name, each in operations.items()]
+    (tmp_path / "perf.yaml").write_text("\n".join(cases))
+    command = ["bench", "scheduling", "--json", "--file", str(tmp_path / "perf.yaml")]
+    assert main(command) == 0
+    out, err = capsys.readouterr()
+    assert [row["workload"] for row in json.loads(out)] == ["Good/w"]
+    assert "skipped Odd: " in err and '"jump"' in err and "skipped New/w: " in err and "scheduling.k8s.io/v9" in err
+    assert [main([*command, name]) for name in ("Odd/w", "New", "Good")] == [2, 2, 0]

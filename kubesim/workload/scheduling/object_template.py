@@ -23,7 +23,9 @@ def _compute(operation: Callable[[float, float], float], result: type, *numbers:
     return result(reduce(operation, map(float, numbers)))
 
 
-FUNCTIONS = {name + kind.__name__.title(): partial(_compute, each, kind) for name, each in ARITHMETIC.items() for kind in (int, float)}
+FUNCTIONS: dict[str, Callable[..., Any]] = {
+    name + kind.__name__.title(): partial(_compute, each, kind) for name, each in ARITHMETIC.items() for kind in (int, float)
+}
 FUNCTIONS["Mod"] = partial(_compute, lambda a, b: math.fmod(int(a), int(b)), int)
 FUNCTIONS |= {"Int": lambda number: int(float(number)), "JSON": partial(json.dumps, separators=(",", ":"))}
 FUNCTIONS |= {"div": FUNCTIONS["DivideInt"], "mod": FUNCTIONS["Mod"]}  # their names in earlier releases
