@@ -59,7 +59,6 @@ from kubesim.workload.manifests import Manifest, Problem
 from kubesim.workload.sources import load
 
 if TYPE_CHECKING:
-    from kubesim.cluster.hosts import Hosts
     from kubesim.cluster.networking import Connection, Networking
     from kubesim.results import Results
 
@@ -67,7 +66,6 @@ USER = "kubectl"
 BOOT_NS_MAX = MINUTE  # far more than the nodes need to register and lose their first taint
 RESTORE_NS_MAX = 100 * MILLISECOND  # for the components to read a dump; a saved cluster is left exactly as it was
 DELETE_OPTIONS = ("dryRun", "gracePeriodSeconds", "orphanDependents", "preconditions", "propagationPolicy")
-HOST_FAULTS = ("kill", "restart", "pause", "resume", "isolate", "rejoin", "slow", "slow_link", "cut", "mend")
 REJECTIONS_MAX = 1_000  # Pods of one controller that kubelets may reject before convergence is given up
 REJECTIONS_MAX_BESIDE = 30_000  # the same while waiting for a condition, which may come true beside the loop
 Source = str | Path | Mapping[str, Any] | Manifest | Iterable[Any]
@@ -309,41 +307,11 @@ class Cluster(Operations, Copies, Hosting, Failing):
         self.parts.controllers.observers.append(flow.on_reconcile)
         return flow
 
-    @property
-    def hosts(self) -> "Hosts":
-        """The control plane's hosts: ``cluster.hosts["master-1"].kill()``. Raises RuntimeError unless it has several."""
-        if self.parts.hosts is None:
-            raise RuntimeError("Cluster.hosts requires a multi-host control plane; create one with Cluster(control_planes=3)")
-        for name, host in self.parts.hosts.items():
-            self.journal.track(host, partial(lambda name, cluster: cluster.hosts[name], name), *HOST_FAULTS)
-        return self.journal.track(self.parts.hosts, attrgetter("hosts"), "partition", "heal")
-
-    @recorded
-    def fail_node(self, name: str) -> None:
-        """Power off a node: its kubelet and containers stop without notice. Raises ValueError for an unknown node."""
-        self._known_node(name)
-        self.parts.kubelets.fail(name)
-
-    @recorded
-    def restore_node(self, name: str) -> None:
-        """Boot a failed node: its kubelet starts, reports, and starts its Pods again. Raises ValueError for an unknown node."""
-        self._known_node(name)
-        self.parts.kubelets.restore(name)
-
-    @recorded
-    def shutdown_node(self, name: str) -> None:
-        """Shut a node down, gracefully if ``KubeletConfig.shutdown_grace_ns`` is set. Raises ValueError for an unknown node."""
-        self._known_node(name)
-        self.parts.kubelets.shut_down(name)
-
     @recorded
     def add_static_pod(self, node: str, pod: Object) -> None:
         """Run a static Pod on a node; its mirror Pod appears in the API. Raises ValueError for an unknown node or an invalid Pod."""
-        self._known_node(node)
+        select_nodes(self.apiserver, [node])
         self.parts.kubelets.add_static_pod(node, self._intern(pod))
-
-    def _known_node(self, name: str) -> None:
-        select_nodes(self.apiserver, [name])
 
     # -- the network --
 

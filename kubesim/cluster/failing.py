@@ -5,20 +5,26 @@ from operator import attrgetter
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, cast
 
-from kubesim.cluster.config import Duration
+from kubesim.cluster.control_plane import ControlPlane
+from kubesim.cluster.durations import Duration
 from kubesim.cluster.fault_target import ClusterTarget
-from kubesim.cluster.journal import Journal
+from kubesim.cluster.journal import Journal, recorded
+from kubesim.cluster.selecting import select_nodes
 from kubesim.faults.injector import Injector
 from kubesim.faults.scenario import make_fault, read_scenario
 
 if TYPE_CHECKING:
     from kubesim.cluster.cluster import Cluster
+    from kubesim.cluster.hosts import Hosts
+
+POWER_FAULTS = ("fail-node", "shutdown-node")
 
 
 class Failing:
     """The part of ``Cluster`` that breaks things."""
 
     journal: Journal
+    parts: ControlPlane
 
     @cached_property
     def _target(self) -> ClusterTarget:
@@ -28,6 +34,15 @@ class Failing:
     def faults(self) -> Injector:
         """The injected faults: ``log`` lists each start and end, ``end(number)`` ends one fault and ``end_all()`` all of them."""
         return self.journal.track(Injector(self._target), attrgetter("faults"), "schedule", "begin", "end", "end_all")
+
+    @property
+    def hosts(self) -> "Hosts":
+        """The control plane's hosts: ``cluster.hosts["master-1"].kill()``. Raises RuntimeError unless it has several."""
+        from kubesim.cluster.host_faults import InjectingHosts
+
+        if self.parts.hosts is None:
+            raise RuntimeError("Cluster.hosts requires a multi-host control plane; create one with Cluster(control_planes=3)")
+        return InjectingHosts(self, self.parts.hosts)
 
     def inject(self, kind: str, *, at: Duration = 0, duration: Duration | None = None, seed: int = 0, **parameters: Any) -> int:
         """Schedule a fault: ``cluster.inject("partition", nodes=["node-1"], at="30s", duration="2m")``.
@@ -45,15 +60,31 @@ class Failing:
         Raises:
             ScenarioError: The kind or a field is invalid.
         """
-        times = {"at": at, **({} if duration is None else {"duration": duration})}
-        return self.faults.schedule(make_fault(self._target, kind, seed=seed, **times, **parameters))
+        return self.faults.schedule(make_fault(self._target, kind, seed=seed, at=at, duration=duration, **parameters))
 
     def inject_file(self, path: str | Path) -> list[int]:
-        """Schedule the faults of a FaultScenario file, relative to now, and return their numbers. Raises ScenarioError if invalid."""
+        """Schedule the faults of a file, relative to now, and return their numbers. Raises ScenarioError if invalid."""
         return [self.faults.schedule(fault) for fault in read_scenario(path, self._target)]
 
     def _begin(self, kind: str, **parameters: Any) -> int:
         return self.faults.begin(make_fault(self._target, kind, **parameters))
+
+    def fail_node(self, name: str) -> None:
+        """Power off a node: its kubelet and containers stop without notice. Raises ValueError for an unknown node."""
+        select_nodes(self.parts.apiserver, [name])
+        self._begin("fail-node", node=name, name=name)
+
+    def shutdown_node(self, name: str) -> None:
+        """Shut a node down, gracefully if ``KubeletConfig.shutdown_grace_ns`` is set. Raises ValueError for an unknown node."""
+        select_nodes(self.parts.apiserver, [name])
+        self._begin("shutdown-node", node=name, name=name)
+
+    @recorded
+    def restore_node(self, name: str) -> None:
+        """Boot a node, which ends its fault: its kubelet reports and starts its Pods again. Raises ValueError for an unknown node."""
+        select_nodes(self.parts.apiserver, [name])
+        self.parts.kubelets.restore(name)
+        self.faults.repaired(lambda fault: fault.kind.name in POWER_FAULTS and fault.parameters["node"] in (name, [name]))
 
     def partition(self, *nodes: str) -> int:
         """Disconnect nodes from the apiserver and the other nodes. Returns and raises as ``inject`` does."""

@@ -1,11 +1,12 @@
 """A cluster as the target of faults."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Iterable, Sequence
 from typing import TYPE_CHECKING
 
+from kubesim.api.problems import Problem
 from kubesim.apiserver.requests import Request
 from kubesim.cluster.hosts import Host
-from kubesim.faults.contract import CONTROL_PLANE, End
+from kubesim.faults.contract import CONTROL_PLANE, End, on_nodes
 
 if TYPE_CHECKING:
     from kubesim.cluster.cluster import Cluster
@@ -23,9 +24,14 @@ class ClusterTarget:
         self._supervisor = cluster.supervisor
         self.api = cluster.supervisor.faults
 
-    def node_names(self) -> Sequence[str]:
+    def warn(self, problem: Problem) -> None:
+        """Add a warning to the cluster's, once."""
+        if problem not in self._cluster.warnings:
+            self._cluster.warnings.append(problem)
+
+    def node_names(self) -> Collection[str]:
         """The nodes that have a kubelet."""
-        return list(self.kubelets.nodes)
+        return self.kubelets.nodes.keys()
 
     def hosts(self) -> Sequence[str]:
         """The machines of several masters."""
@@ -37,7 +43,13 @@ class ClusterTarget:
 
     def host(self, name: str) -> Host:
         """One machine of the control plane."""
-        return self._cluster.hosts[name]
+        assert self._parts.hosts is not None
+        return self._parts.hosts[name]
+
+    def partition_hosts(self, *groups: Iterable[str]) -> None:
+        """Let messages pass only within groups of machines."""
+        assert self._parts.hosts is not None
+        self._parts.hosts.partition(*groups)
 
     def controllers(self) -> Sequence[str]:
         """The names of the user's own controllers."""
@@ -63,8 +75,7 @@ class ClusterTarget:
         links.partition(nodes, others)
 
         def mend() -> None:
-            for name in cut:
-                self.kubelets.reconnect(name)
+            on_nodes(self, self.kubelets.reconnect, cut)()
             for name in nodes:
                 for other in others:
                     links.mend(name, other)

@@ -1,4 +1,4 @@
-"""The machines under a control plane, and what can befall them: ``cluster.hosts["master-1"].kill()``.
+"""The machines under a control plane, and how they fail. ``cluster.hosts`` calls these methods through the fault injector.
 
 A host is a few processes, each with its places in the network. What is done to a host is done to all of them; ``process`` names one.
 """

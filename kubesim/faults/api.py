@@ -1,15 +1,16 @@
-"""API faults: what can happen to the requests and watches of a client under test, and how such a fault is written.
+"""API faults: what can happen to the requests and watches of a client under test, and the rule that applies an active one.
 
 A fault has a kind, filters (verbs, resources, namespaces, names, users, user agents; an empty filter matches everything) and a frequency
 (``probability``, ``after``, ``times``). ``kubesim.faults.interceptor`` applies them.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from kubesim.api.checker import is_number, satisfying
 from kubesim.kernel.rng import Stream
-from kubesim.kernel.time import SECOND, format_duration, parse_duration
+from kubesim.kernel.time import SECOND, format_duration
 
 WRITES = ("create", "update", "patch", "delete", "deletecollection")
 READS = ("get", "list")
@@ -45,7 +46,7 @@ RANDOM_LAG = 20
 
 @dataclass(slots=True, eq=False)
 class Fault:
-    """One fault; see the module. ``seen`` counts what it could have hit, ``hits`` what it has hit."""
+    """The rule of an active API fault. ``seen`` counts what it could have hit, ``hits`` what it has hit."""
 
     kind: str
     verbs: tuple[str, ...] = ()
@@ -66,20 +67,6 @@ class Fault:
     hits: int = 0
     revision: int = 0  # of the store when it was added
     stream: Stream | None = None
-
-    def check(self) -> None:
-        """Raise ValueError for the first field that cannot be."""
-        if self.kind not in KINDS:
-            raise ValueError(f"kind is {self.kind!r}; expected one of {', '.join(KINDS)}")
-        for verb in self.verbs:
-            if verb not in KINDS[self.kind]:
-                raise ValueError(f"verbs has {verb!r}; expected some of {', '.join(KINDS[self.kind])} for {self.kind}")
-        if isinstance(self.probability, bool) or not isinstance(self.probability, int | float) or not 0 < self.probability <= 1:
-            raise ValueError(f"probability is {self.probability!r}; expected a number above 0 and at most 1")
-        for name in ("times", "after", "delay_ns", "retry_after_seconds", "lag", "seed"):
-            value = getattr(self, name)
-            if isinstance(value, bool) or not isinstance(value, int) or value < 0:
-                raise ValueError(f"{name} is {value!r}; expected a whole number of 0 or more")
 
     def matches(self, verb: str, resource: str, user: str, agent: str) -> bool:
         """Whether a request can be hit, as far as can be said without its object."""
@@ -125,62 +112,4 @@ class Fault:
 
 LISTS = ("verbs", "resources", "namespaces", "names", "users", "agents")
 SINGLE = {"verb": "verbs", "resource": "resources", "namespace": "namespaces", "name": "names", "user": "users", "agent": "agents"}
-NUMBERS = {"probability": "probability", "times": "times", "after": "after", "lag": "lag", "seed": "seed"}
-NUMBERS |= {"retryAfterSeconds": "retry_after_seconds", "retry_after_seconds": "retry_after_seconds"}
-FIELDS = ("kind", *SINGLE, *LISTS, "delay", *sorted(set(NUMBERS)))
-
-
-def read_fault(document: Any) -> Fault:
-    """A fault of a document such as ``{"kind": "conflict", "resource": "configmaps", "times": 2}``. Raises ValueError."""
-    if not isinstance(document, Mapping):
-        raise ValueError(f"a fault is {document!r:.60}; expected a mapping with a kind")
-    values: dict[str, Any] = {}
-    for key, value in document.items():
-        if key in SINGLE or key in LISTS:
-            texts = [value] if isinstance(value, str) else value
-            if not isinstance(texts, Sequence) or not all(isinstance(text, str) for text in texts):
-                raise ValueError(f"{key} is {value!r}; expected a string or a list of strings")
-            values[SINGLE.get(str(key), str(key))] = tuple(texts)
-        elif key == "delay":
-            try:
-                values["delay_ns"] = value if isinstance(value, int) and not isinstance(value, bool) else parse_duration(value)
-            except (ValueError, TypeError, AttributeError):
-                raise ValueError(f'delay is {value!r}; expected a duration such as "2s"') from None
-        elif key in NUMBERS:
-            values[NUMBERS[key]] = value
-        elif key == "kind":
-            values["kind"] = value
-        else:
-            raise ValueError(f"a fault has {key!r}; expected some of {', '.join(FIELDS)}")
-    if "kind" not in values:
-        raise ValueError(f"a fault has no kind; expected one of {', '.join(KINDS)}")
-    fault = Fault(**values)
-    fault.check()
-    return fault
-
-
-def read_faults(document: Any) -> list[Fault]:
-    """The faults of a document: one, a list of them, ``{"faults": [...]}``, or ``{"random": {"rate": 0.1, "kinds": [...]}}``.
-
-    ``random`` is one fault of each kind with that probability; the rest of its mapping is for all of them. Raises ValueError.
-    """
-    if isinstance(document, Mapping) and "faults" in document:
-        document = document["faults"]
-    if isinstance(document, Mapping) and "random" in document:
-        return random_faults(**_random_options(document["random"]))
-    if isinstance(document, Sequence) and not isinstance(document, str):
-        return [fault for each in document for fault in read_faults(each)]
-    return [read_fault(document)]
-
-
-def _random_options(document: Any) -> dict[str, Any]:
-    if not isinstance(document, Mapping):
-        raise ValueError(f"random is {document!r:.60}; expected a mapping with a rate")
-    return dict(document)
-
-
-def random_faults(rate: Any = 0.1, kinds: Any = RANDOM_KINDS, **rest: Any) -> list[Fault]:
-    """One fault of each kind, each with this probability; ``rest`` are fields of all of them. Raises ValueError."""
-    if not isinstance(kinds, Sequence) or isinstance(kinds, str):
-        raise ValueError(f"kinds is {kinds!r}; expected a list of {', '.join(KINDS)}")
-    return [read_fault({"lag": RANDOM_LAG, **rest, "kind": kind, "probability": rate}) for kind in kinds]
+PROBABILITY = satisfying(lambda value: is_number(value) and 0 < value <= 1, "a number above 0 and at most 1")

@@ -4,20 +4,23 @@ A kind of fault is a function ``begin(target, parameters, stream)`` that does th
 nothing to undo). Randomness comes from the fault's own stream and from nothing else, so one fault more changes nothing about the others.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple, Protocol, TypeVar
 
+from kubesim.api import checker
+from kubesim.api.problems import Problem
 from kubesim.api.selectors import Selector, parse
 from kubesim.faults.interceptor import Faults
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.rng import Stream
-from kubesim.kernel.time import parse_duration
+from kubesim.kernel.time import read_duration
 from kubesim.kubelet.kubelets import Kubelets
 
 T = TypeVar("T")
 Parameters = Mapping[str, Any]
 End = Callable[[], object]
 Begin = Callable[["Target", Parameters, Stream], End | None]
+SEED_MAX = 2**64 - 1
 CONTROL_PLANE = ("kube-controller-manager", "kube-scheduler", "kube-apiserver", "etcd")
 
 
@@ -28,7 +31,10 @@ class Target(Protocol):
     kubelets: Kubelets
     api: Faults
 
-    def node_names(self) -> Sequence[str]:
+    def warn(self, problem: Problem) -> None:
+        """Report a doubt about the input."""
+
+    def node_names(self) -> Collection[str]:
         """The names of the nodes that have a kubelet."""
 
     def hosts(self) -> Sequence[str]:
@@ -36,6 +42,9 @@ class Target(Protocol):
 
     def host(self, name: str) -> Any:
         """One of these machines, a ``kubesim.cluster.hosts.Host``."""
+
+    def partition_hosts(self, *groups: Iterable[str]) -> None:
+        """Let messages pass only within groups of these machines; without groups, between all."""
 
     def controllers(self) -> Sequence[str]:
         """The names of the user's own controllers."""
@@ -72,13 +81,22 @@ class Parameter(NamedTuple):
 
 
 class Kind(NamedTuple):
-    """A kind of fault. ``lasting``: it needs a duration, without which it would never end."""
+    """A kind of fault. ``lasting``: it needs a duration, without which it would never end.
+
+    ``check`` yields (parameter, message) for what is wrong with the parameters taken together.
+    """
 
     name: str
     summary: str
     begin: Begin
     parameters: tuple[Parameter, ...] = ()
     lasting: bool = False
+    check: Callable[[Target, Parameters], Iterable[tuple[str, str]]] = lambda target, parameters: ()
+
+
+def on_nodes(target: Target, function: Callable[[str], object], names: Sequence[str]) -> End:
+    """An end that calls a function for each of these nodes that has not been removed meanwhile."""
+    return for_each(lambda name: name in target.kubelets.nodes and function(name), names)
 
 
 def for_each(function: Callable[[T], object], items: Sequence[T]) -> End:
@@ -92,7 +110,10 @@ def for_each(function: Callable[[T], object], items: Sequence[T]) -> End:
 
 
 class Fault(NamedTuple):
-    """A fault with its time: ``at_ns`` from the start of the scenario, ``duration_ns`` None for one that is not taken back."""
+    """A fault with its time: ``at_ns`` from the start of the scenario, ``duration_ns`` None for one that is not taken back.
+
+    ``is_rule`` marks an API fault that was written as ``{kind: ...}`` without times. The server responds with its rule, not its number.
+    """
 
     kind: Kind
     parameters: Parameters
@@ -100,28 +121,27 @@ class Fault(NamedTuple):
     duration_ns: int | None = None
     seed: int = 0
     name: str = ""
+    is_rule: bool = False
 
 
-def span(value: Any, target: Target) -> int:
-    """A duration such as "30s" that is not negative, or a number of seconds."""
-    if hasattr(value, "total_seconds"):  # a timedelta
-        value = value.total_seconds()
-    if isinstance(value, int | float) and not isinstance(value, bool) and value >= 0:
-        return round(value * 1_000_000_000)
-    if isinstance(value, str):
-        try:
-            found = parse_duration(value)
-        except ValueError:
-            found = -1
-        if found >= 0:
-            return found
-    raise ValueError('expected a duration that is not negative, such as "30s"')
+def shaped(read: checker.Reader) -> Callable[[Any, Target], Any]:
+    """The reader of a parameter that does not depend on the cluster."""
+    return lambda value, target: read(value)
+
+
+def number(low: int, high: int) -> Callable[[Any, Target], int]:
+    """A whole number in a range."""
+    return shaped(checker.whole(low, high))
+
+
+span = shaped(read_duration)
+factor = shaped(checker.number(1, 10_000))
 
 
 def node(value: Any, target: Target) -> str:
     """The name of a node."""
     names = target.node_names()
-    if value not in names:
+    if not isinstance(value, str) or value not in names:
         raise ValueError(f"there is no such node; expected one of the {len(names)} nodes of this cluster")
     return str(value)
 
@@ -138,24 +158,6 @@ def text(value: Any, target: Target) -> str:
     """A string that is not empty."""
     if not isinstance(value, str) or not value:
         raise ValueError("expected a string")
-    return value
-
-
-def number(low: int, high: int) -> Callable[[Any, Target], int]:
-    """A whole number in a range."""
-
-    def read(value: Any, target: Target) -> int:
-        if isinstance(value, bool) or not isinstance(value, int) or not low <= value <= high:
-            raise ValueError(f"expected a number from {low} to {high}")
-        return value
-
-    return read
-
-
-def factor(value: Any, target: Target) -> float:
-    """A multiplier, which may have a fraction."""
-    if isinstance(value, bool) or not isinstance(value, int | float) or not 1 <= value <= 10_000:
-        raise ValueError("expected a number from 1 to 10000")
     return value
 
 

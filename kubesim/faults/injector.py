@@ -1,11 +1,10 @@
-"""Carries out faults at their times, and remembers what happened: ``log`` has each beginning and end.
+"""Begin and end faults at their times, and log both. Every fault passes through here, whichever way it came in.
 
-A fault that would do what is undone already (a node that is down fails again) is harmless: its kind sees to that. Faults that lie in the
-future keep a cluster from being converged, their ends too.
+A fault that begins or ends in the future keeps a cluster from being converged.
 """
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
 from kubesim.faults.contract import End, Fault, Target
@@ -14,47 +13,48 @@ from kubesim.kernel.rng import Stream
 
 
 class Entry(NamedTuple):
-    """One line of the log: ``what`` is "begins" or "ends"."""
+    """One line of the log: ``what`` is "begins" or "ends", and ``number`` is the fault's."""
 
     time_ns: int
     name: str
     kind: str
     what: str
+    number: int = 0
 
 
 class Injector:
     """The faults of one cluster."""
 
     def __init__(self, target: Target) -> None:
-        self._target = target
+        self.target = target
         self._open: dict[int, tuple[Fault, End]] = {}
         self._count = 0
         self.log: list[Entry] = []
 
     def schedule(self, fault: Fault) -> int:
-        """Have a fault begin at its time from now on, and end after its duration; returns its number."""
+        """Have a fault begin at its time from now on, and end after its duration; return its number."""
         self._count += 1
-        kernel = self._target.kernel
+        kernel = self.target.kernel
         kernel.at(kernel.now_ns + fault.at_ns, self._begin, fault, self._count)
         return self._count
 
     def start(self, document: Mapping[str, Any]) -> list[int]:
-        """Inject a parsed FaultScenario, or one of its entries; a fault without ``at`` begins at once. Raises ScenarioError."""
-        return [self.schedule(fault) if fault.at_ns else self.begin(fault) for fault in from_value(document, self._target)]
+        """Inject the faults of a parsed document; one without ``at`` begins at once. Raises ScenarioError."""
+        return [self.schedule(fault) if fault.at_ns else self.begin(fault) for fault in from_value(document, self.target)]
 
     def begin(self, fault: Fault) -> int:
-        """Begin at once, whatever the fault's time; returns its number for ``end``."""
+        """Begin at once, whatever the fault's time; return its number for ``end``."""
         self._count += 1
         self._begin(fault, self._count)
         return self._count
 
     def _begin(self, fault: Fault, number: int) -> None:
-        self._note(fault, "begins")
-        end = fault.kind.begin(self._target, fault.parameters, Stream(fault.seed, f"fault/{fault.kind.name}"))
+        self._note(fault, "begins", number)
+        end = fault.kind.begin(self.target, fault.parameters, Stream(fault.seed, f"fault/{fault.kind.name}"))
         if end is not None:
             self._open[number] = (fault, end)
             if fault.duration_ns is not None:
-                self._target.kernel.after(fault.duration_ns, self.end, number)
+                self.target.kernel.after(fault.duration_ns, self.end, number)
 
     def end(self, number: int) -> None:
         """End a fault; one that has ended, or has nothing to undo, stays as it is."""
@@ -62,19 +62,23 @@ class Injector:
         if found is not None:
             fault, undo = found
             undo()
-            self._note(fault, "ends")
+            self._note(fault, "ends", number)
 
     def end_all(self) -> None:
         """End every fault that is under way, the last first."""
         for number in sorted(self._open, reverse=True):
             self.end(number)
 
+    def repaired(self, is_undone: Callable[[Fault], bool]) -> None:
+        """Log the end of the faults whose damage the caller has undone, as by booting a node."""
+        for number in [number for number, (fault, _) in self._open.items() if is_undone(fault)]:
+            self._note(self._open.pop(number)[0], "ends", number)
+
     def counts(self) -> dict[str, int]:
         """How many faults of each kind have begun."""
         return dict(sorted(Counter(entry.kind for entry in self.log if entry.what == "begins").items()))
 
-    def _note(self, fault: Fault, what: str) -> None:
-        kernel = self._target.kernel
-        entry = Entry(kernel.now_ns, fault.name, fault.kind.name, what)
-        self.log.append(entry)
+    def _note(self, fault: Fault, what: str, number: int) -> None:
+        kernel = self.target.kernel
+        self.log.append(Entry(kernel.now_ns, fault.name, fault.kind.name, what, number))
         kernel.trace.record("fault", what, fault.kind.name, fault.name)

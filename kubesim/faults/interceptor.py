@@ -79,8 +79,7 @@ class Faults:
     def add(self, faults: Iterable[Fault]) -> list[Fault]:
         """Add faults; each gets a number and a random stream. Raises ValueError when there are too many."""
         added = list(faults)
-        if len(self.faults) + len(added) > FAULTS_MAX:
-            raise ValueError(f"faults are {len(self.faults) + len(added)}; expected at most {FAULTS_MAX}")
+        self.check_room(len(added))
         for fault in added:
             self._added_count += 1
             fault.id = self._added_count
@@ -88,6 +87,11 @@ class Faults:
             fault.stream = self._stream(f"api-fault/{fault.seed}/{fault.id}")
             self.faults.append(fault)
         return added
+
+    def check_room(self, count: int) -> None:
+        """Raise ValueError unless so many more faults can be added."""
+        if len(self.faults) + count > FAULTS_MAX:
+            raise ValueError(f"faults are {len(self.faults) + count}; expected at most {FAULTS_MAX}")
 
     def remove(self, number: int = 0) -> int:
         """Remove one fault, or all; return how many were removed."""

@@ -1,185 +1,164 @@
-"""Scenarios: faults from a YAML or JSON file, or from plain values, checked before anything happens.
+"""The reader of faults: from a file, an HTTP body or Python, checked before anything happens.
 
     apiVersion: kubesim.dev/v1alpha1
     kind: FaultScenario
     seed: 7
     faults:
-    - fault: fail-node
-      at: 30s
-      duration: 2m
-      node: node-1
+    - {fault: fail-node, node: node-1, at: 30s, duration: 2m}
+    - {kind: conflict, resource: configmaps, times: 2}
 
-A file may have several such documents. Everything that is wrong is told at once, with file, document, line, field, value and what was
-expected.
+``kind`` is a synonym of ``fault``. A document may also be one fault, a list, or ``{random: {rate: 0.1}}``. A bare number is seconds.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any
 
-from kubesim.api.documents import Document, TextError, read_documents
-from kubesim.api.files import read_text
+from kubesim.api.checker import Checker, Record, choices, join, whole
+from kubesim.api.files import parse_documents, read_text
+from kubesim.api.problems import ManifestError, Problem
 from kubesim.faults import api
-from kubesim.faults.contract import Fault, Target, number, span, text
+from kubesim.faults.contract import SEED_MAX, Fault, Kind, Target, span, text
 from kubesim.faults.registry import all_kinds
-from kubesim.kernel.time import format_duration
+from kubesim.kernel.time import MILLISECOND, format_duration, read_duration
 
 API_VERSION, KIND = "kubesim.dev/v1alpha1", "FaultScenario"
-TOP = ("apiVersion", "kind", "metadata", "seed", "faults")
-COMMON = ("fault", "name", "at", "duration", "seed")
 FAULTS_MAX = 100_000
-SEED_MAX = 2**64 - 1
+SEED = whole(0, SEED_MAX)
+SCENARIO = Record({"apiVersion": (API_VERSION,), "kind": (KIND,), "metadata": dict, "seed": SEED, "faults": object}, ("faults",))
+Kinds = Mapping[str, Kind] | None  # the allowed ones; None for all
+Warn = Callable[[Problem], object] | None  # None for the target's
+NANOSECOND_ARGUMENTS = ("at", "duration", "delay")  # of Cluster.inject, when they are integers
 
 
-class ScenarioError(ValueError):
-    """A scenario that cannot be; one sentence per line."""
+class ScenarioError(ManifestError):
+    """An invalid fault or fault scenario; the message has one problem per line. This is a ``ValueError``."""
+
+    def __init__(self, problems: str | list[Problem] | tuple[Problem, ...]) -> None:
+        super().__init__([Problem("", problems)] if isinstance(problems, str) else problems)
 
 
-class _Problems:
-    """Gathers what is wrong with one document."""
+class _Reader(Checker):
+    """Collects the faults and the problems of the documents of one source."""
 
-    def __init__(self, source: str, document: Document | None) -> None:
-        self.source = source
-        self.document = document
-        self.found: list[str] = []
+    def __init__(self, target: Target, source: str = "", kinds: Kinds = None, warn: Warn = None) -> None:
+        super().__init__(source)
+        self._target, self._kinds, self.warn = target, kinds or all_kinds(), warn or target.warn
+        self._faults: list[Fault] = []
+        self._warnings: list[Problem] = []
 
-    def add(self, path: str, message: str, value: Any = None) -> None:
-        """One problem; the value is shown when there is one."""
-        where = [self.source] if self.source else []
-        if self.document is not None:
-            line = self.document.line_of(path)
-            where.append(f"document {self.document.number}" + (f", line {line}" if line else ""))
-        shown = "" if value is None else f"{_shown(value)}: "
-        self.found.append(": ".join([*where, *([path] if path else []), f"{shown}{message}"]))
+    def result(self) -> list[Fault]:
+        """The faults. Raises ScenarioError."""
+        if self.problems:
+            raise ScenarioError(self.problems)
+        for warning in self._warnings:
+            self.warn(warning)
+        return self._faults
+
+    def read(self, at: str, value: Any, seed: int = 0) -> None:
+        """Read a fault, a list, a scenario or ``random``."""
+        if isinstance(value, list | tuple):
+            if len(self._faults) + len(value) > FAULTS_MAX:
+                self.complain(at, f"expected at most {FAULTS_MAX} faults")
+                return
+            for index, each in enumerate(value):
+                self.read(f"{at}[{index}]", each, seed)
+        elif not isinstance(value, Mapping):
+            self.invalid(at, value, f"expected a fault, a list of faults or a {KIND}")
+        elif "faults" in value or "apiVersion" in value or value.get("kind") == KIND:
+            if scenario := self.record(at, value, SCENARIO):
+                self.read(join(at, "faults"), scenario["faults"], scenario.get("seed", 0))
+        elif "random" in value:
+            if found := self.record(at, value, Record({"random": dict}, ("random",))):
+                self._random(join(at, "random"), found["random"])
+        else:
+            self.entry(at, value, seed + len(self._faults))
+
+    def _random(self, at: str, options: Mapping[str, Any]) -> None:
+        """One fault of each kind, all with the same fields."""
+        rest = {"lag": api.RANDOM_LAG, **options}
+        rate = self.value(join(at, "rate"), rest.pop("rate", 0.1), api.PROBABILITY)
+        for kind in self.value(join(at, "kinds"), rest.pop("kinds", api.RANDOM_KINDS), list) or ():
+            if not self.problems:
+                self.entry(at, {**rest, "kind": kind, "probability": rate}, 0)
+
+    def entry(self, at: str, value: Mapping[str, Any], seed: int) -> None:
+        """Read one fault."""
+        key = "kind" if "kind" in value and "fault" not in value else "fault"
+        kind = self._kinds.get(str(value.get(key)))
+        if kind is None:
+            self.invalid(join(at, key), value.get(key), f"there is no such fault; expected {choices(value.get(key), list(self._kinds))}")
+            return
+        is_rule = key == "kind" and kind.name in api.KINDS and value.keys().isdisjoint(("at", "duration"))
+        entry = self.record(at, self._with_released_delay(at, value) if is_rule else value, self._shape(key, kind))
+        if entry is None:
+            return
+        parameters = {each.name: entry.get(each.name, each.default) for each in kind.parameters}
+        for field, message in kind.check(self._target, parameters):
+            (self._warnings if is_rule else self.problems).append(self.problem(join(at, field), message))
+        name = entry["name"] if isinstance(entry.get("name"), str) else kind.name
+        self._faults.append(Fault(kind, parameters, entry.get("at", 0), entry.get("duration"), entry.get("seed", seed), name, is_rule))
+
+    def _shape(self, key: str, kind: Kind) -> Record:
+        common = {key: str, "name": partial(text, target=self._target), "at": read_duration, "duration": read_duration, "seed": SEED}
+        own = {each.name: lambda value, read=each.read: read(value, self._target) for each in kind.parameters}
+        required = [each.name for each in kind.parameters if each.required]
+        return Record(common | own, (*required, *(["duration"] if kind.lasting else [])))
+
+    def _with_released_delay(self, at: str, value: Mapping[str, Any]) -> Mapping[str, Any]:
+        """In this spelling an integer ``delay`` used to be nanoseconds. One that would be over 11 days in seconds still is."""
+        delay = value.get("delay")
+        if type(delay) is not int or delay < MILLISECOND:
+            return value
+        meant = format_duration(delay)
+        self._warnings.append(self.problem(join(at, "delay"), f'{delay} is read as nanoseconds; write "{meant}"'))
+        return {**value, "delay": meant}
 
 
-def _shown(value: Any) -> str:
-    if isinstance(value, dict | list):
-        return "a mapping" if isinstance(value, dict) else "a list"
-    return f'"{value}"' if isinstance(value, str) else str(value).lower() if isinstance(value, bool) else str(value)
-
-
-def read_scenario(path: str | Path, target: Target) -> list[Fault]:
+def read_scenario(path: str | Path, target: Target, kinds: Kinds = None, warn: Warn = None) -> list[Fault]:
     """The faults of a file. Raises ScenarioError."""
     try:
         content = read_text(path)
-    except ValueError as error:
-        raise ScenarioError(str(error)) from None
-    return parse_scenario(content, target, str(path))
+    except ManifestError as error:
+        raise ScenarioError(error.problems) from None
+    return parse_scenario(content, target, str(path), kinds, warn)
 
 
-def parse_scenario(content: str, target: Target, source: str = "<text>") -> list[Fault]:
-    """The faults of a text. Raises ScenarioError."""
-    faults: list[Fault] = []
-    problems: list[str] = []
+def parse_scenario(content: str, target: Target, source: str = "<text>", kinds: Kinds = None, warn: Warn = None) -> list[Fault]:
+    """The faults of a YAML or JSON text. Raises ScenarioError."""
+    reader = _Reader(target, source, kinds, warn)
     try:
-        for document in read_documents(content):
-            if document.value is not None:
-                gathered = _Problems(source, document)
-                faults += _document(document.value, target, gathered, len(faults))
-                problems += gathered.found
-    except TextError as error:
-        where = ", ".join([f"document {error.document}", *([f"line {error.line}"] if error.line else [])])
-        raise ScenarioError(f"{source}: {where}: {error}") from None
-    if not faults and not problems:
-        problems.append(f"{source}: holds no faults; expected a {KIND}")
-    if problems:
-        raise ScenarioError("\n".join(problems))
-    return faults
+        documents = parse_documents(content, source)
+    except ManifestError as error:
+        raise ScenarioError(error.problems) from None
+    if not documents:
+        reader.complain("", f"holds no faults; expected a {KIND}")
+    for document in documents:
+        reader.document = document
+        for line, key in document.duplicates:
+            reader.warn(Problem(source, f'"{key}" appears twice; the last one counts', document.number, line=line))
+        reader.read("", document.value)
+    return reader.result()
 
 
-def _document(value: Any, target: Target, problems: _Problems, before: int) -> list[Fault]:
-    if not isinstance(value, dict):
-        problems.add("", f"expected a {KIND}", value)
-        return []
-    for field, expected in (("apiVersion", API_VERSION), ("kind", KIND)):
-        if value.get(field) != expected:
-            problems.add(field, f'expected "{expected}"', value.get(field, "missing"))
-    for field in value:
-        if field not in TOP:
-            problems.add(field, f"unknown field; expected {', '.join(TOP)}")
-    seed = _common(value, "seed", number(0, SEED_MAX), 0, target, problems, "")
-    entries = value.get("faults")
-    if not isinstance(entries, list) or not entries or before + len(entries) > FAULTS_MAX:
-        problems.add("faults", f"expected a list of 1 to {FAULTS_MAX} faults", "missing" if entries is None else entries)
-        return []
-    found = [_fault(entry, target, problems, f"faults[{index}]", seed + before + index) for index, entry in enumerate(entries)]
-    return [fault for fault in found if fault is not None]
-
-
-def _fault(entry: Any, target: Target, problems: _Problems, path: str, seed: int) -> Fault | None:
-    at = f"{path}." if path else ""
-    count = len(problems.found)
-    if not isinstance(entry, Mapping):
-        problems.add(path, "expected a mapping with fault and at", entry)
-        return None
-    kind = all_kinds().get(str(entry.get("fault", "")))
-    if kind is None:
-        problems.add(f"{at}fault", f"there is no such fault; expected one of {', '.join(all_kinds())}", entry.get("fault", "missing"))
-        return None
-    names = [parameter.name for parameter in kind.parameters]
-    for field in entry:
-        if field not in COMMON and field not in names:
-            problems.add(f"{at}{field}", f"unknown field; expected {', '.join([*COMMON, *names])}", entry[field])
-    parameters = {}
-    for parameter in kind.parameters:
-        if parameter.required and parameter.name not in entry:
-            problems.add(f"{at}{parameter.name}", f"a {kind.name} needs it", "missing")
-        parameters[parameter.name] = _common(entry, parameter.name, parameter.read, parameter.default, target, problems, at)
-    at_ns = _common(entry, "at", span, 0, target, problems, at)
-    duration_ns = _common(entry, "duration", span, None, target, problems, at)
-    if kind.lasting and "duration" not in entry:
-        problems.add(f"{at}duration", f"a {kind.name} needs one", "missing")
-    name = _common(entry, "name", text, kind.name, target, problems, at)
-    own_seed = _common(entry, "seed", number(0, SEED_MAX), seed, target, problems, at)
-    return None if len(problems.found) > count else Fault(kind, parameters, at_ns, duration_ns, own_seed, name)
-
-
-def _common(entry: Mapping[str, Any], field: str, read: Any, default: Any, target: Target, problems: _Problems, at: str) -> Any:
-    if field not in entry:
-        return default
-    try:
-        return read(entry[field], target)
-    except ValueError as error:
-        problems.add(f"{at}{field}", str(error), entry[field])
-        return default
-
-
-def as_scenario(value: Any) -> Mapping[str, Any] | None:
-    """A document for ``from_value``, with ``kind`` as a synonym of ``fault``; None for API faults without a time."""
-    if not isinstance(value, Mapping):
-        return None
-    kind = str(value.get("kind"))
-    if kind == KIND or "fault" in value:
-        return value
-    if kind in all_kinds() and (kind not in api.KINDS or "at" in value or "duration" in value):
-        return {"fault" if key == "kind" else key: each for key, each in value.items()}
-    return None
-
-
-def from_value(value: Mapping[str, Any], target: Target) -> list[Fault]:
-    """The faults of a parsed FaultScenario, or of one entry of its ``faults``. Raises ScenarioError."""
-    problems = _Problems("", None)
-    found = _document(value, target, problems, 0) if value.get("kind") == KIND else [_fault(value, target, problems, "", 0)]
-    if problems.found:
-        raise ScenarioError("\n".join(problems.found))
-    return [fault for fault in found if fault is not None]
+def from_value(value: Any, target: Target, kinds: Kinds = None, warn: Warn = None) -> list[Fault]:
+    """The faults of a parsed document. Raises ScenarioError."""
+    reader = _Reader(target, "", kinds, warn)
+    reader.read("", value)
+    return reader.result()
 
 
 def make_fault(target: Target, kind: str, *, seed: int = 0, **fields: Any) -> Fault:
-    """A fault from Python, as ``make_fault(target, "fail-node", node="node-1", at="30s")``; numbers are ns. Raises ScenarioError."""
-    problems = _Problems("", None)
-    times = {name: format_duration(fields[name]) for name in ("at", "duration", "delay") if isinstance(fields.get(name), int)}
-    entry = {"fault": kind, **fields, **times}
-    fault = _fault(entry, target, problems, "", seed)
-    if fault is None:
-        raise ScenarioError("\n".join(problems.found))
+    """A fault from Python arguments, as ``make_fault(target, "fail-node", node="node-1", at="30s")``. Raises ScenarioError."""
+    in_ns = {name: fields[name] for name in NANOSECOND_ARGUMENTS if type(fields.get(name)) is int}
+    reader = _Reader(target)
+    reader.entry("", {"fault": kind, **fields, **{name: format_duration(value) for name, value in in_ns.items()}}, seed)
+    [fault] = reader.result()
+    for name, value in in_ns.items():
+        if 0 < value < MILLISECOND:
+            target.warn(Problem(name, f'{value} means {value}ns, since integers are nanoseconds; write "{value}s" for seconds'))
+    for name in (each.name for each in fault.kind.parameters if each.read is span and each.name not in in_ns):
+        if type(fields.get(name)) is int and fields[name] >= MILLISECOND:
+            target.warn(Problem(name, f'{fields[name]} means seconds here; write "{format_duration(fields[name])}" for nanoseconds'))
     return fault
-
-
-def kinds_text(kinds: Iterable[Any]) -> str:
-    """A table of the kinds for a help page."""
-    return "\n".join(
-        f"{kind.name:<17} {kind.summary} ({', '.join(each.name + ('' if each.required else '?') for each in kind.parameters)})"
-        for kind in kinds
-    )

@@ -156,17 +156,10 @@ def _costs(history: NodeHistory) -> dict[str, Any]:
 
 
 def _faults(log: Iterable[Entry], start_ns: int) -> Table:
-    begun: list[Entry] = []
-    ends: list[int | None] = []
-    active: dict[tuple[str, str], list[int]] = {}
-    for entry in log:
-        rows = active.setdefault((entry.name, entry.kind), [])
-        if entry.what == "begins":
-            rows.append(len(begun))
-            begun.append(entry)
-            ends.append(None)
-        elif rows:
-            ends[rows.pop(0)] = entry.time_ns
+    entries = list(log)
+    begun = [entry for entry in entries if entry.what == "begins"]
+    ended_ns = {entry.number: entry.time_ns for entry in entries if entry.what == "ends"}
+    ends = [ended_ns.get(entry.number) for entry in begun]
     columns: dict[str, list[Any]] = {"name": [entry.name for entry in begun], "kind": [entry.kind for entry in begun]}
     columns["start"] = [(entry.time_ns - start_ns) / 1e9 for entry in begun]
     return Table(columns | {"end": [None if end_ns is None else (end_ns - start_ns) / 1e9 for end_ns in ends]})

@@ -291,9 +291,9 @@ def test_hosts_that_do_not_exist(cluster: Cluster) -> None:
         cluster.hosts["master-9"]
     with pytest.raises(ValueError, match="latency is 'long'; expected a duration such as"):
         cluster.hosts["master-1"].slow("long")
-    with pytest.raises(ValueError, match="host 'master-9' does not exist; expected one of master-1"):
+    with pytest.raises(ValueError, match='"master-9": there is no such host; expected one of master-1'):
         cluster.hosts["master-1"].cut("master-9")
-    with pytest.raises(ValueError, match="process is 'nginx'; expected one of etcd, kube-apiserver"):
+    with pytest.raises(ValueError, match="runs no 'nginx'; expected one of etcd, kube-apiserver"):
         cluster.hosts["master-1"].kill("nginx")
     with pytest.raises(RuntimeError, match="create one with Cluster\\(control_planes=3\\)"):
         Cluster(nodes=1).hosts  # noqa: B018

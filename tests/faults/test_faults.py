@@ -144,9 +144,8 @@ def test_a_kubelet_that_is_away(kind: str) -> None:
     assert is_ready(made, "node-1") == "Unknown" and restarts(made) == 0
     made.run_until_converged()
     assert is_ready(made, "node-1") == "True" and restarts(made) == 0
-    made.inject(kind, component="kubelet")
     with pytest.raises(ValueError, match="node: missing: expected the name of the kubelet's node"):
-        made.run_for("1s")
+        made.inject(kind, component="kubelet")
 
 
 def test_masters() -> None:
@@ -225,26 +224,19 @@ def changed(old: str, new: str) -> str:
 WRONG = {
     "an unknown field": (
         changed("  node: node-2", "  nod: node-2"),
-        ["document 1, line 8: faults[0].nod: \"node-2\": unknown field; expected fault, name, at, duration, seed, node",
-         'document 1, line 5: faults[0].node: "missing": a fail-node needs it'],
+        ['document 1, line 8: faults[0].nod: unknown field; expected "node"', "document 1, line 5: faults[0].node: missing"],
     ),
-    "a negative time": (
-        changed("at: 10s", "at: -10s"),
-        ['document 1, line 6: faults[0].at: "-10s": expected a duration that is not negative, such as "30s"'],
-    ),
+    "a negative time": (changed("at: 10s", "at: -10s"), ['line 6: faults[0].at: Invalid value: "-10s": expected 0 or more']),
     "a node that does not exist": (
         changed("node: node-1", "node: node-99"),
-        ['document 1, line 12: faults[1].node: "node-99": there is no such node; expected one of the 3 nodes of this cluster'],
+        ['line 12: faults[1].node: Invalid value: "node-99": there is no such node; expected one of the 3 nodes of this cluster'],
     ),
-    "an unknown fault": (changed("fault: flap-node", "fault: flap"), ['document 1, line 9: faults[1].fault: "flap": there is no such']),
-    "a fault that would never end": (
-        changed("  duration: 3m\n  node: node-1", "  node: node-1"),
-        ['document 1, line 9: faults[1].duration: "missing": a flap-node needs one'],
-    ),
-    "another kind": (changed("FaultScenario", "Deployment"), ['document 1, line 2: kind: "Deployment": expected "FaultScenario"']),
-    "an unknown field at the top": (changed("seed: 3", "seeds: 3"), ["document 1, line 3: seeds: unknown field; expected apiVersion"]),
-    "a wrong seed": (changed("seed: 3", "seed: -1"), ["document 1, line 3: seed: -1: expected a number from 0 to 18446744073709551615"]),
-    "no list": (SCENARIO.partition("- fault")[0] + "  fault: fail-node\n", ["a list of 1 to 100000 faults"]),
+    "an unknown fault": (changed("fault: flap-node", "fault: flap"), ['line 9: faults[1].fault: Invalid value: "flap": there is no such']),
+    "a fault that would never end": (changed("  duration: 3m\n  node: node-1", "  node: node-1"), ["line 9: faults[1].duration: missing"]),
+    "another kind": (changed("FaultScenario", "Deployment"), ['line 2: kind: Invalid value: "Deployment": expected "FaultScenario"']),
+    "an unknown field at the top": (changed("seed: 3", "seeds: 3"), ['line 3: seeds: unknown field; expected "seed"']),
+    "a wrong seed": (changed("seed: 3", "seed: -1"), ["line 3: seed: Invalid value: -1: expected a whole number from 0 to 1844674407"]),
+    "no list": (SCENARIO.partition("- fault")[0] + "  7\n", ["faults: Invalid value: 7: expected a fault, a list of faults"]),
     "not YAML": ("a: [1\n", ["not YAML"]),
     "empty": ("", ["holds no faults; expected a FaultScenario"]),
 }  # fmt: skip
@@ -284,13 +276,13 @@ def test_a_scenario_gives_the_same_run_again(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("kind", "parameters", "message"),
     [
-        ("fail-node", {"node": "x"}, 'node: "x": there is no such node'),
-        ("disk-pressure", {"node": "node-1", "fill": "120%"}, 'fill: "120%": expected a percentage'),
-        ("crash", {"component": "cloud"}, 'component: "cloud": there is no such component; expected one of'),
+        ("fail-node", {"node": "x"}, 'node: Invalid value: "x": there is no such node'),
+        ("disk-pressure", {"node": "node-1", "fill": "120%"}, 'fill: Invalid value: "120%": expected a percentage'),
+        ("crash", {"component": "cloud"}, 'component: Invalid value: "cloud": there is no such component; expected one of'),
         ("slow-etcd-disk", {"host": "master-1", "latency": "1s"}, "expected a cluster with control_planes above 1"),
         ("oom", {"selector": "a in ("}, "selector: "),
-        ("lightning", {}, 'fault: "lightning": there is no such fault'),
-        ("fail-node", {"node": "node-1", "at": "soon"}, 'at: "soon": expected a duration'),
+        ("lightning", {}, 'fault: Invalid value: "lightning": there is no such fault'),
+        ("fail-node", {"node": "node-1", "at": "soon"}, 'at: Invalid value: "soon": expected a duration'),
     ],
 )
 def test_a_fault_from_python_that_cannot_be(kind: str, parameters: dict[str, Any], message: str) -> None:

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from kubesim.api.errors import ApiError
-from kubesim.server.apiserver.faults import Fault, Faults, read_faults
+from kubesim.server.apiserver.faults import Fault, Faults
 from kubesim.testing import builders
 
 MAPS = "/api/v1/namespaces/default/configmaps"
@@ -180,7 +180,7 @@ def test_faults_over_http(kubesim: Any) -> None:
     assert found["log"] == [{"time": "2026-01-01T00:01:00.000000Z", **what}]
     assert client.delete("/kubesim/faults") == {"removed": 1}
     assert refused(client.delete, "/kubesim/faults/7").code == 404
-    assert refused(client.post, "/kubesim/faults", {"kind": "fire"}).message.startswith("kind is 'fire'; expected one of conflict, ")
+    assert refused(client.post, "/kubesim/faults", {"kind": "fire"}).message.startswith('kind: Invalid value: "fire": there is no')
     assert client.get("/kubesim/faults")["faults"] == []
 
 
@@ -208,13 +208,13 @@ def test_faults_from_a_file(kubesim_factory: Any, tmp_path: Path) -> None:
             codes.append(error.code)
     assert codes == [201, 429, 201]
     for text, message in (
-        ("- {kind: slow, delay: soon}", "delay is 'soon'; expected a duration"),
-        ("- {verb: get}", "a fault has no kind"),
-        ("- {kind: conflict, verbs: [get]}", "verbs has 'get'; expected some of update, patch, delete for conflict"),
-        ("- {kind: slow, probability: 2}", "probability is 2; expected a number above 0 and at most 1"),
-        ("- {kind: slow, often: true}", "a fault has 'often'; expected some of kind"),
-        ("- slow", "a fault is 'slow'; expected a mapping"),
-        ("{random: 3}", "random is 3; expected a mapping"),
+        ("- {kind: slow, delay: soon}", 'line 1: [0].delay: Invalid value: "soon": expected a duration'),
+        ("- {verb: get}", "[0].fault: Invalid value: null: there is no such fault"),
+        ("- {kind: conflict, verbs: [get]}", "cannot hit 'get'; expected one of update, patch, delete"),
+        ("- {kind: slow, probability: 2}", "probability: Invalid value: 2: expected a number above 0 and at most 1"),
+        ("- {kind: slow, often: true}", "[0].often: unknown field"),
+        ("- slow", '"slow": expected a fault'),
+        ("{random: 3}", "random: Invalid value: 3: expected a mapping"),
         ("a: [", "while parsing"),
     ):
         path.write_text(text)
@@ -256,4 +256,4 @@ def test_the_past_ends_at_the_last_compaction() -> None:
     near, far, frozen = faults.add([Fault("stale-read", lag=5), Fault("stale-read", lag=50), Fault("stale-read")])
     assert [faults.past(fault) for fault in (near, far, frozen)] == [95, 90, 100]
     with pytest.raises(ValueError, match="faults are 1003; expected at most 1000"):
-        faults.add(read_faults([{"kind": "slow"}] * 1000))
+        faults.add([Fault("slow")] * 1000)

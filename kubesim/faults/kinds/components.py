@@ -1,35 +1,28 @@
 """Faults of the control plane and of kubelets as processes."""
 
-from kubesim.faults.contract import End, Kind, Parameter, Parameters, Target, component, controller, host, node, number, span
+from collections.abc import Iterator
+from functools import partial
+
+from kubesim.faults.contract import End, Kind, Parameter, Parameters, Target, component, controller, host, node, number, on_nodes, span
 from kubesim.kernel.rng import Stream
 
 
-def _crash(target: Target, parameters: Parameters, stream: Stream) -> End:
-    """The process dies and forgets everything; at the end of the fault it starts anew. Containers of a kubelet run on."""
+def _stop(how: str, target: Target, parameters: Parameters, stream: Stream) -> End:
+    """Crash or pause a process. A kubelet is disconnected in either case, and its containers run on."""
     if parameters["component"] == "kubelet":
-        name = _the_node(parameters)
-        target.kubelets.disconnect(name)
-        return lambda: target.kubelets.reconnect(name)
-    return target.crash(parameters["component"], parameters["host"] or "")
-
-
-def _pause(target: Target, parameters: Parameters, stream: Stream) -> End:
-    """The process stops where it is, and goes on from there at the end of the fault: what it was sent comes late."""
-    if parameters["component"] == "kubelet":
-        name = _the_node(parameters)
-        target.kubelets.disconnect(name)
-        return lambda: target.kubelets.reconnect(name)
-    return target.pause(parameters["component"], parameters["host"] or "")
+        target.kubelets.disconnect(parameters["node"])
+        return on_nodes(target, target.kubelets.reconnect, [parameters["node"]])
+    stop = target.crash if how == "crash" else target.pause
+    return stop(parameters["component"], parameters["host"] or "")
 
 
 def _stale_restart(target: Target, parameters: Parameters, stream: Stream) -> None:
     target.api.restart(parameters["component"], 0, parameters["lag"])
 
 
-def _the_node(parameters: Parameters) -> str:
-    if parameters["node"] is None:
-        raise ValueError("node: missing: expected the name of the kubelet's node")
-    return str(parameters["node"])
+def _check_place(target: Target, parameters: Parameters) -> Iterator[tuple[str, str]]:
+    if parameters["component"] == "kubelet" and parameters["node"] is None:
+        yield "node", "missing: expected the name of the kubelet's node"
 
 
 def _slow_etcd(target: Target, parameters: Parameters, stream: Stream) -> End:
@@ -39,8 +32,8 @@ def _slow_etcd(target: Target, parameters: Parameters, stream: Stream) -> End:
 
 PLACE = (Parameter("component", component, required=True), Parameter("host", host), Parameter("node", node))
 FAULTS = (
-    Kind("crash", "a component dies and is started again at the end", _crash, PLACE),
-    Kind("pause", "a component stops where it is and goes on at the end", _pause, PLACE),
+    Kind("crash", "a component dies and is started again at the end", partial(_stop, "crash"), PLACE, check=_check_place),
+    Kind("pause", "a component stops where it is and goes on at the end", partial(_stop, "pause"), PLACE, check=_check_place),
     Kind(
         "stale-restart",
         "the controller restarts and lists from an apiserver that lags",

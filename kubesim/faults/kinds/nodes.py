@@ -1,6 +1,6 @@
 """Faults of nodes: power, connection, heartbeat, disk and memory."""
 
-from kubesim.faults.contract import End, Kind, Parameter, Parameters, Target, factor, for_each, node, nodes, percent, span
+from kubesim.faults.contract import End, Kind, Parameter, Parameters, Target, factor, node, nodes, on_nodes, percent, span
 from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import SECOND
 from kubesim.kubelet.eviction.usage import DISK, MEMORY
@@ -11,14 +11,14 @@ def _fail(target: Target, parameters: Parameters, stream: Stream) -> End:
     names = parameters["node"]
     for name in names:
         target.kubelets.fail(name)
-    return for_each(target.kubelets.restore, names)
+    return on_nodes(target, target.kubelets.restore, names)
 
 
 def _shut_down(target: Target, parameters: Parameters, stream: Stream) -> End:
     """An orderly shutdown, graceful if the kubelet is configured so."""
     name = parameters["node"]
     target.kubelets.shut_down(name)
-    return lambda: target.kubelets.restore(name)
+    return on_nodes(target, target.kubelets.restore, [name])
 
 
 def _flap(target: Target, parameters: Parameters, stream: Stream) -> End:
@@ -27,18 +27,18 @@ def _flap(target: Target, parameters: Parameters, stream: Stream) -> End:
     over = [False]
 
     def down() -> None:
-        if not over[0]:
+        if not over[0] and name in target.kubelets.nodes:
             target.kubelets.fail(name)
             target.kernel.after(_around(parameters["down"], stream), up)
 
     def up() -> None:
-        if not over[0]:
+        if not over[0] and name in target.kubelets.nodes:
             target.kubelets.restore(name)
             target.kernel.after(_around(parameters["up"], stream), down)
 
     def end() -> None:
         over[0] = True
-        target.kubelets.restore(name)
+        on_nodes(target, target.kubelets.restore, [name])()
 
     down()
     return end

@@ -1,32 +1,58 @@
-"""The API faults of ``kubesim.faults.api`` as kinds, so that they take a time and a duration and can stand in a scenario."""
+"""Faults of API requests and watches. While one lasts, the interceptor holds a rule for it (``kubesim.faults.api``)."""
 
+from collections.abc import Iterator
 from functools import partial
 from typing import Any
 
-from kubesim.faults.api import FIELDS, TABLE, read_fault
-from kubesim.faults.contract import CONTROL_PLANE, End, Kind, Parameter, Parameters, Target, span
+from kubesim.api.checker import choices, whole
+from kubesim.faults import api
+from kubesim.faults.contract import CONTROL_PLANE, End, Kind, Parameter, Parameters, Target, shaped, span
 from kubesim.kernel.rng import Stream
 
+COUNT = shaped(whole(0, 2**63))
+ATTRIBUTES = {**api.SINGLE, "delay": "delay_ns", "retryAfterSeconds": "retry_after_seconds"}  # of the rule, where the names differ
 
-def _read(kind: str, field: str, value: Any, target: Target) -> Any:
-    if field == "delay":
-        return span(value, target)
-    fault = read_fault({"kind": kind, field: value})
-    if any(not resource.islower() for resource in fault.resources):
-        raise ValueError('expected the plural name of a resource, such as "configmaps" or "jobs.batch"')
-    if {*fault.users} & {*CONTROL_PLANE, "kubelet"}:
-        raise ValueError("API faults apply to your controllers and to HTTP clients; use crash or pause for a built-in component")
+
+def _strings(value: Any, target: Target) -> Any:
+    if not isinstance(value, str | list | tuple) or not all(isinstance(each, str) for each in value):
+        raise ValueError("expected a string or a list of strings")
     return value
 
 
+def _verbs(allowed: tuple[str, ...], value: Any, target: Target) -> Any:
+    for verb in _listed(_strings(value, target)):
+        if verb not in allowed:
+            raise ValueError(f"this fault cannot hit {verb!r}; expected {choices(verb, list(allowed))}")
+    return value
+
+
+def _listed(value: Any) -> tuple[str, ...]:
+    return (value,) if isinstance(value, str) else tuple(value)
+
+
+def _fields(parameters: Parameters) -> dict[str, Any]:
+    fields = {ATTRIBUTES.get(name, name): value for name, value in parameters.items() if value is not None}
+    return {name: _listed(value) if name in api.LISTS else value for name, value in fields.items()}
+
+
+def _check(target: Target, parameters: Parameters) -> Iterator[tuple[str, str]]:
+    fields = _fields(parameters)
+    if any(not resource.islower() for resource in fields.get("resources", ())):
+        yield "resource", 'expected the plural name of a resource, such as "configmaps" or "jobs.batch"'
+    if {*fields.get("users", ())} & {*CONTROL_PLANE, "kubelet"}:
+        yield "user", "API faults apply to your controllers and to HTTP clients; use crash or pause for a built-in component"
+
+
 def _begin(kind: str, target: Target, parameters: Parameters, stream: Stream) -> End:
-    given = {field: value for field, value in parameters.items() if value is not None}
-    [fault] = target.api.add([read_fault({"kind": kind, "seed": stream.u64(), **given})])
-    return partial(target.api.remove, fault.id)
+    [rule] = target.api.add([api.Fault(kind, seed=stream.u64(), **_fields(parameters))])
+    return partial(target.api.remove, rule.id)
 
 
-def _parameters(kind: str) -> tuple[Parameter, ...]:
-    return tuple(Parameter(field, partial(_read, kind, field)) for field in FIELDS if field not in ("kind", "seed"))
+def _parameters(verbs: tuple[str, ...]) -> tuple[Parameter, ...]:
+    readers: dict[str, Any] = dict.fromkeys((*api.SINGLE, *api.LISTS), _strings) | dict.fromkeys(("verb", "verbs"), partial(_verbs, verbs))
+    readers |= {"delay": span, "probability": shaped(api.PROBABILITY)}
+    readers |= dict.fromkeys(("times", "after", "lag", "retryAfterSeconds", "retry_after_seconds"), COUNT)
+    return tuple(Parameter(name, read) for name, read in readers.items())
 
 
-FAULTS = tuple(Kind(kind, summary, partial(_begin, kind), _parameters(kind)) for kind, _, summary in TABLE)
+FAULTS = tuple(Kind(kind, summary, partial(_begin, kind), _parameters(verbs), check=_check) for kind, verbs, summary in api.TABLE)

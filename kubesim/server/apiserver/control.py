@@ -12,7 +12,6 @@ Who may: whom RBAC lets use these paths, so the administrator. Requests to them 
 """
 
 from collections.abc import Callable
-from contextlib import suppress
 from typing import Any
 
 import orjson
@@ -24,12 +23,10 @@ from kubesim.cluster.config import duration_ns
 from kubesim.cluster.names import resource_of
 from kubesim.drive.guest import Guest
 from kubesim.drive.stepped import Stepped
-from kubesim.faults.injector import Injector
-from kubesim.faults.scenario import as_scenario
 from kubesim.kernel.time import DAY, format_micro_time
 from kubesim.server.apiserver.answers import Answer
 from kubesim.server.apiserver.call import Call
-from kubesim.server.apiserver.faults import Faults, read_faults
+from kubesim.server.apiserver.served_faults import ServedFaults
 
 PREFIX = "/kubesim/"
 ADVANCE_DAYS_MAX = 3660
@@ -47,12 +44,11 @@ def condition(server: ApiServer, text: str) -> Callable[[], bool]:
 class Control:
     """Answers the paths below ``/kubesim/``."""
 
-    def __init__(self, server: ApiServer, driver: Driver, faults: Faults, injector: Callable[[], Injector]) -> None:
-        self._injector = injector
-        self._has_injected = False
+    def __init__(self, server: ApiServer, driver: Driver, faults: ServedFaults) -> None:
         self._server = server
         self._driver = driver
-        self._faults = faults
+        self.faults = faults
+        self.add_faults, self.clear_faults = faults.add, faults.clear
 
     async def answer(self, call: Call) -> Answer:
         """The answer. Raises ApiError."""
@@ -82,30 +78,13 @@ class Control:
         reached = await self._driver.advance(span_ns, until)
         return _answer({**self._time(), **({"reached": reached} if until is not None else {})})
 
-    def add_faults(self, document: Any) -> list[Any]:
-        """Add faults of any kind; return a ``Fault`` for each plain API fault and a number for each other. Raises ValueError."""
-        scenario = as_scenario(document)
-        with suppress(RuntimeError):  # without a whole cluster there are API faults only
-            injector = self._injector()
-            if scenario is not None:
-                self._has_injected = True
-                return injector.start(scenario)
-        return self._faults.add(read_faults(document))
-
-    def clear_faults(self) -> int:
-        """End all faults; return how many API faults there were."""
-        count = self._faults.remove()
-        if self._has_injected:
-            self._injector().end_all()
-        return count
-
     def _on_faults(self, call: Call, number: int) -> Answer:
-        faults = self._faults
+        faults = self.faults.api
         if call.method == "POST":
-            added = self.add_faults(_document(call))
+            added = self.faults.add(_document(call))
             return _answer({"faults": [{"number": each} if isinstance(each, int) else each.as_dict() for each in added]}, 201)
         if call.method == "DELETE":
-            removed = faults.remove(number) if number else self.clear_faults()
+            removed = self.faults.remove(number) if number else self.faults.clear()
             if number and not removed:
                 raise ApiError(404, "NotFound", f"there is no fault {number}", {})
             return _answer({"removed": removed})

@@ -1,10 +1,10 @@
 """HTTP requests as ``kubesim.faults`` sees them. The names imported from there were released at this place."""
 
-from kubesim.faults.api import KINDS, Fault, random_faults, read_fault, read_faults
+from kubesim.faults.api import KINDS, Fault
 from kubesim.faults.interceptor import Attempt, Faults, WatchFaults, too_old
 from kubesim.server.apiserver.call import Call
 
-__all__ = ["KINDS", "Fault", "Faults", "WatchFaults", "attempt_of", "random_faults", "read_fault", "read_faults", "too_old"]
+__all__ = ["KINDS", "Fault", "Faults", "WatchFaults", "attempt_of", "too_old"]
 
 
 def attempt_of(call: Call) -> Attempt:

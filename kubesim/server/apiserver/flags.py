@@ -5,12 +5,9 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from kubesim.api.files import load_document
-from kubesim.api.problems import ManifestError
 from kubesim.apiserver.admission import IMPLEMENTED, serve_profile
 from kubesim.controllers import all_controllers
 from kubesim.kernel.time import MINUTE, SECOND, parse_duration
-from kubesim.server.apiserver.faults import Fault, read_faults
 from kubesim.server.apiserver.outbound.dialer import is_loopback
 from kubesim.server.etcd.client import BadEndpoint, Endpoint, read_endpoints
 
@@ -187,17 +184,6 @@ class Flags:
     def endpoints(self) -> list[Endpoint]:
         """The members of ``--etcd-servers``. Raises BadEndpoint."""
         return read_endpoints(self.etcd_servers)
-
-    def faults(self) -> list[Fault]:
-        """The faults of ``--api-faults``. Raises BadFlags."""
-        if not self.api_faults:
-            return []
-        try:
-            return read_faults(load_document(self.api_faults).value)
-        except ManifestError as error:
-            raise BadFlags(f"--api-faults {error}") from None
-        except (ValueError, TypeError) as error:
-            raise BadFlags(f"--api-faults {self.api_faults}: {error}") from None
 
     def chosen_components(self) -> tuple[str, ...]:
         """The components that run. Raises BadFlags."""

@@ -69,6 +69,7 @@ from kubesim.server.apiserver.listener import BACKLOG, Listener
 from kubesim.server.apiserver.outbound.dialer import Dialer
 from kubesim.server.apiserver.outbound.hooks import HttpHooks
 from kubesim.server.apiserver.pages import Pages
+from kubesim.server.apiserver.served_faults import ServedFaults
 from kubesim.server.apiserver.storage.journal import Saved
 from kubesim.server.apiserver.storage.remote import Remote, RemoteServer
 from kubesim.server.apiserver.storage.resume import simulated_nodes, start_nodes
@@ -290,9 +291,13 @@ class Process:
             except OSError as error:
                 raise CannotStart(f"--audit-log-path {flags.audit_log_path}: {error.strerror}") from None
             self._cleanup.callback(app.audit.close)
-        faults = app.faults = Faults(kernel.rng, server.store, lambda: kernel.now_ns)
-        faults.add(flags.faults())
-        app.control = Control(server, self.guest, faults, lambda: self.cluster.faults)
+        app.faults = Faults(kernel.rng, server.store, lambda: kernel.now_ns)
+        served = ServedFaults(kernel, app.faults, (lambda: self.cluster.faults) if self.cluster_parts else None, _warn)
+        app.control = Control(server, self.guest, served)
+        try:
+            served.add_file(flags.api_faults)
+        except ValueError as error:
+            raise BadFlags(f"--api-faults {error}") from None
         self.guest.is_watched = lambda: bool(app.streams)
         app.operations.components = flags.chosen_components()
         app.operations.writes.disabled_plugins = flags.disabled_plugins()

@@ -1,0 +1,115 @@
+"""``cluster.hosts``: the hosts of a control plane, whose methods inject and end faults."""
+
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Any
+
+from kubesim.cluster.durations import Duration, duration_ns
+from kubesim.cluster.hosts import Host, Hosts
+from kubesim.cluster.journal import recorded
+from kubesim.faults.contract import Fault
+
+if TYPE_CHECKING:
+    from kubesim.cluster.failing import Failing
+
+UNDOES = {"restart": ("fail-host",), "resume": ("pause-host",), "rejoin": ("isolate-host",), "mend": ("cut-link", "slow-host")}
+HEALED = ("partition-hosts", *(kind for kinds in UNDOES.values() for kind in kinds))
+
+
+class _Proxy:
+    """Has the attributes of ``plain``, which does the damage without logging it."""
+
+    def __init__(self, cluster: "Failing", plain: Any) -> None:
+        self._cluster, self._plain = cluster, plain
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._plain, name)
+
+
+class InjectingHost(_Proxy, Host):
+    """A ``Host`` whose failures are in the cluster's fault log."""
+
+    def _inject(self, kind: str, **parameters: Any) -> None:
+        self._cluster._begin(kind, host=self.name, name=self.name, **parameters)
+
+    def kill(self, process: str | None = None) -> None:
+        """Inject ``fail-host``."""
+        self._inject("fail-host", process=process)
+
+    def pause(self, process: str | None = None) -> None:
+        """Inject ``pause-host``."""
+        self._inject("pause-host", process=process)
+
+    def isolate(self) -> None:
+        """Inject ``isolate-host``."""
+        self._inject("isolate-host")
+
+    def slow(self, latency: Duration) -> None:
+        """Inject ``slow-host``."""
+        self._inject("slow-host", latency=f"{duration_ns('latency', latency)}ns")
+
+    def slow_link(self, other: str, latency: Duration) -> None:
+        """Inject ``slow-host`` for one link."""
+        self._inject("slow-host", to=other, latency=f"{duration_ns('latency', latency)}ns")
+
+    def cut(self, other: str, *, one_way: bool = False) -> None:
+        """Inject ``cut-link``."""
+        self._inject("cut-link", to=other, oneWay=bool(one_way))
+
+    def restart(self, process: str | None = None) -> None:
+        """End ``fail-host``."""
+        _repair(self._cluster, self.name, "restart", process)
+
+    def resume(self, process: str | None = None) -> None:
+        """End ``pause-host``."""
+        _repair(self._cluster, self.name, "resume", process)
+
+    def rejoin(self) -> None:
+        """End ``isolate-host``."""
+        _repair(self._cluster, self.name, "rejoin")
+
+    def mend(self, other: str) -> None:
+        """End the faults of one link."""
+        _repair(self._cluster, self.name, "mend", other)
+
+
+class InjectingHosts(_Proxy, Hosts):
+    """``Hosts`` whose failures are in the cluster's fault log."""
+
+    def __getitem__(self, name: str) -> Host:
+        return InjectingHost(self._cluster, self._plain[name])
+
+    def partition(self, *groups: Iterable[str]) -> None:
+        """Inject ``partition-hosts`` in place of an earlier one; without groups, end it."""
+        _partition(self._cluster, [list(group) for group in groups])
+
+    def heal(self) -> None:
+        """End all faults of hosts."""
+        _heal(self._cluster)
+
+
+@recorded
+def _repair(cluster: Any, name: str, method: str, *arguments: str | None) -> None:
+    def is_undone(fault: Fault) -> bool:
+        found = fault.parameters
+        if fault.kind.name not in UNDOES[method]:
+            return False
+        if method == "mend":
+            return {found["host"], found["to"]} == {name, *arguments}
+        return bool(found["host"] == name and arguments in ((), (None,), (found.get("process"),)))
+
+    getattr(cluster.parts.hosts[name], method)(*arguments)
+    cluster.faults.repaired(is_undone)
+
+
+@recorded
+def _partition(cluster: Any, groups: list[list[str]]) -> None:
+    cluster.parts.hosts.partition(*groups)  # refuses an unknown host before the earlier partition ends
+    cluster.faults.repaired(lambda fault: fault.kind.name == "partition-hosts")
+    if groups:
+        cluster._begin("partition-hosts", groups=groups)
+
+
+@recorded
+def _heal(cluster: Any) -> None:
+    cluster.parts.hosts.heal()
+    cluster.faults.repaired(lambda fault: fault.kind.name in HEALED)
