@@ -28,6 +28,7 @@ nav:
 - index.md
 - install.md
 - tutorial.md
+- alternatives.md
 - Guides:
   - guides/manifests.md
   - guides/what-if.md
@@ -51,6 +52,7 @@ nav:
 - Reference:
   - reference/python.md
   - reference/cli.md
+  - reference/plugins.md
   - reference/annotations.md
   - reference/faults.md
   - reference/file-formats.md

@@ -1,20 +1,25 @@
-"""The examples of the manual run, page by page, in an empty folder that has examples/.
+"""The examples of the manual run, page by page, in an empty folder that has examples/, and print what the page shows.
 
 A fenced block with ``title="name"`` is written to that file. Other ``python`` blocks form one module, which runs under pytest if it
-defines tests. In ``console`` blocks the ``$ kubesim``, ``$ pytest`` and ``$ python`` lines run; ``# exit N`` gives the expected status.
+defines tests; a ``text`` block after ``<!-- output -->`` is a part of what it prints. In ``console`` blocks the ``$ kubesim``,
+``$ pytest`` and ``$ python`` lines run; ``# exit N`` gives the expected status, and the lines below a command are its whole output.
+In shown output ``...`` stands for any text, and the amount of white space does not count.
+
+``REWRITE_PAGES=1 pytest tests/docs/test_pages.py -k PAGE`` writes what commands print now into the page, and keeps its elisions.
 """
 
 import os
 import re
 import subprocess
 import sys
+from difflib import SequenceMatcher
 from pathlib import Path
 
 import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
-BLOCK = re.compile(r'^```(\w*)(?: title="([^"]+)")?\n(.*?)^```', re.DOTALL | re.MULTILINE)
-COMMAND = re.compile(r"^\$ ((?:kubesim|pytest|python) .*?)(?:\s+# exit (\d+))?$", re.MULTILINE)
+BLOCK = re.compile(r'^(<!-- output -->\n)?```(\w*)(?: title="([^"]+)")?\n(.*?)^```', re.DOTALL | re.MULTILINE)
+COMMAND = re.compile(r"^(\$ ((?:kubesim|pytest|python) (?:\\\n|.)*?)(?: +# exit (\d+))?\n)((?:(?!\$ ).*\n)*)", re.MULTILINE)
 PAGES = [page for page in [ROOT / "README.md", *sorted(ROOT.glob("docs/**/*.md"))] if re.search("```(python|console)", page.read_text())]
 
 
@@ -23,22 +28,60 @@ def run(command, folder, status=0):
     done = subprocess.run(command, shell=True, cwd=folder, env=environment, capture_output=True, text=True, timeout=600, check=False)
     assert done.returncode == status, f"{command}\n{done.stdout}\n{done.stderr}"
     assert "Traceback" not in done.stderr, f"{command}\n{done.stderr}"
+    return done
+
+
+def matches(shown, printed):
+    pieces = [re.escape(" ".join(piece.split())) for piece in shown.split("...")]
+    return re.fullmatch(".*?".join(pieces), " ".join(printed.split())) is not None
+
+
+def rewritten(shown, printed):
+    """What was printed, with the elisions of what was shown."""
+    old, result = shown.splitlines(), []
+    patterns = [line for line in old if line.strip(". ")]
+    new = [next((each for each in patterns if "..." in each and matches(each, line)), line) for line in printed.splitlines()]
+    for _, start, stop, new_start, new_stop in SequenceMatcher(None, old, new, autojunk=False).get_opcodes():
+        was, now = old[start:stop], new[new_start:new_stop]
+        if "..." in was and len(now) >= len(was):
+            now[was.index("...") : len(now) - was[::-1].index("...")] = ["..."]
+        elif not was and result and result[-1].endswith("..."):  # the elision covers them
+            continue
+        result += now
+    return "".join(f"{line}\n" for line in result)
+
+
+def check_commands(page, body, folder):
+    for line, command, status, shown in COMMAND.findall(body):
+        done = run(command, folder, int(status or 0))
+        printed = (done.stderr if re.search("^kubesim: ", shown, re.MULTILINE) else "") + done.stdout
+        if shown.strip() and not matches(shown, printed):
+            assert os.environ.get("REWRITE_PAGES"), f"{line}shows\n{shown}but prints\n{printed}"
+            page.write_text(page.read_text().replace(line + shown, line + rewritten(shown, printed)))
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.stem)
-def test_the_examples_of_a_page_run(page, tmp_path):
+def test_the_examples_of_a_page_print_what_it_shows(page, tmp_path):
     (tmp_path / "examples").symlink_to(ROOT / "examples")
-    program = ""
-    for language, title, body in BLOCK.findall(page.read_text()):
+    program, outputs = "", []
+    for is_output, language, title, body in BLOCK.findall(page.read_text()):
         if title:
             (tmp_path / title).parent.mkdir(parents=True, exist_ok=True)
             (tmp_path / title).write_text(body)
+        elif is_output:
+            outputs.append(body)
         elif language == "python":
             program += body + "\n\n"
         elif language == "console":
-            for command, status in COMMAND.findall(body.replace("\\\n", "")):
-                run(command, tmp_path, int(status or 0))
-    if program:
-        (tmp_path / "page.py").write_text(program)
-        has_tests = re.search(r"^(def test_|class Test|Test\w+ = )", program, re.MULTILINE)
-        run("pytest -q -p no:schemathesis page.py" if has_tests else "python page.py", tmp_path)
+            check_commands(page, body, tmp_path)
+    (tmp_path / "page.py").write_text(program)
+    has_tests = re.search(r"^(def test_|class Test|Test\w+ = )", program, re.MULTILINE)
+    printed = run("pytest -qs -p no:schemathesis page.py" if has_tests else "python page.py", tmp_path).stdout if program else ""
+    assert matches("...".join(["", *outputs, ""]), printed), "".join(["the page shows\n", *outputs, "but prints\n", printed])
+
+
+def test_shown_output_is_compared_and_rewritten():
+    shown, printed = "2 lost in ... s\nweb  5m59s\n...\nend\n", "2 lost in 0.4 s\nweb   6m1s\ndb\ncache\nend\n"
+    assert not matches(shown, printed) and not matches("2 lost", printed)
+    assert rewritten(shown, printed) == "2 lost in ... s\nweb   6m1s\n...\nend\n"
+    assert matches(rewritten(shown, printed), printed)
