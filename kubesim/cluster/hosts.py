@@ -35,6 +35,9 @@ class Host:
         self.is_up = True
         self._hosts = hosts
 
+    def __repr__(self) -> str:
+        return f"<Host {self.name}: {', '.join(self.processes)}>"
+
     @property
     def places(self) -> list[str]:
         """Its places in the network."""
@@ -121,6 +124,9 @@ class Hosts(Mapping[str, Host]):
         self.isolated: dict[str, None] = {}
         self._hosts: dict[str, Host] = {}
         self._groups: list[tuple[str, ...]] = []
+
+    def __repr__(self) -> str:
+        return f"<Hosts: {', '.join(self)}>"
 
     def add(self, name: str, processes: Iterable[Process]) -> Host:
         """Add a host; its processes reach one another faster than others do."""

@@ -31,6 +31,9 @@ class Injector:
         self._count = 0
         self.log: list[Entry] = []
 
+    def __repr__(self) -> str:
+        return f"<Faults that have begun: {self.counts()}>"
+
     def schedule(self, fault: Fault) -> int:
         """Have a fault begin at its time from now on, and end after its duration; return its number."""
         self._count += 1

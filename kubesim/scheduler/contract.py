@@ -222,6 +222,9 @@ class Plugin:
         self.objects = handle.objects
         self.handle = handle
 
+    def __repr__(self) -> str:
+        return f"<Plugin {self.name}: {', '.join(sorted(self.extends))}>"
+
     def signature(self, pod: "PodInfo") -> Hashable:
         """Return the parts of the Pod that the plugin reads. Pods with equal signatures share results; ``UNSIGNABLE`` prevents that."""
         return None

@@ -66,6 +66,9 @@ class NodeView:
         self._table = table
         self._row = row
 
+    def __repr__(self) -> str:
+        return f"<NodeView {self.name}>"
+
     @property
     def object(self) -> Object:
         """The Node."""

@@ -99,6 +99,9 @@ class Embedded:
         self.cluster = ClusterInThread(self)
         self.faults = FaultsInThread(self)
 
+    def __repr__(self) -> str:
+        return f"<Embedded: {self._process.url if self.is_running else 'closed'}>"
+
     # -- the thread
 
     def _run(self) -> None:
@@ -329,6 +332,9 @@ class ClusterInThread:
     def __init__(self, served: Embedded) -> None:
         self._served = served
 
+    def __repr__(self) -> str:
+        return f"<the cluster of {self._served!r}>"
+
     def advance(self, duration: Duration) -> Self:
         """Advance the clock by a duration such as ``"5m"``. Clients receive their watch events in time order."""
         served = self._served
@@ -352,6 +358,9 @@ class FaultsInThread:
 
     def __init__(self, served: Embedded) -> None:
         self._served = served
+
+    def __repr__(self) -> str:
+        return f"<the faults of {self._served!r}>"
 
     def add(self, kind: str, **fields: Any) -> Any:
         """Add a fault of any kind. A plain API fault is returned with its ``hits``; any other gives its number. Raises ValueError."""

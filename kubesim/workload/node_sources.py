@@ -10,7 +10,7 @@ from typing import Any
 from kubesim.api import files
 from kubesim.api.meta import name_of
 from kubesim.api.plain import Interner, is_object
-from kubesim.api.problems import refusal
+from kubesim.api.problems import ManifestError, refusal
 from kubesim.types import Object
 from kubesim.workload.csv_rows import Warn
 from kubesim.workload.manifests import Item
@@ -19,7 +19,8 @@ from kubesim.workload.pools import check_pools, pool_groups
 from kubesim.workload.traces import is_trace, read_node_csv
 
 Nodes = int | str | Path | Mapping[str, Any] | Sequence[Mapping[str, Any]]
-OBJECT_FIELDS = frozenset(("kind", "apiVersion", "metadata", "template"))
+FORMS = 'Node objects, groups with a count, rows with cpu and memory, or "pools:"'
+OBJECT_FIELDS = frozenset(("kind", "apiVersion", "metadata", "spec", "status", "template"))
 
 
 def make_nodes(nodes: Any, warn: Warn = warnings.warn) -> list[Object]:
@@ -66,7 +67,11 @@ def _form(item: Item) -> str:
         return "objects"
     if any(str(key).lower().startswith(("cpu", "mem")) for key in value):
         return "rows"
-    return "pools" if "pools" in value or ("name" in value and value.keys() - {"name", *GROUP.fields}) else "objects"
+    if not value.keys().isdisjoint(("pools", "price", "allocatable")):
+        return "pools"
+    if value.keys().isdisjoint(GROUP.fields):
+        raise ManifestError([item.problem(str(next(iter(value), "")), f"unknown form of nodes; expected {FORMS}")])
+    return "objects"
 
 
 def _nodes(items: Sequence[Item], source: str, warn: Warn) -> list[Object]:
@@ -90,7 +95,9 @@ def _nodes(items: Sequence[Item], source: str, warn: Warn) -> list[Object]:
 
 def _row_nodes(items: Sequence[Item], source: str, warn: Warn) -> list[Object]:
     try:
-        return read_node_csv([item.object for item in items], lambda text: warn(f"{source}: {text}"))
+        named = any("name" in item.object for item in items)
+        rows = [{"name": f"node-{number}", **item.object} if named else item.object for number, item in enumerate(items, 1)]
+        return read_node_csv(rows, lambda text: warn(f"{source}: {text}"))
     except ValueError as error:
         raise refusal(source, str(error)) from error
 

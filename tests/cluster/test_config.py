@@ -126,3 +126,14 @@ def test_a_misspelt_option_gets_a_suggestion():
 def test_a_saved_cluster_keeps_its_tie_break(tmp_path):
     Cluster(nodes=1, tie_break="first").save(tmp_path / "saved.json")
     assert Cluster.load(tmp_path / "saved.json").config.scheduler.tie_break == "first"
+
+
+def test_rows_need_not_all_have_a_name():
+    assert names(configure([{"cpu": 1, "memory": "1Gi"}, {"name": "b", "cpu": 1, "memory": "1Gi"}])) == ["node-1", "b"]
+
+
+def test_public_objects_describe_themselves():
+    cluster = Cluster(nodes=2, control_planes=3)
+    assert repr(cluster).startswith("<Cluster: 2 nodes, 0 Pods") and "There are no Pods on the 2 nodes" in cluster._repr_html_()
+    assert repr(cluster.config) == "<ClusterConfig: 2 nodes, control_planes=3>"
+    assert " at 0x" not in repr([cluster.follow(), SchedulingEngine()])

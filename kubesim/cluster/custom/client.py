@@ -23,6 +23,9 @@ class Client:
         self._apiserver = connection.plane.apiserver
         self._intern = Interner()
 
+    def __repr__(self) -> str:
+        return f"<Client at {self.now}>"
+
     @property
     def now(self) -> str:
         """The cluster's time, as Kubernetes writes it."""

@@ -41,6 +41,7 @@ from kubesim.etcd.local import LocalEtcd
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import EPOCH_NS, SECOND
 from kubesim.kubelet.kubelets import Kubelets
+from kubesim.report.units import printable
 from kubesim.server.apiserver.app import App
 from kubesim.server.apiserver.audit import Audit, Policy, read_policy
 from kubesim.server.apiserver.auth import certificates
@@ -395,7 +396,7 @@ class Process:
 
 def _warn(messages: Iterable[str]) -> None:
     for message in messages:
-        print(f"kubesim serve: warning: {message}", file=sys.stderr)
+        print(f"kubesim serve: warning: {printable(message)}", file=sys.stderr)
 
 
 def loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
