@@ -4,6 +4,7 @@
 True
 """
 
+import re
 from functools import lru_cache
 from typing import Any
 
@@ -31,6 +32,8 @@ def compile_pattern(pattern: str | bytes) -> Any:
     """The compiled pattern, with the methods of ``re.Pattern``. Raises BadPattern."""
     import re2  # type: ignore[import-untyped]
 
+    if r"\C" in re.findall(r"(?s)\\Q.*?(?:\\E|$)|\\.", pattern if isinstance(pattern, str) else pattern.decode("latin-1")):  # RE2's any byte
+        raise BadPattern(r"error parsing regexp: invalid escape sequence: `\C`")
     options = re2.Options()
     options.log_errors = False
     options.max_mem = PROGRAM_BYTES_MAX

@@ -33,8 +33,8 @@ def fields(of: Type, name: str) -> Type | None:
         ("{'a': 1}", "map(string, int)"),
         ("t - t", "google.protobuf.Duration"), ("type(i) == int", "bool"), ("o.optMap(x, size(x))", "optional_type(int)"),
         ("quantity('1').isGreaterThan(quantity('2'))", "bool"), ("s.split(',').join('.')", "string"), ("'a' in m", "bool"),
-        ("cidr('10.0.0.0/8').ip()", "net.IP"), ("cel.bind(x, i, x + 1)", "int"), ("nested.map(x, x.size())", "list(int)"),
-        ("dyn(i) == 'a'", "bool"), ("ns.sum()", "int"), ("math.greatest(i, 2)", "int"),
+        ("cidr('10.0.0.0/8').ip()", "net.IP"), ("nested.map(x, x.size())", "list(int)"),
+        ("dyn(i) == 'a'", "bool"), ("ns.sum()", "int"), ("ns.sortBy(x, -x).first()", "optional_type(int)"),
     ],
 )  # fmt: skip
 def test_types(expression: str, type_: str) -> None:

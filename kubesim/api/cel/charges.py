@@ -6,6 +6,7 @@ Upstream: cel-go interpreter/runtimecost.go, apiserver/pkg/cel/library/cost.go, 
 
 import math
 from collections.abc import Callable, Mapping
+from functools import partial
 from typing import Any
 
 from kubesim.api.cel.network import Address, Network
@@ -14,6 +15,8 @@ from kubesim.api.cel.operators import is_number
 TRAVERSAL, REGEX = 0.1, 0.25  # per character of a text, of a pattern
 LIST_BASE, MAP_BASE, STRUCT_BASE = 10, 30, 40  # for making one
 CHECK = 350_000  # for asking the authorizer
+REQUIREMENT = LIST_BASE + STRUCT_BASE  # of a selector, which has one in two characters
+SETS = {"sets.contains": 1, "sets.intersects": 1, "sets.equivalent": 2}  # passes over all pairs
 CALL_COST_MAX, COST_MAX, CONDITIONS_COST_MAX = 1_000_000, 10_000_000, 2_500_000
 CANCELLED = "operation cancelled: actual cost limit exceeded"
 Charge = Callable[..., int]
@@ -76,7 +79,7 @@ def _all_of(value: Any, *_: Any) -> int:
 
 
 def _compared(left: Any, right: Any) -> int:
-    return 1 if is_number(left) else _passed(min(_size(left), _size(right)))
+    return 1 if is_number(left) or isinstance(left, tuple) else _passed(min(_size(left), _size(right)))
 
 
 def _ordered(left: Any, right: Any) -> int:
@@ -101,14 +104,40 @@ def _inside(network: Any, other: Any, is_network: bool) -> int:
     return cost + (_once(other) if isinstance(other, str) else 0)
 
 
+def _allocated(size: float) -> int:
+    return int(size) + 1 + LIST_BASE
+
+
+def _paired(values: Any, keys: Any = None) -> int:
+    """For comparing every item with every other."""
+    keys = values if keys is None else keys
+    return _allocated(len(keys) ** 2 * (2 + TRAVERSAL * (bool(keys) and isinstance(keys[0], str | bytes))))
+
+
+def _selected(_: Any, selector: Any) -> int:
+    return LIST_BASE + _once(selector) + math.ceil(_size(selector) / 2) * REQUIREMENT
+
+
+def _as_sets(passes: int, left: Any, right: Any) -> int:
+    return 1 + _size(left) * _size(right) * passes
+
+
 CHARGES: dict[str, Charge] = {  # by function; whatever is not here costs one
     **dict.fromkeys(("startsWith", "endsWith", "format", "strings.quote", "url", "lowerAscii", "upperAscii", "substring", "trim"), _once),
-    **dict.fromkeys(("cidr", "isIP", "isCIDR", "quantity", "isQuantity"), _once),
+    **dict.fromkeys(("cidr", "isIP", "isCIDR", "quantity", "isQuantity", "semver", "isSemver", "jsonpatch.escapeKey"), _once),
     **dict.fromkeys(("replace", "split", "ip.isCanonical"), _twice),
     **dict.fromkeys(("isSorted", "sum", "max", "min", "indexOf", "lastIndexOf"), _all_of),
     **dict.fromkeys(("matches", "find", "findAll"), _matched),
     **dict.fromkeys(("==", "!="), _compared),
     **dict.fromkeys(("<", "<=", ">", ">="), _ordered),
+    **dict.fromkeys(("distinct", "sort", "@sortByAssociatedKeys"), _paired),
+    **dict.fromkeys(("fieldSelector", "labelSelector"), _selected),
+    **{name: partial(_as_sets, passes) for name, passes in SETS.items()},
+    "slice": lambda values, start, end: _allocated(end - start if 0 <= start <= end <= len(values) else 1),
+    "flatten": lambda values, depth=1: _allocated(len(values) * max(depth, 0)),
+    "reverse": lambda values: _allocated(len(values)),
+    "lists.range": lambda count: _allocated(max(count, 0)),
+    "validate": lambda named, text: _passed(1 + _size(text)) * math.ceil(named.pattern_size * REGEX),
     "+": _added,
     "in": lambda value, values: len(values) if isinstance(values, list) else 1,
     "contains": lambda text, part: _once(text) * _once(part),

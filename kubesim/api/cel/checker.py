@@ -8,8 +8,9 @@ from typing import NamedTuple
 
 from kubesim.api.cel.declarations import FUNCTION_OVERLOADS, METHOD_OVERLOADS, OPERATORS, Overload
 from kubesim.api.cel.errors import CompileError
-from kubesim.api.cel.evaluation import NAMESPACED, TYPES
-from kubesim.api.cel.parser import Node, parse
+from kubesim.api.cel.evaluation import TYPES, called, type_named
+from kubesim.api.cel.literals import literal_errors
+from kubesim.api.cel.parser import SORTED, Node, parse
 from kubesim.api.cel.types import (
     BOOL,
     BYTES,
@@ -46,11 +47,16 @@ class Checked(NamedTuple):
     names: frozenset[str]  # the variables that it names
 
 
-def check(source: str, variables: Names, fields: Fields) -> Checked:
-    """Check an expression; ``fields(type, name)`` gives the type of an object's field, or None. Raises CompileError with every error."""
+def check(source: str, variables: Names, fields: Fields, has_bind: bool = False) -> Checked:
+    """Check an expression; ``fields(type, name)`` gives the type of an object's field, or None. Raises CompileError with every error.
+
+    Only device selectors have ``cel.bind``.
+    """
     root = parse(source)
-    checker = _Checker(source, fields)
+    checker = _Checker(source, fields, has_bind)
     type_ = checker.type_of(root, dict(variables))
+    if not checker.errors:
+        checker.errors += [CompileError(source, *each) for call in checker.calls for each in literal_errors(call, checker.types)]
     if checker.errors:
         found = sorted(checker.errors, key=lambda error: error.place)
         raise found[0] if len(found) == 1 else joined(found)
@@ -65,7 +71,10 @@ def joined(errors: Sequence[CompileError]) -> CompileError:
 
 
 class _Checker:
-    def __init__(self, source: str, fields: Fields) -> None:
+    def __init__(self, source: str, fields: Fields, has_bind: bool) -> None:
+        self._has_bind = has_bind
+        self._format_depth = 0  # the arguments of format() may mix types
+        self.calls: list[Node] = []
         self._source = source
         self._fields = fields
         self.types: dict[int, Type] = {}
@@ -99,6 +108,8 @@ class _Checker:
 
     def _select(self, node: Node, names: Names) -> Type:
         of, field, is_optional = node.parts
+        if name := type_named(node, names):
+            return Type("type", (Type(name),))
         found = self._field(node, self.type_of(of, names), field)
         if is_optional and found.name != "optional":
             return optional_of(found)
@@ -176,6 +187,8 @@ class _Checker:
             return DYN if DYN in (before, found) else before
         if Bindings().accepts(found, before):
             return found
+        if self._format_depth:
+            return DYN
         return self._fail(node, f"expected type '{before}' but found '{found}'")
 
     def _struct(self, node: Node, names: Names) -> Type:
@@ -196,15 +209,21 @@ class _Checker:
 
     def _bind(self, node: Node, names: Names) -> Type:
         name, value, body = node.parts
+        if not self._has_bind and name != SORTED:
+            return self._fail(node, "undeclared reference to 'bind' (in container '')")
         return self.type_of(body, {**names, name: self.type_of(value, names)})
 
     # ---- calls ---------------------------------------------------------------------------------------------------------------
 
     def _call(self, node: Node, names: Names) -> Type:
-        function, receiver, arguments = node.parts
-        if receiver is not None and receiver.kind == "name" and receiver.parts[0] in NAMESPACED and receiver.parts[0] not in names:
-            function, receiver = f"{receiver.parts[0]}.{function}", None
+        (function, receiver), arguments = called(node, names), node.parts[2]
+        self.calls.append(node)
+        self._format_depth += function == "format"
         given = [self.type_of(each, names) for each in ((receiver, *arguments) if receiver is not None else arguments)]
+        self._format_depth -= function == "format"
+        if receiver is None and node.parts[1] is not None and function not in FUNCTION_OVERLOADS:
+            self._fail(node.parts[1], f"undeclared reference to '{function.partition('.')[0]}' (in container '')")
+            return self._fail(node, f"undeclared reference to '{node.parts[0]}' (in container '')")
         known = METHOD_OVERLOADS if receiver is not None else FUNCTION_OVERLOADS
         if function not in FUNCTION_OVERLOADS and function not in METHOD_OVERLOADS:
             return self._fail(node, f"undeclared reference to '{function}' (in container '')")
@@ -251,6 +270,10 @@ class _Checker:
             whole = list_of(bound[0])
             return self._predicate(node, "_?_:_", [found[0], whole, whole], whole)
         whole = map_of(bound[0], found[-1]) if macro == "transformMap" else list_of(found[-1])
+        if macro == "transformMapEntry":
+            if found[-1].name not in ("map", "dyn"):
+                return self._fail(node, f"found no matching overload for 'cel.@mapInsert' applied to '(map(dyn, dyn), {found[-1]})'")
+            whole = found[-1] if found[-1].name == "map" else map_of(DYN, DYN)
         return self._predicate(node, "_?_:_", [found[0], whole, whole], whole) if len(found) == 2 else whole
 
     def _predicate(self, node: Node, function: str, given: list[Type], result: Type) -> Type:

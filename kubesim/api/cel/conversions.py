@@ -1,12 +1,29 @@
 """Conversions between types, by the names of the types. Upstream: cel-spec langdef.md."""
 
 import re
+from contextlib import suppress
 from typing import Any
 
 from kubesim.api import quantity as quantities
 from kubesim.api.cel.errors import CelError
+from kubesim.api.cel.network import Address, Network
 from kubesim.api.cel.table import function, need
-from kubesim.api.cel.values import INT_MAX, INT_MIN, SECOND, UINT_MAX, Duration, Quantity, Timestamp, Type, UInt, is_number, ranged, type_of
+from kubesim.api.cel.values import (
+    INT_MAX,
+    INT_MIN,
+    SECOND,
+    TIME_NS_MAX,
+    TIME_NS_MIN,
+    UINT_MAX,
+    Duration,
+    Quantity,
+    Timestamp,
+    Type,
+    UInt,
+    is_number,
+    ranged,
+    type_of,
+)
 from kubesim.kernel.time import format_time, parse_duration, parse_time
 
 
@@ -16,7 +33,7 @@ def _int(value: Any) -> int:
         return value.ns // SECOND
     if isinstance(value, str):
         if not re.fullmatch(r"[+-]?\d+", value):
-            raise CelError(f'strconv.ParseInt: parsing "{value}": invalid syntax')
+            raise CelError("type conversion error from 'string' to 'int'")
         value = int(value)
     need(is_number(value))
     if isinstance(value, float) and not INT_MIN <= value < INT_MAX:
@@ -28,7 +45,7 @@ def _int(value: Any) -> int:
 def _uint(value: Any) -> UInt:
     if isinstance(value, str):
         if not value.isdigit():
-            raise CelError(f'strconv.ParseUint: parsing "{value}": invalid syntax')
+            raise CelError("type conversion error from 'string' to 'uint'")
         value = int(value)
     need(is_number(value))
     if not 0 <= value <= UINT_MAX:
@@ -42,7 +59,7 @@ def _double(value: Any) -> float:
         try:
             return float(value)
         except ValueError:
-            raise CelError(f'strconv.ParseFloat: parsing "{value}": invalid syntax') from None
+            raise CelError("type conversion error from 'string' to 'double'") from None
     need(is_number(value))
     return float(value)
 
@@ -57,9 +74,11 @@ def text_of(value: Any) -> str:
     if isinstance(value, bytes):
         return value.decode()
     if isinstance(value, Timestamp):
-        return format_time(value.ns)
+        return format_time(value.ns)[:-1] + f".{value.ns % SECOND:09}".rstrip("0").rstrip(".") + "Z"
     if isinstance(value, Duration):
         return f"{_float_text(value.ns / SECOND)}s"
+    if isinstance(value, Address | Network | Type):
+        return value.name if isinstance(value, Type) else str(value.value)
     need(isinstance(value, str | int | Quantity))
     return quantities.canonical(value.text) if isinstance(value, Quantity) else str(value)
 
@@ -99,16 +118,19 @@ def _timestamp(value: Any) -> Timestamp:
     if type(value) not in (str, int):
         raise CelError("no such overload")
     try:
-        return Timestamp(parse_time(value) if isinstance(value, str) else value * SECOND)
+        ns = parse_time(value) if isinstance(value, str) else value * SECOND
     except ValueError as error:
-        raise CelError(f"invalid timestamp: {value}") from error
+        raise CelError("type conversion error from 'string' to 'google.protobuf.Timestamp'") from error
+    if not TIME_NS_MIN <= ns <= TIME_NS_MAX:
+        raise CelError("timestamp overflow")
+    return Timestamp(ns)
 
 
 @function("duration")
 def _duration(value: Any) -> Duration:
     if isinstance(value, Duration):
         return value
-    try:
-        return Duration(-parse_duration(value[1:]) if value.startswith("-") else parse_duration(value))
-    except ValueError as error:
-        raise CelError(f'time: invalid duration "{value}"') from error
+    with suppress(ValueError):
+        if isinstance(value, int) or "d" not in value:  # Go has no days
+            return Duration(value if isinstance(value, int) else parse_duration(value))
+    raise CelError("type conversion error from 'string' to 'google.protobuf.Duration'")

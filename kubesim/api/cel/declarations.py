@@ -8,6 +8,7 @@ import re
 from collections.abc import Mapping
 from typing import NamedTuple
 
+from kubesim.api.cel.formats import FORMATS
 from kubesim.api.cel.types import Type, parse_type
 
 
@@ -47,7 +48,8 @@ dyn: to_dyn (A) dyn
 int: int64_to_int64 (int) int; double_to_int64 (double) int; duration_to_int64 (duration) int; string_to_int64 (string) int; \
 timestamp_to_int64 (timestamp) int; uint64_to_int64 (uint) int
 string: string_to_string (string) string; bool_to_string (bool) string; bytes_to_string (bytes) string; double_to_string (double) string; \
-duration_to_string (duration) string; int64_to_string (int) string; timestamp_to_string (timestamp) string; uint64_to_string (uint) string
+duration_to_string (duration) string; int64_to_string (int) string; timestamp_to_string (timestamp) string; \
+uint64_to_string (uint) string; ip_to_string (net.IP) string; cidr_to_string (net.CIDR) string
 timestamp: timestamp_to_timestamp (timestamp) timestamp; int64_to_timestamp (int) timestamp; string_to_timestamp (string) timestamp
 uint: uint64_to_uint64 (uint) uint; double_to_uint64 (double) uint; int64_to_uint64 (int) uint; string_to_uint64 (string) uint
 matches: matches (string, string) bool
@@ -70,16 +72,20 @@ string_replace_string_string_int (string, string, string, int) string
 .substring: string_substring_int (string, int) string; string_substring_int_int (string, int, int) string
 .join: list_join (list(string)) string; list_join_string (list(string), string) string
 .format: string_format (string, list(dyn)) string
-.reverse: string_reverse (string) string
+.reverse: list_reverse (list(A)) list(A)
 strings.quote: strings_quote (string) string
 .find: string_find_string (string, string) string
 .findAll: string_find_all_string (string, string) list(string); string_find_all_string_int (string, string, int) list(string)
-.isSorted: list_a_is_sorted_bool (list(A)) bool
-.sum: list_a_sum_a (list(A)) A
-.min: list_a_min_a (list(A)) A
-.max: list_a_max_a (list(A)) A
-math.least: math_least (A) A; math_least_two (A, A) A; math_least_three (A, A, A) A
-math.greatest: math_greatest (A) A; math_greatest_two (A, A) A; math_greatest_three (A, A, A) A
+.slice: list_slice (list(A), int, int) list(A)
+.flatten: list_flatten (list(list(A))) list(A); list_flatten_int (list(dyn), int) list(dyn)
+.distinct: list_distinct (list(A)) list(A)
+lists.range: lists_range (int) list(int)
+.first: list_first (list(A)) optional(A)
+.last: list_last (list(A)) optional(A)
+optional.unwrap: optional_unwrap (list(optional(A))) list(A)
+.unwrapOpt: optional_unwrapOpt (list(optional(A))) list(A)
+format.named: format_named (string) optional(kubernetes.NamedFormat)
+.validate: format_validate (kubernetes.NamedFormat, string) optional(list(string))
 sets.contains: list_sets_contains_list (list(A), list(A)) bool
 sets.equivalent: list_sets_equivalent_list (list(A), list(A)) bool
 sets.intersects: list_sets_intersects_list (list(A), list(A)) bool
@@ -95,6 +101,7 @@ optional.ofNonZeroValue: optional_ofNonZeroValue (A) optional(A)
 .getDate: timestamp_to_day_of_month_1_based (timestamp) int; timestamp_to_day_of_month_1_based_with_tz (timestamp, string) int
 .getDayOfMonth: timestamp_to_day_of_month (timestamp) int; timestamp_to_day_of_month_with_tz (timestamp, string) int
 .getDayOfWeek: timestamp_to_day_of_week (timestamp) int; timestamp_to_day_of_week_with_tz (timestamp, string) int
+.getDayOfYear: timestamp_to_day_of_year (timestamp) int; timestamp_to_day_of_year_with_tz (timestamp, string) int
 .getHours: timestamp_to_hours (timestamp) int; timestamp_to_hours_with_tz (timestamp, string) int; duration_to_hours (duration) int
 .getMinutes: timestamp_to_minutes (timestamp) int; timestamp_to_minutes_with_tz (timestamp, string) int; duration_to_minutes (duration) int
 .getSeconds: timestamp_to_seconds (timestamp) int; timestamp_to_seconds_tz (timestamp, string) int; duration_to_seconds (duration) int
@@ -102,7 +109,7 @@ optional.ofNonZeroValue: optional_ofNonZeroValue (A) optional(A)
 duration_to_milliseconds (duration) int
 quantity: string_to_quantity (string) quantity
 isQuantity: is_quantity_string (string) bool
-.sign: quantity_sign (quantity) int
+sign: quantity_sign (quantity) int
 .asInteger: quantity_get_int (quantity) int
 .asApproximateFloat: quantity_get_float (quantity) double
 .isInteger: quantity_is_integer (quantity) bool
@@ -141,8 +148,6 @@ isCIDR: is_cidr (string) bool
 .ip: cidr_ip (net.CIDR) net.IP
 .prefixLength: cidr_prefix_length (net.CIDR) int
 .masked: cidr_masked (net.CIDR) net.CIDR
-base64.encode: base64_encode_bytes (bytes) string
-base64.decode: base64_decode_string (string) bytes
 jsonpatch.escapeKey: string_jsonpatch_escapeKey_string (string) string
 .path: authorizer_path (authz.Authorizer, string) authz.PathCheck
 .group: authorizer_group (authz.Authorizer, string) authz.GroupCheck
@@ -151,6 +156,8 @@ jsonpatch.escapeKey: string_jsonpatch_escapeKey_string (string) string
 .subresource: resourcecheck_subresource (authz.ResourceCheck, string) authz.ResourceCheck
 .namespace: resourcecheck_namespace (authz.ResourceCheck, string) authz.ResourceCheck
 .name: resourcecheck_name (authz.ResourceCheck, string) authz.ResourceCheck
+.fieldSelector: authorizer_fieldselector (authz.ResourceCheck, string) authz.ResourceCheck
+.labelSelector: authorizer_labelselector (authz.ResourceCheck, string) authz.ResourceCheck
 .check: pathcheck_check (authz.PathCheck, string) authz.Decision; \
 resourcecheck_check (authz.ResourceCheck, string) authz.Decision
 .allowed: decision_allowed (authz.Decision) bool
@@ -186,10 +193,24 @@ def _typed(text: str) -> Type:
     return parse_type(_SHORT_NAME.sub(lambda match: _SHORT[match[0]], text))
 
 
+def _generated() -> list[str]:
+    """The lines for functions with one overload for each type of item, and for the named formats."""
+    templates = {
+        ".isSorted": ("list_T_is_sorted (list(T)) bool", _ORDERED),
+        ".min": ("list_T_min (list(T)) T", _ORDERED),
+        ".max": ("list_T_max (list(T)) T", _ORDERED),
+        ".sum": ("list_T_sum (list(T)) T", (*_NUMBERS, "duration")),
+        ".sort": ("list_T_sort (list(T)) list(T)", _ORDERED),
+        ".@sortByAssociatedKeys": ("list_T_sortByAssociatedKeys (list(A), list(T)) list(A)", _ORDERED),
+    }
+    lines = [f"{name}: " + "; ".join(text.replace("T", each) for each in types) for name, (text, types) in templates.items()]
+    return lines + [f"format.{name}: format_{name} () kubernetes.NamedFormat" for name in FORMATS]
+
+
 def _read() -> tuple[dict[str, tuple[Overload, ...]], dict[str, tuple[Overload, ...]]]:
     functions: dict[str, tuple[Overload, ...]] = {}
     methods: dict[str, tuple[Overload, ...]] = {}
-    for line in _TABLE.strip().splitlines():
+    for line in (*_TABLE.strip().splitlines(), *_generated()):
         name, _, given = line.partition(": ")
         found = []
         for text in given.split(";"):

@@ -15,15 +15,19 @@ from kubesim.api.cel.errors import CelError, CompileError
 from kubesim.api.cel.functions import FUNCTIONS, METHODS
 from kubesim.api.cel.loops import comprehension
 from kubesim.api.cel.members import member, optional_member
-from kubesim.api.cel.parser import Node, parse
+from kubesim.api.cel.parser import Node, parse, qualified
 from kubesim.api.cel.values import INT_MAX, NONE, Optional, Struct, Type
 
 Scope = dict[str, Any]
 Closure = Callable[[Scope], Any]
 TYPES = {
-    name: Type(name) for name in ("bool", "int", "uint", "double", "string", "bytes", "list", "map", "null_type", "type", "optional_type")
-}
-NAMESPACED = ("optional", "strings", "math", "base64", "google", "sets", "ip", "jsonpatch")  # words in front of a function's name
+    name: Type(name)
+    for name in (
+        "bool", "int", "uint", "double", "string", "bytes", "list", "map", "null_type", "type", "optional_type",
+        "google.protobuf.Duration", "google.protobuf.Timestamp", "net.IP", "net.CIDR",
+    )
+}  # fmt: skip
+NAMESPACED = ("optional", "strings", "math", "base64", "sets", "lists", "format", "ip", "jsonpatch")  # words in front of a function's name
 OBJECT, PATCH = "Object", "JSONPatch"  # the types that expressions may make, of mutating policies
 CONVERSIONS = frozenset(("bool", "bytes", "double", "duration", "dyn", "int", "string", "timestamp", "uint"))
 
@@ -57,6 +61,21 @@ class Program:
 def compile_expression(source: str, variables: Collection[str]) -> Program:
     """Compile; ``variables`` are the names that evaluation will bind. Raises CompileError."""
     return Program(source, _Compiler(source).compile(parse(source), frozenset(variables)))
+
+
+def type_named(node: Node, variables: Collection[str]) -> str:
+    """The type that a chain of names such as ``net.IP`` stands for, if any."""
+    name = qualified(node)
+    return name if name in TYPES and name.partition(".")[0] not in variables else ""
+
+
+def called(node: Node, variables: Collection[str]) -> tuple[str, Node | None]:
+    """The function of a call and its receiver, which is None for one such as ``sets.contains``."""
+    function, receiver, _ = node.parts
+    word = receiver.parts[0] if receiver is not None and receiver.kind == "name" else ""
+    if word in NAMESPACED and (word not in variables or f"{word}.{function}" in FUNCTIONS):
+        return f"{word}.{function}", None
+    return function, receiver
 
 
 def _is_constant(node: Node) -> bool:
@@ -119,6 +138,8 @@ class _Compiler:
 
     def _select(self, node: Node, names: frozenset[str], own: int = 1) -> Closure:
         of, field, is_optional = node.parts
+        if name := type_named(node, names):
+            return self._name(Node("name", (name,), node.position), names)
         if is_optional:
             return _optionally(*self._attribute(of, names, own), lambda scope: field)
         fields = [field]
@@ -247,8 +268,7 @@ class _Compiler:
             return _choice(self.compile(arguments[0], names), *(self._attribute(branch, names, 0)[0] for branch in arguments[1:]))
         if function in ("&&", "||"):
             return _either(function == "||", [self.compile(argument, names) for argument in arguments])
-        if receiver is not None and receiver.kind == "name" and receiver.parts[0] in NAMESPACED and receiver.parts[0] not in names:
-            function, receiver = f"{receiver.parts[0]}.{function}", None
+        function, receiver = called(node, names)
         parts = [self.compile(argument, names) for argument in arguments]
         known = FUNCTIONS if receiver is None else METHODS
         if function not in known:
@@ -291,6 +311,8 @@ def _application(apply: Callable[..., Any], parts: Sequence[Closure], charge: Ca
     def applied(scope: Scope, *values: Any) -> Any:
         try:
             scope[""][0] += 1 if charge is None else charge(*values)
+            if charge is not None and scope[""][0] > CALL_COST_MAX:  # before the work is done
+                raise Cancelled
             return apply(*values)
         except (TypeError, AttributeError, LookupError) as error:  # a number of arguments, or a type, that the function does not have
             raise CelError("no such overload") from error

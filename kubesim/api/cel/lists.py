@@ -7,7 +7,7 @@ from typing import Any
 from kubesim.api.cel.errors import CelError
 from kubesim.api.cel.operators import add
 from kubesim.api.cel.table import FUNCTIONS, METHODS, method, need
-from kubesim.api.cel.values import NONE, Optional, compared, equal
+from kubesim.api.cel.values import NONE, TIME_NS_MIN, Duration, Optional, Timestamp, compared, equal
 
 
 @method("isSorted")
@@ -37,6 +37,7 @@ def _extreme(sign: int, name: str) -> Callable[[list[Any]], Any]:
 
 
 METHODS["min"], METHODS["max"] = _extreme(-1, "min"), _extreme(1, "max")
+# Kubernetes has no math library. Definitions that an earlier version stored may use it.
 FUNCTIONS["math.least"] = lambda *values: _extreme(-1, "min")(values[0] if isinstance(values[0], list) else list(values))
 FUNCTIONS["math.greatest"] = lambda *values: _extreme(1, "max")(values[0] if isinstance(values[0], list) else list(values))
 
@@ -44,15 +45,67 @@ FUNCTIONS["math.greatest"] = lambda *values: _extreme(1, "max")(values[0] if isi
 @method("indexOf")
 def _index_of(values: Any, value: Any, start: int = 0) -> int:
     if isinstance(values, str):
-        return values.find(value, start)
+        return values.find(value, _offset(start))
     return next((index for index, other in enumerate(values) if equal(other, value)), -1)
 
 
 @method("lastIndexOf")
-def _last_index_of(values: Any, value: Any) -> int:
+def _last_index_of(values: Any, value: Any, start: int | None = None) -> int:
     if isinstance(values, str):
-        return values.rfind(value)
+        if start is not None and value and _offset(start) >= len(values):
+            return -1
+        return values.rfind(value, 0, None if start is None else _offset(start) + len(value))
     return next((index for index in range(len(values) - 1, -1, -1) if equal(values[index], value)), -1)
+
+
+def _offset(index: int) -> int:
+    if index < 0:
+        raise CelError(f"index out of range: {index}")
+    return index
+
+
+@method("slice")
+def _slice(values: list[Any], start: int, end: int) -> list[Any]:
+    need(isinstance(values, list))
+    if min(start, end) < 0:
+        raise CelError(f"cannot slice({start}, {end}), negative indexes not supported")
+    if start > end:
+        raise CelError(f"cannot slice({start}, {end}), start index must be less than or equal to end index")
+    if end > len(values):
+        raise CelError(f"cannot slice({start}, {end}), list is length {len(values)}")
+    return values[start:end]
+
+
+@method("flatten")
+def _flatten(values: list[Any], depth: int = 1) -> list[Any]:
+    need(isinstance(values, list))
+    if depth < 0:
+        raise CelError("level must be non-negative")
+    return [item for each in values for item in (_flatten(each, depth - 1) if depth and isinstance(each, list) else (each,))]
+
+
+@method("distinct")
+def _distinct(values: list[Any]) -> list[Any]:
+    need(isinstance(values, list))
+    found: list[Any] = []
+    for value in values:
+        if not _includes(found, value):
+            found.append(value)
+    return found
+
+
+@method("sort", "@sortByAssociatedKeys")
+def _sort(values: list[Any], keys: list[Any] | None = None) -> list[Any]:
+    need(isinstance(values, list))
+    order = values if keys is None else keys
+    if order and not isinstance(order[0], int | float | str | bytes | Duration | Timestamp):
+        raise CelError("list elements must be comparable")
+    if len(set(map(type, order))) > 1:
+        raise CelError("list elements must have the same type")
+    return [values[index] for index in sorted(range(len(values)), key=order.__getitem__)]
+
+
+FUNCTIONS["lists.range"] = lambda count: list(range(count))
 
 
 def _includes(values: list[Any], value: Any) -> bool:
@@ -65,11 +118,12 @@ FUNCTIONS["sets.intersects"] = lambda values, parts: any(_includes(values, part)
 FUNCTIONS["sets.equivalent"] = lambda left, right: all(_includes(left, v) for v in right) and all(_includes(right, v) for v in left)
 METHODS["includes"] = _includes  # of attributes that are lists
 
-
-
+ZEROS = (Duration(0), Timestamp(TIME_NS_MIN))
+FUNCTIONS["optional.unwrap"] = METHODS["unwrapOpt"] = lambda found: [value for each in found for value in each.values]
+METHODS["first"], METHODS["last"] = lambda values: Optional((*values[:1],)), lambda values: Optional((*values[-1:],))
 FUNCTIONS["optional.none"] = lambda: NONE
 FUNCTIONS["optional.of"] = lambda value: Optional((value,))
-FUNCTIONS["optional.ofNonZeroValue"] = lambda value: Optional((value,)) if value else NONE
+FUNCTIONS["optional.ofNonZeroValue"] = lambda value: Optional((value,)) if value and not any(equal(value, zero) for zero in ZEROS) else NONE
 METHODS["hasValue"] = lambda found: bool(found.values)
 METHODS["orValue"] = lambda found, other: found.values[0] if found.values else other
 METHODS["or"] = lambda found, other: found if found.values else other

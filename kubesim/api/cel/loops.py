@@ -112,6 +112,19 @@ def _transform_map(steps: Sequence[Any], each: Each, inner: Sequence[Closure], s
     return {step[0]: each(inner[-1], step) for step in chosen}
 
 
+def _transform_entries(steps: Sequence[Any], each: Each, inner: Sequence[Closure], spent: Spent) -> dict[Any, Any]:
+    found: dict[Any, Any] = {}
+    for step in _chosen(steps, each, inner[0]) if len(inner) == 2 else steps:
+        entries = each(inner[-1], step)
+        spent[0] += 2
+        if not isinstance(entries, Mapping):
+            raise CelError("no such overload")
+        for key in entries.keys() & found.keys():
+            raise CelError(f"insert failed: key {key} already exists")
+        found |= entries
+    return found
+
+
 _MACROS: dict[str, Callable[..., Any]] = {
     "all": _decide(False),
     "exists": _decide(True),
@@ -121,6 +134,7 @@ _MACROS: dict[str, Callable[..., Any]] = {
     "map": _transform,
     "transformList": _transform,
     "transformMap": _transform_map,
+    "transformMapEntry": _transform_entries,
 }
 
 

@@ -1,24 +1,29 @@
 """Kubernetes' libraries of addresses and URLs. Upstream: apiserver/pkg/cel/library (ip.go, cidr.go, urls.go)."""
 
 import ipaddress
+import re
 from collections.abc import Callable
 from typing import Any, NamedTuple
-from urllib.parse import parse_qs, urlsplit
+from urllib.parse import parse_qs, quote, urlsplit
 
 from kubesim.api.cel.errors import CelError
 from kubesim.api.cel.table import FUNCTIONS, METHODS, function, method, need
+
+BROADCAST = "255.255.255.255"
 
 
 class Address(NamedTuple):
     """An IP address."""
 
     value: ipaddress.IPv4Address | ipaddress.IPv6Address
+    type_name: str = "net.IP"
 
 
 class Network(NamedTuple):
     """An address and the length of its prefix."""
 
     value: ipaddress.IPv4Interface | ipaddress.IPv6Interface
+    type_name: str = "net.CIDR"
 
 
 class Url(NamedTuple):
@@ -39,8 +44,9 @@ def _address(text: str) -> Address | None:
 
 def _network(text: str) -> Network | None:
     need(isinstance(text, str))
+    address, _, bits = text.partition("/")
     try:
-        return Network(ipaddress.ip_interface(text)) if "/" in text else None
+        return Network(ipaddress.ip_interface(text)) if _address(address) and bits == str(int(bits)) else None
     except ValueError:
         return None
 
@@ -83,7 +89,7 @@ def _asks(get: Callable[[Any], bool]) -> Callable[[Address], bool]:
 METHODS["isUnspecified"], METHODS["isLoopback"] = _asks(lambda ip: ip.is_unspecified), _asks(lambda ip: ip.is_loopback)
 METHODS["isLinkLocalUnicast"] = _asks(lambda ip: ip.is_link_local and not ip.is_multicast)
 METHODS["isLinkLocalMulticast"] = _asks(lambda ip: ip.is_multicast and str(ip).startswith(("224.0.0.", "ff02")))
-METHODS["isGlobalUnicast"] = _asks(lambda ip: not (ip.is_unspecified or ip.is_loopback or ip.is_multicast or ip.is_link_local))
+METHODS["isGlobalUnicast"] = _asks(lambda ip: not (ip.is_unspecified or ip.is_loopback or ip.is_multicast or ip.is_link_local or str(ip) == BROADCAST))
 
 
 @method("family")
@@ -130,7 +136,10 @@ def _parsed_url(text: str) -> Url:
     return found
 
 
-FUNCTIONS["isURL"] = lambda text: _url(text) is not None
+@function("isURL")
+def is_url(text: str) -> bool:
+    """Whether Go's ParseRequestURI accepts a text."""
+    return _url(text) is not None
 
 
 def _part(get: Callable[[Any], Any]) -> Callable[[Url], Any]:
@@ -142,8 +151,7 @@ def _part(get: Callable[[Any], Any]) -> Callable[[Url], Any]:
 
 
 METHODS["getScheme"], METHODS["getHost"] = _part(lambda parts: parts.scheme), _part(lambda parts: parts.netloc.rpartition("@")[2])
-METHODS["getHostname"] = _part(lambda parts: (parts.netloc.rpartition("@")[2].partition("]")[0] + "]") if "[" in parts.netloc
-                               else (parts.hostname or ""))  # fmt: skip
+METHODS["getHostname"] = _part(lambda parts: re.sub(r":\d*$", "", parts.netloc.rpartition("@")[2]).strip("[]"))
 METHODS["getPort"] = _part(lambda parts: str(parts.port) if parts.port is not None else "")
-METHODS["getEscapedPath"] = _part(lambda parts: parts.path)
+METHODS["getEscapedPath"] = _part(lambda parts: quote(parts.path, safe="%/!$&'()*+,;=:@[]"))
 METHODS["getQuery"] = _part(lambda parts: parse_qs(parts.query, keep_blank_values=True))

@@ -5,7 +5,7 @@ from typing import Any
 
 from kubesim.api.cel.errors import CelError
 from kubesim.api.cel.table import FUNCTIONS, function, need
-from kubesim.api.cel.values import Duration, Timestamp, UInt, compared, equal, is_number, ranged, type_of
+from kubesim.api.cel.values import Duration, KeyedList, Timestamp, UInt, compared, equal, is_number, ranged, type_of
 
 
 def _same_kind(left: Any, right: Any) -> None:
@@ -23,7 +23,9 @@ def add(left: Any, right: Any) -> Any:
         left, right = right, left
     if isinstance(left, Timestamp | Duration) and isinstance(right, Duration):
         return type(left)(left.ns + right.ns)
-    need(type(left) is type(right) and isinstance(left, str | bytes | list))
+    if isinstance(left, KeyedList) and isinstance(right, list):
+        return KeyedList([*left.by_key([*left, *right]).values()], left.keys)
+    need(type_of(left) == type_of(right) and isinstance(left, str | bytes | list))
     return left + right
 
 

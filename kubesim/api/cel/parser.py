@@ -11,6 +11,7 @@ from kubesim.api.cel.errors import CompileError
 from kubesim.api.cel.lexer import END, INT, NAME, OPERATOR, RESERVED, STRING, Token, tokens
 
 HEIGHT_MAX = 200
+SORTED = "@__sortBy_input__"
 LENGTH_MAX, DEPTH_MAX = 100_000, 100  # cel-go nests 250 deep; Python's stack is shorter
 
 
@@ -40,6 +41,7 @@ MACROS = {
     "filter": ((1, 1),),
     "transformList": ((2, 1), (2, 2)),
     "transformMap": ((2, 1), (2, 2)),
+    "transformMapEntry": ((2, 1), (2, 2)),
 }
 
 
@@ -65,14 +67,20 @@ def _height(root: Node) -> int:
     return height
 
 
-def _qualified(node: Node) -> str:
+def qualified(node: Node) -> str:
     """``a.b.c`` of a chain of plain names, else nothing."""
     if node.kind == "name":
         return str(node.parts[0])
     if node.kind == "select" and not node.parts[2]:
-        before = _qualified(node.parts[0])
+        before = qualified(node.parts[0])
         return f"{before}.{node.parts[1]}" if before else ""
     return ""
+
+
+def _sorted_by(of: Node, variable: str, key: Node, position: int) -> Node:
+    """``cel.bind(input, of, input.@sortByAssociatedKeys(input.map(variable, key)))``, as cel-go expands it."""
+    keys = Node("comprehend", ("map", Node("name", (SORTED,), position), (variable,), (key,)), position)
+    return Node("bind", (SORTED, of, Node("call", ("@sortByAssociatedKeys", Node("name", (SORTED,), position), (keys,)), position)), position)
 
 
 class _Parser:
@@ -153,6 +161,9 @@ class _Parser:
                 field = self._take()
                 if field.kind != NAME:
                     raise CompileError(self._source, field.position, f"Syntax error: no viable alternative at input '.{field.value}'")
+                if field.value in ("true", "false", "null"):
+                    self._at -= 1
+                    self._fail("IDENTIFIER")
                 if self._is("(") and token.value == ".":
                     node = self._call(node, field)
                 else:
@@ -162,7 +173,7 @@ class _Parser:
                 key = self._expression()
                 self._expect("]")
                 node = Node("index", (node, key, token.value == "[?"), token.position)
-            elif self._is("{") and (name := _qualified(node)):
+            elif self._is("{") and (name := qualified(node)):
                 node = self._struct(name)
             else:
                 return node
@@ -211,6 +222,8 @@ class _Parser:
                 if len(arguments) == variables + expressions and self._are_names(arguments[:variables]):
                     names = tuple(self._variable(argument) for argument in arguments[:variables])
                     return Node("comprehend", (name.value, receiver, names, tuple(arguments[variables:])), position)
+            if name.value == "sortBy" and len(arguments) == 2:
+                return _sorted_by(receiver, self._variable(arguments[0]), arguments[1], position)
             if name.value in ("optMap", "optFlatMap") and len(arguments) == 2:
                 return Node("comprehend", (name.value, receiver, (self._variable(arguments[0]),), (arguments[1],)), position)
         return Node("call", (name.value, receiver, tuple(arguments)), position)

@@ -1,14 +1,13 @@
 """Sizes, texts and regular expressions: the standard functions, cel-go's strings and Kubernetes' find and findAll."""
 
 import base64
-import re
 from typing import Any
 
-from kubesim.api.cel.conversions import text_of
 from kubesim.api.cel.errors import CelError
 from kubesim.api.cel.table import function, method, need
-from kubesim.api.cel.values import NONE
 from kubesim.api.go_regexp import BadPattern, compile_pattern
+
+ESCAPES = {ord(letter): f"\\{name}" for letter, name in zip('"\\\a\b\f\n\r\t\v', '"\\abfnrtv')}
 
 
 @function("size")
@@ -89,8 +88,11 @@ def _char_at(text: str, index: int) -> str:
 @method("substring")
 def _substring(text: str, start: int, end: int | None = None) -> str:
     end = len(text) if end is None else end
-    if not 0 <= start <= end <= len(text):
-        raise CelError(f"index out of range: {start if not 0 <= start <= len(text) else end}")
+    for index in (start, end):
+        if not 0 <= index <= len(text):
+            raise CelError(f"index out of range: {index}")
+    if start > end:
+        raise CelError(f"invalid substring range. start: {start}, end: {end}")
     return text[start:end]
 
 
@@ -121,37 +123,9 @@ def _reverse(value: Any) -> Any:
 
 
 @function("strings.quote")
-def _quote(text: str) -> str:
-    return '"' + "".join({'"': '\\"', "\\": "\\\\", "\n": "\\n", "\t": "\\t", "\r": "\\r"}.get(letter, letter) for letter in text) + '"'
-
-
-@method("format")
-def _format(template: str, values: list[Any]) -> str:
-    """``%s``, ``%d``, ``%f``, ``%e``, ``%x``, ``%X``, ``%o``, ``%b`` with a precision for the floats."""
-    need(isinstance(template, str) and isinstance(values, list))
-    rest = iter(values)
-
-    def one(match: re.Match[str]) -> str:
-        if match[2] == "%":
-            return "%"
-        value: Any = next(rest, NONE)
-        if value is NONE:
-            raise CelError("index out of range in format arguments")
-        if match[2] == "s":
-            return _shown(value)
-        if match[2] in "fe":
-            return f"{float(value):.{match[1] or 6}{match[2]}}"
-        return f"{int(value):{match[2]}}"
-
-    return re.sub(r"%(?:\.(\d{1,3}))?([sdfexXob%])", one, template)
-
-
-def _shown(value: Any) -> str:
-    if isinstance(value, list):
-        return f"[{', '.join(map(_shown, value))}]"
-    if isinstance(value, dict):
-        return "{" + ", ".join(f"{_shown(key)}: {_shown(value[key])}" for key in sorted(value, key=_shown)) + "}"
-    return "null" if value is None else text_of(value)
+def quoted(text: str) -> str:
+    """A string literal."""
+    return f'"{text.translate(ESCAPES)}"'
 
 
 @function("jsonpatch.escapeKey")
@@ -159,6 +133,7 @@ def _escape_key(text: str) -> str:
     return text.replace("~", "~0").replace("/", "~1")
 
 
+# Kubernetes has no base64 library. Definitions that an earlier version stored may use it.
 @function("base64.encode")
 def _encode(value: bytes) -> str:
     return base64.b64encode(value).decode()

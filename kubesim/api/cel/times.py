@@ -1,37 +1,42 @@
-"""The parts of times and spans of time."""
+"""The parts of timestamps and durations."""
 
+import re
 from collections.abc import Callable
+from datetime import UTC, datetime, timedelta, timezone, tzinfo
+from functools import partial
 from typing import Any
 
+from kubesim.api import zones
 from kubesim.api.cel.operators import quotient
 from kubesim.api.cel.table import METHODS, need
 from kubesim.api.cel.values import SECOND, Duration, Timestamp
-from kubesim.kernel.time import format_time
+
+EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+PARTS: dict[str, tuple[Callable[[datetime], int], int]] = {  # of a timestamp, and the unit in which a whole duration is given
+    "getFullYear": (lambda time: time.year, 0),
+    "getMonth": (lambda time: time.month - 1, 0),
+    "getDate": (lambda time: time.day, 0),
+    "getDayOfMonth": (lambda time: time.day - 1, 0),
+    "getDayOfWeek": (lambda time: time.isoweekday() % 7, 0),
+    "getDayOfYear": (lambda time: time.timetuple().tm_yday - 1, 0),
+    "getHours": (lambda time: time.hour, 3600 * SECOND),
+    "getMinutes": (lambda time: time.minute, 60 * SECOND),
+    "getSeconds": (lambda time: time.second, SECOND),
+    "getMilliseconds": (lambda time: time.microsecond // 1000, SECOND // 1000),
+}
 
 
-def _part(of: Callable[[str], int]) -> Callable[..., int]:
-    def get(value: Any) -> int:
-        need(isinstance(value, Timestamp))
-        return of(format_time(value.ns))
-
-    return get
-
-
-METHODS["getFullYear"] = _part(lambda text: int(text[:4]))
-METHODS["getMonth"] = _part(lambda text: int(text[5:7]) - 1)
-METHODS["getDate"] = _part(lambda text: int(text[8:10]))
-METHODS["getDayOfMonth"] = _part(lambda text: int(text[8:10]) - 1)
-DAY_NS = 86_400 * SECOND
+def _part(of: Callable[[datetime], int], unit_ns: int, value: Any, zone: str = "") -> int:
+    if isinstance(value, Duration) and unit_ns:
+        return quotient(value.ns, unit_ns)
+    need(isinstance(value, Timestamp))
+    return of((EPOCH + timedelta(microseconds=value.ns // 1000)).astimezone(_zone(zone)))
 
 
-def _unit(unit_ns: int, wrap: int) -> Callable[[Any], int]:
-    """Of a Duration the whole span in the unit, of a Timestamp the part of the day or hour."""
-    return lambda value: (
-        quotient(value.ns, unit_ns) if isinstance(value, Duration) else value.ns // unit_ns % wrap
-    )
+def _zone(name: str) -> tzinfo:
+    if offset := re.fullmatch(r"([+-]?)(\d+):(\d+)", name):
+        return timezone(timedelta(hours=int(offset[2]), minutes=int(offset[3])) * (-1 if offset[1] == "-" else 1))
+    return zones.zone(name)
 
 
-METHODS["getHours"], METHODS["getMinutes"] = _unit(3600 * SECOND, 24), _unit(60 * SECOND, 60)
-METHODS["getSeconds"] = _unit(SECOND, 60)
-METHODS["getMilliseconds"] = lambda value: value.ns // 1_000_000 % 1000
-METHODS["getDayOfWeek"] = lambda value: (value.ns // DAY_NS + 4) % 7
+METHODS.update({name: partial(_part, *how) for name, how in PARTS.items()})

@@ -9,8 +9,6 @@ from collections.abc import Mapping
 from functools import cache
 from typing import NamedTuple
 
-UNBOUNDED = 2**63 - 1
-
 
 class Type(NamedTuple):
     """A type: ``object`` is one with fields, whose name is in ``of``."""
@@ -99,6 +97,8 @@ class Bindings:
             return self._bind(wanted.name, given)
         if given.is_parameter or ERROR in (wanted, given) or DYN in (wanted, given):
             return True
+        if wanted.name == given.name == "type":
+            return True
         if given == NULL and wanted.name in NULLABLE:
             return True
         if wanted == NULL and given.name in NULLABLE:
@@ -133,7 +133,7 @@ class Bindings:
 
 NULLABLE = frozenset((
     "object", "timestamp", "duration", "optional", "null", "any", "kubernetes.Quantity", "kubernetes.Semver", "kubernetes.URL", "net.IP",
-    "net.CIDR",
+    "net.CIDR", "kubernetes.NamedFormat",
 ))  # fmt: skip
 
 

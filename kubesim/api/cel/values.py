@@ -12,6 +12,7 @@ from kubesim.kernel.time import format_time
 
 INT_MIN, INT_MAX, UINT_MAX = -(2**63), 2**63 - 1, 2**64 - 1
 SECOND = 1_000_000_000
+TIME_NS_MIN, TIME_NS_MAX = -62_135_596_800 * SECOND, 253_402_300_800 * SECOND - 1  # the years 1 to 9999
 
 
 class UInt(int):
@@ -81,6 +82,20 @@ class Struct(dict[str, Any]):
         self.type_name = type_name
 
 
+class KeyedList(list[Any]):
+    """A list of type ``set``, or ``map`` with ``keys``: ``==`` ignores its order, and ``+`` merges."""
+
+    __slots__ = ("keys",)
+
+    def __init__(self, items: list[Any], keys: tuple[str, ...]) -> None:
+        super().__init__(items)
+        self.keys = keys
+
+    def by_key(self, items: list[Any]) -> dict[str, Any]:
+        """Items by their identity in this list."""
+        return {repr([each.get(key) for key in self.keys] if self.keys and isinstance(each, dict) else each): each for each in items}
+
+
 NONE = Optional(())
 
 
@@ -110,7 +125,7 @@ def type_of(value: Any) -> str:
     for kind, name in _NAMES:
         if isinstance(value, kind):
             return name
-    return type(value).__name__
+    return getattr(value, "type_name", type(value).__name__)
 
 
 _NAMES: tuple[tuple[Any, str], ...] = (
@@ -141,6 +156,8 @@ def equal(left: Any, right: Any) -> bool:
     """CEL's ``==``; values of different types are not equal, but numbers compare by value."""
     if is_number(left) and is_number(right):
         return bool(left == right)
+    if isinstance(left, KeyedList) and isinstance(right, list):
+        return len(left) == len(right) and equal(left.by_key(left), left.by_key(right))
     if isinstance(left, list) and isinstance(right, list):
         return len(left) == len(right) and all(map(equal, left, right))
     if isinstance(left, dict) and isinstance(right, dict):

@@ -6,8 +6,8 @@ from typing import Any
 
 from kubesim.api import quantity as quantities
 from kubesim.api.cel.errors import CelError
-from kubesim.api.cel.table import METHODS, function, method, need
-from kubesim.api.cel.values import Quantity, Semver
+from kubesim.api.cel.table import FUNCTIONS, METHODS, function, method, need
+from kubesim.api.cel.values import INT_MAX, Quantity, Semver
 
 
 @function("quantity")
@@ -30,7 +30,7 @@ _SEMVER = re.compile(
 
 
 def _semver_or_none(text: str, normalize: bool = False) -> Semver | None:
-    if normalize:
+    if normalize and text:
         head, mark, tail = re.match(r"v?([\d.]*)([-+]?)(.*)", text, re.DOTALL).groups()  # type: ignore[union-attr]
         numbers = [part.lstrip("0") or "0" for part in head.split(".")] if head else []
         text = ".".join([*numbers, *["0"] * (3 - len(numbers))]) + mark + tail
@@ -69,7 +69,7 @@ METHODS["compareTo"] = lambda left, right: left.compare(right)
 METHODS["major"] = lambda version: version.numbers[0]
 METHODS["minor"] = lambda version: version.numbers[1]
 METHODS["patch"] = lambda version: version.numbers[2]
-METHODS["sign"] = lambda found: (quantities.compare(found.text, "0") > 0) - (quantities.compare(found.text, "0") < 0)
+FUNCTIONS["sign"] = METHODS["sign"] = lambda found: (quantities.compare(found.text, "0") > 0) - (quantities.compare(found.text, "0") < 0)
 
 
 def _plain(value: Any) -> Quantity:
@@ -83,7 +83,8 @@ METHODS["asApproximateFloat"] = lambda found: quantities.milli_value(found.text)
 
 @method("isInteger")
 def _is_integer(found: Quantity) -> bool:
-    return quantities.compare(found.text, str(quantities.value(found.text))) == 0
+    whole = quantities.value(found.text)
+    return abs(whole) < INT_MAX and quantities.compare(found.text, str(whole)) == 0
 
 
 @method("asInteger")

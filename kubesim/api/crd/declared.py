@@ -7,8 +7,8 @@ import base64
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from kubesim.api.cel.types import BOOL, BYTES, DOUBLE, DURATION, DYN, INT, STRING, TIMESTAMP, UNBOUNDED, Declared, Type, list_of, map_of
-from kubesim.api.cel.values import Duration, Timestamp
+from kubesim.api.cel.types import BOOL, BYTES, DOUBLE, DURATION, DYN, INT, STRING, TIMESTAMP, Declared, Type, list_of, map_of
+from kubesim.api.cel.values import Duration, KeyedList, Timestamp
 from kubesim.kernel.time import parse_duration, parse_time
 from kubesim.types import Object
 
@@ -25,7 +25,7 @@ _SCALARS = {
     "number": Declared(DOUBLE, NUMBER_BYTES_MIN),
     "integer": Declared(INT, NUMBER_BYTES_MIN),
 }
-KEY = Declared(STRING, TEXT_BYTES_MIN, UNBOUNDED)
+KEY = Declared(STRING, TEXT_BYTES_MIN, 0)  # upstream gives the keys of maps no size
 TEXT: Object = {"type": "string"}
 ROOT_FIELDS: Object = {
     "apiVersion": TEXT, "kind": TEXT, "metadata": {"type": "object", "properties": {"name": TEXT, "generateName": TEXT}},
@@ -45,6 +45,11 @@ def escaped(name: str) -> str | None:
     for letter in ".-/":
         found = found.replace(letter, _ESCAPES[letter])
     return found if found.isidentifier() and found.isascii() else None
+
+
+def _spellings(name: str) -> tuple[str, ...]:
+    """The names of a property in rules: a reserved word may also stand as it is."""
+    return (f"__{name}__", name) if name in RESERVED else (escaped(name) or name,)
 
 
 def declared(given: Object, name: str = "selfType", is_root: bool = False) -> Declared | None:
@@ -84,7 +89,7 @@ def _map(given: Object, more: Object, name: str) -> Declared | None:
 
 def _object(given: Object, name: str, is_root: bool) -> Declared:
     properties = given.get("properties") or {}
-    if is_root:
+    if is_root and not _has_root_fields(properties):
         properties = {**properties, **ROOT_FIELDS}
     required = given.get("required") or ()
     fields: dict[str, Declared] = {}
@@ -95,10 +100,15 @@ def _object(given: Object, name: str, is_root: bool) -> Declared:
         if found is None:
             continue
         if field is not None:
-            fields[field] = found
+            fields |= dict.fromkeys(_spellings(key), found)
         if key in required and inner.get("default") is None:
             bytes_min += len(key.encode()) + found.bytes_min + 4
     return Declared(Type("object", (), name), bytes_min, fields=fields)
+
+
+def _has_root_fields(properties: Object) -> bool:
+    metadata = (properties.get("metadata") or {}).get("properties") or {}
+    return {"kind", "apiVersion"} <= properties.keys() and {"name", "generateName"} <= metadata.keys()
 
 
 def _is_embedded(given: Object) -> bool:
@@ -159,15 +169,32 @@ def converter(given: Object) -> Convert | None:
         change = _FORMS.get(given.get("format", ""))
         return None if change is None else lambda value: change(value) if isinstance(value, str) else value
     if type_ == "array" and isinstance(given.get("items"), dict):
-        item = converter(given["items"])
-        return None if item is None else lambda value: [item(each) for each in value] if isinstance(value, list) else value
-    if type_ != "object":
+        return _list_converter(given)
+    return _object_converter(given) if type_ == "object" else None
+
+
+def _list_converter(given: Object) -> Convert | None:
+    item, is_keyed = converter(given["items"]), given.get("x-kubernetes-list-type") in ("set", "map")
+    if item is None and not is_keyed:
         return None
-    more = given.get("additionalProperties")
-    fields = {key: change for key, inner in (given.get("properties") or {}).items() if (change := converter(inner)) is not None}
+    keys = tuple(_spellings(key)[0] for key in given.get("x-kubernetes-list-map-keys") or ())
+
+    def convert(value: Any) -> Any:
+        if not isinstance(value, list):
+            return value
+        items = value if item is None else [*map(item, value)]
+        return KeyedList(items, keys) if is_keyed else items
+
+    return convert
+
+
+def _object_converter(given: Object) -> Convert | None:
+    """Properties get their names in rules, and those that are null are absent."""
+    more, properties = given.get("additionalProperties"), given.get("properties") or {}
+    fields = {key: change for key, inner in properties.items() if (change := converter(inner)) is not None}
     rest = converter(more) if isinstance(more, dict) else None
-    names = {key: name for key in (given.get("properties") or {}) if (name := escaped(key)) is not None and name != key}
-    if not fields and rest is None and not names:
+    names = {key: _spellings(key) for key in properties if _spellings(key) != (key,)}
+    if not fields and rest is None and not names and not any(inner.get("nullable") for inner in properties.values()):
         return None
 
     def convert(value: Any) -> Any:
@@ -175,8 +202,9 @@ def converter(given: Object) -> Convert | None:
             return value
         found = {}
         for key, inner in value.items():
-            change = fields.get(key, rest)
-            found[names.get(key, key)] = inner if change is None else change(inner)
+            if inner is not None or key not in properties:
+                change = fields.get(key, rest)
+                found.update(dict.fromkeys(names.get(key, (key,)), inner if change is None else change(inner)))
         return found
 
     return convert

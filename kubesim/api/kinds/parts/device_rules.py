@@ -48,7 +48,7 @@ def selector_errors(selector: Object, path: str) -> list[FieldError]:
     if len(text) > TEXT_SIZE_MAX:
         return [field.too_long(at, TEXT_SIZE_MAX)]
     try:
-        found = check(text, {"device": _DEVICE}, lambda of, name: _FIELDS.get(name) if of == _DEVICE else None).type
+        found = check(text, {"device": _DEVICE}, lambda of, name: _FIELDS.get(name) if of == _DEVICE else None, has_bind=True).type
     except CompileError as error:
         return [field.invalid(at, text, f"compilation failed: {error}")]
     return [] if found in (BOOL, DYN) else [field.invalid(at, text, f"must evaluate to bool or the unknown type, not {found}")]

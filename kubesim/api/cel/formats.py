@@ -1,0 +1,68 @@
+"""Kubernetes' named formats: ``format.dns1123Label().validate(name)``. Upstream: apiserver/pkg/cel/library/format.go."""
+
+import re
+from collections.abc import Callable
+from functools import partial
+from typing import NamedTuple
+
+from kubesim.api import names
+from kubesim.api.cel.network import is_url
+from kubesim.api.cel.table import FUNCTIONS, function, method, need
+from kubesim.api.cel.values import NONE, Optional
+from kubesim.kernel.time import parse_time
+
+UUID = re.compile(r"(?i)[0-9a-f]{8}(-?[0-9a-f]{4}){3}-?[0-9a-f]{12}")
+BASE64 = re.compile(r"(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=|[A-Za-z0-9+/]{4})")
+
+
+class Format(NamedTuple):
+    """A check that returns its complaints, and the length of upstream's pattern, by which it is charged."""
+
+    check: Callable[[str], list[str]]
+    pattern_size: int
+
+
+def _prefix(check: names.Check) -> Callable[[str], list[str]]:
+    return lambda text: check(text[:-2] + "a" if len(text) > 1 and text.endswith("-") else text)
+
+
+def _or_else(test: Callable[[str], object], complaint: str) -> Callable[[str], list[str]]:
+    return lambda text: [] if test(text) else [complaint.format(text)]
+
+
+def _is_time(text: str) -> bool:
+    try:
+        parse_time(text.upper())
+    except ValueError:
+        return False
+    return True
+
+
+FORMATS = {
+    "dns1123Label": Format(names.check_dns_label, 30),
+    "dns1123Subdomain": Format(names.check_dns_subdomain, 60),
+    "dns1035Label": Format(names.check_dns_1035_label, 30),
+    "qualifiedName": Format(names.check_qualified_name, 60),
+    "dns1123LabelPrefix": Format(_prefix(names.check_dns_label), 30),
+    "dns1123SubdomainPrefix": Format(_prefix(names.check_dns_subdomain), 60),
+    "dns1035LabelPrefix": Format(_prefix(names.check_dns_1035_label), 30),
+    "labelValue": Format(names.check_label_value, 40),
+    "uri": Format(_or_else(is_url, 'parse "{}": invalid URI for request'), 1103),
+    "uuid": Format(_or_else(UUID.fullmatch, "does not match the UUID format"), 70),
+    "byte": Format(_or_else(BASE64.fullmatch, "invalid base64"), 84),
+    "date": Format(_or_else(lambda text: _is_time(f"{text}T00:00:00Z"), "invalid date"), 71),
+    "datetime": Format(_or_else(_is_time, "invalid datetime"), 71),
+}
+FUNCTIONS.update({f"format.{name}": partial(FORMATS.__getitem__, name) for name in FORMATS})
+
+
+@function("format.named")
+def _named(name: str) -> Optional:
+    return Optional((FORMATS[name],)) if name in FORMATS else NONE
+
+
+@method("validate")
+def _validate(named: Format, text: str) -> Optional:
+    need(isinstance(named, Format) and isinstance(text, str))
+    complaints = named.check(text)
+    return Optional((list(complaints),)) if complaints else NONE

@@ -1,0 +1,29 @@
+"""The checks of literal arguments that upstream makes when it compiles. Upstream: cel-go cel/validator.go, ext/formatting.go."""
+
+from collections.abc import Iterator, Mapping
+
+from kubesim.api.cel.errors import CelError
+from kubesim.api.cel.functions import FUNCTIONS
+from kubesim.api.cel.parser import Node
+from kubesim.api.cel.printing import check_clauses
+from kubesim.api.cel.texts import pattern
+from kubesim.api.cel.types import Type
+
+
+def literal_errors(call: Node, types: Mapping[int, Type]) -> Iterator[tuple[int, str]]:
+    """The place and reason of what is wrong with the literals of a call whose types fit."""
+    function, receiver, arguments = call.parts
+    if function == "format" and receiver.kind == "literal" and arguments[0].kind == "list":
+        given = [types[id(item)].name for item, _ in arguments[0].parts]
+        try:
+            if (count := check_clauses(receiver.parts[0], given)) < len(given):
+                yield call.position, f"too many arguments supplied to string.format (expected {count}, got {len(given)})"
+        except CelError as error:
+            yield call.position, str(error)
+    elif function in ("duration", "timestamp", "matches", "find", "findAll"):
+        argument = arguments[-1 if function == "matches" else 0]
+        try:
+            if argument.kind == "literal":
+                (FUNCTIONS[function] if function in ("duration", "timestamp") else pattern)(argument.parts[0])
+        except CelError as error:
+            yield argument.position, str(error) if function.startswith("find") else f"invalid {function} argument"

@@ -1,0 +1,68 @@
+"""``"%s is %d".format([name, count])``, in the version that Kubernetes uses. Upstream: cel-go ext/formatting.go."""
+
+import re
+from typing import Any
+
+from kubesim.api.cel.conversions import text_of
+from kubesim.api.cel.errors import CelError
+from kubesim.api.cel.table import method, need
+from kubesim.api.cel.texts import quoted
+from kubesim.api.cel.values import Duration, Timestamp, type_of
+
+CLAUSE = re.compile(r"%(?:\.(\d{1,3}))?(.?)", re.DOTALL)
+SUPERSCRIPTS = str.maketrans("0123456789-", "⁰¹²³⁴⁵⁶⁷⁸⁹⁻", "+")
+ACCEPTED = {  # the types of each clause but %s, and the complaint about another
+    "d": (("int", "uint"), "decimal clause can only be used on integers"),
+    "f": (("double", "string"), "fixed-point clause can only be used on doubles"),
+    "e": (("double", "string"), "scientific clause can only be used on doubles"),
+    "b": (("int", "uint", "bool"), "only integers and bools can be formatted as binary"),
+    "o": (("int", "uint"), "octal clause can only be used on integers"),
+    **dict.fromkeys("xX", (("int", "uint", "string", "bytes"), "only integers, byte buffers, and strings can be formatted as hex")),
+}
+
+
+def check_clauses(template: str, types: list[str]) -> int:
+    """How many arguments a template uses. Raises CelError if it does not fit their types."""
+    verbs = [verb for _, verb in CLAUSE.findall(template) if verb != "%"]
+    for index, verb in enumerate(verbs):
+        if index >= len(types):
+            raise CelError(f"index {index} out of range")
+        if verb != "s" and verb not in ACCEPTED:
+            raise CelError(f'could not parse formatting clause: unrecognized formatting clause "{verb}"')
+        if verb != "s" and types[index] not in (*ACCEPTED[verb][0], "dyn"):
+            raise CelError(f"error during formatting: {ACCEPTED[verb][1]}, was given {types[index]}")
+    return len(verbs)
+
+
+@method("format")
+def _format(template: str, values: list[Any]) -> str:
+    need(isinstance(template, str) and isinstance(values, list))
+    check_clauses(template, [*map(type_of, values)])
+    rest = iter(values)
+    return CLAUSE.sub(lambda match: "%" if match[2] == "%" else _clause(match[2], int(match[1] or 6), next(rest)), template)
+
+
+def _clause(verb: str, precision: int, value: Any) -> str:
+    if verb == "s":
+        return _nested(value) if isinstance(value, list | dict) or value is None else text_of(value)
+    if verb == "f":
+        return f"{float(value):,.{precision}f}"  # Go prints for the locale en-US
+    if verb == "e":
+        return re.sub("e(.*)", lambda match: "×10" + match[1].translate(SUPERSCRIPTS), f"{float(value):e}")
+    if isinstance(value, str | bytes):
+        digits = (value.encode() if isinstance(value, str) else value).hex()
+        return digits.upper() if verb == "X" else digits
+    return f"{int(value):{verb}}"
+
+
+def _nested(value: Any) -> str:
+    """A value as it stands in a list or a map."""
+    if isinstance(value, list):
+        return f"[{', '.join(map(_nested, value))}]"
+    if isinstance(value, dict):
+        return "{" + ", ".join(f"{_nested(key)}:{_nested(value[key])}" for key in sorted(value, key=_nested)) + "}"
+    if isinstance(value, str | bytes):
+        return "b" * isinstance(value, bytes) + quoted(text_of(value))
+    if isinstance(value, Timestamp | Duration):
+        return f'{type(value).__name__.lower()}("{text_of(value)}")'
+    return "null" if value is None else f"{value:.6f}" if isinstance(value, float) else text_of(value)
