@@ -32,7 +32,7 @@ def compile_pattern(pattern: str | bytes) -> Any:
     """The compiled pattern, with the methods of ``re.Pattern``. Raises BadPattern."""
     import re2  # type: ignore[import-untyped]
 
-    if r"\C" in re.findall(r"(?s)\\Q.*?(?:\\E|$)|\\.", pattern if isinstance(pattern, str) else pattern.decode("latin-1")):  # RE2's any byte
+    if r"\C" in re.findall(r"(?s)\\Q.*?(?:\\E|$)|\\.", pattern if isinstance(pattern, str) else pattern.decode("latin-1")):
         raise BadPattern(r"error parsing regexp: invalid escape sequence: `\C`")
     options = re2.Options()
     options.log_errors = False

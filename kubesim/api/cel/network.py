@@ -9,7 +9,9 @@ from urllib.parse import parse_qs, quote, urlsplit
 from kubesim.api.cel.errors import CelError
 from kubesim.api.cel.table import FUNCTIONS, METHODS, function, method, need
 
-BROADCAST = "255.255.255.255"
+BROADCAST = ipaddress.IPv4Address("255.255.255.255")
+# A control character, a bad escape before the query, or a "#" in the host: Go's ParseRequestURI knows no fragment.
+NOT_A_URL = re.compile(r"(?s).*[\x00-\x1f\x7f]|[^?]*%(?![0-9a-fA-F]{2})|[\w+.-]+://[^/?]*#")
 
 
 class Address(NamedTuple):
@@ -89,7 +91,9 @@ def _asks(get: Callable[[Any], bool]) -> Callable[[Address], bool]:
 METHODS["isUnspecified"], METHODS["isLoopback"] = _asks(lambda ip: ip.is_unspecified), _asks(lambda ip: ip.is_loopback)
 METHODS["isLinkLocalUnicast"] = _asks(lambda ip: ip.is_link_local and not ip.is_multicast)
 METHODS["isLinkLocalMulticast"] = _asks(lambda ip: ip.is_multicast and str(ip).startswith(("224.0.0.", "ff02")))
-METHODS["isGlobalUnicast"] = _asks(lambda ip: not (ip.is_unspecified or ip.is_loopback or ip.is_multicast or ip.is_link_local or str(ip) == BROADCAST))
+METHODS["isGlobalUnicast"] = _asks(
+    lambda ip: not (ip.is_unspecified or ip.is_loopback or ip.is_multicast or ip.is_link_local) and ip != BROADCAST
+)
 
 
 @method("family")
@@ -123,6 +127,8 @@ def _url(text: str) -> Url | None:
         parts = urlsplit(text)
         _ = parts.port
     except ValueError:
+        return None
+    if NOT_A_URL.match(text):
         return None
     is_absolute = bool(parts.scheme) or text.startswith("/")
     return Url(text) if is_absolute and " " not in (parts.netloc or "") else None

@@ -80,7 +80,8 @@ def qualified(node: Node) -> str:
 def _sorted_by(of: Node, variable: str, key: Node, position: int) -> Node:
     """``cel.bind(input, of, input.@sortByAssociatedKeys(input.map(variable, key)))``, as cel-go expands it."""
     keys = Node("comprehend", ("map", Node("name", (SORTED,), position), (variable,), (key,)), position)
-    return Node("bind", (SORTED, of, Node("call", ("@sortByAssociatedKeys", Node("name", (SORTED,), position), (keys,)), position)), position)
+    call = Node("call", ("@sortByAssociatedKeys", Node("name", (SORTED,), position), (keys,)), position)
+    return Node("bind", (SORTED, of, call), position)
 
 
 class _Parser:
