@@ -103,15 +103,13 @@ class App:
                 outcome = await self._handle_with_faults(call, scope)
             else:
                 outcome = await self._handle(call)
-            if self.journal is not None and call.method not in READS:
-                await self.journal.durable(None if call.path.startswith(CONTROL_PREFIX) else self.server.store.revision)
         except ApiError as error:
             outcome = self.refusal(call, error)
-        except OSError as error:
-            outcome = self.refusal(call, ApiError(500, "InternalError", f"Internal error occurred: cannot write the log: {error.strerror}"))
         except Exception as error:
             traceback.print_exception(error)
             outcome = self.refusal(call, ApiError(500, "InternalError", f"Internal error occurred: {error}"))
+        if self.journal is not None and not isinstance(outcome, Stream):
+            outcome = await self._once_durable(self.journal, call, outcome)
         if isinstance(outcome, Broken):
             outcome.abort()
         elif isinstance(outcome, Answer):
@@ -129,6 +127,25 @@ class App:
                 status = 200 if isinstance(outcome, Stream) else outcome.status
                 self._audit_answer(call, status)
                 self.requests.add(call, status, time.perf_counter() - call.start)
+
+    async def _once_durable(self, journal: Journal, call: Call, outcome: Answer | Feed | Broken) -> Answer | Feed | Broken:
+        """Hold a response until all that it may show is on disk. A refusal can show a write too."""
+        try:
+            if call.method not in READS and call.path.startswith(CONTROL_PREFIX):
+                await journal.durable()
+            elif call.method not in READS or call.target.is_resource:
+                await journal.durable(self.server.store.revision)
+        except OSError as error:
+            if isinstance(outcome, Feed):
+                return outcome  # a log or a proxied response, which has no resourceVersion
+            return self.refusal(call, ApiError(500, "InternalError", f"Internal error occurred: cannot write the log: {error.strerror}"))
+        return outcome
+
+    async def _send_events(self, data: bytes, send: Send) -> None:
+        """Send part of a watch once it is on disk. Raises OSError."""
+        if data and self.journal is not None:
+            await self.journal.durable(self.server.store.revision)
+        await send({"type": "http.response.body", "body": data, "more_body": True})
 
     def _audit_start(self, call: Call) -> None:
         if self.audit is not None and call.audit is not None:
@@ -492,7 +509,7 @@ class App:
         try:
             await send({"type": "http.response.start", "status": 200, "headers": headers})
             next_bookmark = loop.time() + BOOKMARK_SECONDS
-            await send({"type": "http.response.body", "body": stream.take(), "more_body": True})
+            await self._send_events(stream.take(), send)
             while not stream.is_over and not gone.done() and not self.is_stopping:
                 now = loop.time()
                 if now >= deadline:
@@ -505,9 +522,11 @@ class App:
                 else:
                     continue
                 if data and not gone.done():
-                    await send({"type": "http.response.body", "body": data, "more_body": True})
+                    await self._send_events(data, send)
             if not gone.done():
                 await send({"type": "http.response.body", "body": b""})
+        except OSError:  # the log cannot be written; the client resumes from the last event that it got
+            await send({"type": "http.response.body", "body": b""})
         finally:
             self.streams.pop(stream, None)
             stream.close()
