@@ -4,7 +4,7 @@ import click
 
 from kubesim.cli.options import bad_input
 from kubesim.cli.progress import StatusLine
-from kubesim.cli.reporting import print_json, print_warnings
+from kubesim.cli.reporting import print_error, print_json, print_warnings
 
 
 @click.command()
@@ -13,15 +13,15 @@ from kubesim.cli.reporting import print_json, print_warnings
 @click.option("--context", metavar="NAME", help="Passed to kubectl.  [default: its current context]")
 @click.option("--kubectl", default="kubectl", show_default=True, metavar="PROGRAM", help="The kubectl to run.")
 @click.option("--include", multiple=True, metavar="RESOURCE", help="Also dump this resource, such as rollouts.argoproj.io; repeatable.")
-@click.option("--keep-values", is_flag=True, help="Keep ConfigMap values, env values and last-applied annotations.")
+@click.option("--keep-values", is_flag=True, help="Blank nothing but Secrets.")
 @click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 def snapshot(
     output: str, kubeconfig: str | None, context: str | None, kubectl: str, include: tuple[str, ...], keep_values: bool, as_json: bool
 ) -> None:
     """Dump your cluster through kubectl, for the --from option of other commands.
 
-    Only "kubectl get" is run. Secrets are not read, and ConfigMap values, env values and last-applied annotations are blanked. Names,
-    labels, images, commands and arguments are kept. A kind that you may not list is a warning.
+    Only "kubectl get" is run, and Secrets are not read. The dump keeps what a simulation reads, such as names, labels, images and
+    addresses. Other text is blanked: env and ConfigMap values, commands, most annotations. A kind that you may not list is a warning.
 
     \b
     Example:
@@ -33,7 +33,7 @@ def snapshot(
     with bad_input(), StatusLine() as line:
         if output == "-":
             raise ValueError('--output is "-"; expected the name of a file')
-        dumper = Dumper([kubectl, *flags], keep_values, line.show)
+        dumper = Dumper([kubectl, *flags], keep_values, line.show, lambda message: print_error(message, "kubectl"))
         dumper.write(output, include)
     counts = dumper.counts
     print_warnings(dumper.warnings)

@@ -1,9 +1,11 @@
 """Dump a cluster through the user's kubectl. Only ``kubectl get`` is ever run."""
 
+import os
 import subprocess
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
+from tempfile import TemporaryFile
 
 from kubesim.api.kinds import KINDS
 from kubesim.snapshot import SnapshotError, saved
@@ -23,24 +25,33 @@ RESOURCES = (
     "replicationcontrollers", "controllerrevisions.apps", "daemonsets.apps", "statefulsets.apps", "deployments.apps", "replicasets.apps",
     "jobs.batch", "pods", "nodes", "leases.coordination.k8s.io",
 )  # fmt: skip
+OPTIONAL = ("nodepools.karpenter.sh",)  # custom resources that a simulation reads
 REQUEST_TIMEOUT = "2m"
+FORBIDDEN, UNSERVED = "(Forbidden)", "doesn't have a resource type"
+ERROR_LINES_MAX = 12
+MESSAGE_BYTES_MAX = 1 << 16
+Notify = Callable[[str], object]
 
 
 class Dumper:
     """One dump. ``command`` is kubectl with its global flags; ``counts`` (by kind) and ``warnings`` fill as it is written."""
 
-    def __init__(self, command: Sequence[str], keep_values: bool, progress: Callable[[str], object]) -> None:
+    def __init__(self, command: Sequence[str], keep_values: bool, progress: Notify, on_message: Notify = lambda line: None) -> None:
         self._command = command
         self._keep_values = keep_values
         self._progress = progress
+        self._on_message = on_message
+        self._shown: set[str] = set()
+        self._more: Sequence[str] = ()
         self._kinds: list[str] = []
         self.counts: Counter[str] = Counter()
         self.warnings: list[str] = []
 
     def write(self, path: str | Path, more: Sequence[str] = ()) -> None:
         """Dump the usual resources and ``more``. Raises SnapshotError, and then leaves an existing file as it was."""
+        self._more = more
         header = {"type": saved.DUMP, "kinds": self._kinds, "warnings": self.warnings}
-        saved.write_list(path, self._objects(list(dict.fromkeys((*more, *RESOURCES)))), header)
+        saved.write_list(path, self._objects(list(dict.fromkeys((*more, *OPTIONAL, *RESOURCES)))), header)
 
     def _objects(self, resources: Sequence[str]) -> Iterator[Object]:
         for number, resource in enumerate(resources, 1):
@@ -52,20 +63,44 @@ class Dumper:
                     yield obj
         if not self.counts:
             raise SnapshotError("kubectl cannot list any resource across namespaces; expected a context with read access to the cluster")
+        if not self.counts["Node"]:
+            raise SnapshotError("kubectl lists no Nodes, and no command can use a dump without them; expected read access to nodes")
 
     def _get(self, resource: str) -> bytes:
-        command = [*self._command, "get", "--all-namespaces", "--output=json", f"--request-timeout={REQUEST_TIMEOUT}", "--", resource]
-        try:
-            done = subprocess.run(command, capture_output=True, check=False)
-        except OSError as error:
-            raise SnapshotError(f"{command[0]} cannot be run: {error.strerror}; install kubectl, or name it with --kubectl") from None
-        complaint = done.stderr.decode(errors="replace").strip().rpartition("\n")[2]
-        if done.returncode and "(Forbidden)" in complaint:
-            self.warnings.append(f"listing {resource} was forbidden, so the dump lacks them")
+        # With --request-timeout, kubectl ignores its in-cluster configuration.
+        timeout = [] if "KUBERNETES_SERVICE_HOST" in os.environ else [f"--request-timeout={REQUEST_TIMEOUT}"]
+        status, output, lines = self._run([*self._command, "get", "--all-namespaces", "--output=json", *timeout, "--", resource])
+        if status and any(FORBIDDEN in line for line in lines):
+            if resource not in OPTIONAL:
+                self.warnings.append(f"listing {resource} was forbidden, so the dump lacks them")
             return b""
-        is_unserved = resource in RESOURCES and "doesn't have a resource type" in complaint  # an older cluster
-        if done.returncode and not is_unserved:
-            raise SnapshotError(f"kubectl get {resource} failed: {complaint}")
+        is_unserved = resource in (*RESOURCES, *OPTIONAL) and any(UNSERVED in line for line in lines)  # as in an older cluster
+        if status and not is_unserved:
+            cause = "\n".join(list(dict.fromkeys(lines))[-ERROR_LINES_MAX:]) or f"exit status {status}"
+            raise SnapshotError(f"kubectl get {resource} failed: {cause}")
+        if is_unserved and resource in self._more:
+            self.warnings.append(f"the cluster does not serve {resource}")
         if resource in RESOURCES:
             self._kinds.append(KINDS.by_resource(resource).kind)
-        return done.stdout
+        return output
+
+    def _run(self, command: Sequence[str]) -> tuple[int, bytes, list[str]]:
+        """Return kubectl's exit status, output and messages. Messages are also passed on at once: one may ask the user to sign in."""
+        lines = []
+        with TemporaryFile() as output:
+            try:
+                process = subprocess.Popen(command, stdout=output, stderr=subprocess.PIPE)
+            except OSError as error:
+                raise SnapshotError(f"{command[0]} cannot be run: {error.strerror}; install kubectl, or name it with --kubectl") from None
+            with process:
+                while process.stderr and (chunk := os.read(process.stderr.fileno(), MESSAGE_BYTES_MAX)):  # a prompt ends no line
+                    lines += [line for line in chunk.decode(errors="replace").splitlines() if line.strip()]
+                    self._pass_on(chunk.decode(errors="replace"))
+            output.seek(0)
+            return process.returncode, output.read(), lines
+
+    def _pass_on(self, text: str) -> None:
+        for line in text.splitlines():
+            if line.strip() and FORBIDDEN not in line and UNSERVED not in line and line not in self._shown:
+                self._shown.add(line)
+                self._on_message(line)

@@ -1,0 +1,62 @@
+"""The text that ``kubesim snapshot`` keeps. Numbers, flags, quantities and times of built-in kinds are always kept.
+
+These are names, references, enumerations and addresses: what a simulation reads, or needs for an object to stay valid.
+"""
+
+FIELDS = frozenset(
+    """
+    accessModes action add address admissionReviewVersions allocatedResourceStatuses allocationMode apiGroup apiGroups apiVersion
+    apiVersions appProtocol architecture attacher audience bindingConditions bindingFailureConditions cachingMode capacityKey
+    certificateChainPath cidr cidrs claimName clusterIP clusterIPs completedIndexes completionMode concurrencyPolicy conditionType container
+    containerID containerName containerRuntimeVersion containers counterSet credentialBundlePath currentRevision
+    currentVolumeAttributesClassName datasetName datasetUUID declaredFeatures device deviceClassName devicePath directory diskName diskURI
+    distinctAttribute dnsPolicy driver drop effect endpoints endpointsNamespace except expression extendedResourceName externalIPs
+    externalName externalTrafficPolicy failed failedIndexes failurePolicy fieldPath finalizers fsGroupChangePolicy fsGroupPolicy fsType
+    generateName gmsaCredentialSpecName group handler health holderIdentity host hostIP hostname hostnameOverride hostnames image imageID
+    imagePullPolicy initiatorName internalTrafficPolicy ip ipFamilies ipFamilyPolicy ipMode ips iqn iscsiInterface kernelVersion key
+    keyPath keyType kind kubeProxyVersion kubeletVersion labels level loadBalancerClass loadBalancerIP loadBalancerSourceRanges
+    localhostProfile managedBy matchAttribute matchLabelKeys matchLabels matchPolicy medium mismatchLabelKeys monitors mountPath
+    mountPropagation name names nameservers namespace namespaces nodeAffinityPolicy nodeID nodeName nodeSelector nodeTaintsPolicy
+    nominatedNodeName operatingSystem operations operator osImage path pdID pdName persistentVolumeName persistentVolumeReclaimPolicy phase
+    podCIDR podCIDRs podGroupName podIP podManagementPolicy podReplacementPolicy policyTypes pool portals preemptionPolicy priorityClassName
+    procMount protocol providerID provisioner pullPolicy qosClass reason reclaimPolicy recursiveReadOnly reference reinvocationPolicy
+    request requestName requests resize resource resourceClaimName resourceClaimTemplateName resourceName resourceVersion resources
+    restartPolicy role runAsUserName runtimeClassName schedule schedulerName scheme scope scopeName scopes seLinuxChangePolicy searches
+    secretName secretNamespace selectPolicy selector server service serviceAccount serviceAccountName serviceName sessionAffinity shareID
+    shareName sideEffects signerName status stopSignal storageClassName strategy string strings subPath subPathExpr subdomain succeeded
+    succeededIndexes supplementalGroupsPolicy targetContainerName targetPortal targetVolumeAttributesClassName targetWWNs
+    terminationMessagePath terminationMessagePolicy timeZone topologyKey topologyKeys trafficDistribution type uid
+    unhealthyPodEvictionPolicy updateRevision values version versions volume volumeAttributesClassName volumeBindingMode volumeHandle
+    volumeID volumeLifecycleModes volumeMode volumeName volumePath volumesInUse whenDeleted whenScaled whenUnsatisfiable wwids
+    """.split()  # noqa: SIM905
+)
+# Fields whose name alone does not say enough, by the end of their type's name.
+ONLY_IN = frozenset(
+    (
+        ("Taint", "value"),
+        ("Toleration", "value"),
+        ("DeviceTaint", "value"),
+        ("DeviceToleration", "value"),
+        ("Sysctl", "value"),
+        ("PodDNSConfigOption", "value"),
+        ("SELinuxOptions", "user"),
+        ("EnvFromSource", "prefix"),
+    )
+)
+NOT_IN = frozenset((("HTTPGetAction", "path"), ("ServiceReference", "path")))  # a path of a URL may carry a token
+ANNOTATION_PREFIXES = tuple(
+    """
+    apps.kubernetes.io/ batch.kubernetes.io/ cluster-autoscaler.kubernetes.io/ container.apparmor.security.beta.kubernetes.io/
+    container.seccomp.security.alpha.kubernetes.io/ controller.kubernetes.io/ csi.volume.kubernetes.io/nodeid
+    deployment.kubernetes.io/ deprecated.daemonset.template.generation karpenter.sh/ kubectl.kubernetes.io/default-container
+    kubectl.kubernetes.io/restartedAt kubernetes.io/config. kubernetes.io/enforce-mountable-secrets kubernetes.io/service-account.
+    kubesim.dev/ node.alpha.kubernetes.io/ttl openshift.io/node-selector pv.kubernetes.io/ resource.kubernetes.io/
+    scheduler.alpha.kubernetes.io/ seccomp.security.alpha.kubernetes.io/ service.kubernetes.io/topology-
+    storage.alpha.kubernetes.io/migrated-plugins storageclass.beta.kubernetes.io/is-default-class
+    storageclass.kubernetes.io/is-default-class volume.beta.kubernetes.io/storage- volume.kubernetes.io/ volumes.kubernetes.io/
+    api-approved.kubernetes.io
+    """.split()  # noqa: SIM905
+)
+# Of a custom resource only these are kept, beside its metadata, conditions and Pod templates.
+CUSTOM_FIELDS = frozenset(("replicas", "minReplicas", "maxReplicas", "readyReplicas", "parallelism", "suspend", "paused", "matchLabels"))
+WHOLE_GROUPS = frozenset(("karpenter.sh", "kubesim.dev"))  # whose custom resources a simulation reads

@@ -1,0 +1,86 @@
+"""``kubesim snapshot`` keeps only allowed text, and what it keeps gives the same answers."""
+
+import copy
+import json
+from pathlib import Path
+
+import pytest
+
+from kubesim import Cluster, whatif
+from kubesim.api import schema
+from kubesim.api.kinds import KINDS
+from kubesim.kubelet.commands import ending_of
+from kubesim.snapshot.redaction import redact
+from tests.api.specimens import GOOD
+from tests.snapshot.objects import obj
+
+SECRET = "made-up-password"
+EXAMPLE = Path(__file__).parents[2] / "examples/whatif/cluster.json"
+CONTAINER = {
+    "name": "main",
+    "image": "app:1",
+    "command": ["run", f"--key={SECRET}"],
+    "args": [SECRET],
+    "env": [{"name": "KEY", "value": SECRET}],
+    "resources": {"requests": {"cpu": "1"}},
+    "livenessProbe": {"exec": {"command": ["mysql", f"-p{SECRET}"]}},
+    "readinessProbe": {"httpGet": {"port": 80, "path": f"/?key={SECRET}", "httpHeaders": [{"name": "Key", "value": SECRET}]}},
+    "lifecycle": {"preStop": {"exec": {"command": ["sh", "-c", f"echo {SECRET}; sleep 5"]}}},
+}
+VOLUMES = [
+    {"name": "a", "csi": {"driver": "example.com", "volumeAttributes": {"key": SECRET}}},
+    {"name": "b", "gitRepo": {"repository": f"https://me:{SECRET}@example.com/repo"}},
+]
+SPEC = {"containers": [CONTAINER], "volumes": VOLUMES, "tolerations": [{"key": "pool", "value": "gpu"}]}
+TEMPLATE = {"metadata": {"annotations": {"example.com/key": SECRET}}, "spec": SPEC}
+WEBHOOK = {"name": "a.example.com", "clientConfig": {"url": f"https://example.com/{SECRET}"}}
+LEAKY = [
+    obj("v1", "Pod", "a", spec={**SPEC, "future": SECRET}, status={"message": SECRET}),
+    obj("v1", "PersistentVolume", "a", spec={"mountOptions": [f"password={SECRET}"], "flexVolume": {"options": {"a": SECRET}}}),
+    obj("v1", "Secret", "a", stringData={"key": SECRET}),
+    obj("storage.k8s.io/v1", "StorageClass", "a", parameters={"restuserkey": SECRET}),
+    obj("apps/v1", "ControllerRevision", "a", data={"spec": {"template": {"$patch": "replace", **TEMPLATE}}}),
+    obj("resource.k8s.io/v1", "DeviceClass", "a", spec={"config": [{"opaque": {"driver": "a", "parameters": {"key": SECRET}}}]}),
+    obj("admissionregistration.k8s.io/v1", "ValidatingWebhookConfiguration", "a", webhooks=[WEBHOOK]),
+    obj("example.com/v1", "App", "a", spec={"env": {"KEY": SECRET}, "name": SECRET, "sets": [{"template": TEMPLATE}]}),
+    obj("example.com/v1", "App", "a", spec={"containers": [{"name": "a", "env": {"KEY": SECRET}}], "replicas": SECRET}),
+    obj("karpenter.sh/v1", "NodePool", "a", spec={"template": {"metadata": TEMPLATE["metadata"]}}),
+]
+
+
+def redacted(value):
+    value = copy.deepcopy(value)
+    redact(value)
+    return value
+
+
+@pytest.mark.parametrize("leaky", LEAKY, ids=lambda each: each["kind"])
+def test_text_that_is_not_allowed_is_gone(leaky):
+    assert SECRET not in json.dumps(redacted(leaky))
+
+
+def test_a_redacted_pod_is_valid_and_keeps_what_scheduling_reads():
+    cluster = Cluster(nodes=1)
+    cluster.apply(redacted(obj("v1", "Pod", "a", spec=SPEC)))
+    spec = cluster.get("Pod", "a")["spec"]
+    assert spec["tolerations"][0] == SPEC["tolerations"][0] and spec["containers"][0]["resources"] == CONTAINER["resources"]
+    assert ending_of(spec["containers"][0]["lifecycle"]["preStop"]["exec"]["command"]) == (5 * 10**9, 0)
+
+
+def test_a_custom_workload_keeps_its_size_and_template():
+    spec = redacted(obj("example.com/v1", "App", "a", spec={"replicas": 3, "template": TEMPLATE}))["spec"]
+    assert spec["replicas"] == 3 and spec["template"]["spec"]["containers"][0]["resources"] == CONTAINER["resources"]
+
+
+@pytest.mark.parametrize("resource", GOOD)
+def test_every_kind_keeps_its_types(resource):
+    kind = KINDS.by_resource(resource)
+    value = redacted({"apiVersion": kind.api_version, "kind": kind.kind, **GOOD[resource], "metadata": {"name": "a"}})
+    assert schema.check(value, kind.schema) == []
+
+
+def test_a_redacted_dump_gives_the_same_answer(tmp_path):
+    dump = json.loads(EXAMPLE.read_text())
+    (tmp_path / "dump.json").write_text(json.dumps({**dump, "items": [*map(redacted, dump["items"])]}))
+    before, after = (whatif.drain(Cluster.from_snapshot(path), "general-b-2") for path in (EXAMPLE, tmp_path / "dump.json"))
+    assert after.answer == before.answer
