@@ -143,6 +143,10 @@ class Callables:
         """These."""
         return self
 
+    def paths(self) -> set[str]:
+        """Where functions are registered."""
+        return set(self._handlers)
+
     def knows(self, question: Question) -> bool:
         """Whether a function answers."""
         return self._find(question) is not None

@@ -13,9 +13,10 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from kubesim.cli.errors import BadInput
-from kubesim.cli.reporting import print_warnings
+from kubesim.cli.reporting import print_warnings, write_report
 
 if TYPE_CHECKING:
+    from kubesim.report import Report
     from kubesim.results import Results
 
 
@@ -161,8 +162,15 @@ def check_output(output: str | None, table_format: str) -> None:
         raise BadInput(f'--output is "{output}"; expected a writable folder')
 
 
-def save_output(output: str | None, table_format: str, results: "Results") -> None:
-    """Write the results to the folder of ``--output``, if there is one."""
-    if output is not None:
-        with bad_input():
-            results.save(output, table_format)
+def save_output(output: str | None, table_format: str, results: "Results", report: str | None, document: Callable[[], "Report"]) -> None:
+    """Write the folder of ``--output`` and the file of ``--report``, where given. If either fails, the folder stays unused."""
+
+    def add_report(staging: Path | None) -> None:
+        if report is not None:
+            is_inside = staging is not None and Path(report).resolve().parent == staging.resolve().parent
+            write_report(str(staging / Path(report).name) if staging and is_inside else report, document())
+
+    if output is None:
+        return add_report(None)
+    with bad_input():
+        results.save(output, table_format, beside=add_report)

@@ -8,7 +8,7 @@ import click
 
 from kubesim.cli import options as shared
 from kubesim.cli.progress import ReplayProgress
-from kubesim.cli.reporting import print_json, print_report, print_warnings, report_option, write_report
+from kubesim.cli.reporting import print_json, print_report, print_warnings, report_option
 
 if TYPE_CHECKING:
     from kubesim.results import Results, Table
@@ -48,9 +48,7 @@ def replay(trace: str, as_json: bool, output: str | None, table_format: str, rep
         run = workload.start(workload.configure(options), seed)
     with ReplayProgress(run.player) as progress:
         results = run.finish(progress.update)
-    shared.save_output(output, table_format, results)
-    if report is not None:
-        write_report(report, results.report(f"kubesim replay {trace}"))
+    shared.save_output(output, table_format, results, report, lambda: results.report(f"kubesim replay {trace}"))
     print_warnings(results.warnings)
     if as_json:
         facts = {"seed": seed, "mode": run.mode, "mode_reason": run.mode_reason}

@@ -11,7 +11,7 @@ import click
 
 from kubesim.cli import options as shared
 from kubesim.cli.errors import BadInput
-from kubesim.cli.reporting import print_json, print_report, report_option, write_report
+from kubesim.cli.reporting import print_json, print_report, report_option
 from kubesim.cli.simulation import Simulation, simulation_options
 
 FLOW_REPLICAS = 2
@@ -76,9 +76,7 @@ def run(
         print_report(document.answer, sections, headings=True, rows_max=None if flow else ROWS_MAX)
     if cluster.config.record:
         results = cluster.results()
-        shared.save_output(output, table_format, results)
-        if report is not None:
-            write_report(report, with_results(document, results.report()))
+        shared.save_output(output, table_format, results, report, lambda: with_results(document, results.report()))
 
 
 def _check(manifests: tuple[str, ...], pods: int | None, flow: bool) -> None:

@@ -2,12 +2,13 @@
 
 from collections import deque
 from collections.abc import Callable
-from dataclasses import replace
+from dataclasses import fields, replace
 from pathlib import Path
 from typing import Any, Self
 
 from kubesim.api.meta import key_of, uid_of
 from kubesim.api.problems import Problem
+from kubesim.cluster import metrics_api
 from kubesim.cluster.callbacks import Callbacks
 from kubesim.cluster.config import ClusterConfig, configure
 from kubesim.cluster.control_plane import ControlPlane
@@ -21,6 +22,7 @@ from kubesim.snapshot.read import DumpSource, malformed_as_error, read_snapshot
 from kubesim.snapshot.saved import write_cluster
 
 SAVED_OPTIONS = ("seed", "timeline_entries_max", "proxy_mode", "shuffle_ties", "debug", "record")
+SAVED_AS_STATE = ("nodes", "watch_latency_ns", "start_ns", "snapshot", "warnings", "control_planes", "etcd_members")
 # Fields of the configuration that may hold code, with the options that set them.
 CODE_OPTIONS = {"scheduler": "scheduler_config", "scheduler_plugins": "scheduler_plugins", "model": "model", "kubelet": "kubelet"}
 
@@ -109,12 +111,18 @@ class Copies:
     def save(self, path: str | Path) -> None:
         """Write the objects, the time and the nodes that are down to a versioned JSON file, with gzip if the name ends in .gz.
 
-        Code is not saved: callbacks, controllers, webhook functions and scheduled faults. Raises SnapshotError if it cannot be written.
+        Code is not saved: callbacks, controllers, webhook functions and scheduled faults. What is left out is added to ``warnings``, now
+        and after loading. Raises SnapshotError if the file cannot be written.
         """
         snapshot = _capture(self.parts, self.config)
         code = {"callbacks": self.callbacks.functions, "added controllers": self.supervisor.controllers, "faults": "faults" in vars(self)}
+        code["webhook functions"] = self.parts.apiserver.outside.functions.paths() - {metrics_api.PATH}
         snapshot.warn("a saved cluster has no code, so these do not go on", (name for name, exists in code.items() if exists))
+        snapshot.warn("these options are not saved, and have their defaults after loading", _lost_options(self.config, snapshot))
         write_cluster(path, snapshot)
+        known = self.config.snapshot.warnings if self.config.snapshot else ()
+        needed = [f"the file cannot hold the cluster's {name}; pass it to Cluster.load again" for name in snapshot.unsaved_options]
+        self.warnings += [Problem(str(path), text) for text in (*snapshot.warnings, *needed) if text not in known]
 
     @classmethod
     def load(cls, path: str | Path, **options: Any) -> Self:
@@ -137,6 +145,12 @@ class Copies:
 
 def _missing(snapshot: Snapshot, options: dict[str, Any]) -> list[str]:
     return [name for name in snapshot.unsaved_options if name not in options]
+
+
+def _lost_options(config: ClusterConfig, snapshot: Snapshot) -> list[str]:
+    """The fields that differ from their defaults, and that a saved cluster neither holds nor asks for."""
+    default, kept = ClusterConfig(), {*snapshot.options, *CODE_OPTIONS, *SAVED_AS_STATE}
+    return [each.name for each in fields(config) if each.name not in kept and getattr(config, each.name) != getattr(default, each.name)]
 
 
 def _capture(parts: ControlPlane, config: ClusterConfig) -> Snapshot:

@@ -3,6 +3,8 @@
 import gc
 import os
 import signal
+import threading
+import time
 import traceback
 import warnings
 from collections.abc import Callable
@@ -10,6 +12,7 @@ from contextlib import suppress
 from multiprocessing.connection import Connection, Pipe
 from typing import NoReturn, TypeVar
 
+PARENT_POLL_SECONDS = 0.5
 Result = TypeVar("Result")
 Progress = Callable[[str], object]
 
@@ -17,11 +20,13 @@ Progress = Callable[[str], object]
 def in_child(function: Callable[[Progress], Result], progress: Progress | None = None) -> Result:
     """Call a function in a child process; pass on its progress, and its result or exception."""
     reader, writer = Pipe(duplex=False)
+    parent = os.getpid()
     with warnings.catch_warnings():
         warnings.simplefilter("ignore", DeprecationWarning)  # about other threads, whose locks the child does not use
         pid = os.fork()
     if pid == 0:
         reader.close()
+        end_with_parent(parent)
         _serve(function, writer)
     writer.close()
     try:
@@ -39,6 +44,17 @@ def in_child(function: Callable[[Progress], Result], progress: Progress | None =
         raise message
     result: Result = message[0]
     return result
+
+
+def end_with_parent(parent: int) -> None:
+    """Exit this process as soon as its parent, which has this id, has ended, also in the middle of a computation."""
+
+    def watch() -> None:
+        while os.getppid() == parent:
+            time.sleep(PARENT_POLL_SECONDS)
+        os._exit(1)
+
+    threading.Thread(target=watch, name="parent-watch", daemon=True).start()
 
 
 def _serve(function: Callable[[Progress], object], writer: Connection) -> NoReturn:

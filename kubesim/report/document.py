@@ -6,6 +6,7 @@ from html import escape
 from pathlib import Path
 from typing import Any
 
+from kubesim.output import write_file
 from kubesim.report.charts import Chart
 
 FORMATS = ("html", "md")
@@ -54,7 +55,7 @@ class Report:
 
     def write(self, path: str | Path) -> None:
         """Write the report to a file whose name ends in .html or .md."""
-        Path(path).write_text(self.render(Path(path).suffix[1:]), encoding="utf-8")
+        write_file(path, self.render(Path(path).suffix[1:]).encode())
 
     def __str__(self) -> str:
         from kubesim.report.terminal import render

@@ -1,10 +1,12 @@
 """An output folder. Its manifest says what it holds and in which format version, and protects it from other studies."""
 
 import json
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from kubesim.output import filling, is_staging, write_file
 from kubesim.results.table import Table, require
 from kubesim.version import VERSION
 
@@ -19,7 +21,7 @@ def check_unused(folder: Path) -> None:
     existing = next(path for path in (folder, *folder.resolve().parents) if path.exists())
     if not existing.is_dir():
         raise ValueError(f"{existing} is a file; expected a new or empty folder")
-    if existing == folder and any(folder.iterdir()):
+    if existing == folder and not all(map(is_staging, folder.iterdir())):
         content = "the results of another run or study" if (folder / MANIFEST).exists() else "other files"
         raise ValueError(f"{folder} holds {content}; expected a new or empty folder")
 
@@ -32,14 +34,21 @@ def check_format(table_format: str) -> None:
         require("pyarrow", "tables")
 
 
+@contextmanager
+def creating(folder: Path, kind: str, **fields: Any) -> Iterator[Path]:
+    """Yield a place for the files of an unused folder. They and its manifest appear in it only when all are written."""
+    check_unused(folder)
+    manifest = {"kind": kind, "format_version": FORMAT_VERSIONS.get(kind, FORMAT_VERSION), "kubesim_version": VERSION, **fields}
+    with filling(folder, MANIFEST) as staging:
+        yield staging
+        write_file(staging / MANIFEST, json.dumps(manifest, indent=2).encode() + b"\n")
+        check_unused(folder)  # another run may have been quicker
+
+
 def create(folder: Path, kind: str, **fields: Any) -> None:
     """Claim an unused folder by writing its manifest."""
-    check_unused(folder)
-    version = FORMAT_VERSIONS.get(kind, FORMAT_VERSION)
-    text = json.dumps({"kind": kind, "format_version": version, "kubesim_version": VERSION, **fields}, indent=2)
-    folder.mkdir(parents=True, exist_ok=True)
-    with (folder / MANIFEST).open("x", encoding="utf-8") as file:
-        file.write(text + "\n")
+    with creating(folder, kind, **fields):
+        pass
 
 
 def read_manifest(folder: Path, kind: str) -> dict[str, Any]:

@@ -2,6 +2,7 @@
 
 import gzip
 import zlib
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
@@ -60,12 +61,18 @@ class Results:
         """Return a DataFrame for each table, by name. Needs the ``tables`` extra."""
         return {name: table.to_pandas() for name, table in self.tables.items()}
 
-    def save(self, folder: str | Path, table_format: str = "csv") -> None:
-        """Write the tables, as "csv" or "parquet", and the metrics. Raises ValueError unless the folder is new or empty."""
+    def save(self, folder: str | Path, table_format: str = "csv", *, beside: Callable[[Path], object] | None = None) -> None:
+        """Write the tables, as "csv" or "parquet", and the metrics. Raises ValueError unless the folder is new or empty.
+
+        A failure leaves the folder empty. ``beside`` is called with the unfinished folder, to write more files that belong to the run.
+        """
         folders.check_format(table_format)
-        folders.create(Path(folder), KIND, metrics=self.metrics, warnings=self.warnings, mode=self.mode, mode_reason=self.mode_reason)
-        archive.write(Path(folder, DATA), {name: table for name, table in self.tables.items() if name != "owners"})
-        folders.write_tables(Path(folder), self.tables, table_format)
+        facts = {"metrics": self.metrics, "warnings": self.warnings, "mode": self.mode, "mode_reason": self.mode_reason}
+        with folders.creating(Path(folder), KIND, **facts) as staging:
+            archive.write(staging / DATA, {name: table for name, table in self.tables.items() if name != "owners"})
+            folders.write_tables(staging, self.tables, table_format)
+            if beside is not None:
+                beside(staging)
 
     @classmethod
     def load(cls, folder: str | Path) -> Self:

@@ -1,5 +1,6 @@
 """A table of named columns, with exports to numpy, pandas, CSV and Parquet."""
 
+import json
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from importlib import import_module
 from pathlib import Path
@@ -7,6 +8,7 @@ from typing import Any, Self
 
 import numpy as np
 
+from kubesim.output import replacing
 from kubesim.results.columns import Coded, Column, as_array, as_list, csv_cell, csv_cells, csv_column, part
 
 PREVIEW_ROWS = 20
@@ -120,7 +122,7 @@ class Table:
     def to_csv(self, path: str | Path) -> None:
         """Write a UTF-8 CSV file. Text that a spreadsheet would run as a formula gets a leading apostrophe."""
         columns = [csv_column(self.stored(name)) for name in self._data]
-        with Path(path).open("wb") as file:
+        with replacing(path) as file:
             file.write(b",".join(map(csv_cell, self._data)) + b"\r\n" if columns else b"")
             for start in range(0, len(self), CSV_ROWS_AT_ONCE):
                 cells = [csv_cells(part(column, slice(start, start + CSV_ROWS_AT_ONCE))) for column in columns]
@@ -130,8 +132,9 @@ class Table:
     def to_parquet(self, path: str | Path) -> None:
         """Write a Parquet file. Needs the ``tables`` extra."""
         arrow = require("pyarrow", "tables")
-        arrays = {name: arrow.array(values, from_pandas=isinstance(values, np.ndarray)) for name, values in self._exported().items()}
-        require("pyarrow.parquet", "tables").write_table(arrow.table(arrays), Path(path))
+        table = arrow.table({name: _arrow_array(arrow, values) for name, values in self._exported().items()})
+        with replacing(path) as file:
+            require("pyarrow.parquet", "tables").write_table(table, file)
 
     def _preview(self) -> list[list[str]]:
         rows = zip(*self[:PREVIEW_ROWS].values())
@@ -146,6 +149,14 @@ class Table:
         from kubesim.report.rendering import render
 
         return render("table.html", columns=self.names, rows=self._preview(), row_count=len(self))
+
+
+def _arrow_array(arrow: Any, values: Any) -> Any:
+    """A column of several types, such as "auto" and 3, becomes text."""
+    try:
+        return arrow.array(values, from_pandas=isinstance(values, np.ndarray))
+    except (arrow.ArrowException, OverflowError):
+        return arrow.array([value if value is None or isinstance(value, str) else json.dumps(value, default=str) for value in values])
 
 
 def _selected(column: Column, rows: Any) -> Column:

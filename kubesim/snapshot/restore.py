@@ -4,21 +4,23 @@ from collections.abc import Iterable, Sequence
 from hashlib import blake2b
 
 from kubesim._core.store.records import record_of
-from kubesim._core.store.revision_store import RevisionStore
 from kubesim.api.crd.custom_kind import kind_of
 from kubesim.api.kinds.contract import Kind
 from kubesim.api.meta import key_of, name_of, uid_of
 from kubesim.apiserver.allocators import PORTS_KEY
+from kubesim.apiserver.event_leases import EVENT_TTL_SECONDS
 from kubesim.apiserver.frozen import freeze
-from kubesim.apiserver.registry import Registry
+from kubesim.apiserver.registry import EVENTS, Registry
 from kubesim.controllers.contract import Controller
 from kubesim.controllers.disruption import DisruptionController
 from kubesim.controllers.garbage_collector import GarbageCollector
 from kubesim.controllers.runner import ControllerManager
 from kubesim.etcd.local import LocalEtcd
 from kubesim.kernel.loop import Kernel
+from kubesim.kernel.time import MINUTE, SECOND, parse_time
 from kubesim.snapshot.model import DEFINITIONS, Snapshot
 from kubesim.snapshot.replacer import PodReplacer
+from kubesim.types import Object
 
 # The controllers that create or delete Pods or volumes, or would overwrite what a cloud had set.
 HELD = frozenset(
@@ -36,7 +38,7 @@ def restored_store(
     """A kernel, and an etcd that has the snapshot's objects."""
     kernel = Kernel(_kernel_seed(snapshot, seed), start_ns, shuffle_ties)
     etcd = LocalEtcd(kernel)
-    _fill(snapshot, etcd.store, kinds, frozen)
+    _fill(snapshot, etcd, kinds, frozen, start_ns)
     return kernel, etcd
 
 
@@ -46,22 +48,35 @@ def _kernel_seed(snapshot: Snapshot, seed: int) -> int:
     return int.from_bytes(blake2b(f"{seed}/{uids}".encode(), digest_size=8).digest())
 
 
-def _fill(snapshot: Snapshot, store: RevisionStore, kinds: Iterable[Kind], frozen: bool) -> None:
+def _fill(snapshot: Snapshot, etcd: LocalEtcd, kinds: Iterable[Kind], frozen: bool, now_ns: int) -> None:
     """Load the objects into an empty store. A saved cluster keeps its resourceVersions; a dump's are renumbered."""
     registry = Registry(kinds)
     for definition in snapshot.all(DEFINITIONS):
         if name_of(definition) in snapshot.objects:
             registry.define(kind_of(definition))
     records = [record_of(PORTS_KEY, {"ports": _node_ports(snapshot)}, 1, 1, 1, 0, 0)]
+    leases: dict[int, int] = {}
     for name in sorted(snapshot.objects.keys() & registry.by_name.keys()):
         resource = registry.by_name[name]
         for _, obj in sorted(snapshot.objects[name].items()):
             revision = int(obj["metadata"]["resourceVersion"]) if snapshot.revision else len(records) + 1
             obj = {**obj, "metadata": {**obj["metadata"], "resourceVersion": str(revision)}}
-            records.append(record_of(resource.key_of(obj), freeze(obj) if frozen else obj, revision, revision, 1, 0, 0))
+            key = resource.key_of(obj)
+            lease = _lease_of(obj, key, etcd, leases, now_ns) if name == EVENTS and snapshot.revision else 0
+            records.append(record_of(key, freeze(obj) if frozen else obj, revision, revision, 1, lease, 0))
     records.sort(key=lambda record: record.mod_revision)
     revision = max(snapshot.revision, records[-1].mod_revision)
-    store.load(records, revision, revision)
+    etcd.store.load(records, revision, revision)
+
+
+def _lease_of(event: Object, key: bytes, etcd: LocalEtcd, leases: dict[int, int], now_ns: int) -> int:
+    """A lease that ends an hour after the Event was last written. ``leases`` has those granted so far, by their minutes."""
+    written = (event.get("series") or {}).get("lastObservedTime") or event.get("lastTimestamp") or event["metadata"]["creationTimestamp"]
+    minutes = max(0, EVENT_TTL_SECONDS * SECOND + parse_time(written) - now_ns) // MINUTE + 1
+    if minutes not in leases:
+        leases[minutes] = etcd.execute(("grant", 60 * minutes))
+    etcd.leases.by_id[leases[minutes]].keys.append(key)
+    return leases[minutes]
 
 
 def _node_ports(snapshot: Snapshot) -> dict[int, str]:

@@ -4,14 +4,14 @@
 """
 
 import gzip
-from collections.abc import Iterable, Iterator, Sequence
-from contextlib import contextmanager, nullcontext
+from collections.abc import Iterable, Sequence
+from contextlib import nullcontext
 from pathlib import Path
-from tempfile import NamedTemporaryFile
 from typing import Any
 
 import orjson
 
+from kubesim.output import replacing
 from kubesim.snapshot.collecting import HEADER
 from kubesim.snapshot.model import Snapshot, SnapshotError
 from kubesim.types import Object
@@ -38,29 +38,16 @@ def write_list(path: str | Path, objects: Iterable[Object], header: Object) -> N
     """
     place = Path(path).expanduser()
     try:
-        with _replacing(place) as raw, gzip.GzipFile("", "wb", 4, raw, 0) if place.suffix == ".gz" else nullcontext(raw) as file:
+        with (
+            replacing(place, is_private=True) as raw,
+            gzip.GzipFile("", "wb", 4, raw, 0) if place.suffix == ".gz" else nullcontext(raw) as file,
+        ):
             file.write(b'{"apiVersion":"v1","kind":"List","items":[')
             for index, obj in enumerate(objects):
                 file.write((b",\n" if index else b"\n") + orjson.dumps({"kind": obj["kind"], **obj}))
             file.write(b'\n],"%b":%b}\n' % (HEADER.encode(), orjson.dumps({"format": FORMAT, "version": VERSION, **header})))
     except OSError as error:
         raise SnapshotError(f"{path}: cannot be written: {error.strerror}") from None
-
-
-@contextmanager
-def _replacing(place: Path) -> Iterator[Any]:
-    """A file, readable only by its owner, that takes the place of another once it is complete."""
-    if place.exists() and not place.is_file():  # a pipe or a device must not be replaced
-        with place.open("wb") as special:
-            yield special
-        return
-    with NamedTemporaryFile(dir=place.resolve().parent, prefix=".kubesim-", suffix=".tmp", delete=False) as file:
-        try:
-            yield file
-            file.close()
-            Path(file.name).replace(place.resolve())
-        finally:
-            Path(file.name).unlink(missing_ok=True)
 
 
 def read_headers(snapshot: Snapshot, headers: Sequence[Any], kinds: set[str]) -> bool:

@@ -1,5 +1,6 @@
 """Where the runs of a sweep execute: in this process, in local processes, or on a Dask cluster."""
 
+import os
 import re
 from collections.abc import Callable, Iterator
 from concurrent.futures import BrokenExecutor, Executor, Future, ThreadPoolExecutor
@@ -9,11 +10,12 @@ from typing import Any
 
 import loky  # type: ignore[import-untyped]
 
+from kubesim.drive.child_process import end_with_parent
 from kubesim.results.table import require
 
 SERIAL = "serial"
 WORKERS_MAX = 1024
-IDLE_SECONDS = 10  # an idle worker exits, so that none outlives a killed parent for long
+IDLE_SECONDS = 10  # after which an idle worker exits
 CONNECT_SECONDS, WORKER_WAIT_SECONDS = 10, 120
 ExecutorSpec = Executor | int | str | None
 
@@ -50,7 +52,9 @@ class LocalPool(Executor):
                 if self._closed:
                     break
                 if slot not in self._processes:
-                    self._processes[slot] = loky.ProcessPoolExecutor(1, timeout=IDLE_SECONDS, env={"OPENBLAS_NUM_THREADS": "1"})
+                    self._processes[slot] = loky.ProcessPoolExecutor(
+                        1, timeout=IDLE_SECONDS, initializer=end_with_parent, initargs=(os.getpid(),), env={"OPENBLAS_NUM_THREADS": "1"}
+                    )
                 try:
                     return task(self._processes[slot])
                 except BrokenExecutor:

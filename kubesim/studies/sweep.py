@@ -11,6 +11,7 @@ from typing import Any
 from kubesim.results import Table
 from kubesim.studies.executors import ExecutorSpec, open_executor
 from kubesim.studies.grid import Grid, Point, Seeds, expand
+from kubesim.studies.inputs import named_contents
 from kubesim.studies.journal import Key, Record, open_journal, read_journal
 from kubesim.studies.packing import fingerprint, pack
 from kubesim.studies.task import Outcome, failure, run_task
@@ -70,7 +71,7 @@ def run_sweep(
     keys = [(index, seed) for index in range(len(points)) for seed in numbers]
     with ExitStack() as stack:
         pool = stack.enter_context(open_executor(executor))
-        append = None if output is None else stack.enter_context(open_journal(Path(output), fingerprint((function, points))))
+        append = None if output is None else stack.enter_context(open_journal(Path(output), _identity(function, points, Path(output))))
         records = {} if output is None else read_journal(Path(output))
         tasks = {key: (VERSION, packed, arguments[key[0]], key[1]) for key in keys if "values" not in records.get(key, {})}
         report = progress if callable(progress) else stack.enter_context(_progress_bar(progress))
@@ -81,6 +82,10 @@ def run_sweep(
                 append(records[index, seed])
             report(done := done + 1, len(keys))
     return _table(records[key] for key in keys)
+
+
+def _identity(function: Callable[..., Any], points: list[Point], output: Path) -> str:
+    return fingerprint((function, points, named_contents([point.arguments for point in points], output)))
 
 
 def _check_signature(function: Callable[..., Any], points: list[Point]) -> None:

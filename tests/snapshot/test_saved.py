@@ -69,3 +69,19 @@ def test_what_cannot_be_loaded_is_refused(tmp_path):
         Cluster.load(path)
     with pytest.raises(SnapshotError, match="cannot be written"):
         Cluster(0).save(tmp_path / "absent" / "saved")
+
+
+def test_the_events_of_a_loaded_cluster_expire_when_they_would_have(tmp_path):
+    cluster = Cluster(nodes=1).run_for("40m")
+    cluster.save(tmp_path / "cluster.json")
+    loaded = Cluster.load(tmp_path / "cluster.json")
+    before = {event["metadata"]["name"] for event in cluster.list("Event")}
+    assert before and before <= {event["metadata"]["name"] for event in loaded.run_for("15m").list("Event")}
+    assert not before & {event["metadata"]["name"] for event in loaded.run_for("10m").list("Event")}
+
+
+def test_what_save_cannot_keep_is_a_warning_at_once(tmp_path):
+    cluster = Cluster(nodes=1, extender_transport=print)
+    cluster.every("1m", print)
+    cluster.save(tmp_path / "cluster.json")
+    assert [word for word in ("callbacks", "scheduler_door") if word not in str(cluster.warnings)] == []
