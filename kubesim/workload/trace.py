@@ -62,6 +62,7 @@ class Trace:
     line_J: Any
     name_J: Any  # strings, or the numbers of the default names
     objects: list[Object] | None  # the Pods as they were given to the constructor
+    is_pod_per_core: bool  # as in SWF; a node must then take as many Pods as it has cores
     gone_ns_P: Any  # when each Pod is deleted, or None if all are left to finish
 
     def __init__(self, nodes: list[Object], stays: list[Stay]) -> None:
@@ -71,7 +72,7 @@ class Trace:
     def from_columns(cls, **columns: Any) -> Self:
         """Return a trace with these fields, which must be in order of arrival."""
         trace = cls.__new__(cls)
-        vars(trace).update({"objects": None, "gone_ns_P": None, **columns})
+        vars(trace).update({"objects": None, "gone_ns_P": None, "is_pod_per_core": False, **columns})
         return trace
 
     def _with(self, **changes: Any) -> Self:
@@ -304,6 +305,7 @@ def _columns_of(stays: Sequence[Stay]) -> dict[str, Any]:
         "line_J": np.arange(1, count + 1),
         "name_J": np.array([pod["metadata"].get("name", "") for pod in pods], object),
         "objects": pods,
+        "is_pod_per_core": False,
         "gone_ns_P": np.array(gone, np.int64) if gone.count(NEVER) < count else None,
     }
 

@@ -9,11 +9,13 @@ from kubesim.api import names, quantity
 from kubesim.kernel.time import HOUR, MILLISECOND, MINUTE, SECOND, parse_duration
 from kubesim.workload.csv_rows import Row
 
-TIME_UNITS = {"ms": MILLISECOND, "s": SECOND, "sec": SECOND, "m": MINUTE, "min": MINUTE, "h": HOUR, "d": 24 * HOUR}
+TIME_UNITS = {"ns": 1, "us": 1000, "ms": MILLISECOND, "s": SECOND, "sec": SECOND, "m": MINUTE, "min": MINUTE, "h": HOUR, "d": 24 * HOUR}
 AMOUNT_MAX = 10**15
-_BYTE_UNITS = {"b": "", "kb": "k", "mb": "M", "gb": "G", "tb": "T"} | {f"{x}i{b}".lower(): f"{x}i" for x in "KMGT" for b in ("", "b")}
+BARE_BYTES_MIN = 2**20  # a smaller amount of memory without a unit is a mistake
+NOISE = 2e-7  # an amount this close to whole millicores or bytes, relatively, is not rounded up
+BYTE_UNITS = {"b": "", "kb": "k", "mb": "M", "gb": "G", "tb": "T"} | {f"{x}i{b}".lower(): f"{x}i" for x in "KMGT" for b in ("", "b")}
 _WITH_UNIT = re.compile(r"(.{0,60}?)\s?([a-zA-Z]{0,3})")
-_CLOCK = re.compile(r"(?:(\d{1,5}) days?,? )?(\d{1,6}):([0-5]\d):([0-5]\d(?:\.\d+)?)")
+_CLOCK = re.compile(r"(?:(\d{1,5})(?: days?,? |-))?(\d{1,6}):([0-5]\d):([0-5]\d(?:\.\d+)?)")
 
 
 def name(row: Row, field: str, default: str) -> str:
@@ -31,9 +33,9 @@ def name(row: Row, field: str, default: str) -> str:
 def integer(row: Row, field: str, low: int, high: int, default: int = 0) -> int:
     """Return a whole number."""
     value = row.number(field) if field in row.cells else default
-    if value is None or not low <= value <= high or value % 1:
+    if value is None or not low <= value <= high or abs(value - round(value)) > 1e-9:
         raise row.error(field, f"a whole number from {low:,} to {high:,}")
-    return int(value)
+    return round(value)
 
 
 def _measure(row: Row, field: str) -> tuple[Decimal | None, str]:
@@ -52,12 +54,23 @@ def amount(row: Row, field: str) -> str:
     if field not in row.cells:
         return "0"
     value, unit = _measure(row, field)
-    text = "" if value is None else f"{value.normalize():f}{_BYTE_UNITS.get(unit.lower(), unit)}"
+    text = "" if value is None else f"{value.normalize():f}{BYTE_UNITS.get(unit.lower(), unit)}"
     if not quantity.is_quantity(text) or quantity.value(text) > AMOUNT_MAX or (field == "cpu" and unit not in ("", "m")):
         raise row.error(field, f"a number, or a quantity such as {'4Gi' if field == 'memory' else '500m'}")
-    if field == "memory" and unit in ("", "m") and 0 < quantity.value(text) < 2**20:
+    if field == "memory" and unit in ("", "m") and 0 < quantity.value(text) < BARE_BYTES_MIN:
         raise row.error(field, "a unit, as in 512Mi or 4Gi, or the header memory_mib or memory_gib: a bare number means bytes")
-    return quantity.canonical(text)
+    nanos, format_ = quantity.parse(text)
+    step = quantity.NANO // 1000 if field == "cpu" else quantity.NANO
+    nearest = (nanos + step // 2) // step * step
+    return quantity.format_quantity(nearest if abs(nanos - nearest) <= NOISE * nanos else nanos, format_)
+
+
+def flag(row: Row, field: str, default: bool) -> bool:
+    """Return a cell that says yes or no."""
+    text = row.cells.get(field, str(default)).lower()
+    if text not in ("true", "yes", "1", "1.0", "false", "no", "0", "0.0"):
+        raise row.error(field, "true or false")
+    return text in ("true", "yes", "1", "1.0")
 
 
 def time_ns(row: Row, field: str) -> int | None:
@@ -76,7 +89,7 @@ def time_ns(row: Row, field: str) -> int | None:
         moment = datetime.fromisoformat(text.removesuffix(" UTC").replace("/", "-"))
         return (moment.replace(tzinfo=moment.tzinfo or UTC) - datetime.fromtimestamp(0, UTC)) // timedelta(microseconds=1) * 1000
     except ValueError:
-        timestamp = "" if field == "duration" else ", or a timestamp such as 2024-05-01 09:30:00"
+        timestamp = "" if field in ("duration", "time_limit") else ", or a timestamp such as 2024-05-01 09:30:00"
         raise row.error(field, f"a number of seconds, a duration such as 1h30m or 1:30:00{timestamp}") from None
 
 

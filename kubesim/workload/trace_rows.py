@@ -1,77 +1,92 @@
 """The columns of a trace, and the Pod or Node that a row describes. openb's columns are aliases of the plain ones."""
 
-from kubesim.api.gpus import GPU, MODEL_LABEL, SHARE_LABEL, SHARE_RESOURCE, WHOLE
+from kubesim.api.gpus import GPU, MODEL_LABEL, WHOLE
 from kubesim.types import Object
 from kubesim.workload import trace_cells as cells
 from kubesim.workload.csv_rows import Column, Row
 from kubesim.workload.node_pool import POOL_LABEL, PRICE_ANNOTATION
+from kubesim.workload.tables.headers import Layout, named, skipped
+from kubesim.workload.trace import IMAGE as IMAGE  # noqa: PLC0414
+from kubesim.workload.trace import Template
 
-IMAGE = "trace:1"
 GPUS_MAX = 1024
 PRIORITY_MAX = 1_000_000_000
-
-
-def _aliases(field: str, *others: str, unit: str = "") -> dict[str, Column | None]:
-    return dict.fromkeys(others if unit else (field, *others), Column(field, unit))
-
+TIME_FIELDS = ("arrival", "duration", "start", "end", "time_limit")
+TEMPLATE_FIELDS = ("namespace", "labels", "priority", "node_selector", "gpu_model")
+POD_FIELDS = ("name", *TIME_FIELDS, "cpu", "memory", "gpu", "gpu_milli", "instances", "nodes", "gang", "owner", *TEMPLATE_FIELDS)
 
 _COMMON = {
-    **_aliases("cpu", "cpus", "cores", "cpu_cores", "cpu_request"),
-    **_aliases("cpu", "cpu_milli", unit="m"),
-    **_aliases("memory", "mem", "memory_request"),
+    **named("cpu", "cpu", "cpus", "cores", "cpu_cores", "cpu_request"),
+    **named("cpu", "cpu_milli", unit="m"),
+    **named("memory", "memory", "mem", "memory_request"),
     **{f"{name}_{unit}": Column("memory", unit) for name in ("memory", "mem") for unit in ("mib", "gib", "mb", "gb")},
-    **_aliases("memory", "memory_bytes", unit="b"),
-    **_aliases("gpu", "gpus", "num_gpu", GPU),
-    **_aliases("gpu_model", "gpu_spec"),
-    **_aliases("labels"),
+    **named("memory", "memory_bytes", unit="b"),
+    **named("gpu", "gpu", "gpus", "num_gpu", GPU),
+    **named("gpu_model", "gpu_model", "gpu_spec"),
+    **named("labels"),
 }
-_TIME_SUFFIXES = {"s": "s", "seconds": "s", "ms": "ms", "minutes": "m", "hours": "h"}
+_COMMON_FALLBACKS = {
+    **named("cpu", "num_cpu", "num_cpus", "cpu_num", "cpu_count"),
+    **named("gpu", "num_gpus", "gpu_num", "gpu_count", "gpu_request"),
+}
+_TIME_SUFFIXES = {"s": "s", "seconds": "s", "ms": "ms", "us": "us", "ns": "ns", "minutes": "m", "hours": "h", "days": "d"}
+_TIME_HEADERS = {
+    "arrival": ("arrival", "arrival_time", "submit_time", "creation_time"),
+    "duration": ("duration", "runtime"),
+    "start": ("start", "start_time", "scheduled_time"),
+    "end": ("end", "end_time", "deletion_time"),
+    "time_limit": ("time_limit",),
+}
 POD_COLUMNS = {
-    **_aliases("name", "pod"),
-    **_aliases("arrival", "arrival_time", "submit_time", "creation_time"),
-    **_aliases("duration", "runtime"),
+    **named("name", "name", "pod"),
+    **{header: Column(field) for field, headers in _TIME_HEADERS.items() for header in headers},
     **{f"{field}_{suffix}": Column(field, unit) for field in ("arrival", "duration") for suffix, unit in _TIME_SUFFIXES.items()},
-    **_aliases("start", "start_time", "scheduled_time"),
-    **_aliases("end", "end_time", "deletion_time"),
     **_COMMON,
-    **{field: Column(field) for field in ("namespace", "priority", "node_selector", "gpu_milli")},
-    **dict.fromkeys(("qos", "pod_phase")),
+    **{field: Column(field) for field in ("namespace", "priority", "node_selector", "gpu_milli", "instances", "gang", "owner")},
+    **named("nodes", "split_over_nodes"),
+    **skipped(("qos", "pod_phase")),
 }
-NODE_COLUMNS = {
-    **_aliases("name", "node", "sn"),
-    **_COMMON,
-    **_aliases("gpu_model", "model"),
-    **_aliases("price", "price_per_hour"),
-    **{field: Column(field) for field in ("count", "pods", "zone", "pool")},
+POD_FALLBACKS = {
+    **{
+        f"{header}_{suffix}": Column(field, unit)
+        for field, headers in _TIME_HEADERS.items()
+        for header in headers
+        for suffix, unit in _TIME_SUFFIXES.items()
+    },
+    **_COMMON_FALLBACKS,
+    **named("instances", "instance_num", "instances_num", "num_instances", "replicas"),
+    **named("owner", "user"),
 }
 POD_REQUIRED = (("arrival",), ("duration", "end"), ("cpu", "memory", "gpu"))
-NODE_REQUIRED = (("cpu",), ("memory",))
-NOT_IN_TEMPLATE = frozenset(("name", "namespace", "arrival", "duration", "start", "end"))
+PODS = Layout(POD_COLUMNS, POD_REQUIRED, POD_FALLBACKS)
+NODE_COLUMNS = {
+    **named("name", "name", "node", "sn"),
+    **_COMMON,
+    **named("gpu_model", "gpu_model", "model"),
+    **named("price", "price", "price_per_hour"),
+    **{field: Column(field) for field in ("count", "pods", "zone", "pool")},
+}
+NODES = Layout(NODE_COLUMNS, (("cpu",), ("memory",)), {**_COMMON_FALLBACKS, **named("name", "node_name")}, can_map=False)
 
 
-def gpu_milli(row: Row) -> int:
+def gpu_milli(row: Row, gpus_max: int = GPUS_MAX) -> int:
     """Return the thousandths of a GPU that a Pod's row asks for."""
     gpus = row.number("gpu") if "gpu" in row.cells else 0
-    if gpus is None or not 0 <= gpus <= GPUS_MAX or (gpus > 1 and gpus % 1):
-        raise row.error("gpu", f"a whole number of GPUs up to {GPUS_MAX}, or a share of one such as 0.5")
+    milli = 0 if gpus is None else round(gpus * WHOLE)
+    if gpus is None or not 0 <= gpus <= gpus_max or (milli > WHOLE and milli % WHOLE):
+        raise row.error("gpu", f"a whole number of GPUs up to {gpus_max}, or a share of one such as 0.5")
     share = cells.integer(row, "gpu_milli", 0, WHOLE)
-    return share if share and gpus <= 1 else round(gpus * WHOLE)
+    return share if share and milli <= WHOLE else milli
 
 
 def _extended(row: Row) -> dict[str, int]:
     return {field: cells.integer(row, field, 0, cells.AMOUNT_MAX) for field in sorted(row.cells) if "/" in field}
 
 
-def pod_template(row: Row, with_share_resource: bool) -> tuple[dict[str, str], Object]:
-    """Return the labels and the spec of a row's Pod."""
-    labels, milli = cells.labels(row, "labels"), gpu_milli(row)
-    if milli % WHOLE:
-        labels[SHARE_LABEL] = str(milli)
-    extended = {**_extended(row), GPU: milli // WHOLE, SHARE_RESOURCE: milli if with_share_resource else 0}
-    limits = {name: str(amount) for name, amount in extended.items() if amount}
-    requests = {"cpu": cells.amount(row, "cpu"), "memory": cells.amount(row, "memory"), **limits}
-    container = {"name": "main", "image": IMAGE, "resources": {"requests": requests, "limits": limits}}
-    return labels, {"containers": [container], "terminationGracePeriodSeconds": 0, **_placement(row)}
+def pod_template(row: Row) -> Template:
+    """Return what the ``TEMPLATE_FIELDS`` of a row say."""
+    namespace = cells.name(row, "namespace", "") if "namespace" in row.cells else "default"
+    return Template(namespace, cells.labels(row, "labels"), {"terminationGracePeriodSeconds": 0, **_placement(row)})
 
 
 def _placement(row: Row) -> Object:

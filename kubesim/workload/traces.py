@@ -1,149 +1,168 @@
-"""Traces: Pods with arrival times and the nodes to run them on, read from CSV. docs/guides/replay.md has the format."""
+"""Read traces and their nodes. docs/reference/trace-formats.md describes the formats."""
 
 import heapq
 import warnings
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
+
+import numpy as np
 
 from kubesim.api.gpus import GPU, MODEL_LABEL, SHARE_LABEL, WHOLE
 from kubesim.apiserver.requests import Request, create, delete
 from kubesim.kernel.loop import Kernel
-from kubesim.kernel.time import HOUR, MILLISECOND, SECOND, format_duration
+from kubesim.kernel.time import SECOND
 from kubesim.types import Object
-from kubesim.workload import trace_cells as cells
-from kubesim.workload import trace_rows
-from kubesim.workload.csv_rows import Row, Source, Warn, read_rows
-from kubesim.workload.nodes import NODES_MAX, from_count, from_template
-from kubesim.workload.trace import RUN_FOR, Stay, Trace
+from kubesim.workload import trace_folder, trace_rows
+from kubesim.workload.csv_rows import Source, Warn
+from kubesim.workload.formats import ALIASES, FORMATS, alibaba_spot_2026, philly, plain
+from kubesim.workload.tables import values
+from kubesim.workload.tables.content import Content
+from kubesim.workload.tables.headers import refuse_sums, to_frame
+from kubesim.workload.trace import NEVER, RUN_FOR, Stay, Trace
+from kubesim.workload.trace_builder import SPAN_NS_MAX, Selection, build, window_bounds
+from kubesim.workload.trace_folder import is_trace
+from kubesim.workload.trace_nodes import frame_nodes
+from kubesim.workload.trace_options import Pairs, Reading, Target, check_load, read_machine, read_mapping, read_window
 
-__all__ = ["GPU", "MODEL_LABEL", "SHARE_LABEL", "WHOLE", "Stay", "Trace", "is_trace", "read_node_csv", "read_openb", "read_trace", "replay"]
-
-SPAN_NS_MAX = 10 * 365 * 24 * HOUR  # of the arrivals, and of one Pod; a later first arrival is a date
-DAY_NUMBERS = range(40_000, 50_000)  # how a spreadsheet stores the dates from 2009 to 2036
-SUFFIXES = (".csv", ".tsv", ".csv.gz", ".tsv.gz")
-POD_FILES, NODE_FILES = ("pods", "openb_pod_list_default"), ("nodes", "openb_node_list_all_node")
-
-
-def is_trace(source: object) -> bool:
-    """Whether ``source`` is the path of a CSV file, or of a folder with a trace."""
-    return isinstance(source, str | Path) and (str(source).lower().endswith(SUFFIXES) or _find(Path(source), POD_FILES) is not None)
-
-
-def _find(folder: Path, stems: Sequence[str]) -> Path | None:
-    try:
-        files = {path.name.lower(): path for path in folder.iterdir()}
-    except (OSError, ValueError):
-        return None
-    return next((files[stem + suffix] for stem in stems for suffix in SUFFIXES if stem + suffix in files), None)
+__all__ = [
+    "GPU",
+    "MODEL_LABEL",
+    "RUN_FOR",
+    "SHARE_LABEL",
+    "SPAN_NS_MAX",
+    "WHOLE",
+    "Stay",
+    "Trace",
+    "is_trace",
+    "read_node_csv",
+    "read_openb",
+    "read_trace",
+    "replay",
+]
 
 
-def read_trace(pods: Source, nodes: Source | None = None, warn: Warn = warnings.warn) -> Trace:
-    """Read a trace in which each Pod runs for its duration, however long it has to wait.
+def read_trace(
+    pods: Source | Trace,
+    nodes: Source | None = None,
+    warn: Warn = warnings.warn,
+    *,
+    trace_format: str | None = None,
+    columns: Pairs = (),
+    machine: Pairs = (),
+    window: str | Sequence[Any] | None = None,
+    load: float = 1,
+    limit: int | None = None,
+    target: Target = None,
+) -> Trace:
+    """Read a trace in which each job runs for its duration, however long it has to wait.
 
     Args:
-        pods: A CSV file, a DataFrame, dicts by column name, or a folder with pods.csv and nodes.csv or with openb's files.
-        nodes: The nodes, in the same forms; by default those of the folder.
-        warn: Called with a sentence about ignored columns or empty cells.
+        pods: A file or folder in a known format, a DataFrame, dicts by column name, arrays by column name, or a ``Trace``.
+        nodes: A table of nodes; by default those that the trace or its folder tells.
+        warn: Called with a sentence about whatever is ignored or assumed.
+        trace_format: One of ``formats.FORMATS``; by default it is recognised.
+        columns: The header and unit of each field, as in ``{"arrival": "submitted:ms", "ignore": ["gpus_used"]}``.
+        machine: For amounts that are fractions of a machine, its size, as in ``{"cpu": 64, "memory": "256Gi"}``.
+        window: Only the jobs that arrive from one time until before another, as "2d..3d" or a pair. Its start becomes time 0.
+        load: Arrival times are divided by this.
+        limit: Only the jobs that hold the first so many Pods.
+        target: The nodes that the trace is to run on, which stand in for ``machine``: a number, or a function that returns them.
 
     Raises:
         ValueError: With the file, line, column and value.
+
+    Examples:
+        >>> read_trace([{"at": 0, "ms": 500, "cpu": 1, "instances": 3}], columns={"arrival": "at", "duration": "ms:ms"})
+        <Trace: 1 jobs, 3 Pods, 0 nodes>
     """
-    if isinstance(pods, str | Path) and (folder := Path(pods).expanduser()).is_dir():
-        if (found := _find(folder, POD_FILES)) is None:
-            raise ValueError(f"{pods}: there is no {'.csv or '.join(POD_FILES)}.csv in this folder; expected one, or the path of a file")
-        pods, nodes = found, _find(folder, NODE_FILES) if nodes is None else nodes
-    rows = read_rows(pods, trace_rows.POD_COLUMNS, trace_rows.POD_REQUIRED, warn)
-    arrivals, durations = _arrivals(rows), list(map(_duration_ns, rows))
-    _warn_of_gaps(rows, durations, warn)
-    objects = _pods(rows, durations, any(trace_rows.gpu_milli(row) % WHOLE for row in rows))
-    return _trace([] if nodes is None else read_node_csv(nodes, warn), (Stay(time, None, pod) for time, pod in zip(arrivals, objects)))
+    check_load(load)
+    selection = Selection(None if window is None else read_window(window), limit)
+    given = None if nodes is None else read_node_csv(nodes, warn)
+    if isinstance(pods, Trace):
+        if trace_format or columns or machine:
+            raise ValueError("trace_format, columns and machine apply to reading a table, and this Trace has been read")
+        trace = _part(pods.refreshed(), selection)
+    else:
+        mapped, gang = read_mapping(columns)
+        reading = Reading(warn, mapped, read_machine(machine), target if given is None else lambda: given)
+        trace = _read(pods, trace_format, reading, selection, gang)
+    if trace.job_count and trace.arrival_ns_J[-1] / load > 10 * SPAN_NS_MAX / 2:
+        raise ValueError(f"load is {load:g}; expected one that keeps the arrivals within 50 years")
+    trace = trace if load == 1 else trace.scaled(load)
+    return trace if given is None else trace.with_nodes(given)
+
+
+def _part(trace: Trace, selection: Selection) -> Trace:
+    if selection.window is not None:
+        trace = trace.window(*window_bounds(selection.window, trace.arrival_ns_J, 0, trace.source))
+    return trace.head(selection.limit)
+
+
+def _read(source: Source, name: str | None, reading: Reading, selection: Selection, gang: bool | None) -> Trace:
+    folder = Path(source).expanduser() if isinstance(source, str | Path) and Path(source).expanduser().is_dir() else None
+    content = Content(source if folder is None else trace_folder.pod_file(folder))
+    module = _format(content, name)
+    listed = _folder_nodes(folder, module, reading) if folder is not None and reading.needs_nodes else []
+    if listed:
+        reading.target = lambda: listed
+    frame, nodes, is_pod_per_core = module.read(content, reading)
+    del content
+    if gang is not None:
+        frame.set("gang", int(gang))
+    trace = build(frame, reading, selection)
+    trace.nodes, trace.is_pod_per_core = listed or list(nodes), is_pod_per_core
+    return trace
+
+
+def _format(content: Content, name: str | None) -> Any:
+    known = ", ".join(FORMATS)
+    if name is not None and ALIASES.get(name, name) not in FORMATS:
+        raise ValueError(f"the trace format is {name!r}; expected one of {known}")
+    module = None if name is None else FORMATS[ALIASES.get(name, name)]
+    if module is not None and module in (FORMATS["azure-packing"], FORMATS["batsim"], philly) and not module.matches(content):
+        raise ValueError(f"{content.name}:1: this is not in the format {name}")
+    module = module or next((each for each in FORMATS.values() if each.matches(content)), None)
+    if module is None:
+        raise ValueError(f"{content.name}:1: the format is unknown; expected one of {known}")
+    return module
+
+
+def _folder_nodes(folder: Path, module: Any, reading: Reading) -> list[Object]:
+    if path := trace_folder.find(folder, plain.NODE_FILES):
+        return read_node_csv(path, reading.warn)
+    if (path := trace_folder.find(folder, getattr(module, "NODE_FILES", ()))) is None:
+        return []
+    nodes: list[Object] = module.read_nodes(Content(path), Reading(reading.warn, machine=reading.machine))
+    return nodes
 
 
 def read_openb(nodes: str | Path, pods: str | Path, limit: int | None = None) -> Trace:
     """Read openb's files so that each Pod is deleted at its recorded time, even if it still waits. See also ``read_trace``."""
-    rows = read_rows(pods, trace_rows.POD_COLUMNS, (("arrival",), ("end",)), warnings.warn)[:limit]
-    timed = zip(rows, _pods(rows, [None] * len(rows), with_share_resource=False))
-    return _trace(read_node_csv(nodes), (Stay(_arrival_ns(row), cells.time_ns(row, "end"), pod) for row, pod in timed))
-
-
-def _trace(nodes: list[Object], stays: Iterable[Stay]) -> Trace:
-    return Trace(nodes, sorted(stays, key=lambda stay: stay.come_ns))
+    layout = trace_rows.PODS._replace(required=(("arrival",), ("end",)))
+    frame = to_frame(Content(pods).grid(layout.headers()), layout, warnings.warn)
+    frame.keep(np.arange(len(frame))[:limit])
+    come_ns, gone_ns = values.times_ns(frame, "arrival"), values.times_ns(frame, "end")
+    frame.drop("duration", "end", "instances", "nodes")
+    trace = build(frame, Reading(lambda _: None), Selection(), with_share_resource=False)
+    order = np.argsort(come_ns, kind="stable")
+    trace.arrival_ns_J, trace.gone_ns_P = come_ns[order], np.where(gone_ns == values.MISSING, NEVER, gone_ns)[order]
+    return trace.with_nodes(read_node_csv(nodes))
 
 
 def read_node_csv(source: Source, warn: Warn = warnings.warn) -> list[Object]:
-    """Return the Nodes of a CSV file. Raises ValueError with the file, line, column and value."""
-    nodes: list[Object] = []
-    places: dict[str, str] = {}
-    for number, row in enumerate(read_rows(source, trace_rows.NODE_COLUMNS, trace_rows.NODE_REQUIRED, warn), 1):
-        name, template = cells.name(row, "name", f"node-{number}"), trace_rows.node_template(row)
-        _claim_name(places, name, row)
-        count = cells.integer(row, "count", 0, NODES_MAX - len(nodes), default=1)
-        nodes += [from_template(template, name)] if count == 1 else from_count(count, template, f"{name}-")
-    return nodes
-
-
-def _claim_name(places: dict[str, str], name: str, row: Row) -> None:
-    if places.setdefault(name, row.place) != row.place:
-        raise row.error("name", f"a name that differs from the one at {places[name]}")
-
-
-def _arrival_ns(row: Row) -> int:
-    if (arrival_ns := cells.time_ns(row, "arrival")) is None:
-        raise row.error("arrival", "the time at which the Pod arrives (remove this row if it holds totals)")
-    return arrival_ns
-
-
-def _arrivals(rows: Sequence[Row]) -> list[int]:
-    times = list(map(_arrival_ns, rows))
-    origin = 0 if 0 <= min(times) <= SPAN_NS_MAX else min(times)
-    if max(times) - origin > SPAN_NS_MAX:
-        raise rows[times.index(max(times))].error("arrival", "a time within 10 years of the start")
-    if origin > 100 * SPAN_NS_MAX:
-        raise rows[0].error("arrival", "seconds; for milliseconds, name the column arrival_ms")
-    is_bare = not rows[0].headers["arrival"][1] and rows[0].number("arrival") is not None
-    if is_bare and all(time // SECOND in DAY_NUMBERS for time in times) and any(time % MILLISECOND for time in times):
-        raise rows[0].error("arrival", "a timestamp in place of a spreadsheet's day number; for seconds, name the column arrival_s")
-    return [time - origin for time in times]
-
-
-def _duration_ns(row: Row) -> int | None:
-    field = "duration" if "duration" in row.cells else "end"
-    duration_ns = cells.time_ns(row, field)
-    if duration_ns is not None and field == "end":
-        duration_ns -= cells.time_ns(row, "start") or _arrival_ns(row)
-    if duration_ns is not None and not 0 <= duration_ns <= SPAN_NS_MAX:
-        raise row.error(field, "a run time from 0 to 10 years")
-    return duration_ns
-
-
-def _warn_of_gaps(rows: Sequence[Row], durations_ns: Sequence[int | None], warn: Warn) -> None:
-    gaps = {"duration, so the Pod never finishes": [row for row, duration_ns in zip(rows, durations_ns) if duration_ns is None]}
-    for field in ("cpu", "memory"):
-        gaps[f"{field}, so the Pod requests none"] = [row for row in rows if field in row.headers and field not in row.cells]
-    for what, found in gaps.items():
-        if found:
-            warn(f"{found[0].place}: no {what} ({len(found):,} of {len(rows):,} rows)")
-
-
-def _pods(rows: Sequence[Row], durations_ns: Sequence[int | None], with_share_resource: bool) -> list[Object]:
-    """The Pod of each row. Equal rows share their labels and spec, as the Pods of one template do."""
-    templates: dict[Any, tuple[Object, Object]] = {}
-    places: dict[str, str] = {}
-    pods = []
-    for number, (row, duration_ns) in enumerate(zip(rows, durations_ns), 1):
-        policy = "Always" if duration_ns is None else "Never"
-        key = (policy, *(item for item in row.cells.items() if item[0] not in trace_rows.NOT_IN_TEMPLATE))
-        if key not in templates:
-            labels, spec = trace_rows.pod_template(row, with_share_resource)
-            templates[key] = labels, {**spec, "restartPolicy": policy}
-        namespace = cells.name(row, "namespace", "") if "namespace" in row.cells else "default"
-        metadata: Object = {"name": cells.name(row, "name", f"pod-{number}"), "namespace": namespace, "labels": templates[key][0]}
-        _claim_name(places, f"{namespace}/{metadata['name']}", row)
-        if duration_ns is not None:
-            metadata["annotations"] = {RUN_FOR: format_duration(duration_ns)}
-        pods.append({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": templates[key][1]})
-    return pods
+    """Return the Nodes of a table, or of the one in a trace's folder. Raises ValueError with the file, line, column and value."""
+    if isinstance(source, str | Path) and (folder := Path(source).expanduser()).is_dir():
+        if (found := trace_folder.find(folder, trace_folder.NODE_FILES)) is None:
+            raise ValueError(f"{source}: there is no nodes.csv in this folder; expected one, or the path of a file")
+        source = found
+    content = Content(source)
+    for module, header in ((alibaba_spot_2026, "gpu_capacity_num"), (philly, "number of GPUs")):
+        if content.has_columns(header):
+            return module.read_nodes(content, Reading(warn))  # type: ignore[no-any-return]
+    frame = to_frame(content.grid(trace_rows.NODES.headers()), trace_rows.NODES, warn)
+    refuse_sums(frame)
+    return frame_nodes(frame)
 
 
 def replay(kernel: Kernel, send: Callable[[Request], Any], stays: Sequence[Stay]) -> None:

@@ -1,0 +1,85 @@
+"""Alibaba's batch tasks of 2017 and 2018, and CloudSimPy's table made from them. A task is a job of independent Pods."""
+
+import re
+
+import numpy as np
+
+from kubesim.types import Object
+from kubesim.workload.csv_rows import Column
+from kubesim.workload.formats.common import Jobs, machines, number_repeats
+from kubesim.workload.tables.content import Content
+from kubesim.workload.tables.frame import Frame
+from kubesim.workload.tables.headers import Layout, named, skipped, to_frame
+from kubesim.workload.trace_options import MACHINE, Reading
+
+FILES, NODE_FILES = ("batch_task",), ("machine_meta", "server_event")
+HEADER_2017 = ("create_timestamp", "modify_timestamp", "job_id", "task_id", "instance_num", "status", "plan_cpu", "plan_mem")
+HEADER_2018 = ("task_name", "instance_num", "job_name", "task_type", "status", "start_time", "end_time", "plan_cpu", "plan_mem")
+MACHINES_2017 = ("time", "machine", "event", "detail", "cpu", "memory", "disk")
+MACHINES_2018 = ("machine", "time", "domain_1", "domain_2", "cpu", "memory", "status")
+STATUSES = ("Terminated", "Running", "Waiting", "Failed", "Ready", "Cancelled", "Interrupted")
+COLUMNS = {
+    **named("job", "job_id", "job_name"),
+    **named("task", "task_id", "task_name"),
+    **named("instances", "instance_num", "instances_num"),
+    **named("arrival", "submit_time", "create_timestamp", "start_time"),
+    **named("end", "modify_timestamp", "end_time"),
+    **named("duration"),
+    **named("cpu"),
+    **named("status"),
+    **named("disk"),
+    **named("memory", "memory", "plan_mem", unit=MACHINE),
+    **skipped(("task_type", "Unnamed: 0")),
+    "plan_cpu": Column("cpu", "m", 10),
+}
+REQUIRED = (("job",), ("task",), ("arrival",), ("duration", "end"), ("cpu",), ("memory",))
+
+
+def _header(content: Content) -> tuple[str, ...] | None:
+    """The header that a file without one would have."""
+    _, cells = content.first_row()
+    fitting = (each for each in (HEADER_2017, HEADER_2018) if len(cells) == len(each) and cells[each.index("status")] in STATUSES)
+    return next(fitting, None)
+
+
+def matches(content: Content) -> bool:
+    """Whether a header or the first row is that of a table of tasks."""
+    headers = (("job_id", "task_id", "instances_num", "submit_time", "memory"), HEADER_2017[2:], HEADER_2018)
+    return any(content.has_columns(*each) for each in headers) or _header(content) is not None
+
+
+def read(content: Content, reading: Reading) -> Jobs:
+    """Read the tasks. A task without a submit time arrives at its start, and each instance runs as long as the whole task did."""
+    header = _header(content)
+    grid = content.grid(COLUMNS) if header is None else content.headless_grid(header)
+    columns = {**COLUMNS, "plan_mem": Column("memory", MACHINE, 0.01)} if "task_name" in grid.header else COLUMNS
+    frame = to_frame(grid, Layout(columns, REQUIRED), reading.warn, reading.mapped)
+    if "end" in frame:
+        _keep_complete(frame, reading)
+    frame.note(frame.numbers("disk") > 0, "disk requests are not modelled", reading.warn)
+    tasks = list(frame.cells["task"].texts())
+    frame.note(np.array([bool(re.match(r"[A-Z]\d+_\d", task)) for task in tasks]), "the task's dependencies are not modelled", reading.warn)
+    if "name" not in frame:
+        names = (f"{job}-{task}".lower() for job, task in zip(frame.texts("job"), tasks))
+        frame.set("name", [re.sub(r"[^a-z0-9]+", "-", name)[:63].strip("-") for name in names])
+    number_repeats(frame)
+    return Jobs(frame)
+
+
+def _keep_complete(frame: Frame, reading: Reading) -> None:
+    start, end, memory = np.maximum(frame.numbers("arrival"), 0), frame.numbers("end"), frame.numbers("memory")
+    has_ended = (end > 0) & (end >= start) & ~np.isin(frame.texts("status"), ("Waiting", "Ready"))
+    is_valid = (frame.numbers("cpu") >= 0) & (memory >= 0) & (frame.numbers("instances") >= 1)
+    is_valid &= (memory <= 1) | (frame.headers["memory"][1] != MACHINE)
+    frame.set("arrival", start, frame.headers["arrival"][1])  # a negative time is before the trace began
+    frame.skip(~(has_ended & is_valid), "tasks without an end, instances or valid requests", reading.warn)
+
+
+def read_nodes(content: Content, reading: Reading) -> list[Object]:
+    """Return the machines. Their memory is a fraction of the largest one's."""
+    is_2018 = not content.first_row()[1][0].isdecimal()
+    header = MACHINES_2018 if is_2018 else MACHINES_2017
+    frame = to_frame(content.headless_grid(header), Layout({each: Column(each) for each in header}), reading.warn)
+    memory = frame.numbers("memory") / (100 if is_2018 else 1) * reading.size("memory", content.name, "memory is a fraction of a machine")
+    reading.warn(f"{content.name}: every machine is there from the start, and none fails")
+    return machines(frame, frame.numbers("cpu") * 1000, memory)

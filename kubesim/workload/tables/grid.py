@@ -1,0 +1,153 @@
+"""Split CSV as people and spreadsheets save it: any usual separator, a title above the header, blank rows, repeated headers."""
+
+import csv
+import re
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import chain, islice
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from kubesim.workload.csv_rows import ROWS_MAX
+from kubesim.workload.tables.cells import CHUNK_ROWS, JOINER, Cells
+
+BLOCK_CHARACTERS = 1 << 18
+_TOTALS = r"(?i:(grand |sub-?)?totals?|sum|summe|gesamt|average)"
+_TOTAL = re.compile(rf"{_TOTALS}(:.*| .*)?")
+Chunk = tuple[Any, list[list[str]]]  # the line of each row, and its cells
+
+
+class Grid(NamedTuple):
+    """A table before its headers are understood."""
+
+    source: str
+    header: Sequence[str]
+    header_line: int
+    columns: Sequence[Cells]
+    lines: Any
+    separator: str = ","
+
+
+def text_lines(text: str) -> Iterator[str]:
+    """Yield the lines of a text with their ends, without holding them all."""
+
+    def blocks() -> Iterator[Iterable[str]]:
+        start = 0
+        while start < len(text):
+            end = text.find("\n", start + BLOCK_CHARACTERS) + 1 or len(text)
+            yield re.findall(r"[^\n]*\n|[^\n]+", text[start:end])
+            start = end
+
+    return chain.from_iterable(blocks())
+
+
+def split_csv(text: str, source: str, separator: str, skipped: int, header: Sequence[str] | None = None) -> Grid:
+    """Return the table that begins after ``skipped`` lines. Its first row is the header, unless one is given."""
+    reader = csv.reader(islice(text_lines(text), skipped, None), delimiter=separator, skipinitialspace=True, strict=True)
+    return from_chunks(_csv_chunks(reader, source, skipped), source, separator, header)
+
+
+def _csv_chunks(reader: Any, source: str, skipped: int) -> Iterator[Chunk]:
+    while True:
+        first = skipped + reader.line_num + 1
+        rows: list[list[str]] = []
+        try:
+            rows.extend(islice(reader, CHUNK_ROWS))
+        except csv.Error as error:
+            raise ValueError(f"{source}:{first + sum(map(_height, rows))}: {error}; expected CSV with balanced quotes") from None
+        if not rows:
+            return
+        is_one_line_each = skipped + reader.line_num + 1 == first + len(rows)
+        yield first + (np.arange(len(rows)) if is_one_line_each else np.cumsum([0, *map(_height, rows[:-1])])), rows
+
+
+def _height(cells: list[str]) -> int:
+    return 1 + sum(cell.count("\n") for cell in cells)
+
+
+def chunked(rows: Iterable[tuple[int, list[str]]]) -> Iterator[Chunk]:
+    """Group numbered rows for ``from_chunks``."""
+    rows = iter(rows)
+    while chunk := list(islice(rows, CHUNK_ROWS // 2)):
+        yield np.array([line for line, _ in chunk]), [cells for _, cells in chunk]
+
+
+def from_chunks(chunks: Iterator[Chunk], source: str, separator: str, header: Sequence[str] | None = None) -> Grid:
+    """Return the table of these rows, without blank rows, comments and repeated headers. Raises ValueError for a bad row."""
+    header_line = 1
+    if header is None:
+        header_line, header, chunks = _take_header(chunks, source)
+    width = max(index for index, title in enumerate(header) if title) + 1
+    unusual = re.compile(rf"\0\s*+(?:[\0#]|(?:{_TOTALS}|{re.escape(header[0])})[\0:\s])")  # first cells that need a closer look
+    columns: list[list[str]] = [[] for _ in range(width)]
+    lines = []
+    for numbers, rows in chunks:
+        joined = list(map(JOINER.join, zip(*rows)))
+        is_usual = len(joined) == width == max(map(len, rows)) and not unusual.search(f"\0{joined[0]}\0")
+        if not is_usual:
+            numbers, rows = _data_rows(numbers, rows, source, header, width)
+            joined = list(map(JOINER.join, zip(*rows)))
+        for column, chunk in zip(columns, joined):
+            column.append(chunk)
+        lines.append(numbers)
+    all_lines = np.concatenate([np.zeros(0, int), *lines])
+    return checked(Grid(source, header[:width], header_line, list(map(Cells, columns)), all_lines, separator))
+
+
+def _is_blank(cells: list[str]) -> bool:
+    return not any(cells) or (cells[0].startswith("#") and not any(cells[1:]))
+
+
+def _take_header(chunks: Iterator[Chunk], source: str) -> tuple[int, list[str], Iterator[Chunk]]:
+    for numbers, rows in chunks:
+        for index, row in enumerate(rows):
+            if not _is_blank(cells := [cell.strip() for cell in row]):
+                return int(numbers[index]), cells, chain([(numbers[index + 1 :], rows[index + 1 :])], chunks)
+    raise ValueError(f"{source}: there are no rows; expected a header and at least one row")
+
+
+def _data_rows(numbers: Any, rows: list[list[str]], source: str, header: Sequence[str], width: int) -> Chunk:
+    kept = []
+    for index, row in enumerate(rows):
+        cells = [cell.strip() for cell in row]
+        if _is_blank(cells) or cells == header:
+            continue
+        if _TOTAL.fullmatch(first := next(filter(None, cells))):
+            raise ValueError(f"{source}:{numbers[index]}: {first!r} looks like a totals row; remove it, or rename it if it is data")
+        if any(cells[width:]) or len(cells) < width:
+            hint = "quote a cell that contains the separator" if len(cells) > width else "it is cut off, or lacks an empty cell's separator"
+            raise ValueError(f"{source}:{numbers[index]}: the row has {len(cells)} cells; expected {width} ({hint})")
+        kept.append(index)
+    return numbers[kept], [rows[index][:width] for index in kept]
+
+
+def checked(grid: Grid) -> Grid:
+    """Return the grid. Raises ValueError if it has no rows or too many."""
+    if not len(grid.lines):
+        raise ValueError(f"{grid.source}: there are no rows; expected a header and at least one row")
+    if len(grid.lines) > ROWS_MAX:
+        raise ValueError(f"{grid.source}: there are {len(grid.lines):,} rows; expected 1 to {ROWS_MAX:,}")
+    return grid
+
+
+def from_memory(table: Any, source: str = "<rows>") -> Grid:
+    """Return the grid of a DataFrame, an Arrow table, columns by name, or rows by column name."""
+    if hasattr(table, "column_names"):
+        named = [(name, column.to_numpy()) for name, column in zip(table.column_names, table.columns)]
+    elif hasattr(table, "iloc"):
+        named = [(name, column.to_numpy()) for name, column in table.items()]
+    elif hasattr(table, "to_dict") or (isinstance(table, Mapping) and all(np.ndim(values) == 1 for values in table.values())):
+        named = [(name, np.asarray(values) if hasattr(values, "dtype") else values) for name, values in _as_dict(table).items()]
+    else:
+        rows = list(table) if isinstance(table, Iterable) else [table]
+        if not all(isinstance(row, Mapping) for row in rows):
+            raise ValueError(f"{source}: expected a path, a DataFrame, or dicts from column name to value")
+        named = [(name, [row.get(name) for row in rows]) for name in dict.fromkeys(name for row in rows for name in row)]
+    if len(lengths := {len(values) for _, values in named}) > 1:
+        raise ValueError(f"{source}: the columns have from {min(lengths):,} to {max(lengths):,} values; expected equally many")
+    header, columns = [str(name) for name, _ in named], [Cells.of(values) for _, values in named]
+    return checked(Grid(source, header, 0, columns, np.arange(1, max(lengths, default=0) + 1)))
+
+
+def _as_dict(table: Any) -> Any:
+    return table if isinstance(table, Mapping) else table.to_dict()
