@@ -54,7 +54,7 @@ soak: $(STAMPS)/dev   ## the long tests, SOAK seconds each: fault schedules, pro
 	@$(BIN)/python -m tools.soak --seconds $(SOAK)
 	@$(BIN)/python -m tools.soak_properties --seconds $(SOAK)
 	@$(BIN)/python -m tools.soak --seconds 60 --bugs
-	@$(BIN)/python -m kubesim.testing.masters
+	@$(BIN)/python -m kubesim.selftest.failover
 	@KUBESIM_EXPLORE_FULL=1 $(BIN)/pytest tests/testing tests/cli/test_explore.py
 	@$(BIN)/python -m tests.fuzz.parsers --seconds $(SOAK)
 	@$(BIN)/python -m tests.server.fuzz --seconds $(SOAK)

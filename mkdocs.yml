@@ -55,6 +55,7 @@ nav:
   - reference/plugins.md
   - reference/annotations.md
   - reference/faults.md
+  - reference/rules.md
   - reference/file-formats.md
   - reference/snapshots.md
   - reference/results.md

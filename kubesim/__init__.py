@@ -34,8 +34,7 @@ if TYPE_CHECKING:
     from kubesim.workload.manifests import ManifestError as ManifestError
     from kubesim.workload.traces import read_trace as read_trace
 
-sys.meta_path.append(MovedModules())
-sys.meta_path.insert(0, MovedNames())
+sys.meta_path[:0] = [MovedModules(), MovedNames()]
 
 _HOMES = {
     "ApiError": "kubesim.api.errors",

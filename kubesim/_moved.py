@@ -1,15 +1,21 @@
-"""Import aliases for modules and names that have moved since a release."""
+"""Import aliases for modules and names that have moved since a release. Each warns and names its successor."""
 
 import sys
+import warnings
 from collections.abc import Sequence
 from functools import partial
 from importlib import import_module
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from importlib.util import find_spec
-from types import ModuleType
+from types import CodeType, ModuleType
 from typing import Any
 
 MOVED = {
+    "kubesim.testing.bugs": "kubesim.selftest.bugs",
+    "kubesim.testing.bugs.lab": "kubesim.selftest.lab",
+    "kubesim.testing.etcd": "kubesim.selftest.etcd",
+    "kubesim.testing.linearizability": "kubesim.selftest.linearizability",
+    "kubesim.testing.masters": "kubesim.selftest.failover",
     "kubesim.cli.study_options": "kubesim.cli.options",
     "kubesim.cluster.scheduling": "kubesim.scheduler.settings",
     "kubesim.apiserver.follower": "kubesim.apiserver.reflector",
@@ -104,15 +110,29 @@ class MovedModules:
     """An import finder and loader that resolves an old module name to the module at its new place."""
 
     def find_spec(self: Any, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
-        """Return a spec for a name in ``MOVED``, and None for any other."""
-        return ModuleSpec(name, self) if name in MOVED else None
+        """Return a spec for a name in or below ``MOVED``, and None for any other."""
+        return ModuleSpec(name, self) if name.startswith("kubesim.") and _successor(name) else None
+
+    def get_code(self, name: str) -> CodeType:
+        """Return the code that ``python -m`` runs."""
+        return compile(f"import runpy; runpy.run_module({_successor(name)!r}, run_name='__main__')", name, "exec")
 
     def create_module(self, spec: ModuleSpec) -> None:
         """Let Python create the placeholder that ``exec_module`` replaces."""
 
     def exec_module(self, module: ModuleType) -> None:
         """Make both names refer to one module object."""
-        sys.modules[module.__name__] = import_module(MOVED[module.__name__])
+        sys.modules[module.__name__] = import_module(_successor(module.__name__))
+        _warn(module.__name__, _successor(module.__name__))
+
+
+def _successor(name: str) -> str:
+    package, _, last = name.rpartition(".")
+    return MOVED.get(name) or (package and (moved := _successor(package)) and f"{moved}.{last}") or ""
+
+
+def _warn(old: str, new: str) -> None:
+    warnings.warn(f"{old} has moved to {new}", DeprecationWarning, stacklevel=3)
 
 
 class MovedNames:
@@ -136,6 +156,7 @@ class _AliasingLoader(SourceFileLoader):
 def _moved_name(module: str, name: str) -> Any:
     for old, new, names in MOVED_NAMES:
         if f"kubesim.{old}" == module and name in names.split():
+            _warn(f"{module}.{name}", f"kubesim.{new}.{name}")
             return getattr(import_module(f"kubesim.{new}"), name)
     raise AttributeError(f"module {module!r} has no attribute {name!r}")
 

@@ -9,9 +9,9 @@ import argparse
 import sys
 import time
 
-from kubesim.testing.etcd.bugs import BUGS, Bug
-from kubesim.testing.etcd.drawing import Found, draw_schedule, shrink, try_schedule
-from kubesim.testing.etcd.schedules import Schedule
+from kubesim.selftest.etcd.bugs import BUGS, Bug
+from kubesim.selftest.etcd.drawing import Found, draw_schedule, shrink, try_schedule
+from kubesim.selftest.etcd.schedules import Schedule
 
 COLUMNS = "{:30} {:14} {:>10} {:>9} {:>6} {:>7}  {}"
 

@@ -1,8 +1,13 @@
 """The command ``kubesim scenarios``: known bugs of Kubernetes, listed and run."""
 
+from typing import Any
+
 import click
 
+from kubesim.cli.reporting import print_json, print_report
+
 EXIT_FAILED = 1
+Row = dict[str, Any]
 
 
 @click.command()
@@ -12,14 +17,14 @@ EXIT_FAILED = 1
 def scenarios(names: tuple[str, ...], only_list: bool, as_json: bool) -> int:
     """Reproduce known Kubernetes bugs and check that they are detected.
 
-    Each scenario runs twice: an invariant must fail with the bug and hold without it. NAMES selects scenarios; the default is all.
+    Each scenario runs twice: its rule must fail with the bug and hold without it. NAMES selects scenarios; the default is all.
 
     \b
     Example:
       kubesim scenarios --list
       kubesim scenarios k8s-129795 k8s-93374
     """
-    from kubesim.testing.bugs import find_scenarios
+    from kubesim.selftest.bugs import find_scenarios
 
     known = find_scenarios()
     unknown = [name for name in names if name not in known]
@@ -28,7 +33,7 @@ def scenarios(names: tuple[str, ...], only_list: bool, as_json: bool) -> int:
     chosen = [known[name] for name in names] if names else list(known.values())
     rows = []
     for each in chosen:
-        row: dict[str, object] = {"id": each.id, "rule": each.rule, "how": each.how, "title": each.title}
+        row: Row = {"id": each.id, "rule": each.rule.code, "rule_name": each.rule.name, "how": each.how, "title": each.title}
         if not only_list:
             row["broken"] = each.run(True)
             row["mended"] = each.run(False)
@@ -38,19 +43,19 @@ def scenarios(names: tuple[str, ...], only_list: bool, as_json: bool) -> int:
     return 0 if only_list or all(row["passed"] for row in rows) else EXIT_FAILED
 
 
-def _print(rows: list[dict[str, object]], as_json: bool, only_list: bool) -> None:
-    if as_json:
-        import orjson
+def _print(rows: list[Row], as_json: bool, only_list: bool) -> None:
+    from kubesim.report import Section
 
-        click.echo(orjson.dumps(rows, option=orjson.OPT_INDENT_2).decode())
-        return
-    for row in rows:
-        click.echo(f"{row['id']:<26} {row['rule']:<4} {row['how']:<9} {row['title']}")
-        if not only_list:
-            for sentence in row["broken"] or ["no invariant failed"]:  # type: ignore[attr-defined]
-                click.echo(f"    with the bug: {sentence}")
-            for sentence in row["mended"]:  # type: ignore[attr-defined]
-                click.echo(f"    WITHOUT the bug: {sentence}")
-    if not only_list:
-        passed = sum(bool(row["passed"]) for row in rows)
-        click.echo(f"scenarios: {passed} passed, {len(rows) - passed} failed")
+    if as_json:
+        print_json(rows)
+    elif only_list:
+        table = [(row["id"], row["rule_name"], row["how"], row["title"]) for row in rows]
+        print_report(f"{len(rows)} known bugs.", [Section("", ("scenario", "rule", "cause", "what happens"), table)])
+    else:
+        passed = sum(row["passed"] for row in rows)
+        table = [(row["id"], "passed" if row["passed"] else "FAILED", _outcome(row)) for row in rows]
+        print_report(f"scenarios: {passed} passed, {len(rows) - passed} failed", [Section("", ("scenario", "result", "violation"), table)])
+
+
+def _outcome(row: Row) -> str:
+    return "; ".join([*(row["broken"] or ["none with the bug"]), *(f"without the bug: {each}" for each in row["mended"])])

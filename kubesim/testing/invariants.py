@@ -1,10 +1,11 @@
 """Invariants of a converged cluster: ``assert not invariants.broken(cluster.objects)``.
 
-Each function returns one message per violation, prefixed with the rule's code.
+Each function returns one message per violation, with the code and the name of its rule.
 """
 
 from collections.abc import Callable, Iterable
 
+from kubesim.testing.rules import CAPACITY, ENDPOINTS, OWNERS, REPLICAS
 from kubesim.testing.watchdog import is_over, is_owned, overcommitted
 from kubesim.types import Object
 
@@ -17,7 +18,7 @@ def broken(objects: Lister) -> list[str]:
 
 
 def replica_sets(objects: Lister) -> list[str]:
-    """E1: a ReplicaSet's active Pods, status and spec agree, and all its Pods are available."""
+    """Check that a ReplicaSet's active Pods, status and spec agree, and all its Pods are available."""
     pods: dict[str, int] = {}
     for pod in objects("pods"):
         if not is_over(pod) and "deletionTimestamp" not in pod["metadata"]:
@@ -28,12 +29,12 @@ def replica_sets(objects: Lister) -> list[str]:
         wanted, status = each["spec"]["replicas"], each.get("status") or {}
         counts = (pods.get(each["metadata"]["uid"], 0), status.get("replicas", 0), status.get("availableReplicas", 0))
         if counts != (wanted, wanted, wanted):
-            result.append(f"E1: {_name(each)} wants {wanted} Pods; it has {counts[0]}, its status says {counts[1]}, available {counts[2]}")
+            result.append(REPLICAS(f"{_name(each)} wants {wanted} Pods and has {counts} (active, in its status, available)"))
     return result
 
 
 def deployments(objects: Lister) -> list[str]:
-    """E1: only the ReplicaSet of a Deployment's current template has Pods, and the Deployment's status agrees."""
+    """Check that only the ReplicaSet of a Deployment's current template has Pods, and the Deployment's status agrees."""
     replica_set_list = list(objects("replicasets.apps"))
     result = []
     for each in objects("deployments.apps"):
@@ -43,22 +44,22 @@ def deployments(objects: Lister) -> list[str]:
         owned = [candidate for candidate in replica_set_list if is_owned(candidate, each)]
         sizes = sorted((candidate["spec"]["replicas"] for candidate in owned), reverse=True)
         if sum(sizes) != wanted or sizes[:1] != [wanted]:
-            result.append(f"E1: {_name(each)} wants {wanted} Pods; its ReplicaSets want {sizes}")
+            result.append(REPLICAS(f"{_name(each)} wants {wanted} Pods; its ReplicaSets want {sizes}"))
         image = _images(each["spec"]["template"])
         for candidate in owned:
             if candidate["spec"]["replicas"] and _images(candidate["spec"]["template"]) != image:
-                result.append(f"E1: {_name(candidate)} has Pods but not the images of {_name(each)}")
+                result.append(REPLICAS(f"{_name(candidate)} has Pods but not the images of {_name(each)}"))
         found = [status.get(key, 0) for key in ("replicas", "updatedReplicas", "readyReplicas", "availableReplicas")]
         if found != [wanted] * 4 or status.get("observedGeneration") != each["metadata"]["generation"]:
-            result.append(f"E1: {_name(each)} wants {wanted} Pods; its status says {found} (all, updated, ready, available)")
+            result.append(REPLICAS(f"{_name(each)} wants {wanted} Pods; its status says {found} (all, updated, ready, available)"))
     return result
 
 
 def dangling(objects: Lister) -> list[str]:
-    """E10: every owner of a ReplicaSet or Pod exists."""
+    """Check that every owner of a ReplicaSet or Pod exists."""
     uids = {each["metadata"]["uid"] for resource in ("deployments.apps", "replicasets.apps") for each in objects(resource)}
     return [
-        f"E10: {_name(each)} belongs to {reference['kind']} {reference['name']}, which is gone"
+        OWNERS(f"{_name(each)} belongs to {reference['kind']} {reference['name']}, which is gone")
         for resource in ("replicasets.apps", "pods")
         for each in objects(resource)
         for reference in each["metadata"].get("ownerReferences") or ()
@@ -67,7 +68,7 @@ def dangling(objects: Lister) -> list[str]:
 
 
 def endpoints(objects: Lister) -> list[str]:
-    """P1: the ready addresses of a Service are those of the ready Pods that it selects, each once."""
+    """Check that the ready addresses of a Service are those of the ready Pods that it selects, each once."""
     addresses: dict[tuple[str, str], list[str]] = {}
     for piece in objects("endpointslices.discovery.k8s.io"):
         key = (piece["metadata"]["namespace"], (piece["metadata"].get("labels") or {}).get("kubernetes.io/service-name", ""))
@@ -84,18 +85,18 @@ def endpoints(objects: Lister) -> list[str]:
         expected = sorted(pod["status"]["podIP"] for pod in pods if pod["metadata"]["namespace"] == namespace and _selects(selector, pod))
         found = sorted(addresses.get((namespace, name), []))
         if found != expected:
-            result.append(f"P1: {_name(service)} has the endpoints {found}; its ready Pods are {expected}")
+            result.append(ENDPOINTS(f"{_name(service)} has the endpoints {found}; its ready Pods are {expected}"))
     return result
 
 
 def overcommits(objects: Lister) -> list[str]:
-    """C1: the Pods on a node request no more than it can allocate."""
+    """Check that the Pods on a node request no more than it can allocate."""
     by_node: dict[str, list[Object]] = {}
     for pod in objects("pods"):
         if pod["spec"].get("nodeName") and not is_over(pod):
             by_node.setdefault(pod["spec"]["nodeName"], []).append(pod)
     found = ((node, overcommitted(node, by_node.get(node["metadata"]["name"], []))) for node in objects("nodes"))
-    return [f"C1: {_name(node)} is overcommitted: {what}" for node, what in found if what]
+    return [CAPACITY(f"{_name(node)} is overcommitted: {what}") for node, what in found if what]
 
 
 def _is_ready(pod: Object) -> bool:

@@ -1,11 +1,7 @@
 """A watchdog: an audit function that checks rules at every write and raises AssertionError at the one that breaks a rule.
 
-The letters are those of Kubernetes' own tests and documents. Every rule is written from the stored objects alone and shares no code with
-the component that it checks. Cost: O(1) per write, O(Pods of the node) per write of a Pod.
-
-A1 revisions grow; A8 a uid is given once. C1 no node is overcommitted; C2 a Pod is bound once. E4 the bounds of a rolling update
-(``RollingUpdateBounds``). E11 observedGeneration is never ahead and never goes back. N1 a phase never goes back, a restart count
-never falls. No IP is in use twice.
+The rules are in docs/reference/rules.md. Each is checked on the stored objects alone and shares no code with the component that it
+checks. Cost: O(1) per write, O(Pods of the node) per write of a Pod.
 """
 
 from collections import defaultdict
@@ -14,6 +10,7 @@ from typing import Any
 from kubesim.api import quantity
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.server import ApiServer
+from kubesim.testing.rules import ADDRESSES, BINDING, CAPACITY, GENERATION, PHASES, REVISIONS, ROLLOUT, UIDS
 from kubesim.types import Object
 
 PHASE_ORDER = {"Pending": 0, "Unknown": 1, "Running": 1, "Succeeded": 2, "Failed": 2}
@@ -38,11 +35,11 @@ class Watchdog:
     def __call__(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
         """Check one write."""
         self.write_count += 1
-        assert revision >= self._revision, f"A1: revision {revision} comes after {self._revision}: {request!r}"
+        assert revision >= self._revision, REVISIONS(f"revision {revision} comes after {self._revision}: {request!r}")
         self._revision = revision
         metadata = obj["metadata"]
         if request.verb == "create" and not request.subresource:
-            assert metadata["uid"] not in self._born, f"A8: the uid of {request!r} was given before"
+            assert metadata["uid"] not in self._born, UIDS(f"the uid of {request!r} was given before")
             self._born.add(metadata["uid"])
         self._generation(request, obj)
         if request.resource == "pods":
@@ -54,8 +51,8 @@ class Watchdog:
         if observed is None:
             return
         uid, generation = obj["metadata"]["uid"], obj["metadata"].get("generation", 0)
-        assert observed <= generation, f"E11: observedGeneration {observed} is ahead of generation {generation}: {request!r}"
-        assert observed >= self._observed.get(uid, 0), f"E11: observedGeneration went back to {observed}: {request!r}"
+        assert observed <= generation, GENERATION(f"observedGeneration {observed} is ahead of generation {generation}: {request!r}")
+        assert observed >= self._observed.get(uid, 0), GENERATION(f"observedGeneration went back to {observed}: {request!r}")
         self._observed[uid] = observed
 
     def _pod(self, key: str, pod: Object | None) -> None:
@@ -81,13 +78,13 @@ class Watchdog:
 
     def _moves_forward(self, key: str, old: Object, pod: Object) -> None:
         before, after = old["spec"].get("nodeName"), pod["spec"].get("nodeName")
-        assert not before or before == after, f"C2: Pod {key} went from {before} to {after}"
+        assert not before or before == after, BINDING(f"Pod {key} went from {before} to {after}")
         phases = [(each.get("status") or {}).get("phase", "Pending") for each in (old, pod)]
-        assert PHASE_ORDER[phases[0]] <= PHASE_ORDER[phases[1]], f"N1: the phase of Pod {key} went from {phases[0]} to {phases[1]}"
-        assert PHASE_ORDER[phases[0]] < 2 or phases[0] == phases[1], f"N1: Pod {key} left {phases[0]}"
+        assert PHASE_ORDER[phases[0]] <= PHASE_ORDER[phases[1]], PHASES(f"the phase of Pod {key} went from {phases[0]} to {phases[1]}")
+        assert PHASE_ORDER[phases[0]] < 2 or phases[0] == phases[1], PHASES(f"Pod {key} left {phases[0]}")
         restarts = _restarts(old)
         for name, count in _restarts(pod).items():
-            assert count >= restarts.get(name, 0), f"N1: the restart count of {name} in Pod {key} fell to {count}"
+            assert count >= restarts.get(name, 0), PHASES(f"the restart count of {name} in Pod {key} fell to {count}")
 
     def _takes_room(self, key: str, pod: Object) -> None:
         name = pod["spec"].get("nodeName")
@@ -103,7 +100,7 @@ class Watchdog:
             node = self._apiserver.peek("nodes", "", name)
             if node is not None:
                 over = overcommitted(node, list(there.values()))
-                assert not over, f"C1: Pod {key} overcommits {name}: {over}"
+                assert not over, CAPACITY(f"Pod {key} overcommits {name}: {over}")
 
     def _has_its_address(self, key: str, pod: Object) -> None:
         for address in _addresses(pod):
@@ -112,11 +109,11 @@ class Watchdog:
                     del self._addresses[address]
             elif not pod["spec"].get("hostNetwork"):
                 holder = self._addresses.setdefault(address, key)
-                assert holder == key, f"{address} is the IP of Pod {key} and of Pod {holder}"
+                assert holder == key, ADDRESSES(f"{address} is the IP of Pod {key} and of Pod {holder}")
 
 
 class RollingUpdateBounds:
-    """E4, for an update that starts from a complete Deployment and is disturbed by nothing else.
+    """The rule rollout-bounds, for an update that starts from a complete Deployment and is disturbed by nothing else.
 
     At every write: the ReplicaSets want at most ``replicas + maxSurge`` Pods, and at least ``replicas - maxUnavailable`` are available.
     """
@@ -138,9 +135,9 @@ class RollingUpdateBounds:
         replicas = deployment["spec"]["replicas"]
         owned = [each for each in self._apiserver.peek_all("replicasets.apps", self._address[0]) if is_owned(each, deployment)]
         wanted = sum(each["spec"]["replicas"] for each in owned)
-        assert wanted <= replicas + surge, f"E4: the ReplicaSets want {wanted} Pods; at most {replicas} + {surge} at {request!r}"
+        assert wanted <= replicas + surge, ROLLOUT(f"the ReplicaSets want {wanted} Pods; at most {replicas} + {surge} at {request!r}")
         available = sum((each.get("status") or {}).get("availableReplicas", 0) for each in owned)
-        assert available >= replicas - unavailable, f"E4: {available} available; at least {replicas} - {unavailable} at {request!r}"
+        assert available >= replicas - unavailable, ROLLOUT(f"{available} available; at least {replicas} - {unavailable} at {request!r}")
 
 
 def bounds(deployment: Object) -> tuple[int, int]:

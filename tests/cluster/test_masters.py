@@ -8,8 +8,8 @@ from kubesim.client.informer import Informer
 from kubesim.client.network_link import NetworkLink
 from kubesim.cluster.ha import Place
 from kubesim.kernel.time import MILLISECOND, SECOND, parse_time
+from kubesim.selftest.failover import Prober, kill_row
 from kubesim.testing.builders import config_map, deployment, service
-from kubesim.testing.masters import Prober, kill_row
 
 
 @pytest.fixture

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+import kubesim
 from kubesim._moved import MOVED, MOVED_NAMES
 
 
@@ -17,12 +18,23 @@ def test_the_released_api_and_data_directories(checker):
     assert done.returncode == 0 and done.stdout.endswith(" passed, 0 failed\n"), done.stdout + done.stderr
 
 
-def test_moved_modules_keep_their_old_names():
-    assert [old for old, new in MOVED.items() if import_module(old) is not import_module(new)] == []
+def test_moved_modules_keep_their_old_names_and_warn():
+    for old, new in {**MOVED, "kubesim.testing.etcd.schedules": "kubesim.selftest.etcd.schedules"}.items():
+        sys.modules.pop(old, None)
+        with pytest.warns(DeprecationWarning) as caught:
+            assert import_module(old) is import_module(new)
+        assert f"{old} has moved to {new}" in [str(each.message) for each in caught]
 
 
-def test_moved_names_stay_in_their_old_modules():
+def test_moved_names_stay_in_their_old_modules_and_warn():
     for old, new, names in MOVED_NAMES:
         old, new = import_module(f"kubesim.{old}"), import_module(f"kubesim.{new}")
-        assert all(getattr(old, name) is getattr(new, name) for name in names.split())
+        for name in set(names.split()) - vars(old).keys():
+            with pytest.warns(DeprecationWarning, match=f"has moved to {new.__name__}.{name}"):
+                assert getattr(old, name) is getattr(new, name)
         assert not hasattr(old, "never_defined")
+
+
+def test_kubesim_imports_no_module_by_an_old_name():
+    texts = {path: path.read_text() for path in Path(kubesim.__file__).parent.rglob("*.py")}
+    assert [(path.name, old) for path, text in texts.items() for old in MOVED if f"from {old} import" in text] == []

@@ -9,7 +9,7 @@ from kubesim import Cluster
 from kubesim.controllers.horizontal_pod_autoscaler.behaviour import is_tolerated
 from kubesim.controllers.horizontal_pod_autoscaler.replicas import NoMetric, asked_for
 from kubesim.kernel.time import HOUR, MINUTE, format_time
-from kubesim.testing.bugs.lab import workload
+from kubesim.selftest.lab import workload
 
 Object = dict[str, Any]
 USAGE = "kubesim.dev/usage-cpu"

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from kubesim.testing.bugs.lab import Lab, workload
+from kubesim.selftest.lab import Lab, workload
 
 NO_CUSTOM_API = "unable to fetch metrics from custom metrics API: no custom metrics API (custom.metrics.k8s.io) registered"
 PER_POD, WHOLE = {"type": "AverageValue", "averageValue": "10"}, {"type": "Value", "value": "10"}

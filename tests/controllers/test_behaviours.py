@@ -15,8 +15,8 @@ from kubesim.controllers.job.policies import success_message, verdict
 from kubesim.controllers.job.sync import UNCOUNTED_MAX
 from kubesim.controllers.service_cidr import ServiceCidrController
 from kubesim.kernel.time import SECOND, format_time, parse_time
+from kubesim.selftest.lab import Lab, job, template, workload
 from kubesim.testing import builders
-from kubesim.testing.bugs.lab import Lab, job, template, workload
 from tests.controllers.world import World
 
 # Schedules: robfig/cron v3 spec_test.go (TestNext), pkg/controller/cronjob/utils_test.go
@@ -145,8 +145,7 @@ def test_a_parallel_job_is_not_counted_twice_when_its_controller_restarts() -> N
     lab.create(job("work", {"fake/run-for": "1"}, completions=6, parallelism=3))
     for _ in range(20):
         lab.run(0.7)
-        lab.stop_controllers()
-        lab.start_controllers()
+        lab.restart_controllers()
     lab.run(60)
     assert lab.get("jobs.batch", "work")["status"]["succeeded"] == 6
     assert lab.made("pods") == 6

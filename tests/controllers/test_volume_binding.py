@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from kubesim.testing.bugs.lab import Lab
+from kubesim.selftest.lab import Lab
 
 ONE, TWO = ["ReadWriteOnce"], ["ReadWriteOnce", "ReadOnlyMany"]
 RESERVED = {"claimRef": {"namespace": "default", "name": "data"}}

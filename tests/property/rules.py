@@ -9,7 +9,7 @@ from typing import Any
 
 from kubesim.apiserver.requests import Request
 from kubesim.kubelet.pod_state import RUNNING
-from kubesim.testing.bugs.lab import Lab
+from kubesim.selftest.lab import Lab
 from kubesim.types import Object
 
 MAY_FORCE = ("pod-garbage-collector-controller", "user")

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 
 from kubesim.apiserver.requests import Request
 from kubesim.kernel.time import EPOCH_NS
-from kubesim.testing.bugs.lab import Lab, job, template, workload
+from kubesim.selftest.lab import job, template, workload
 from kubesim.types import Object
 from tests import tally
 from tests.property.disturbed import Disturbed
@@ -44,7 +44,7 @@ class Trial(Disturbed):
     """One cluster with one workload of each kind."""
 
     def __init__(self, seed: int) -> None:
-        super().__init__(Lab(seed=seed))
+        super().__init__(seed=seed)
         self.wanted = {"web": 3, "db": 2, "one": 2}
         self.image = {"web": 1, "db": 1, "agent": 1}
         self.succeeded = 0
@@ -87,8 +87,7 @@ class Trial(Disturbed):
         kind, *arguments = what
         lab = self.lab
         if kind == "release":
-            lab.link.release()
-            lab.link.intercept = None
+            self.release()
         elif kind == "kill":
             tally.fault(kind)
             pods = lab.living()

@@ -1,5 +1,6 @@
 """Whatever happens, and in whatever order: afterwards everything is as desired, and nothing ever broke a rule on the way."""
 
+from collections import Counter
 from typing import Any
 
 import pytest
@@ -8,10 +9,12 @@ from hypothesis import strategies as st
 from hypothesis.stateful import rule
 
 from kubesim import Cluster
+from kubesim.selftest.lab import job, workload
 from kubesim.testing import ClusterMachine, strategies
-from kubesim.testing.bugs.lab import job, workload
 from kubesim.testing.builders import deployment, service
-from kubesim.testing.differential import Differential
+from kubesim.testing.exploration.fields import Ignore
+from kubesim.testing.exploration.state import VOLATILE, State
+from kubesim.testing.exploration.trace import Trace
 from kubesim.testing.invariants import broken
 from kubesim.testing.scripts import set_image
 from kubesim.testing.strategies import IMAGES, Step, histories, play, rollouts
@@ -19,6 +22,9 @@ from kubesim.testing.watchdog import RollingUpdateBounds
 from tests import tally
 
 NODES = ClusterMachine.nodes
+COMPARED = {
+    "deployments.apps", "replicasets.apps", "statefulsets.apps", "daemonsets.apps", "jobs.batch", "pods", "controllerrevisions.apps",
+}  # fmt: skip
 QUIET = "48h"
 SLOW = settings(deadline=None, suppress_health_check=list(HealthCheck), stateful_step_count=8)
 
@@ -87,21 +93,26 @@ def test_a_known_schedule_converges(steps):
 @settings(SLOW, max_examples=8)
 @given(st.integers(0, 2**32), st.data())
 def test_faults_of_components_leave_no_trace(seed, data):
-    """E14: the same end state and the same numbers of objects as without faults."""
+    """The same end state and the same numbers of objects as without faults."""
 
     def run(count):
         machine = Faults()
         machine.choose_seed(seed, False)
-        seen = Differential(machine.cluster)
+        cluster, trace = machine.cluster, Trace(machine.cluster, set())
+        cluster.apiserver.audit.append(lambda now_ns, *write: trace.on_write(*write))
         machine.cluster.apply(job("work", completions=3, parallelism=2))
         for _ in range(count):
             fault = data.draw(strategies.faults(machine.cluster, ("crash", "pause", "slow-disk")))
             machine.inject({**fault, "at": f"{data.draw(st.integers(0, 90))}s"})
         machine.pass_time("10m")
         machine.teardown()
-        return seen.outcome()
+        state = State({name: list(cluster.objects(name)) for name in (*COMPARED, "services")}, trace, Ignore(VOLATILE))
+        state._written = COMPARED  # also what the built-in controllers write
+        made = [birth for birth in trace.births.values() if birth.resource in COMPARED]
+        return state, Counter((birth.resource, birth.obj["metadata"].get("generateName")) for birth in made)
 
-    assert run(data.draw(st.integers(1, 5))) == run(0)
+    (state, counts), (expected, expected_counts) = run(data.draw(st.integers(1, 5))), run(0)
+    assert not list(map(str, expected.differences(state))) and counts == expected_counts
 
 
 @settings(SLOW, max_examples=60)

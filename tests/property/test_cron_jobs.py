@@ -1,27 +1,19 @@
 """CronJobs under faults (E9): one Job per time, one at a time where concurrency is forbidden or replaced, none once suspended."""
 
-from collections.abc import Callable
 from typing import Any
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kubesim import Cluster
-from kubesim.apiserver.requests import Request
 from kubesim.kernel.time import EPOCH_NS, MINUTE
-from kubesim.testing.bugs.lab import Lab, job
+from kubesim.selftest.lab import Lab, job
 from kubesim.testing.builders import deployment
 from tests import tally
 from tests.property.rules import Rules, owner_of
 
-FAULTS = st.sampled_from(["", "crash", "hold jobs.batch", "hold cronjobs.batch", "lost", "unanswered", "conflict"])
+FAULTS = st.sampled_from(["", "crash", "hold jobs.batch", "hold cronjobs.batch", "lost-request", "lost-answer", "conflict"])
 POLICIES = ("Allow", "Forbid", "Replace")
-
-
-def once(fault: str) -> Callable[[Request], str]:
-    """The next Job that is made meets the fault; upstream, too, makes a second one when no answer comes for longer than a period."""
-    left = [fault]
-    return lambda request: left.pop() if left and (request.verb, request.resource) == ("create", "jobs.batch") else ""
 
 
 @settings(max_examples=15, deadline=None)
@@ -42,16 +34,14 @@ def test_cron_jobs_keep_their_word(seed: int, seconds: int, schedule: list[tuple
         if what:
             tally.fault(what)
         if what == "crash":
-            lab.stop_controllers()
-            lab.start_controllers()
+            lab.restart_controllers()
             rules.follow()
         elif resource:
-            lab.link.hold(resource)
-        elif what:
-            lab.link.intercept = once(what)
+            lab.hold(resource)
+        elif what:  # once: upstream, too, makes a second Job when no response comes for longer than a period
+            lab.inject(what, verb="update" if what == "conflict" else "create", resources=["jobs", "cronjobs"], times=1)
         lab.run(wait)
-        lab.link.release()
-        lab.link.intercept = None
+        lab.heal()
         lab.run(20)
     lab.run(130)
     made = [obj for verb, resource, obj in lab.writes if (verb, resource) == ("create", "jobs.batch")]

@@ -18,7 +18,7 @@ from hypothesis import strategies as st
 from kubesim.apiserver.requests import Request
 from kubesim.controllers import all_controllers
 from kubesim.kernel.time import EPOCH_NS
-from kubesim.testing.bugs.lab import Lab, job, template, workload
+from kubesim.selftest.lab import Lab, job, template, workload
 from kubesim.types import Object
 from tests import tally
 from tests.property.disturbed import Disturbed
@@ -143,7 +143,7 @@ class Trial(Disturbed):
     """A cluster that goes through the script."""
 
     def __init__(self, seed: int = 0) -> None:
-        super().__init__(Lab(seed=seed, has_all=True))
+        super().__init__(seed=seed, has_all=True)
         self.rules = Rules(self.lab)
         self.writers: Counter[str] = Counter()
         self.lab.server.audit.append(lambda now_ns, request, obj, revision: self.writers.update([request.user]))

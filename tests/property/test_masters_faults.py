@@ -18,8 +18,8 @@ from hypothesis.stateful import rule
 from kubesim.apiserver.requests import WatchEvent, create
 from kubesim.cluster.cluster import Cluster
 from kubesim.kernel.time import SECOND, parse_time
+from kubesim.selftest.failover import Prober
 from kubesim.testing import ClusterMachine, builders
-from kubesim.testing.masters import Prober
 from tests import tally
 
 EXAMPLES = int(os.environ.get("KUBESIM_MASTERS_EXAMPLES", "10"))  # more for a long run

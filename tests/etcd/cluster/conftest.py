@@ -8,7 +8,7 @@ from kubesim.etcd.cluster import EtcdCluster
 from kubesim.etcd.member import MemberSettings
 from kubesim.kernel import Kernel, Network
 from kubesim.kernel.time import MILLISECOND, SECOND
-from kubesim.testing.etcd.schedules import Checks
+from kubesim.selftest.etcd.schedules import Checks
 
 
 class World:

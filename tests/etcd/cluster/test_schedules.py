@@ -8,10 +8,10 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule
 
 from kubesim.kernel.time import MICROSECOND, MILLISECOND
-from kubesim.testing.etcd.actions import FAULTS, OPERATIONS
-from kubesim.testing.etcd.bugs import BUGS
-from kubesim.testing.etcd.drawing import draw_schedule, shrink, try_schedule
-from kubesim.testing.etcd.schedules import PACES_NS, Knobs, Run, Schedule, Step, Undecided, run_schedule
+from kubesim.selftest.etcd.actions import FAULTS, OPERATIONS
+from kubesim.selftest.etcd.bugs import BUGS
+from kubesim.selftest.etcd.drawing import draw_schedule, shrink, try_schedule
+from kubesim.selftest.etcd.schedules import PACES_NS, Knobs, Run, Schedule, Step, Undecided, run_schedule
 
 TARGETS = st.integers(0, 5)
 KEYS = st.integers(0, 7)

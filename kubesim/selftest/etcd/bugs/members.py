@@ -12,7 +12,7 @@ from kubesim.etcd.member import Member, Proposal, SnapshotData
 from kubesim.etcd.raft.messages import Entry, Message
 from kubesim.etcd.state import State
 from kubesim.etcd.unavailable import UNAVAILABLE
-from kubesim.testing.etcd.bugs.switch import Bug, Patch
+from kubesim.selftest.etcd.bugs.switch import Bug, Patch
 
 
 def _skip_first(original: Any) -> Any:

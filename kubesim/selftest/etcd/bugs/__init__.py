@@ -4,10 +4,10 @@ The properties must find every one of them and be silent without. Origins: issue
 rows of the robustness tests. ``raft``, ``members`` and ``watches`` hold them, by where they are.
 """
 
-from kubesim.testing.etcd.bugs.members import MEMBER_BUGS
-from kubesim.testing.etcd.bugs.raft import RAFT_BUGS
-from kubesim.testing.etcd.bugs.switch import Bug
-from kubesim.testing.etcd.bugs.watches import WATCH_BUGS
+from kubesim.selftest.etcd.bugs.members import MEMBER_BUGS
+from kubesim.selftest.etcd.bugs.raft import RAFT_BUGS
+from kubesim.selftest.etcd.bugs.switch import Bug
+from kubesim.selftest.etcd.bugs.watches import WATCH_BUGS
 
 BUGS: tuple[Bug, ...] = (*RAFT_BUGS, *MEMBER_BUGS, *WATCH_BUGS)
 

@@ -13,9 +13,9 @@ from kubesim._core.store.records import Change
 from kubesim._core.store.revision_store import Compacted
 from kubesim.etcd.client import EtcdClient, Watch
 from kubesim.etcd.errors import status_of
-from kubesim.testing.etcd.raft_rules import require
-from kubesim.testing.etcd.reference import Reference, plain
-from kubesim.testing.linearizability import REFUSED, Model, Operation, check
+from kubesim.selftest.etcd.raft_rules import require
+from kubesim.selftest.etcd.reference import Reference, plain
+from kubesim.selftest.linearizability import REFUSED, Model, Operation, check
 
 UNANSWERED = "unanswered"
 SLICES_MAX = 10  # of work for one key: a history that takes longer decides nothing

@@ -20,7 +20,7 @@ from kubesim.etcd.raft.messages import NORMAL, Entry, Message
 from kubesim.etcd.requests import execute
 from kubesim.etcd.state import State
 from kubesim.kernel.time import SECOND
-from kubesim.testing.etcd.raft_rules import require
+from kubesim.selftest.etcd.raft_rules import require
 
 COMPARED_EVERY = 8  # entries between two comparisons of whole states
 SKEW_PPM_MAX = 50_000

@@ -1,53 +1,51 @@
-"""A small cluster whose controllers can be stopped, started again on an old list, kept from seeing, and replaced by faulty ones.
-
-The rooms are the real ones; the controller manager talks through a ``FaultyLink``.
-"""
+"""A ``Cluster`` whose controller manager meets API faults, restarts on demand, and may have controllers with bugs."""
 
 from collections.abc import Callable, Sequence
-from typing import Any
+from typing import Any, cast
 
-from kubesim.api.errors import ApiError
 from kubesim.api.kinds import KINDS
 from kubesim.apiserver.requests import Request, create, delete, get, list_, patch
-from kubesim.apiserver.server import ApiServer
-from kubesim.client.link import DirectLink
-from kubesim.cluster.config import ClusterConfig
-from kubesim.cluster.kubelets import make_kubelets
+from kubesim.cluster.assemble import CONTROLLER_MANAGER, STORAGE_CLASS, LocalControlPlane
+from kubesim.cluster.cluster import Cluster
 from kubesim.controllers import all_controllers
 from kubesim.controllers.contract import Controller
 from kubesim.controllers.runner import ControllerManager
-from kubesim.etcd.local import LocalEtcd
-from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import SECOND
 from kubesim.kubelet.models.recorded import RecordedModel
-from kubesim.scheduler.scheduler import Scheduler
-from kubesim.testing.faulty_link import FaultyLink
+from kubesim.selftest.link import UNTIL_RELEASED_NS, InterceptedLink
 from kubesim.types import Object
 
 
 class Lab:
-    """One cluster. ``mode`` is the controller manager's; ``faulty`` are controllers in the place of those of their name.
+    """A cluster without a default StorageClass, and shorthands for the namespace ``default``.
 
-    ``has_all``: also the controllers for clients outside and for a cloud run.
+    Args:
+        mode: The controller manager's: "1.36", or "pre-1.36" for one that does not wait for its own writes.
+        nodes: How many.
+        faulty: Controllers that replace those of their name.
+        seed: The cluster's.
+        has_all: Also run the controllers for external clients and for a cloud.
+        client: The controller manager's API client.
     """
 
-    def __init__(self, mode: str = "1.36", nodes: int = 3, faulty: Sequence[Controller] = (), seed: int = 0, has_all: bool = False) -> None:
-        self.mode = mode
-        self.has_all = has_all
-        self.faulty = {controller.name: controller for controller in faulty}
-        self.kernel = Kernel(seed=seed)
-        self.server = ApiServer(self.kernel, LocalEtcd(self.kernel))
-        self.user = DirectLink(self.kernel, self.server, "user")
+    def __init__(
+        self,
+        mode: str = "1.36",
+        nodes: int = 3,
+        faulty: Sequence[Controller] = (),
+        seed: int = 0,
+        has_all: bool = False,
+        client: type[InterceptedLink] = InterceptedLink,
+    ) -> None:
+        self._mode, self._has_all, self._client = mode, has_all, client
+        self._faulty = {controller.name: controller for controller in faulty}
+        self.cluster = Cluster(nodes, seed, model=RecordedModel(seed), record=False, timeline_entries_max=0)
+        self._plane = cast(LocalControlPlane, self.cluster.parts)
+        self.kernel, self.server, self.kubelets = self.cluster.kernel, self._plane.apiserver, self._plane.kubelets
+        self.cluster.delete("StorageClass", STORAGE_CLASS)
         self.writes: list[tuple[str, str, Object]] = []  # verb, resource (with its subresource), object
         self.server.audit.append(self._note)
-        self.start_controllers()
-        self.scheduler = Scheduler(self.kernel, DirectLink(self.kernel, self.server, "kube-scheduler"))
-        self.scheduler.start()
-        config = ClusterConfig(model=RecordedModel(self.kernel.seed))
-        self.kubelets = make_kubelets(config, self.kernel, DirectLink(self.kernel, self.server, "kubelet"))
-        self.kubelets.start()
-        for number in range(1, nodes + 1):
-            self.kubelets.add_node({"kind": "Node", "apiVersion": "v1", "metadata": {"name": f"node-{number}"}})
+        self.restart_controllers()
         self.run(15)
 
     def _note(self, now_ns: int, request: Request, obj: Object, revision: int) -> None:
@@ -58,31 +56,35 @@ class Lab:
         """How many objects of a resource have been created."""
         return sum(1 for verb, written, _ in self.writes if (verb, written) == ("create", resource))
 
-    def start_controllers(self, old_lists: dict[str, tuple[Sequence[Object], int]] | None = None) -> None:
-        """Start a controller manager, on old lists if given."""
-        self.link = FaultyLink(DirectLink(self.kernel, self.server, "kube-controller-manager"))
-        self.link.old_lists.update(old_lists or {})
-        controllers = [self.faulty.get(controller.name, controller) for controller in all_controllers(self.has_all, self.has_all)]
-        self.manager = ControllerManager(self.kernel, self.link, controllers, mode=self.mode)
+    def stop_controllers(self) -> None:
+        """Kill the controller manager."""
+        self._plane.crash(CONTROLLER_MANAGER, "")
+
+    def restart_controllers(self) -> None:
+        """Replace the controller manager by one with empty caches."""
+        self.stop_controllers()
+        self.link = self._client(self._plane.link(CONTROLLER_MANAGER), self.cluster.supervisor.faults)
+        controllers = [self._faulty.get(each.name, each) for each in all_controllers(self._has_all, self._has_all)]
+        self.manager = self._plane.controllers = ControllerManager(self.kernel, self.link, controllers, mode=self._mode)
         self.manager.start()
 
-    def stop_controllers(self) -> None:
-        """Kill the controller manager: nothing more is heard of it."""
-        self.link.cut = True
+    def inject(self, kind: str, **parameters: Any) -> None:
+        """Begin a fault now."""
+        self.cluster.faults.start({"fault": kind, **parameters})
 
-    def snapshot(self, resource: str) -> tuple[Sequence[Object], int]:
-        """What a list of a resource would give now: for an apiserver that lags."""
-        return self.server.peek_all(resource), self.server.store.revision
+    def hold(self, resource: str) -> None:
+        """Stall the controllers' watch of a resource until ``heal``."""
+        self.inject("delay-event", resource=resource, delay=f"{UNTIL_RELEASED_NS}ns")
 
-    # -- what a user does --
+    def heal(self) -> None:
+        """End all faults."""
+        self.cluster.faults.end_all()
+        self.link.release()
 
     def call(self, request: Request) -> Any:
-        """The answer. Raises ApiError."""
-        answers: list[Any] = []
-        self.user.send(request, answers.append)
-        if isinstance(answers[0], ApiError):
-            raise answers[0]
-        return answers[0]
+        """Send a request as a user. Raises ApiError."""
+        request.user = "user"
+        return self.server.call(request)
 
     def create(self, obj: Object) -> Object:
         """Create an object in the namespace default."""
@@ -120,18 +122,11 @@ class Lab:
 
     def run(self, seconds: float) -> None:
         """Let virtual time pass."""
-        self.kernel.run_due(self.kernel.now_ns + int(seconds * SECOND))
+        self.cluster.run_for(int(seconds * SECOND))
 
-    def run_until(self, predicate: Callable[[], bool], seconds: float = 60) -> bool:
-        """Run until something holds; whether it did."""
-        deadline_ns = self.kernel.now_ns + int(seconds * SECOND)
-        while not predicate():
-            next_ns = self.kernel.next_time()
-            if next_ns < 0 or next_ns > deadline_ns:
-                self.kernel.run_due(deadline_ns)
-                return predicate()
-            self.kernel.run_due(next_ns)
-        return True
+    def run_until(self, predicate: Callable[[], bool], seconds: float = 60) -> None:
+        """Run until something holds. Raises NotConverged."""
+        self.cluster.run_until(lambda _: predicate(), int(seconds * SECOND))
 
 
 def template(app: str, annotations: dict[str, str] | None = None, **spec: Any) -> Object:

@@ -18,10 +18,10 @@ from kubesim.etcd.raft.messages import Entry, Message
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.network import LinkProfile, Network
 from kubesim.kernel.time import MICROSECOND, MILLISECOND, SECOND
-from kubesim.testing.etcd.actions import ACTIONS
-from kubesim.testing.etcd.histories import LinearRecorder, RecordedWatch
-from kubesim.testing.etcd.raft_rules import RaftRules, require
-from kubesim.testing.etcd.reference import Reference
+from kubesim.selftest.etcd.actions import ACTIONS
+from kubesim.selftest.etcd.histories import LinearRecorder, RecordedWatch
+from kubesim.selftest.etcd.raft_rules import RaftRules, require
+from kubesim.selftest.etcd.reference import Reference
 
 HEALED_NS_MAX = 20 * SECOND  # after healing, until the last client has written
 EVENTS_MAX = 60_000  # in one step; repeated messages can breed

@@ -28,12 +28,22 @@ from kubesim.etcd.raft.core import CANDIDATE, FOLLOWER, LEADER, Raft
 from kubesim.etcd.raft.log import Compacted, MemoryStorage, RaftLog, Unavailable
 from kubesim.etcd.raft.messages import APPEND, APPEND_RESPONSE, PRE_VOTE, PRE_VOTE_RESPONSE, VOTE, VOTE_RESPONSE, Entry, Message
 
+NAMES = {
+    "S1": "commits-agree", "S2": "one-leader-per-term", "S3": "leader-has-its-term", "S4": "log-matching", "S5": "quorum-holds-commits",
+    "S6": "up-to-date-is-complete", "S7": "leader-completeness", "S8": "commits-are-durable", "S9": "promises-are-durable",
+    "S12": "commit-own-term", "S13": "replication-limits",
+    "K1": "linearizable", "K2": "revisions-agree", "K9": "entries-apply-once", "K10": "states-agree", "K11": "reads-show-the-past",
+    "K12": "refused-writes-vanish", "L1": "atomic-revocation", "L3": "leases-last-their-ttl",
+    "W2": "watch-order", "W5": "watch-progress", "W7": "watch-complete", "W8": "watch-previous-value", "W9": "watch-new-key",
+    "W11": "watch-compaction", "W12": "watch-end", "W14": "watch-catches-up",
+}  # fmt: skip
+
 
 class Broken(PicklableError, AssertionError):
-    """A rule does not hold. ``rule`` is its name (S1, K1, ...)."""
+    """A rule does not hold. ``rule`` is its code, a key of ``NAMES``."""
 
     def __init__(self, rule: str, text: str) -> None:
-        super().__init__(f"{rule}: {text}")
+        super().__init__(f"{rule}: {text} [{NAMES.get(rule, rule)}]")
         self.rule = rule
 
 

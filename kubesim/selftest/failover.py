@@ -1,4 +1,4 @@
-"""What a control plane of several masters is worth when something fails: a client that writes all the time, and a row of the kill table."""
+"""How writes fare while a host of a highly available control plane fails: ``python -m kubesim.selftest.failover``."""
 
 from typing import Any, NamedTuple
 

@@ -1,9 +1,13 @@
 """Known bugs of Kubernetes: the rule is tripped with the bug, and holds without it."""
 
+from pathlib import Path
+
 import pytest
 
 from kubesim.cli.main import main
-from kubesim.testing.bugs import Scenario, find_scenarios
+from kubesim.selftest.bugs import Scenario, find_scenarios
+from kubesim.selftest.etcd.raft_rules import NAMES
+from kubesim.testing import rules
 
 SCENARIOS = find_scenarios()
 
@@ -16,14 +20,21 @@ def test_there_are_at_least_fifteen() -> None:
 def test_the_bug_trips_its_rule_and_only_the_bug(scenario: Scenario) -> None:
     broken = scenario.run(True)
     assert broken, f"{scenario.id}: the bug trips nothing"
-    assert all(sentence.startswith(f"{scenario.rule}: ") for sentence in broken), broken
+    assert all(sentence.endswith(f"[{scenario.rule.name}]") for sentence in broken), broken
     assert scenario.run(False) == []
 
 
 def test_the_command_lists_and_runs_them(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["scenarios", "--list"]) == 0
-    assert len(capsys.readouterr().out.splitlines()) == len(SCENARIOS)
+    listed = capsys.readouterr().out
+    assert all(name in listed for name in SCENARIOS)
     assert main(["scenarios", "sts-order", "restless"]) == 0
-    assert capsys.readouterr().out.endswith("scenarios: 2 passed, 0 failed\n")
+    assert capsys.readouterr().out.startswith("scenarios: 2 passed, 0 failed\n")
     assert main(["scenarios", "nonsense"]) == 2
     assert "'nonsense' does not exist; expected one of" in capsys.readouterr().err
+
+
+def test_every_rule_has_a_line_in_the_manual() -> None:
+    page = (Path(__file__).parents[2] / "docs" / "reference" / "rules.md").read_text()
+    named = [*NAMES.items(), *(each for each in vars(rules).values() if isinstance(each, rules.Rule))]
+    assert [name for code, name in named if f"| `{name}` | {code} |" not in page] == []

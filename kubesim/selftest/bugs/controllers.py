@@ -15,31 +15,33 @@ from kubesim.controllers.job import ORPHAN, JobController
 from kubesim.controllers.replicaset import ReplicaSetController
 from kubesim.controllers.service_account import ServiceAccountController
 from kubesim.controllers.statefulset import StatefulSetController
-from kubesim.testing.bugs import scenario
-from kubesim.testing.bugs.lab import Lab, job, template, workload
+from kubesim.selftest.bugs import scenario
+from kubesim.selftest.lab import Lab, job, template, workload
+from kubesim.selftest.link import InterceptedLink
+from kubesim.testing.rules import DAEMONS, DISRUPTIONS, IDLE, JOBS, ORDER, OWNERS, REPLICAS, SURPLUS
 from kubesim.types import Object
 
 
-@scenario("k8s-67662", "a create that timed out counts as done, and the Pod is never tried again", "E1", "bug")
+class _Credulous(InterceptedLink):
+    """A client that takes a timeout for success."""
+
+    def on_timeout(self, request: Request) -> Object:
+        """The object, at a version that no cache will ever show."""
+        return {**request.obj, "metadata": {**request.obj["metadata"], "resourceVersion": str(2**62)}}
+
+
+@scenario("k8s-67662", "a create that timed out counts as done, and the Pod is never tried again", REPLICAS, "bug")
 def swallowed_timeout(faulty: bool) -> list[str]:
     """One create of a Pod gets lost; the faulty client says that it succeeded."""
-    lab = Lab()
-    lost = [0]
-
-    def lose(request: Request) -> str:
-        if request.verb == "create" and request.resource == "pods" and not lost[0]:
-            lost[0] += 1
-            return "swallowed" if faulty else "lost"
-        return ""
-
-    lab.link.intercept = lose
+    lab = Lab(client=_Credulous if faulty else InterceptedLink)
+    lab.inject("lost-request", verb="create", resource="pods", times=1)
     lab.create(workload("StatefulSet", "db", replicas=1, serviceName="db"))
     lab.run(60)
     count = len(lab.living())
-    return [f"E1: StatefulSet db wants 1 Pod and has {count} a minute later"] if count != 1 else []
+    return [f"StatefulSet db wants 1 Pod and has {count} a minute later"] if count != 1 else []
 
 
-@scenario("k8s-131116", "a kubelet rejects every Pod, so the ReplicaSet creates Pods without bound", "E1", "design")
+@scenario("k8s-131116", "a kubelet rejects every Pod, so the ReplicaSet creates Pods without bound", REPLICAS, "design")
 def rejected_for_ever(faulty: bool) -> list[str]:
     """The template names its node and asks for more than the node has, so no scheduler stands in between."""
     lab = Lab()
@@ -48,7 +50,7 @@ def rejected_for_ever(faulty: bool) -> list[str]:
     lab.create(workload("ReplicaSet", "web", replicas=1, template={"metadata": {"labels": {"app": "web"}}, "spec": spec}))
     lab.run(30)
     made = lab.made("pods")
-    return [f"E1: ReplicaSet web wants 1 Pod and made {made} in 30 s"] if made > 5 else []
+    return [f"ReplicaSet web wants 1 Pod and made {made} in 30 s"] if made > 5 else []
 
 
 class _Unpinned(Template):
@@ -72,7 +74,7 @@ class _UnpinnedDaemons(DaemonSetController):
         return known
 
 
-@scenario("k8s-14528", "daemon Pods without a node: the controller makes more and more of them", "E7", "bug")
+@scenario("k8s-14528", "daemon Pods without a node: the controller makes more and more of them", DAEMONS, "bug")
 def nameless_daemons(faulty: bool) -> list[str]:
     """Nothing schedules the Pods, so they stay without a node."""
     lab = Lab(faulty=[_UnpinnedDaemons()] if faulty else [])
@@ -81,7 +83,7 @@ def nameless_daemons(faulty: bool) -> list[str]:
     lab.create(workload("DaemonSet", "agent", template=gated))
     lab.run(10)
     made = lab.made("pods")
-    return [f"E7: DaemonSet agent has 3 nodes and made {made} Pods"] if made > 3 else []
+    return [f"DaemonSet agent has 3 nodes and made {made} Pods"] if made > 3 else []
 
 
 class _ForgetfulJobs(JobController):
@@ -92,7 +94,7 @@ class _ForgetfulJobs(JobController):
         return DONE if key.startswith(ORPHAN) else super().reconcile(key, view, now_ns)
 
 
-@scenario("k8s-109429", "the finalizer of a deleted Job's Pods stays, and so do the Pods", "E10", "bug")
+@scenario("k8s-109429", "the finalizer of a deleted Job's Pods stays, and so do the Pods", OWNERS, "bug")
 def leaked_finalizers(faulty: bool) -> list[str]:
     """A running Job is deleted with its Pods."""
     lab = Lab(faulty=[_ForgetfulJobs()] if faulty else [])
@@ -101,7 +103,7 @@ def leaked_finalizers(faulty: bool) -> list[str]:
     lab.delete("jobs.batch", "work", propagationPolicy="Background")
     lab.run(60)
     left = [pod["metadata"]["name"] for pod in lab.all("pods")]
-    return [f"E10: {len(left)} Pods are left of Job work, which is gone"] if left else []
+    return [f"{len(left)} Pods are left of Job work, which is gone"] if left else []
 
 
 class _CarelessCollector(GarbageCollector):
@@ -117,19 +119,18 @@ class _CarelessCollector(GarbageCollector):
         )
 
 
-@scenario("k8s-88097", "a garbage collector that trusts its cache deletes objects whose owner exists", "E10", "bug")
+@scenario("k8s-88097", "a garbage collector that trusts its cache deletes objects whose owner exists", OWNERS, "bug")
 def careless_collector(faulty: bool) -> list[str]:
     """A ConfigMap belongs to another one that the collector's cache does not show yet."""
     lab = Lab(faulty=[_CarelessCollector()] if faulty else [])
-    lab.link.hold("configmaps")
+    lab.hold("configmaps")
     owner = lab.create({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "owner"}})
     reference = {"apiVersion": "v1", "kind": "ConfigMap", "name": "owner", "uid": owner["metadata"]["uid"]}
     metadata = {"name": "kept", "ownerReferences": [reference]}
     lab.create({"apiVersion": "v1", "kind": "Secret", "metadata": metadata})
     lab.run(10)
     names = [secret["metadata"]["name"] for secret in lab.all("secrets")]
-    lab.link.release()
-    return [] if "kept" in names else ["E10: Secret kept was deleted although its owner is there"]
+    return [] if "kept" in names else ["Secret kept was deleted although its owner is there"]
 
 
 class _BlindBudgets(DisruptionController):
@@ -152,32 +153,25 @@ def _forced(intent: Intent) -> Intent:
     return Burst([get(resource, intent.namespace, intent.name)], on_success=write)
 
 
-@scenario("k8s-82149", "the budget's status is written over an eviction, and one Pod too many is evicted", "A15", "bug")
+@scenario("k8s-82149", "the budget's status is written over an eviction, and one Pod too many is evicted", DISRUPTIONS, "bug")
 def budget_race(faulty: bool) -> list[str]:
     """The controller has not seen the first eviction when another Pod changes; then comes a second eviction."""
     lab = Lab("pre-1.36", faulty=[_BlindBudgets()] if faulty else [])
-    lab.create(
-        workload("ReplicaSet", "web", replicas=3, template=template("web", {"fake/stop-delay": "30"}, terminationGracePeriodSeconds=60))
-    )
+    pod = {"apiVersion": "v1", "kind": "Pod", **template("web", {"fake/stop-delay": "30"}, terminationGracePeriodSeconds=60)}
+    for name in "abc":
+        lab.create({**pod, "metadata": {**pod["metadata"], "name": name}})
     spec = {"minAvailable": 2, "selector": {"matchLabels": {"app": "web"}}}
     lab.create({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": "web"}, "spec": spec})
     lab.run(10)
     lab.stop_controllers()
-    lab.run(1)
-    pods = [pod["metadata"]["name"] for pod in lab.living()]
-    budgets = lab.snapshot("poddisruptionbudgets.policy")
-    old_pods = lab.snapshot("pods")
-    evicted = [_evict(lab, pods[0])]
-    stale = budgets[0][0]
-    # A controller manager that still shows what was there before the eviction counts, and writes.
-    lab.start_controllers(
-        {"poddisruptionbudgets.policy": ([{**stale, "status": {**stale["status"], "currentHealthy": 2}}], budgets[1]), "pods": old_pods}
-    )
+    lab.create({**pod, "metadata": {**pod["metadata"], "name": "pending"}, "spec": {**pod["spec"], "schedulerName": "none"}})
+    lab.inject("stale-read", verb="list", resources=["pods", "poddisruptionbudgets"])
+    evicted = [_evict(lab, "a")]
+    lab.restart_controllers()  # it sees the new Pod but not the eviction, counts, and writes
     lab.run(2)
-    evicted.append(_evict(lab, pods[1]))
-    lab.link.release()
+    evicted.append(_evict(lab, "b"))
     healthy = 3 - sum(evicted)
-    return [f"A15: {healthy} Pods are left of a budget of at least 2"] if healthy < 2 else []
+    return [f"{healthy} Pods are left of a budget of at least 2"] if healthy < 2 else []
 
 
 def _evict(lab: Lab, name: str) -> bool:
@@ -191,30 +185,30 @@ def _evict(lab: Lab, name: str) -> bool:
     return True
 
 
-@scenario("k8s-54368", "the Pod of a StatefulSet on a dead node is not replaced: at-most-one overrides liveness", "E1", "design")
+@scenario("k8s-54368", "the Pod of a StatefulSet on a dead node is not replaced: at-most-one overrides liveness", REPLICAS, "design")
 def stuck_on_a_dead_node(faulty: bool) -> list[str]:
     """The node dies; its Pod is deleted after five minutes, but only a kubelet may say that it has stopped."""
     lab = Lab()
     lab.create(workload("StatefulSet", "db", replicas=1, serviceName="db"))
     lab.run(10)
     (pod,) = lab.living()
-    lab.kubelets.fail(pod["spec"]["nodeName"])
+    lab.cluster.fail_node(pod["spec"]["nodeName"])
     lab.run(8 * 60)
     if not faulty:  # fenced: somebody knows that the node is gone, and takes it away
         lab.kubelets.remove(pod["spec"]["nodeName"])
         lab.run(3 * 60)
     ready = [each for each in lab.living() if each.get("status", {}).get("phase") == "Running"]
-    return ["E1: StatefulSet db wants 1 Pod and has none, minutes after its node died"] if not ready else []
+    return ["StatefulSet db wants 1 Pod and has none, minutes after its node died"] if not ready else []
 
 
-@scenario("k8s-75836", "a controller waits for the deletion of a Pod that is gone already", "E1", "bug")
+@scenario("k8s-75836", "a controller waits for the deletion of a Pod that is gone already", REPLICAS, "bug")
 def waits_for_the_gone(faulty: bool) -> list[str]:
     """The Pod to be deleted vanishes at that moment; the faulty client reports the deletion as one to wait for."""
     lab = Lab()
     lab.create(workload("ReplicaSet", "web", replicas=2))
     lab.run(10)
     if faulty:
-        lab.link.hold("pods")  # the event of the deletion never comes
+        lab.hold("pods")  # the event of the deletion never comes
     for pod in lab.living()[:1]:
         lab.delete("pods", pod["metadata"]["name"], gracePeriodSeconds=0)
     lab.merge("replicasets.apps", "web", {"spec": {"replicas": 1}})
@@ -222,7 +216,7 @@ def waits_for_the_gone(faulty: bool) -> list[str]:
     lab.merge("replicasets.apps", "web", {"spec": {"replicas": 3}})
     lab.run(60)
     count = len(lab.living())
-    return [f"E1: ReplicaSet web wants 3 Pods and has {count}"] if count != 3 else []
+    return [f"ReplicaSet web wants 3 Pods and has {count}"] if count != 3 else []
 
 
 class _EagerSets(StatefulSetController):
@@ -250,7 +244,7 @@ class _Parallel:
         return {**found, "spec": {**found["spec"], "podManagementPolicy": "Parallel"}}
 
 
-@scenario("sts-order", "an ordered StatefulSet starts its Pods before the one before them is ready", "E5", "bug")
+@scenario("sts-order", "an ordered StatefulSet starts its Pods before the one before them is ready", ORDER, "bug")
 def out_of_order(faulty: bool) -> list[str]:
     """Every Pod takes two seconds to become ready."""
     lab = Lab(faulty=[_EagerSets()] if faulty else [])
@@ -262,7 +256,7 @@ def out_of_order(faulty: bool) -> list[str]:
         for ordinal in (1, 2):
             before = pods.get(f"db-{ordinal - 1}")
             if f"db-{ordinal}" in pods and not (before is not None and _is_ready(before)):
-                broken.append(f"E5: db-{ordinal} is there while db-{ordinal - 1} is not ready")
+                broken.append(f"db-{ordinal} is there while db-{ordinal - 1} is not ready")
     return broken[:1]
 
 
@@ -282,7 +276,7 @@ class _HastySets(ReplicaSetController):
         return Result(doubled, found.requeue_after_ns)
 
 
-@scenario("rs-overshoot", "a ReplicaSet makes more Pods than it wants and deletes them again", "E3", "bug")
+@scenario("rs-overshoot", "a ReplicaSet makes more Pods than it wants and deletes them again", SURPLUS, "bug")
 def overshoot(faulty: bool) -> list[str]:
     """Counted at every write."""
     lab = Lab(faulty=[_HastySets()] if faulty else [])
@@ -290,7 +284,7 @@ def overshoot(faulty: bool) -> list[str]:
     lab.server.audit.append(lambda *_: most.__setitem__(0, max(most[0], len(lab.server.peek_all("pods", "default")))))
     lab.create(workload("ReplicaSet", "web", replicas=3))
     lab.run(10)
-    return [f"E3: ReplicaSet web wants 3 Pods and had {most[0]}"] if most[0] > 3 else []
+    return [f"ReplicaSet web wants 3 Pods and had {most[0]}"] if most[0] > 3 else []
 
 
 class _RestlessAccounts(ServiceAccountController):
@@ -305,14 +299,14 @@ class _RestlessAccounts(ServiceAccountController):
         return Result([request], 10**9)
 
 
-@scenario("restless", "a controller that writes although nothing is to be done", "E13", "bug")
+@scenario("restless", "a controller that writes although nothing is to be done", IDLE, "bug")
 def restless(faulty: bool) -> list[str]:
     """An idle cluster for a minute."""
     lab = Lab(faulty=[_RestlessAccounts()] if faulty else [])
     before = len(lab.writes)
     lab.run(60)
     count = sum(1 for _, resource, _ in lab.writes[before:] if resource != "leases.coordination.k8s.io")
-    return [f"E13: {count} writes in an idle cluster within a minute"] if count else []
+    return [f"{count} writes in an idle cluster within a minute"] if count else []
 
 
 class _ScanningJobs(JobController):
@@ -332,24 +326,18 @@ class _ScanningJobs(JobController):
         return Result([Request("update", "jobs.batch", "default", job_["metadata"]["name"], {**job_, "status": status}, "status")])
 
 
-@scenario("k8s-81227", "the completions of a Job fall when its Pods vanish", "E8", "bug")
+@scenario("k8s-81227", "the completions of a Job fall when its Pods vanish", JOBS, "bug")
 def falling_completions(faulty: bool) -> list[str]:
     """A Pod of a Job is deleted after it was counted."""
     lab = Lab(faulty=[_ScanningJobs()] if faulty else [])
-    counts: list[int] = []
-
-    def note(request: Request) -> str:
-        # What the controller wants to write: the apiserver refuses a count that falls.
-        if request.resource == "jobs.batch" and request.subresource == "status":
-            counts.append(request.obj["status"].get("succeeded", 0))
-        return ""
-
-    lab.link.intercept = note
     lab.create(job("work", {"fake/run-for": "2"}, completions=4, parallelism=1))
-    lab.run_until(lambda: bool(counts) and counts[-1] >= 2, 60)
+    lab.run_until(lambda: lab.get("jobs.batch", "work").get("status", {}).get("succeeded", 0) >= 2)
     for pod in lab.all("pods"):
         if (pod.get("status") or {}).get("phase") == "Succeeded":
             lab.delete("pods", pod["metadata"]["name"])
     lab.run(30)
+    # What the controller tries to write: the apiserver refuses a count that falls.
+    updates = [request for request in lab.link.requests if (request.resource, request.subresource) == ("jobs.batch", "status")]
+    counts = [request.obj["status"].get("succeeded", 0) for request in updates]
     falls = [(one, other) for one, other in pairwise(counts) if other < one]
-    return [f"E8: the completions of Job work fell from {falls[0][0]} to {falls[0][1]}"] if falls else []
+    return [f"the completions of Job work fell from {falls[0][0]} to {falls[0][1]}"] if falls else []

@@ -13,11 +13,11 @@ from kubesim.etcd.kv import PutRequest, RangeRequest
 from kubesim.etcd.txn import TxnRequest
 from kubesim.kernel.network import LinkProfile
 from kubesim.kernel.time import MILLISECOND, SECOND
-from kubesim.testing.etcd.histories import RecordedWatch
-from kubesim.testing.etcd.reference import SKEW_PPM_MAX
+from kubesim.selftest.etcd.histories import RecordedWatch
+from kubesim.selftest.etcd.reference import SKEW_PPM_MAX
 
 if TYPE_CHECKING:
-    from kubesim.testing.etcd.schedules import Run, Step
+    from kubesim.selftest.etcd.schedules import Run, Step
 
 KEYS = (b"a", b"b", b"c")
 LEASED_KEYS = (b"leased/1", b"leased/2")

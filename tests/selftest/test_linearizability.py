@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kubesim.testing.linearizability import KEY_VALUE, REFUSED, REGISTER, UNKNOWN, Model, Operation, check
+from kubesim.selftest.linearizability import KEY_VALUE, REFUSED, REGISTER, UNKNOWN, Model, Operation, check
 
 HISTORIES = Path(__file__).resolve().parents[3] / "shared" / "conformance" / "histories" / "histories.jsonl.gz"
 REGISTER_LINE = re.compile(r"(\d+)\s+:(invoke|ok|fail|info)\s+:(read|write|cas)\s+(.*)")

@@ -9,7 +9,7 @@ from kubesim.etcd.raft.core import Raft
 from kubesim.etcd.raft.log import RaftLog
 from kubesim.etcd.raft.messages import NONE, Message
 from kubesim.etcd.raft.node import Node
-from kubesim.testing.etcd.bugs.switch import Bug, Patch
+from kubesim.selftest.etcd.bugs.switch import Bug, Patch
 
 
 def _commit_any_term(original: Any) -> Any:

@@ -1,0 +1,33 @@
+"""The rules that kubesim checks on a cluster. docs/reference/rules.md says what each demands."""
+
+from typing import NamedTuple
+
+
+class Rule(NamedTuple):
+    """A rule's short code and its name. Calling it words a violation: ``E1: ReplicaSet web wants 3 Pods [replicas-converge]``."""
+
+    code: str
+    name: str
+
+    def __call__(self, text: str) -> str:
+        """The message for a violation."""
+        return f"{self.code}: {text} [{self.name}]"
+
+
+REVISIONS = Rule("A1", "revisions-grow")
+UIDS = Rule("A8", "unique-uids")
+DISRUPTIONS = Rule("A15", "disruption-budget")
+CAPACITY = Rule("C1", "no-overcommit")
+BINDING = Rule("C2", "bound-once")
+REPLICAS = Rule("E1", "replicas-converge")
+SURPLUS = Rule("E3", "no-surplus-pods")
+ROLLOUT = Rule("E4", "rollout-bounds")
+ORDER = Rule("E5", "statefulset-order")
+DAEMONS = Rule("E7", "one-daemon-per-node")
+JOBS = Rule("E8", "job-counts-once")
+OWNERS = Rule("E10", "owners-exist")
+GENERATION = Rule("E11", "observed-generation")
+IDLE = Rule("E13", "no-idle-writes")
+PHASES = Rule("N1", "pods-move-forward")
+ENDPOINTS = Rule("P1", "endpoints-match")
+ADDRESSES = Rule("P3", "unique-pod-ips")
