@@ -12,7 +12,7 @@ OPERATION-error               as long as this is there the operation fails, with
 ============================  ===================================================================================================
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from kubesim.api import quantity
@@ -23,7 +23,8 @@ from kubesim.types import Object
 DRIVERS = "csidrivers.storage.k8s.io"
 CSI_NODES, CAPACITIES = "csinodes.storage.k8s.io", "csistoragecapacities.storage.k8s.io"
 PREFIX = "kubesim.dev/"
-TOTAL = f"{PREFIX}capacity"  # on a CSIStorageCapacity that a dump gave: its size with no volume in it
+TOPOLOGY_KEY = f"{PREFIX}topology-key"  # on a StorageClass it takes the place of the driver's
+TOTAL, SHARED_BY = f"{PREFIX}capacity", f"{PREFIX}shared-by"  # on a given CSIStorageCapacity: its size when empty, and the classes in it
 TIMES_NS = {
     "provision": 500 * MILLISECOND,
     "attach": 300 * MILLISECOND,
@@ -101,6 +102,12 @@ DEFAULT = StorageDriver()
 def storage_driver(driver: Object | None) -> StorageDriver:
     """What a CSIDriver says of itself; what is not understood counts as not said. None is a driver that nobody has described."""
     return DEFAULT if driver is None else _read_once(driver)[0]
+
+
+def finest_key(keys: Iterable[str], values: Mapping[str, int]) -> str:
+    """Of a driver's topology keys, the one that divides the nodes most; ``values`` has the number of values of each. "" for none."""
+    places = (key for key in sorted(keys) if key not in ("kubernetes.io/os", "kubernetes.io/arch"))
+    return max(places, key=lambda key: (values.get(key, 0), "region" not in key, "zone" not in key), default="")
 
 
 def check(driver: Object) -> Sequence[tuple[str, str]]:

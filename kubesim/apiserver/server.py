@@ -14,6 +14,7 @@ from kubesim.api.errors import ApiError
 from kubesim.api.kinds import KINDS
 from kubesim.api.kinds.contract import Kind
 from kubesim.apiserver.admission import DEFAULT_PROFILE, choose_plugins
+from kubesim.apiserver.admission.contract import Plugin
 from kubesim.apiserver.aggregated_requests import handle as aggregated
 from kubesim.apiserver.allocators import SERVICE_CIDR
 from kubesim.apiserver.api_services import ApiServices
@@ -46,7 +47,7 @@ class ApiServer(Driver):
         *,
         name: str = "kube-apiserver",
         kinds: Iterable[Kind] = KINDS,
-        profile: Sequence[str] = DEFAULT_PROFILE,
+        profile: Sequence[str | Plugin] = DEFAULT_PROFILE,
         service_cidr: str = SERVICE_CIDR,
         bootstrap: bool = True,
         compaction_ns: int = INTERVAL_NS,

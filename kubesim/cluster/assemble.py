@@ -25,6 +25,7 @@ from kubesim.kernel.loop import Kernel
 from kubesim.kubelet.kubelets import Kubelets
 from kubesim.scheduler.scheduler import Scheduler
 from kubesim.snapshot import restore
+from kubesim.snapshot.admission import admission_profile
 
 CONTROLLER_MANAGER = "kube-controller-manager"
 SERVERS = ("kube-apiserver", "etcd")
@@ -138,7 +139,8 @@ def assemble(config: ClusterConfig, audit: Sequence[Audit] = ()) -> ControlPlane
         kernel = Kernel(config.seed, config.start_ns, config.shuffle_ties)
         etcd = LocalEtcd(kernel)
     service_cidr = snapshot.service_cidr if snapshot else SERVICE_CIDR
-    apiserver = ApiServer(kernel, etcd, kinds=config.kinds, debug=config.debug, service_cidr=service_cidr)
+    profile = admission_profile(snapshot)
+    apiserver = ApiServer(kernel, etcd, kinds=config.kinds, profile=profile, debug=config.debug, service_cidr=service_cidr)
     apiserver.audit.extend(audit)
     apiserver.outside.functions.register(metrics_api.PATH, metrics_api.MetricsApi(apiserver))
     apiserver.api_services.start()

@@ -1,13 +1,15 @@
 """How much the simulated drivers have left: a CSIStorageCapacity for each class and segment of a driver that tracks its capacity.
 
-The scheduler reads them. Upstream: kubernetes-csi/external-provisioner, pkg/capacity (capacity.go), which polls its driver.
+Capacities that were given, as by a dump, take the place of these and shrink as volumes are made. The scheduler reads them.
+
+Upstream: kubernetes-csi/external-provisioner, pkg/capacity (capacity.go), which polls its driver.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
 from hashlib import blake2b
 
 from kubesim.api import quantity
-from kubesim.api.storage_driver import DRIVERS, storage_driver
+from kubesim.api.storage_driver import CAPACITIES, DRIVERS, TOTAL, storage_driver
 from kubesim.apiserver.requests import create, delete, update
 from kubesim.client.informer import looks_at
 from kubesim.controllers.contract import DONE, Burst, ControllerBase, Intent, Mapper, Result, View, nobody
@@ -16,7 +18,6 @@ from kubesim.controllers.volume.drivers import Provisioned, Segments
 from kubesim.kernel.time import SECOND
 from kubesim.types import Object
 
-CAPACITIES = "csistoragecapacities.storage.k8s.io"
 NAMESPACE = "kube-system"
 DRIVER_LABEL = "csi.storage.k8s.io/drivername"
 ENDLESS = 2**62
@@ -65,6 +66,10 @@ class CsiCapacity(ControllerBase):
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Bring the driver's capacities up to date. O(its classes and segments)."""
+        classes = {each["metadata"]["name"] for each in view.list(CLASSES) if each["provisioner"] == key}
+        if given := [each for each in view.list(CAPACITIES) if each["storageClassName"] in classes and TOTAL in annotations_of(each)]:
+            left = ((each, view.derived(Provisioned).left_of(each)) for each in given)
+            return Result([update(CAPACITIES, _shrunk(each, size)) for each, size in left if size != quantity.value(each["capacity"])])
         known = {
             each["metadata"]["name"]: each
             for each in view.list(CAPACITIES)
@@ -77,6 +82,13 @@ class CsiCapacity(ControllerBase):
             if name in known and known[name].get("capacity") != each["capacity"]:
                 intents.append(update(CAPACITIES, {**known[name], "capacity": each["capacity"]}))
         return Result([*intents, Burst(new, expected=("AlreadyExists",))]) if intents or new else DONE
+
+
+def _shrunk(capacity: Object, left_bytes: int) -> Object:
+    """The scheduler prefers ``maximumVolumeSize``, so it must not exceed what is left."""
+    text = quantity.from_value(left_bytes, quantity.BINARY)
+    is_larger = quantity.value(capacity.get("maximumVolumeSize", "0")) > left_bytes
+    return {**capacity, "capacity": text, **({"maximumVolumeSize": text} if is_larger else {})}
 
 
 def _capacities(name: str, view: View) -> Sequence[Object]:

@@ -13,6 +13,7 @@ from kubesim.controllers.contract import DONE, Burst, ControllerBase, Mapper, Re
 from kubesim.types import Object
 
 NODES = "csinodes.storage.k8s.io"
+OWN = "kubesim.dev/registered"  # a CSINode without it was given, as by a dump, and keeps its other drivers
 
 
 def driver_to_nodes(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
@@ -46,11 +47,14 @@ class CsiNodeRegistrar(ControllerBase):
         node, known = view.get("nodes", key), view.get(NODES, key)
         if node is None:
             return DONE
-        spec = {"drivers": [_registration(driver, key) for driver in _particular(view)]}
+        own = [_registration(driver, key) for driver in _particular(view)]
+        is_given = known is not None and OWN not in (known["metadata"].get("annotations") or ())
+        others = known["spec"].get("drivers") or () if known and is_given else ()
+        spec = {"drivers": [*(each for each in others if all(each["name"] != other["name"] for other in own)), *own]}
         if known is not None:
             return DONE if known["spec"] == spec else Result([update(NODES, {**known, "spec": spec})])
         owner = {"apiVersion": "v1", "kind": "Node", "name": key, "uid": node["metadata"]["uid"]}
-        metadata = {"name": key, "ownerReferences": [owner]}
+        metadata = {"name": key, "annotations": {OWN: "true"}, "ownerReferences": [owner]}
         obj = {"apiVersion": "storage.k8s.io/v1", "kind": "CSINode", "metadata": metadata, "spec": spec}
         return Result([Burst([create(NODES, "", obj)], expected=("AlreadyExists",))]) if spec["drivers"] else DONE
 

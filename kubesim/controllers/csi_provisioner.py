@@ -14,7 +14,7 @@ from zlib import crc32
 from kubesim.api import quantity
 from kubesim.api.errors import ApiError
 from kubesim.api.meta import key_of
-from kubesim.api.storage_driver import DRIVERS, StorageDriver, storage_driver
+from kubesim.api.storage_driver import CAPACITIES, CSI_NODES, DRIVERS, TOPOLOGY_KEY, TOTAL, StorageDriver, finest_key, storage_driver
 from kubesim.apiserver.requests import create, delete, update
 from kubesim.client.informer import IndexFunction, looks_at
 from kubesim.controllers.contract import DONE, Burst, ControllerBase, EventIntent, Intent, Mapper, Result, View, nobody
@@ -31,7 +31,7 @@ from kubesim.controllers.volume import (
     size_of,
     waits_for_consumer,
 )
-from kubesim.controllers.volume.drivers import Operations, Provisioned, Segments
+from kubesim.controllers.volume.drivers import Operations, Provisioned, Segments, segments_of
 from kubesim.controllers.volume.snapshots import SNAPSHOTS, snapshot_of
 from kubesim.types import Object
 
@@ -58,6 +58,12 @@ def source_of(claim: Object) -> tuple[str, ...]:
     """Index function: the claim, or the snapshot, whose copy a claim waits for."""
     kind, name = _source(claim)
     return (f"{kind} {claim['metadata']['namespace']}/{name}",) if kind and provisioner_of(claim) else ()
+
+
+def places_of(capacity: Object) -> list[str]:
+    """Index function: the class and the segments of a given CSIStorageCapacity."""
+    segments = sorted(segments_of(capacity)) or [""]
+    return [f"{capacity['storageClassName']} {segment}" for segment in segments] if TOTAL in annotations_of(capacity) else []
 
 
 def claim_to_keys(view: View, old: Object | None, new: Object | None) -> Iterable[str]:
@@ -104,8 +110,13 @@ class CsiProvisioner(ControllerBase):
         CLASSES: nobody,
         DRIVERS: driver_to_claims,
         "nodes": nobody,
+        CSI_NODES: nobody,
+        CAPACITIES: nobody,
     }
-    indexes: Mapping[str, Mapping[str, IndexFunction]] = {CLAIMS: {"provisioner": provisioner_of, "source": source_of}}
+    indexes: Mapping[str, Mapping[str, IndexFunction]] = {
+        CLAIMS: {"provisioner": provisioner_of, "source": source_of},
+        CAPACITIES: {"place": places_of},
+    }
 
     def __init__(self) -> None:
         self._operations = Operations()
@@ -131,7 +142,7 @@ class CsiProvisioner(ControllerBase):
         return self._provision(key, claim, storage_class, view, now_ns)
 
     def _provision(self, key: str, claim: Object, storage_class: Object, view: View, now_ns: int) -> Result:
-        driver = storage_driver(view.get(DRIVERS, storage_class["provisioner"]))
+        driver = _driver(claim, storage_class, view)
         text = f'External provisioner is provisioning volume for claim "{key_of(claim)}"'
         begin = [] if self._operations.has(key) else [EventIntent(claim, "Normal", "Provisioning", text)]
         left_ns = self._operations.left_ns(key, now_ns, driver.times_ns["provision"])
@@ -169,6 +180,25 @@ def _class_to_serve(claim: Object | None, view: View) -> Object | None:
     return None if waits_for_consumer(claim, storage_class) and SELECTED_NODE not in annotations_of(claim) else storage_class
 
 
+def _driver(claim: Object, storage_class: Object, view: View) -> StorageDriver:
+    """The driver with the topology that the class gives it, or its own, or that which it has registered on the selected node."""
+    name = storage_class["provisioner"]
+    driver = storage_driver(view.get(DRIVERS, name))
+    key = annotations_of(storage_class).get(TOPOLOGY_KEY, driver.topology_key or None)
+    if key is None:
+        csi_node = view.get(CSI_NODES, annotations_of(claim).get(SELECTED_NODE, "")) or {"spec": {}}
+        keys = [key for each in csi_node["spec"].get("drivers") or () if each["name"] == name for key in each.get("topologyKeys") or ()]
+        key = finest_key(keys, view.derived(Segments).counts()) if keys else ""
+    return driver._replace(topology_key=key)
+
+
+def _free_bytes(storage_class: Object, driver: StorageDriver, segment: str, view: View) -> int | None:
+    provisioned, name = view.derived(Provisioned), storage_class["metadata"]["name"]
+    given = [view.get(CAPACITIES, key) for each in (segment, "") for key in view.indexed(CAPACITIES, "place", f"{name} {each}")]
+    own = provisioned.free_bytes(storage_class["provisioner"], driver, segment)
+    return max((provisioned.left_of(each) for each in given if each), default=own)
+
+
 def _refused(claim: Object, storage_class: Object, why: CannotProvision, view: View) -> Sequence[Intent]:
     """Say it; a claim that follows its Pod gives the node back when the driver is full there, so that the scheduler looks elsewhere."""
     text = f'failed to provision volume with StorageClass "{storage_class["metadata"]["name"]}": {why}'
@@ -194,9 +224,8 @@ def _segment(claim: Object, storage_class: Object, driver: StorageDriver, view: 
     if not candidates:
         raise CannotProvision("ResourceExhausted", f"no node has the topology {driver.topology_key} that the class allows")
     first = crc32(key_of(claim).encode()) % len(candidates)
-    provisioned, name = view.derived(Provisioned), storage_class["provisioner"]
     for segment in (*candidates[first:], *candidates[:first]):
-        free = provisioned.free_bytes(name, driver, segment)
+        free = _free_bytes(storage_class, driver, segment, view)
         if free is None or free >= size_of(claim):
             return segment
     raise CannotProvision("ResourceExhausted", f"not enough free storage for {claim['spec']['resources']['requests']['storage']}")

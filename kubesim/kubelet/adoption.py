@@ -7,6 +7,7 @@ from collections.abc import Container, Iterable
 from typing import Any
 
 from kubesim.api.meta import uid_of, with_annotations
+from kubesim.api.resizes import held_spec
 from kubesim.kubelet import recovery
 from kubesim.kubelet.doors.csi import SOURCES, CsiDoor
 from kubesim.kubelet.node_agent import TERMINAL, NodeAgent
@@ -73,8 +74,8 @@ class AdoptingAgent(NodeAgent):
             worker = PodWorker(self, pod, facts, self.adopt_behaviour(with_annotations(pod, ENDLESS) if is_endless else pod))
         workers[worker.uid] = worker
         recovery.recover(worker.state, pod, self.kernel.now_ns, is_held)
-        self.resources.take(facts)
-        worker.taken = facts
+        worker.taken = self.kubelets.facts.of(held_spec(pod, counts_spec=False))
+        self.resources.take(worker.taken)
         self.network.reserve(worker.uid, worker.state.ip)
         for container in worker.state.containers:
             if container.attempt:

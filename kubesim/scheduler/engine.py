@@ -19,6 +19,7 @@ import numpy as np
 
 from kubesim.api.plain import Interner
 from kubesim.api.problems import Problem
+from kubesim.api.resizes import held_spec
 from kubesim.kernel.rng import Stream
 from kubesim.scheduler.cache import NOTHING, Cache
 from kubesim.scheduler.contract import CycleError, Handle, Plugin
@@ -138,8 +139,10 @@ class SchedulingEngine:
             self._sampler.order.remove(name)
 
     def add_pod(self, pod: Object) -> None:
-        """Add a bound Pod (``spec.nodeName``)."""
+        """Add a bound Pod (``spec.nodeName``). While it is being resized, the requests in its status count too."""
         info = self._info(pod)
+        if "status" in info.obj and (held := held_spec(info.obj)) is not info.obj["spec"]:
+            info = PodInfo(info.obj, self.memo.facts(held))
         self.cache.add(info)
         self.gangs.saw(info)
 

@@ -8,6 +8,7 @@ from functools import partial, reduce
 from operator import or_
 
 from kubesim.api.conditions import FALSE, get_condition
+from kubesim.api.resizes import held_spec
 from kubesim.apiserver.requests import patch
 from kubesim.client.contract import Link
 from kubesim.client.events import SeriesRecorder
@@ -72,6 +73,7 @@ class Scheduler(SchedulingLoop):
         self.link: Link = link
         self._factory = InformerFactory(link)
         self._pods = self._factory.informer("pods")
+        self._resizing: dict[str, Object] = {}  # by uid, the spec that counts for a Pod whose status reports other requests
         self._recorders = {scheduler_name: SeriesRecorder(link, scheduler_name) for scheduler_name in self.engine.frameworks}
 
     def start(self) -> None:
@@ -80,6 +82,7 @@ class Scheduler(SchedulingLoop):
         judged = reduce(or_, map(self._pods.part, JUDGED), ADDED | GONE)
         self._pods.add_keyed_handler(self.engine.cache.keeper(self._pods, judged, POD_JUDGED).on_change)
         self._pods.add_handler(self._on_pod)
+        self._pods.add_handler(self._on_resizing_pod, while_any=self._resizing)
         alpha = [found for plugin, found in WATCHED_FOR.items() if self.config.enables(plugin)]
         for resource, known_as in [item for found in (WATCHED, *alpha) for item in found.items()]:
             self._factory.when_needed(resource, self._watch_objects, resource, known_as)
@@ -121,7 +124,7 @@ class Scheduler(SchedulingLoop):
     def _add_bound(self, pod: Object) -> None:
         engine, uid = self.engine, pod["metadata"]["uid"]
         if not engine.cache.confirm(pod):
-            engine.cache.add(engine.memo.info(pod))
+            engine.cache.add(self._bound_info(pod))
         if "schedulingGroup" in pod["spec"]:
             engine.gangs.saw(engine.memo.info(pod))
         if len(engine.nominator):
@@ -131,15 +134,30 @@ class Scheduler(SchedulingLoop):
             self.queue.remove(uid)  # somebody else bound it, or the answer to our bind is slower than the watch
             self.happened(ASSIGNED_POD_ADD, None, pod)
 
+    def _bound_info(self, pod: Object) -> PodInfo:
+        spec = held_spec(pod)
+        if spec is not pod["spec"]:
+            self._resizing[pod["metadata"]["uid"]] = spec
+        return PodInfo(pod, self.engine.memo.facts(spec))
+
+    def _on_resizing_pod(self, old: Object | None, new: Object | None) -> None:
+        """The end of a resize shows in the status alone."""
+        if old is not None and new is not None and new["metadata"]["uid"] in self._resizing:
+            self._update_bound(new, new)
+
     def _update_bound(self, old: Object, new: Object) -> None:
-        info = self.engine.memo.info(new)
+        before = self._resizing.pop(new["metadata"]["uid"], None)
+        info = self._bound_info(new)
         self.engine.cache.update(info)
         if self.screen is not None:
             self.screen.pod_changed(info)
+        if before is not None or info.uid in self._resizing:
+            old, new = {**old, "spec": before or old["spec"]}, {**new, "spec": self._resizing.get(info.uid, new["spec"])}
         for event in assigned_pod_changes(old, new):
             self.happened(event, old, new)
 
     def _remove_bound(self, pod: Object) -> None:
+        self._resizing.pop(pod["metadata"]["uid"], None)
         if "schedulingGroup" in pod["spec"]:
             self.engine.gangs.lost(self.engine.memo.info(pod))
         self.engine.cache.remove(pod["metadata"]["uid"])

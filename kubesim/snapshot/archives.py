@@ -28,7 +28,7 @@ class DumpFiles:
         self._progress = progress
 
     def read(self, path: str | Path) -> Iterator[tuple[str, bytes]]:
-        """Yield the name and content of each file at ``path``. Raises SnapshotError."""
+        """Yield the name and content of each file at ``path``; only a single file has the name of the path. Raises SnapshotError."""
         place, source = Path(path).expanduser(), source_name(path)
         try:
             if path != STDIN and place.is_dir():

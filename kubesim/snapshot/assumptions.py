@@ -2,14 +2,15 @@
 
 from collections.abc import Iterator
 
-from kubesim.api.conditions import is_true, status_of
+from kubesim.api.conditions import is_true, set_condition, status_of
 from kubesim.api.kinds import KINDS
 from kubesim.api.meta import is_terminating, key_of, name_of, uid_of, with_annotations, with_field
+from kubesim.api.resources import qos_class
 from kubesim.apiserver.standing import ANNOTATION as STANDING
 from kubesim.controllers.node_lifecycle import LEASE_NAMESPACE, LEASES
 from kubesim.kernel.time import parse_time
 from kubesim.scheduler.pod_facts import is_terminal
-from kubesim.snapshot import networks, owners, references, templates
+from kubesim.snapshot import checking, masks, networks, owners, references, storage, templates
 from kubesim.snapshot.model import DEFINITIONS, Snapshot, SnapshotError
 from kubesim.types import Object
 
@@ -19,6 +20,10 @@ ADMISSION = (
     "mutatingadmissionpolicybindings", "validatingadmissionpolicybindings",
 )  # fmt: skip
 NEED_STATUS = ("pods", "namespaces", "persistentvolumes", "persistentvolumeclaims")
+ESTABLISHED = {
+    "NamesAccepted": ("NoConflicts", "no conflicts found"),
+    "Established": ("InitialNamesAccepted", "the initial names have been accepted"),
+}
 AUTOSCALERS = "horizontalpodautoscalers.autoscaling"
 
 
@@ -28,13 +33,17 @@ def complete(snapshot: Snapshot, hold: bool, replace_pods: bool) -> None:
         raise SnapshotError(f"{snapshot.source}: the dump has no Nodes; include them, as in kubectl get nodes,all -A -o json")
     snapshot.now_ns = max(map(parse_time, sorted(set(_times(snapshot)) - {""})), default=snapshot.now_ns)
     _identify(snapshot)
+    _complete_statuses(snapshot)
+    masks.unmask(snapshot)
     _disconnect(snapshot)
     _check_nodes(snapshot)
     pods = owners.pods_by_owner(snapshot)
     owners.add_owners(snapshot, pods, replace_pods)
     templates.align(snapshot, pods, hold)
     references.add_referenced(snapshot, pods)
+    storage.learn_storage(snapshot)
     networks.add_service_network(snapshot)
+    checking.check(snapshot)
     snapshot.warn("there are no metrics, so HorizontalPodAutoscalers keep their replica counts", map(key_of, snapshot.all(AUTOSCALERS)))
     if not snapshot.all("pods"):
         snapshot.warnings.append("the dump has no Pods, so its nodes start empty and its workloads are scheduled anew")
@@ -73,13 +82,37 @@ def _identify(snapshot: Snapshot) -> None:
         obj = snapshot.identified(resource, {**obj, "metadata": {"uid": uid, **obj["metadata"]}} if uid else obj)
         is_new = "status" not in obj and resource in NEED_STATUS
         snapshot.put(resource, KINDS.by_resource(resource).prepare_create(obj) if is_new else obj)
-    snapshot.warn("objects without a uid, creation time or status get a new one", (f"{obj['kind']} {key_of(obj)}" for _, obj in cleaned))
+    names = (f"{obj['kind']} {key_of(obj)}" for _, obj in cleaned)
+    snapshot.warn("objects without a uid, creation time or status get a new one", names, minor=True)
+
+
+def _complete_statuses(snapshot: Snapshot) -> None:
+    """Give back what follows from the spec, and what a shortened status lacks."""
+    for pod in snapshot.all("pods"):
+        if "qosClass" not in pod["status"] or "phase" not in pod["status"]:
+            phase = "Running" if is_true(pod, "Ready") else "Pending"
+            snapshot.put("pods", {**pod, "status": {"phase": phase, "qosClass": qos_class(pod["spec"]), **pod["status"]}})
+    for definition in snapshot.all(DEFINITIONS):
+        snapshot.put(DEFINITIONS, _established(definition))
+
+
+def _established(definition: Object) -> Object:
+    """A CustomResourceDefinition with the status that the apiserver would give it, so that its kind is served from the start."""
+    status, spec = definition.get("status", {}), definition["spec"]
+    conditions = status.get("conditions") or []
+    if any(each.get("type") in ESTABLISHED and each.get("status") == "False" for each in conditions):
+        return definition
+    for type_, (reason, message) in ESTABLISHED.items():
+        condition = {"type": type_, "status": "True", "reason": reason, "message": message}
+        conditions = set_condition(conditions, condition, definition["metadata"]["creationTimestamp"])
+    stored = status.get("storedVersions") or [each["name"] for each in spec["versions"] if each.get("storage")]
+    return {**definition, "status": {**status, "conditions": conditions, "acceptedNames": spec["names"], "storedVersions": stored}}
 
 
 def _disconnect(snapshot: Snapshot) -> None:
     """Remove everything that would call a server, or judge requests by users that the simulation does not have."""
     hooks = [name for plural in ADMISSION for name in snapshot.objects.pop(f"{plural}.admissionregistration.k8s.io", {})]
-    snapshot.warn("admission webhooks and policy bindings are left out, so they neither change nor refuse new Pods", hooks)
+    snapshot.warn("admission webhooks and policy bindings are left out, and only their changes to dumped Pods are repeated", hooks)
     services = snapshot.objects.pop(API_SERVICES, {}).values()
     snapshot.warn("aggregated APIServices are left out", (name_of(each) for each in services if each.get("spec", {}).get("service")))
     converted = [each for each in snapshot.all(DEFINITIONS) if each["spec"].get("conversion", {}).get("strategy") == "Webhook"]
@@ -105,7 +138,7 @@ def _check_nodes(snapshot: Snapshot) -> None:
     untainted = (name for name in unready if all(taint.get("effect") != "NoExecute" for taint in nodes[name]["spec"].get("taints", ())))
     snapshot.warn("nodes that are not Ready may still get their NoExecute taint, and answers then include their evicted Pods", untainted)
     absent = {pod["spec"].get("nodeName", "") for pod in snapshot.all("pods") if not is_terminal(pod)} - {"", *nodes}
-    snapshot.warn("Pods are bound to nodes that the dump lacks", absent)
+    snapshot.warn("Pods are bound to nodes that the dump lacks", absent, general=True)
 
 
 def _reference(node: Object) -> Object:

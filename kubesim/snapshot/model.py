@@ -28,6 +28,7 @@ class Snapshot:
         objects: By resource (``pods``, ``deployments.apps``), then by ``namespace/name``.
         now_ns: The time at which the clock starts.
         warnings: One sentence for each assumption.
+        subjects: For a warning that applies to some objects only, its assumption and their names. Others bear on every answer.
         kinds: The kinds that were dumped, even as an empty list; None if nothing was left out.
         held: Uids of the objects that their controller or kubelet leaves alone until they are affected by a change.
         absent_owners: Uids of owners that count as existing.
@@ -54,6 +55,7 @@ class Snapshot:
     revision: int = 0
     options: Object = field(default_factory=dict)
     unsaved_options: list[str] = field(default_factory=list)
+    subjects: dict[str, tuple[str, list[str]]] = field(default_factory=dict)
 
     def all(self, *resources: str) -> list[Object]:
         """The objects of some resources."""
@@ -87,10 +89,15 @@ class Snapshot:
         made = {"uid": Stream(0, f"snapshot/{resource}/{key_of(obj)}").uuid(), "creationTimestamp": format_time(self.now_ns)}
         return {**obj, "metadata": {**made, **obj["metadata"]}}
 
-    def warn(self, assumption: str, names: Iterable[str]) -> None:
-        """Note an assumption once, with examples of what it applies to; nothing if there are none."""
+    def warn(self, assumption: str, names: Iterable[str], *, general: bool = False, minor: bool = False) -> None:
+        """Note an assumption once, with examples of what it applies to; nothing if there are none.
+
+        It bears on the answers that involve these objects; a ``general`` one on all, and a ``minor`` one on none.
+        """
         if distinct := sorted(set(names)):
             self.warnings.append(f"{assumption}: {some(distinct)}")
+            if not general:
+                self.subjects[self.warnings[-1]] = assumption, [] if minor else distinct
 
 
 def some(names: Collection[str]) -> str:

@@ -21,9 +21,9 @@ def add_service_network(snapshot: Snapshot) -> None:
         snapshot.service_cidr = dumped[0]
     elif taken:
         snapshot.service_cidr = _covering([int(IPv4Address(ip)) for ip in taken])
-        snapshot.warnings.append(f"the Service CIDR is taken to be {snapshot.service_cidr}, which covers the dumped Services")
+        snapshot.warn("the Service CIDR is taken to be the range that covers the dumped Services", [snapshot.service_cidr], minor=True)
     six = (key_of(service) for service in services if any(":" in ip for ip in service["spec"].get("clusterIPs", ())))
-    snapshot.warn("new Pods and Services get IPv4 addresses only, although Services have IPv6 ones", six)
+    snapshot.warn("new Pods and Services get IPv4 addresses only, although Services have IPv6 ones", six, minor=True)
     first = next((str(ip) for ip in IPv4Network(snapshot.service_cidr).hosts() if str(ip) not in taken), "None")
     ports = [{"name": "https", "port": 443, "targetPort": APISERVER_PORT}]
     spec = {"clusterIP": first, "clusterIPs": [first], "ports": ports, "ipFamilies": ["IPv4"], "ipFamilyPolicy": "SingleStack"}

@@ -35,11 +35,11 @@ def add_owners(snapshot: Snapshot, pods: PodsByOwner, replace_pods: bool) -> Non
     rebuilt, copied = [], []
     for uid, own in pods.items():
         owner = controller_of(own[0])
-        if owner is None or uid in simulated or owner["kind"] == "Node" or not (active := _active(own)):
+        if owner is None or uid in simulated or owner["kind"] == "Node" or not (live := active(own)):
             continue
         label = f"{owner['kind']} {namespace_of(own[0])}/{owner['name']}"
         if owner["apiVersion"] == "apps/v1" and owner["kind"] in _BUILDERS and _common_labels(own):
-            _BUILDERS[owner["kind"]](snapshot, owner, own, active)
+            _BUILDERS[owner["kind"]](snapshot, owner, own, live)
             rebuilt.append(label)
         elif replace_pods:
             snapshot.replaced_owners.add(uid)
@@ -49,11 +49,12 @@ def add_owners(snapshot: Snapshot, pods: PodsByOwner, replace_pods: bool) -> Non
     snapshot.warn("deleted Pods of absent or custom controllers are replaced by copies", copied)
     _note_absent(snapshot)
     short = (each for each in snapshot.all(*POD_OWNERS) if _reported_pods(each) > len(pods.get(uid_of(each), ())))
-    snapshot.warn("workloads report more Pods than the dump has, so nodes may look emptier than they are", map(key_of, short))
+    snapshot.warn("workloads report more Pods than the dump has, so nodes may look emptier than they are", map(key_of, short), general=True)
     snapshot.expected_pods = {uid_of(each): count for each in snapshot.all(BUDGETS) if (count := _counted_pods(each))}
 
 
-def _active(pods: list[Object]) -> list[Object]:
+def active(pods: list[Object]) -> list[Object]:
+    """The Pods that have neither ended nor been deleted."""
     return [pod for pod in pods if not is_terminal(pod) and not is_terminating(pod)]
 
 
@@ -86,13 +87,13 @@ def _stand_in(snapshot: Snapshot, resource: str, owner: Object, pods: list[Objec
     snapshot.stand_in(resource, namespace_of(pods[0]), owner["name"], metadata, spec=spec)
 
 
-def _replica_set(snapshot: Snapshot, owner: Object, pods: list[Object], active: list[Object]) -> None:
-    _stand_in(snapshot, REPLICA_SETS, owner, pods, template_from(active[-1]), replicas=len(active))
+def _replica_set(snapshot: Snapshot, owner: Object, pods: list[Object], live: list[Object]) -> None:
+    _stand_in(snapshot, REPLICA_SETS, owner, pods, template_from(live[-1]), replicas=len(live))
 
 
-def _daemon_set(snapshot: Snapshot, owner: Object, pods: list[Object], active: list[Object]) -> None:
+def _daemon_set(snapshot: Snapshot, owner: Object, pods: list[Object], live: list[Object]) -> None:
     """The controller overwrites a Pod's node affinity, so the original is guessed from the labels of the nodes that have a Pod."""
-    template = template_from(active[-1])
+    template = template_from(live[-1])
     spec = template["spec"]
     affinity = {key: value for key, value in spec.pop("affinity", {}).items() if key != "nodeAffinity"}
     rule = Template({**owner, "metadata": {**owner, "namespace": ""}, "spec": {"template": template}}, "")

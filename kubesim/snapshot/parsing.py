@@ -34,6 +34,8 @@ def documents(content: bytes, source: str) -> Iterator[Any]:
         content = decode(content, source).encode()
     content = _without_logs(content)
     is_json = content[:HEAD_BYTES].lstrip().startswith((b"{", b"["))
+    if not is_json:
+        content = content.replace(b"***HIDDEN***", b"___HIDDEN___")  # support bundles mask without quotes, which makes it an alias
     lines = 0
     for part in _split(content, b"\n}\n{", 3) if is_json else _split(content, b"\n---\n", 1):
         rest = yield from (_json_batches(part) if is_json else _yaml_batches(part))

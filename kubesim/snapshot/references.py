@@ -40,7 +40,8 @@ def add_referenced(snapshot: Snapshot, pods: PodsByOwner) -> None:
     for name in sorted(set(map(namespace_of, snapshot.all(*snapshot.objects))) - {""}):
         snapshot.stand_in("namespaces", "", name, spec={"finalizers": ["kubernetes"]}, status={"phase": "Active"})
     for resource, assumption in ASSUMPTIONS.items():
-        snapshot.warn(assumption, (key_of(obj) for obj in snapshot.all(resource) if STAND_IN in annotations_of(obj)))
+        names = (key_of(obj) for obj in snapshot.all(resource) if STAND_IN in annotations_of(obj))
+        snapshot.warn(assumption, names, minor=resource not in (CLASSES, CLAIMS, VOLUMES))
 
 
 def _add_for_spec(snapshot: Snapshot, namespace: str, spec: Object) -> None:

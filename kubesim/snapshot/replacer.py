@@ -20,20 +20,20 @@ def template_from(pod: Object) -> Object:
     """The template from which a stored Pod can be created again."""
     spec = {name: value for name, value in pod["spec"].items() if name not in ASSIGNED}
     for name in spec.keys() & {"affinity", "topologySpreadConstraints"}:
-        spec[name] = _unmerged(spec[name])
+        spec[name] = unmerged(spec[name])
     annotations = {**({} if spec.get("restartPolicy", "Always") == "Always" else ENDLESS), **pod["metadata"].get("annotations", {})}
     return {"metadata": {"labels": dict(labels_of(pod)), **({"annotations": annotations} if annotations else {})}, "spec": spec}
 
 
-def _unmerged(value: Any) -> Any:
+def unmerged(value: Any) -> Any:
     """Take out of label selectors what the apiserver merged into them from ``matchLabelKeys``: it refuses a key that is in both."""
     if isinstance(value, list):
-        return [_unmerged(item) for item in value]
+        return [unmerged(item) for item in value]
     if not isinstance(value, dict):
         return value
     merged = [*value.get("matchLabelKeys", ()), *value.get("mismatchLabelKeys", ())]
     if not merged or "labelSelector" not in value:
-        return {name: _unmerged(item) for name, item in value.items()}
+        return {name: unmerged(item) for name, item in value.items()}
     kept = [each for each in value["labelSelector"].get("matchExpressions", ()) if each["key"] not in merged]
     return {**value, "labelSelector": {**value["labelSelector"], "matchExpressions": kept}}
 

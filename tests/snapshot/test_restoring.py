@@ -140,7 +140,7 @@ def test_other_versions_and_webhooks_are_warnings():
         obj("apiregistration.k8s.io/v1", "APIService", "v1beta1.metrics.k8s.io", spec={"service": hook["clientConfig"]["service"]}),
     ]
     cluster = Cluster.from_snapshot(objects)
-    for words in ("PodDisruptionBudget (policy/v1beta1)", "PodSecurityPolicy (", "PodSpec.futureField", "Pods: guard", "out: v1beta1"):
+    for words in ("PodDisruptionBudget (policy/v1beta1)", "PodSecurityPolicy (", "PodSpec.futureField", "repeated: guard", "out: v1beta1"):
         assert sum(words in str(warning) for warning in cluster.warnings) == 1
     before = states(cluster.list("Pod", label_selector="app"))
     for kind, name in (("DaemonSet", "logs"), ("StatefulSet", "db")):

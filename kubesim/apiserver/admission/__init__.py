@@ -68,10 +68,10 @@ def find_plugins() -> dict[str, Plugin]:
     return found
 
 
-def choose_plugins(profile: Sequence[str]) -> tuple[Plugin, ...]:
-    """The plugins named by a profile, in its order. Raises ValueError for an unknown name."""
+def choose_plugins(profile: Sequence[str | Plugin]) -> tuple[Plugin, ...]:
+    """The plugins of a profile, by name or as they are, in its order. Raises ValueError for an unknown name."""
     found = find_plugins()
-    unknown = [name for name in profile if name not in found]
+    unknown = [name for name in profile if isinstance(name, str) and name not in found]
     if unknown:
         raise ValueError(f"profile: {unknown[0]!r}: expected one of {', '.join(found)}")
-    return tuple(found[name] for name in profile)
+    return tuple(found[each] if isinstance(each, str) else each for each in profile)

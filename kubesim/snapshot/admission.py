@@ -1,0 +1,120 @@
+"""An admission plugin that stands in for the webhooks and plugins of a dumped cluster, by what they did to its Pods."""
+
+from collections import Counter, defaultdict
+from collections.abc import Sequence
+
+from kubesim.api.kinds.parts.pod_annotations import MIRROR
+from kubesim.api.meta import annotations_of, controller_of, is_terminating, name_of, namespace_of
+from kubesim.api.resources import pod_requests
+from kubesim.apiserver.admission import DEFAULT_PROFILE
+from kubesim.apiserver.admission.contract import CREATE, Attributes, Plugin, Policy
+from kubesim.scheduler.pod_facts import is_terminal
+from kubesim.snapshot.admitted import NO_TEMPLATE, Changes, Owner, owners_of, shared_labels, workload_name
+from kubesim.snapshot.model import Snapshot
+from kubesim.types import Object
+
+LIKE = "kubesim.dev/admit-like"  # on a new Pod: Kind/name of the dumped workload that it belongs to
+NODE_SELECTORS = ("scheduler.alpha.kubernetes.io/node-selector", "openshift.io/node-selector")
+PARENTS = {"ReplicaSet": "replicasets.apps", "Job": "jobs.batch"}
+
+
+def admission_profile(snapshot: Snapshot | None) -> Sequence[str | Plugin]:
+    """The admission plugins of a cluster that starts from a snapshot, if any."""
+    if snapshot is None or snapshot.kinds is None:  # a saved cluster that no dump began
+        return DEFAULT_PROFILE
+    learned = LearnedAdmission(snapshot)
+    optional = ["ExtendedResourceToleration"] if learned.tolerates_extended_resources() else []
+    return [Plugin("LearnedFromDump", (CREATE,), ("pods",), mutate=learned.mutate), *DEFAULT_PROFILE, *optional]
+
+
+class LearnedAdmission:
+    """Gives a new Pod what the dumped Pods of its workload got, or else what those of all workloads in its namespace got."""
+
+    def __init__(self, snapshot: Snapshot) -> None:
+        self._owners = owners_of(snapshot)
+        self._workloads: defaultdict[str, dict[str, Owner]] = defaultdict(dict)  # by namespace
+        for owner in sorted(self._owners.values(), key=lambda owner: owner.newest["metadata"]["creationTimestamp"]):
+            self._workloads[namespace_of(owner.object)][workload_name(owner.object)] = owner
+        self._replaced = snapshot.replaced_owners
+        self._namespaces: dict[str, Changes | None] = {}
+
+    def mutate(self, attributes: Attributes, policy: Policy) -> Object:
+        """Return the Pod as the dumped cluster would have admitted it."""
+        pod: Object = attributes.obj
+        reference = controller_of(pod) or {}
+        if MIRROR in annotations_of(pod) or reference.get("uid") in self._replaced:
+            return pod
+        if owner := self._owners.get(reference.get("uid", "")) or self._by_name(pod, attributes.namespace, policy):
+            return owner.changes(_replaced_pod(owner, pod, policy)).applied(pod)
+        if attributes.namespace not in self._namespaces:
+            self._namespaces[attributes.namespace] = self._of_namespace(attributes.namespace, policy)
+        changes = self._namespaces[attributes.namespace]
+        return changes.applied(pod) if changes else pod
+
+    def _by_name(self, pod: Object, namespace: str, policy: Policy) -> Owner | None:
+        """A later ReplicaSet of a Deployment, or Job of a CronJob, follows the dumped one."""
+        reference = controller_of(pod) or {"kind": "", "name": ""}
+        parent = policy.peek(PARENTS[reference["kind"]], namespace, reference["name"]) if reference["kind"] in PARENTS else None
+        name = workload_name(parent) if parent else f"{reference['kind']}/{reference['name']}"
+        return self._workloads[namespace].get(annotations_of(pod).get(LIKE, name))
+
+    def _of_namespace(self, name: str, policy: Policy) -> Changes | None:
+        owners = list(self._workloads[name].values())
+        changes = [owner.changes(owner.newest) for owner in owners if owner.object["kind"] != "DaemonSet"]
+        spec = _common_additions(changes) if len(changes) > 1 else {}
+        annotations = annotations_of(policy.peek("namespaces", "", name) or NO_TEMPLATE)
+        terms = (term.partition("=") for key in NODE_SELECTORS for term in annotations.get(key, "").split(",") if "=" in term)
+        selector = {key.strip(): value.strip() for key, _, value in terms}
+        if selector and (not owners or selector.items() <= owners[-1].newest["spec"].get("nodeSelector", {}).items()):  # it is enforced
+            spec["nodeSelector"] = spec.get("nodeSelector", {}) | selector
+        return Changes(NO_TEMPLATE, {"metadata": {}, "spec": spec}) if spec else None
+
+    def tolerates_extended_resources(self) -> bool:
+        """Whether a Pod was given the toleration for a device that it requests."""
+        for owner in self._owners.values():
+            spec, own = owner.newest["spec"], owner.object["spec"]["template"]["spec"].get("tolerations", ())
+            if any(each.get("key") in pod_requests(spec) and each not in own for each in spec.get("tolerations", ())):
+                return True
+        return False
+
+
+def _replaced_pod(owner: Owner, new: Object, policy: Policy) -> Object:
+    """The dumped Pod of the same name, or one whose labels now have too few Pods."""
+    if owner.object["kind"] == "StatefulSet":
+        return next((pod for pod in owner.pods if name_of(pod) == name_of(new)), owner.by_labels[0][-1])
+    if len(owner.by_labels) > 1 and controller_of(new) == controller_of(owner.newest):
+        pods = (pod for pod in policy.peek_all("pods", namespace_of(owner.object)) if controller_of(pod) == controller_of(new))
+        live = Counter(shared_labels(pod) for pod in pods if not is_terminal(pod) and not is_terminating(pod))
+        return next((group[-1] for group in owner.by_labels if live[shared_labels(group[0])] < len(group)), owner.by_labels[0][-1])
+    return owner.by_labels[0][-1]
+
+
+def _common_additions(changes: Sequence[Changes]) -> Object:
+    """The fields, containers, tolerations and selector terms that every template lacks and every Pod has, as the last Pod has them."""
+    added = [_additions(each) for each in changes]
+    common = {key: value for key, value in added[-1].items() if all(key in other for other in added)}
+    spec: Object = {}
+    for (field, *inner), value in common.items():
+        if field == "nodeSelector":
+            spec.setdefault(field, {}).update(value)
+        elif inner and isinstance(value, dict):
+            spec.setdefault(field, []).append(value)
+        else:
+            spec[field] = value
+    containers = [*spec.get("containers", ()), *spec.get("initContainers", ())]
+    mounted = {mount["name"] for each in containers for mount in each.get("volumeMounts", ())}
+    volumes = [each for each in changes[-1].pod["spec"].get("volumes", ()) if each["name"] in mounted]
+    return spec | ({"volumes": [{"name": each["name"], "emptyDir": {}} for each in volumes]} if volumes else {})
+
+
+def _additions(changes: Changes) -> dict[tuple[str, ...], object]:
+    before, after = changes.template["spec"], changes.pod["spec"]
+    found: dict[tuple[str, ...], object] = {}
+    for field in ("containers", "initContainers") if before else ():
+        names = {each["name"] for each in before.get(field, ())}
+        found |= {(field, each["name"]): each for each in after.get(field, ()) if each["name"] not in names}
+    found |= {("tolerations", repr(each)): each for each in after.get("tolerations", ()) if each not in before.get("tolerations", ())}
+    selector = after.get("nodeSelector", {})
+    found |= {("nodeSelector", key, value): {key: value} for key, value in selector.items() if key not in before.get("nodeSelector", ())}
+    names = {"priorityClassName", "runtimeClassName"}
+    return found | {(field, after[field]): after[field] for field in after if field in names and field not in before}

@@ -1,0 +1,148 @@
+"""Learn what admission and other controllers changed between the templates of a dump and their Pods."""
+
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from functools import cached_property
+
+from kubesim.api.documents import value_at
+from kubesim.api.kinds.parts.pod_spec import default_pod_spec
+from kubesim.api.meta import annotations_of, controller_of, labels_of, name_of, namespace_of, uid_of, with_field, without_field
+from kubesim.controllers.daemonset.template import REQUIRED, TEMPLATE_GENERATION, TEMPLATE_GENERATION_LABEL
+from kubesim.controllers.revision_history import POD_LABEL, template_of
+from kubesim.controllers.revision_history import RESOURCE as REVISIONS
+from kubesim.snapshot.merging import merged
+from kubesim.snapshot.model import STAND_IN, Snapshot
+from kubesim.snapshot.owners import POD_OWNERS, active, pods_by_owner
+from kubesim.snapshot.replacer import ASSIGNED, unmerged
+from kubesim.types import Object
+
+# What a Pod has from its own controller or from its binding.
+OWN_KEYS = frozenset((
+    POD_LABEL, TEMPLATE_GENERATION_LABEL, "statefulset.kubernetes.io/pod-name", "apps.kubernetes.io/pod-index",
+    "topology.kubernetes.io/zone", "topology.kubernetes.io/region", "batch.kubernetes.io/job-completion-index",
+    "batch.kubernetes.io/job-index-failure-count", "batch.kubernetes.io/job-index-ignored-failure-count",
+))  # fmt: skip
+OWN_FIELDS = ("hostname", "subdomain", *ASSIGNED)
+TOKEN_VOLUME = "kube-api-access-"
+REQUIRED_NODES = ("affinity", "nodeAffinity", REQUIRED)
+NO_TEMPLATE: Object = {"metadata": {}, "spec": {}}
+
+
+class Changes:
+    """The difference between a template and a Pod that was made from it."""
+
+    def __init__(self, template: Object, pod: Object) -> None:
+        self.template, self.pod = template, pod
+        self._last: tuple[Object | None, Object] = None, {}
+
+    def applied(self, new: Object) -> Object:
+        """A new Pod with these changes."""
+        if self._last[0] is not new["spec"]:  # the Pods of one template share their spec
+            self._last = new["spec"], default_pod_spec(merged(self.template["spec"], self.pod["spec"], new["spec"]))
+        metadata = dict(new["metadata"])
+        for field in ("labels", "annotations"):
+            before, after = (each["metadata"].get(field, {}) for each in (self.template, self.pod))
+            if before != after:
+                metadata[field] = merged(before, after, metadata.get(field, {}))
+        return {**new, "metadata": metadata, "spec": self._last[1]}
+
+
+class Owner:
+    """A workload of the dump with its Pods, oldest first. The newest Pod shows best what admission does today."""
+
+    def __init__(self, obj: Object, pods: Sequence[Object], revisions: Mapping[str, Object]) -> None:
+        self.object, self.pods, self._revisions = obj, pods, revisions
+        self.newest = next((pod for pod in reversed(pods) if self._is_current(pod)), pods[-1])
+        self._changes: dict[tuple[str, str], Changes] = {}
+
+    def _is_current(self, pod: Object) -> bool:
+        """Whether a Pod was made from the present template. Sets keep Pods of older ones."""
+        status, labels = self.object.get("status", {}), labels_of(pod)
+        generation = annotations_of(self.object).get(TEMPLATE_GENERATION)
+        if "updateRevision" in status and POD_LABEL in labels:
+            return bool(status["updateRevision"] == labels[POD_LABEL])
+        return generation is None or labels.get(TEMPLATE_GENERATION_LABEL, generation) == generation
+
+    @cached_property
+    def by_labels(self) -> list[list[Object]]:
+        """The Pods, grouped by their labels, such as a leader's; the largest group first."""
+        groups = defaultdict(list)
+        for pod in self.pods:
+            groups[shared_labels(pod)].append(pod)
+        return sorted(groups.values(), key=len, reverse=True)
+
+    def changes(self, replaced: Object) -> Changes:
+        """What the replacement of a Pod gets. A member of a StatefulSet follows itself; others keep only their labels."""
+        sample = replaced if self.object["kind"] == "StatefulSet" else self.newest
+        key = uid_of(sample), uid_of(replaced) if shared_labels(replaced) != shared_labels(sample) else ""
+        if key not in self._changes:
+            template = self._template_of(sample)
+            labelled = replaced if key[1] and self._is_current(replaced) else sample
+            metadata = {"labels": labels_of(labelled), "annotations": annotations_of(sample)}
+            metadata = {field: template["metadata"].get(field, {}) | _like(values, {}, OWN_KEYS) for field, values in metadata.items()}
+            self._changes[key] = Changes(template, {"metadata": metadata, "spec": self._spec_of(sample, template["spec"])})
+        return self._changes[key]
+
+    def _template_of(self, pod: Object) -> Object:
+        """If the dump lacks a Pod's template, only what the present one leaves open is taken from the Pod."""
+        template = self.object["spec"]["template"]
+        if not self._is_current(pod):
+            hash_ = labels_of(pod).get(POD_LABEL, "")
+            revision = self._revisions.get(f"{namespace_of(pod)}/{name_of(self.object)}-{hash_.rpartition('-')[2]}")
+            if revision is None or STAND_IN in annotations_of(revision) or not value_at(revision, "data.spec.template.spec"):
+                return NO_TEMPLATE
+            template = template_of(revision)
+        return {"metadata": template.get("metadata") or {}, "spec": default_pod_spec(template["spec"])}
+
+    def _spec_of(self, pod: Object, template: Object) -> Object:
+        """The spec of a Pod without what its controller, the apiserver and the scheduler give to each Pod anew."""
+        spec = _like(pod["spec"], template, OWN_FIELDS)
+        spec.pop("readinessGates", None)  # no controller would set them
+        for name in spec.keys() & {"affinity", "topologySpreadConstraints"}:
+            spec[name] = template[name] if unmerged(spec[name]) == unmerged(template.get(name)) else unmerged(spec[name])
+        if self.object["kind"] == "DaemonSet":
+            spec = _with_required_nodes(spec, template)
+        own = {name_of(claim) for claim in self.object["spec"].get("volumeClaimTemplates", ())}
+        volumes = [each for each in spec.pop("volumes", ()) if each["name"] not in own and not each["name"].startswith(TOKEN_VOLUME)]
+        for field in spec.keys() & {"containers", "initContainers"}:
+            spec[field] = list(map(_without_token, spec[field]))
+        return {**spec, "volumes": volumes} if volumes else spec
+
+
+def owners_of(snapshot: Snapshot) -> dict[str, Owner]:
+    """The workloads that have active Pods, by uid."""
+    pods, revisions = pods_by_owner(snapshot), snapshot.objects.get(REVISIONS, {})
+    found = ((obj, active(pods.get(uid_of(obj), []))) for obj in snapshot.all(*POD_OWNERS))
+    return {uid_of(obj): Owner(obj, own, revisions) for obj, own in found if own}
+
+
+def workload_name(obj: Object) -> str:
+    """``Kind/name`` of the owner of Pods, or of its Deployment or CronJob."""
+    parent = controller_of(obj) or {}
+    if parent.get("kind") in ("Deployment", "CronJob"):
+        return f"{parent['kind']}/{parent['name']}"
+    return f"{obj['kind']}/{name_of(obj)}"
+
+
+def shared_labels(pod: Object) -> frozenset[tuple[str, str]]:
+    """The labels of a Pod that are not its own."""
+    return frozenset(pair for pair in labels_of(pod).items() if pair[0] not in OWN_KEYS)
+
+
+def _like(values: Mapping[str, object], template: Object, keys: Iterable[str]) -> Object:
+    """``values`` with these keys as the template has them."""
+    return {key: value for key, value in values.items() if key not in keys} | {key: template[key] for key in template if key in keys}
+
+
+def _with_required_nodes(spec: Object, template: Object) -> Object:
+    if required := value_at(template, ".".join(REQUIRED_NODES)):
+        return with_field(spec, REQUIRED_NODES, required)
+    for depth in (3, 2, 1):
+        if depth == 3 or not value_at(spec, ".".join(REQUIRED_NODES[:depth])):
+            spec = without_field(spec, REQUIRED_NODES[:depth])
+    return spec
+
+
+def _without_token(container: Object) -> Object:
+    mounts = [each for each in container.get("volumeMounts", ()) if not each["name"].startswith(TOKEN_VOLUME)]
+    return {**container, "volumeMounts": mounts} if mounts else without_field(container, ("volumeMounts",))

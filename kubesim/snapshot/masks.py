@@ -1,0 +1,102 @@
+"""Replace masked IP addresses, such as the ``***HIDDEN***`` of support bundles, by made-up ones. No placement depends on them."""
+
+from collections.abc import Callable, Iterator
+from functools import lru_cache
+from ipaddress import IPv4Network, ip_network
+from typing import Any
+
+from kubesim.api.meta import key_of
+from kubesim.api.names import is_plain_ipv4
+from kubesim.apiserver.allocators import SERVICE_CIDR
+from kubesim.snapshot.model import Snapshot
+from kubesim.types import Object
+
+SPARE = "198.18.0.0/15"  # reserved for benchmarks
+IN_POD_SPEC = ("hostAliases.ip", "dnsConfig.nameservers", "containers.ports.hostIP")
+ADDRESSES = {
+    "nodes": ("status.addresses.address",),
+    "pods": ("status.podIP", "status.hostIP", *(f"spec.{path}" for path in IN_POD_SPEC)),
+    "services": ("spec.externalIPs", "spec.loadBalancerIP", "status.loadBalancer.ingress.ip"),
+    "endpoints": ("subsets.addresses.ip", "subsets.notReadyAddresses.ip"),
+    "endpointslices.discovery.k8s.io": ("endpoints.addresses",),
+    **dict.fromkeys(
+        ("deployments.apps", "replicasets.apps", "statefulsets.apps", "daemonsets.apps", "jobs.batch", "replicationcontrollers"),
+        tuple(f"spec.template.spec.{path}" for path in IN_POD_SPEC),
+    ),
+}
+# Fields that are left out if masked: the simulation fills them in, or does without.
+DROPPED = {
+    "nodes": ("spec.podCIDR", "spec.podCIDRs"),
+    "pods": ("status.podIPs", "status.hostIPs"),
+    "services": ("spec.loadBalancerSourceRanges",),
+}
+
+
+def unmask(snapshot: Snapshot) -> None:
+    """Give every object valid addresses."""
+    before = {resource: dict(snapshot.objects.get(resource, {})) for resource in ADDRESSES}
+    spare, fixed = map(str, IPv4Network(SPARE).hosts()), str(IPv4Network(SPARE)[-2])
+    for resource, objects in before.items():
+        for key, obj in objects.items():
+            for path in ADDRESSES[resource]:  # a template must equal those of its revisions and Pods
+                obj = _replaced(obj, path.split("."), (lambda: fixed) if path.endswith(IN_POD_SPEC) else (lambda: next(spare, fixed)))
+            for path in DROPPED.get(resource, ()):
+                obj = _without_masked(obj, *path.split("."))
+            snapshot.objects[resource][key] = obj
+    _unmask_services(snapshot)
+    changed = (obj for resource, objects in before.items() for key, obj in objects.items() if snapshot.objects[resource][key] is not obj)
+    snapshot.warn("masked IP addresses are replaced by made-up ones", map(key_of, changed), minor=True)
+
+
+@lru_cache(1024)
+def is_masked(text: str) -> bool:
+    """Whether a string stands where an address or a range is expected, and is neither."""
+    if not text or is_plain_ipv4(text):
+        return False
+    try:
+        ip_network(text, strict=False)
+    except ValueError:
+        return True
+    return False
+
+
+def _replaced(value: Any, path: list[str], make: Callable[[], str]) -> Any:
+    """The value itself, unless an address at the path is masked."""
+    if isinstance(value, list):
+        items = [_replaced(item, path, make) for item in value]
+        return value if items == value else items
+    if not path:
+        return make() if is_masked(value) else value
+    if not value.get(path[0]) or (path == ["address"] and not value.get("type", "").endswith("IP")) or value.get("addressType") == "FQDN":
+        return value
+    part = _replaced(value[path[0]], path[1:], make)
+    return value if part is value[path[0]] else {**value, path[0]: part}
+
+
+def _without_masked(obj: Object, part: str, field: str) -> Object:
+    value = obj.get(part, {}).get(field) or ""
+    texts = [value] if isinstance(value, str) else [each if isinstance(each, str) else each.get("ip", "") for each in value]
+    return {**obj, part: {key: each for key, each in obj[part].items() if key != field}} if any(map(is_masked, texts)) else obj
+
+
+def _unmask_services(snapshot: Snapshot) -> None:
+    ranges = snapshot.objects.get("servicecidrs.networking.k8s.io", {})
+    addresses = snapshot.objects.get("ipaddresses.networking.k8s.io", {})
+    for key in [key for key, each in ranges.items() if any(map(is_masked, each.get("spec", {}).get("cidrs") or ["none"]))]:
+        del ranges[key]
+    for key in list(filter(is_masked, addresses)):
+        del addresses[key]
+    services = sorted(snapshot.all("services"), key=lambda service: key_of(service) != "default/kubernetes")
+    dumped = [cidr for each in ranges.values() for cidr in each["spec"]["cidrs"] if ":" not in cidr]
+    taken = {ip for service in services for ip in _cluster_ips(service)}
+    free = (ip for ip in map(str, IPv4Network(dumped[0] if dumped else SERVICE_CIDR).hosts()) if ip not in taken)
+    for service in services:
+        if any(map(is_masked, _cluster_ips(service))):
+            ip = next(free, "None")
+            single = {"clusterIP": ip, "clusterIPs": [ip], "ipFamilies": ["IPv4"], "ipFamilyPolicy": "SingleStack"}
+            snapshot.put("services", {**service, "spec": service["spec"] | single})
+
+
+def _cluster_ips(service: Object) -> Iterator[str]:
+    spec = service["spec"]
+    return (ip for ip in (spec.get("clusterIP", ""), *spec.get("clusterIPs", ())) if ip != "None")
