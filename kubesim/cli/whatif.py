@@ -52,23 +52,25 @@ def capacity(manifests: tuple[str, ...], **options: Any) -> int:
 @click.command()
 @node_options
 @click.option("--rolling", type=click.IntRange(1), metavar="N", help="Rehearse an upgrade: replace the nodes, N at a time.")
-@click.option("--timeout", default="10m", show_default=True, metavar="DURATION", help="Give up on a node after this virtual time.")
-@click.option("--strict", is_flag=True, help="Also exit with 1 if a Pod is lost, a Service interrupted, or a workload does not recover.")
+@click.option("--each", type=click.Choice(["node"]), help="Drain each one separately, among the selected nodes or all.")
+@click.option("--timeout", default="10m", show_default=True, metavar="DURATION", help="Report a node that takes longer as slow.")
+@click.option("--strict", is_flag=True, help="Also exit with 1 for any lost Pod, interruption, unready workload or slow node.")
 @common_options
 def drain(nodes: tuple[str, ...], **options: Any) -> int:
     """Show what draining nodes would break.
 
-    Exits with 1 if a PodDisruptionBudget blocks the drain, or a Pod stays pending.
+    Exits with 1 if a PodDisruptionBudget blocks the drain, a replacement stays pending or is refused, or a Service is lost for good.
 
     \b
     Examples:
       kubesim drain --from examples/whatif/cluster.json general-a-1
       kubesim drain --from examples/whatif/cluster.json -l pool=general --rolling 2
+      kubesim drain --from examples/whatif/cluster.json --each node
     """
     from kubesim import whatif
 
-    if bool(nodes) == bool(options["selector"]):
-        raise BadInput("expected either node names or -l SELECTOR")
+    if bool(nodes) == bool(options["selector"]) and (nodes or not options["each"]):
+        raise BadInput("expected either node names or -l SELECTOR, or --each node")
     return _ask(whatif.drain, nodes, **options)
 
 
@@ -80,7 +82,7 @@ def drain(nodes: tuple[str, ...], **options: Any) -> int:
 def outage(nodes: tuple[str, ...], **options: Any) -> int:
     """Show what the sudden loss of nodes would break.
 
-    Exits with 1 if a Service is left without a ready endpoint, or a Pod never recovers.
+    Exits with 1 if a Service is left without a ready endpoint, a workload falls below its PodDisruptionBudget, or a Pod never recovers.
 
     \b
     Examples:
@@ -97,12 +99,15 @@ def outage(nodes: tuple[str, ...], **options: Any) -> int:
 @click.command()
 @click.argument("manifests", nargs=-1, metavar="[MANIFEST]...")
 @click.option("--pools", required=True, metavar="FILE", help="The node pools and their prices.")
+@click.option("--headroom", default="0", metavar="PERCENT", help="Keep this share of CPU and memory unrequested, such as 20%.")
+@click.option("--survive", type=click.Choice(["node", "zone"]), help="Keep room for the Pods of any one that is lost.")
 @click.option("--simulations", type=click.IntRange(0), default=100, show_default=True, metavar="N", help="Trials to find a cheaper plan.")
 @common_options
 def plan(manifests: tuple[str, ...], **options: Any) -> int:
     """Find which nodes to add so that everything runs, or which can go.
 
-    The search is a heuristic; its plan is verified by simulation and comes with a lower bound. Exits with 1 if some Pods cannot run.
+    The search is a heuristic; its plan is verified by simulation and comes with a lower bound.
+    Exits with 1 if some Pods cannot run, or the pools cannot give the spare capacity.
 
     \b
     The pools file:

@@ -29,11 +29,13 @@ class Drained:
         evicted: Pods whose eviction was accepted.
         blocked: Pods that stay, each with the PodDisruptionBudgets that cover it.
         terminating: Pods that are being deleted but have not gone, for example on a node that is down.
+        seconds: The virtual time that each node took.
     """
 
     evicted: list[str] = field(default_factory=list)
     blocked: dict[str, list[str]] = field(default_factory=dict)
     terminating: list[str] = field(default_factory=list)
+    seconds: dict[str, float] = field(default_factory=dict, compare=False)
 
     @property
     def blocked_by(self) -> list[str]:
@@ -58,14 +60,20 @@ def stays_with_node(pod: Object) -> bool:
     return (controller_of(pod) or {}).get("kind") == "DaemonSet" or is_mirror(pod)
 
 
-def empty_nodes(cluster: Evictor, names: Sequence[str], timeout_ns: int) -> Drained:
-    """Evict the Pods of cordoned nodes. A node is given up after ``timeout_ns``, or as soon as the cluster is idle."""
+def empty_nodes(cluster: Evictor, names: Sequence[str], timeout_ns: int, is_patient: bool = False) -> Drained:
+    """Evict the Pods of cordoned nodes. A node is given up after ``timeout_ns``, or as soon as the cluster is idle.
+
+    With ``is_patient``, that time starts anew whenever a Pod is evicted or gone.
+    """
     pods: dict[str, list[Object]] = {name: [] for name in names}
     for pod in cluster.parts.apiserver.peek_all("pods"):
         if pod["spec"].get("nodeName") in pods and not stays_with_node(pod):
             pods[pod["spec"]["nodeName"]].append(pod)
-    outcome = Drained()
-    left = [pod for name in pods for pod in _evict_all(cluster, pods[name], timeout_ns, outcome.evicted)]
+    outcome, left, kernel = Drained(), [], cluster.parts.kernel
+    for name, own in pods.items():
+        started_ns = kernel.now_ns
+        left += _evict_all(cluster, own, timeout_ns, is_patient, outcome.evicted)
+        outcome.seconds[name] = (kernel.now_ns - started_ns) / SECOND
     for pod in _current(cluster.parts, left):
         if is_terminating(pod):
             outcome.terminating.append(key_of(pod))
@@ -76,14 +84,16 @@ def empty_nodes(cluster: Evictor, names: Sequence[str], timeout_ns: int) -> Drai
     return outcome
 
 
-def _evict_all(cluster: Evictor, pods: list[Object], timeout_ns: int, evicted: list[str]) -> list[Object]:
+def _evict_all(cluster: Evictor, pods: list[Object], timeout_ns: int, is_patient: bool, evicted: list[str]) -> list[Object]:
     """Evict Pods and wait until they are gone; return those that are not."""
     parts = cluster.parts
-    deadline_ns = parts.kernel.now_ns + timeout_ns
+    deadline_ns, count = parts.kernel.now_ns + timeout_ns, len(pods)
     while pods := _current(parts, pods):
         was_idle = parts.is_settled
         accepted = [key_of(pod) for pod in pods if not is_terminating(pod) and _try_evict(cluster, pod)]
         evicted += accepted
+        if is_patient and (accepted or len(pods) < count):
+            deadline_ns, count = parts.kernel.now_ns + timeout_ns, len(pods)
         if (was_idle and not accepted) or parts.kernel.now_ns >= deadline_ns:
             break
         cluster.run_for(min(RETRY_NS, deadline_ns - parts.kernel.now_ns))

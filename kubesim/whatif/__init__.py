@@ -8,9 +8,9 @@
 """
 
 from kubesim.whatif.answer import Answer
-from kubesim.whatif.drains import Drain, drain
+from kubesim.whatif.drains import Drain, Drains, drain
 from kubesim.whatif.fitting import Capacity, capacity
 from kubesim.whatif.outages import Outage, outage
 from kubesim.whatif.planning import Plan, plan
 
-__all__ = ["Answer", "Capacity", "Drain", "Outage", "Plan", "capacity", "drain", "outage", "plan"]
+__all__ = ["Answer", "Capacity", "Drain", "Drains", "Outage", "Plan", "capacity", "drain", "outage", "plan"]

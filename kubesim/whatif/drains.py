@@ -2,19 +2,29 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from functools import partial
+from typing import overload
 
+from kubesim.api.meta import key_of, labels_of, name_of
+from kubesim.api.node_template import NodeTemplate
 from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.config import Duration, duration_ns
-from kubesim.cluster.draining import Drained
+from kubesim.cluster.draining import Drained, empty_nodes
 from kubesim.cluster.selecting import select_nodes
+from kubesim.drive.child_process import in_child
+from kubesim.kernel.time import HOUR, SECOND, format_duration
 from kubesim.report import Section
+from kubesim.snapshot.model import some
 from kubesim.types import Object
-from kubesim.whatif.answer import Answer, counted, warnings_for
-from kubesim.whatif.impact import Impact, Observer
+from kubesim.whatif.answer import Answer, counted
+from kubesim.whatif.caveats import add_warnings, autoscaler_caveat, competing
+from kubesim.whatif.impact import Impact, Observer, downtime
 from kubesim.whatif.isolation import Progress, on_copy, settle
-from kubesim.whatif.new_nodes import join, models_of
+from kubesim.whatif.new_nodes import join, replacement_templates
+from kubesim.whatif.pods import pods_on
+from kubesim.whatif.self_check import unexplained
 
-RECOVERY = "30m"
+PATIENCE_NS = 2 * HOUR  # without any progress, in a cluster that is never idle
 
 
 @dataclass(kw_only=True)
@@ -26,6 +36,7 @@ class Drain(Impact, Answer):
         blocked_by: The PodDisruptionBudgets that still refuse an eviction, as ``namespace/name``.
         blocked: The Pods that could not be evicted, each with its budgets.
         terminating: Pods that stay terminating, so that kubectl would keep waiting.
+        slow: The nodes that were emptied, but took longer than the timeout, with their seconds.
         steps: The batches of a rolling upgrade: ``nodes``, ``replacements``, ``evicted``, ``seconds`` and ``completed``.
         strict: Whether every loss counts as harmful.
     """
@@ -34,23 +45,28 @@ class Drain(Impact, Answer):
     blocked_by: list[str]
     blocked: dict[str, list[str]]
     terminating: list[str]
+    slow: dict[str, float] = field(default_factory=dict)
     steps: list[Object] = field(default_factory=list)
     strict: bool = False
 
     @property
     def harmful(self) -> bool:
-        """Whether an eviction is refused or a Pod stays pending; if strict, also whether anything is lost or interrupted."""
-        return bool(self.blocked or self.pending or (self.strict and (self.lost or self.degraded or self.services or self.terminating)))
+        """Whether an eviction is refused, a replacement does not come, or a Service is lost for good; if strict, any loss or delay."""
+        is_lossy = self.lost or self.degraded or self.services or self.terminating or self.slow
+        return bool(self.blocked or self.pending or self.refused or None in self.services.values() or (self.strict and is_lossy))
 
     def __str__(self) -> str:
         what = f"{'Replacing' if self.steps else 'Draining'} {counted(len(self.nodes), 'node')}"
         end = f"is blocked by {', '.join(self.blocked_by or self.blocked)}" if self.blocked else "is not blocked"
+        ended = list(self.services.values()).count(None)
         effects = [
             (sum(self.pending.values()), "Pod", "left pending"),
             (len(self.lost), "Pod", "lost for good"),
             (len(self.terminating), "Pod", "stuck terminating"),
             (len(self.degraded.keys() - self.pending.keys()), "workload", "not recovered"),
-            (len(self.services), "Service", "interrupted"),
+            (ended, "Service", "lost for good"),
+            (len(self.services) - ended, "Service", "interrupted"),
+            (len(self.slow), "node", "slower than the timeout"),
         ]
         parts = [f"{counted(len(self.moved), 'Pod')} moved", *(f"{counted(count, noun)} {how}" for count, noun, how in effects if count)]
         return f"{what} {end}: {', '.join(parts)}."
@@ -63,11 +79,61 @@ class Drain(Impact, Answer):
             *self.harm_sections(),
             Section("Lost for good: emptyDir data", ("Pod",), [(pod,) for pod in self.lost_data]),
             Section("Stuck terminating", ("Pod",), [(pod,) for pod in self.terminating]),
+            Section("Slower than the timeout", ("Node", "Takes"), [(name, downtime(seconds)) for name, seconds in self.slow.items()]),
             Section("Batches", ("Nodes", "Evicted", "Seconds", "Result"), steps),
             Section("Moved", ("Pod", "From", "To"), [(move["pod"], move["from"], move["to"]) for move in self.moved]),
         ]
 
 
+@dataclass(kw_only=True)
+class Drains(Answer):
+    """The results of draining nodes one at a time, each on its own copy.
+
+    Attributes:
+        harmful_nodes: The nodes whose drain is harmful.
+        scenarios: The ``Drain`` of each node, those first.
+    """
+
+    harmful_nodes: list[str]
+    scenarios: list[Drain]
+
+    @property
+    def harmful(self) -> bool:
+        """Whether any drain is harmful."""
+        return bool(self.harmful_nodes)
+
+    def __str__(self) -> str:
+        fine, blocked = len(self.scenarios) - len(self.harmful_nodes), sum(bool(each.blocked) for each in self.scenarios)
+        rest = f"; {blocked:,} blocked, and {len(self.harmful_nodes) - blocked:,} harmful in another way" if self.harmful else ""
+        return f"{fine:,} of {counted(len(self.scenarios), 'node')} can be drained{rest}."
+
+    def sections(self) -> Sequence[Section]:
+        """What stands in the way of each node."""
+        rows = [(each.nodes[0], *row) for each in self.scenarios for row in _obstacles(each)]
+        return [Section("What blocks or breaks", ("Node", "What", "Why"), rows)]
+
+
+def _obstacles(one: Drain) -> list[tuple[str, str]]:
+    return [
+        *((pod, f"eviction refused by {', '.join(budgets)}") for pod, budgets in one.blocked.items()),
+        *one.reasons.items(),
+        *((name, f"Service without a ready endpoint: {downtime(seconds)}") for name, seconds in one.services.items()),
+        *((pod, "lost for good: it has no controller") for pod in one.lost),
+        *((pod, "stuck terminating") for pod in one.terminating),
+        *(("the drain", f"takes {downtime(seconds)}") for seconds in one.slow.values()),
+    ]
+
+
+@overload
+def drain(
+    cluster: Cluster, *nodes: str, selector: str = "", rolling: int | None = None, timeout: Duration = "10m", strict: bool = False,
+    progress: Progress | None = None, each: None = None,
+) -> Drain: ...  # fmt: skip
+@overload
+def drain(
+    cluster: Cluster, *nodes: str, selector: str = "", rolling: int | None = None, timeout: Duration = "10m", strict: bool = False,
+    progress: Progress | None = None, each: str,
+) -> Drains: ...  # fmt: skip
 def drain(
     cluster: Cluster,
     *nodes: str,
@@ -76,56 +142,97 @@ def drain(
     timeout: Duration = "10m",
     strict: bool = False,
     progress: Progress | None = None,
-) -> Drain:
-    """Drain nodes on a copy of the cluster, as ``Cluster.drain`` does, and let the controllers react.
+    each: str | None = None,
+) -> Drain | Drains:
+    """Drain nodes on a copy of the cluster, and let the controllers react. A drain goes on for as long as it makes progress.
 
     Args:
         cluster: It stays unchanged.
         nodes: Node names.
         selector: A label selector, in place of names.
-        rolling: Rehearse an upgrade: add this many nodes like the old ones, drain and remove those, and repeat until one is blocked.
-        timeout: The virtual time after which one node is given up.
-        strict: Count lost Pods, interrupted Services and workloads that do not recover as harmful too.
+        rolling: Rehearse an upgrade: add this many fresh nodes, drain and remove as many old ones, and repeat until one is blocked.
+        timeout: A node that takes more virtual time than this is reported as slow.
+        strict: Count lost Pods, interrupted Services, workloads that do not recover and slow nodes as harmful too.
         progress: Called with a line of text from time to time.
+        each: ``"node"``: drain each node separately, among the selected ones or all, and return ``Drains``.
 
     Raises:
         ValueError: A node is unknown, or none is selected.
     """
-    names, timeout_ns = select_nodes(cluster.apiserver, nodes, selector), duration_ns("timeout", timeout)
+    if each not in (None, "node"):
+        raise ValueError(f'each is {each!r}; expected "node"')
     if rolling is not None and rolling < 1:
         raise ValueError(f"rolling is {rolling}; expected 1 or more nodes at a time")
+    chosen = nodes if nodes or selector or not each else list(map(name_of, cluster.objects("nodes")))
+    names, timeout_ns = select_nodes(cluster.apiserver, chosen, selector), duration_ns("timeout", timeout)
 
-    def experiment(show: Progress) -> Drain:
-        observer = Observer(cluster)
-        show(f"draining {counted(len(names), 'node')}")
-        last, steps = _roll(cluster, names, rolling, timeout_ns, show) if rolling else (cluster.drain(*names, timeout=timeout_ns), [])
-        settle(cluster, RECOVERY)
-        stuck = [key for key in last.terminating if _is_terminating(cluster, key)]
-        return Drain(
-            nodes=names, blocked_by=last.blocked_by, blocked=last.blocked, terminating=stuck, steps=steps, strict=strict,
-            warnings=warnings_for(cluster, "PodDisruptionBudget", "PersistentVolume"), **vars(observer.impact()),
-        )  # fmt: skip
+    def experiment(show: Progress) -> Drain | Drains:
+        pods, others = pods_on(cluster, names), competing(cluster)
+        doubts = unexplained(cluster, pods)
+        run = partial(_drain, cluster, Observer(cluster), rolling, timeout_ns, strict)
+        answer: Drain | Drains = _each(run, names, show) if each else run(names, show)
+        is_short = any(one.pending for one in (answer.scenarios if isinstance(answer, Drains) else [answer]))
+        answer.warnings += [*(autoscaler_caveat(cluster) if is_short else ()), *doubts]
+        add_warnings(answer, cluster, pods, ("PodDisruptionBudget", "PersistentVolume"), [*names, *(others if is_short else ())])
+        return answer
 
     return on_copy(cluster, experiment, progress)
 
 
-def _is_terminating(cluster: Cluster, key: str) -> bool:
-    pod = cluster.apiserver.peek("pods", *key.split("/"))
-    return pod is not None and "deletionTimestamp" in pod["metadata"]
+def drain_patiently(cluster: Cluster, names: Sequence[str]) -> Drained:
+    """Drain nodes until they are empty or nothing moves any more."""
+    cluster.cordon(*names)
+    return empty_nodes(cluster, names, PATIENCE_NS, is_patient=True)
 
 
-def _roll(cluster: Cluster, names: list[str], size: int, timeout_ns: int, show: Progress) -> tuple[Drained, list[Object]]:
-    models, steps = models_of(cluster), []
+def _each(run: partial[Drain], names: list[str], show: Progress) -> Drains:
+    scenarios = []
+    for number, name in enumerate(names, 1):
+        show(f"drain {number:,} of {len(names):,}: {name}")
+        scenarios.append(in_child(partial(run, [name])))
+    scenarios.sort(key=lambda one: not one.harmful)
+    return Drains(harmful_nodes=[one.nodes[0] for one in scenarios if one.harmful], scenarios=scenarios)
+
+
+def _drain(
+    cluster: Cluster, observer: Observer, rolling: int | None, timeout_ns: int, strict: bool, names: list[str], show: Progress
+) -> Drain:
+    show(f"draining {counted(len(names), 'node')}")
+    templates = replacement_templates(cluster, names) if rolling else {}
+    labels = ((labels_of(cluster.get("Node", name)), labels_of(template.named(name))) for name, template in templates.items())
+    dropped = sorted({key for old, new in labels for key in old if key not in new})
+    last, steps = _roll(cluster, templates, rolling, show) if rolling else (drain_patiently(cluster, names), [])
+    settle(cluster, PATIENCE_NS)
+    unfinished = {*last.blocked, *last.terminating}
+    left = {key_of(pod): pod for pod in cluster.objects("pods") if key_of(pod) in unfinished}
+    stuck = [key for key in last.terminating if key in left and "deletionTimestamp" in left[key]["metadata"]]
+    occupied = {left[key]["spec"].get("nodeName") for key in (*last.blocked, *stuck) if key in left}
+    slow = {name: seconds for name, seconds in last.seconds.items() if seconds * SECOND > timeout_ns and name not in occupied}
+    answer = Drain(
+        nodes=names, blocked_by=last.blocked_by, blocked=last.blocked, terminating=stuck, slow=slow, steps=steps, strict=strict,
+        **vars(observer.impact()),
+    )  # fmt: skip
+    found = {
+        f"the drain is not blocked, but takes longer than the timeout of {format_duration(timeout_ns)}": list(slow),
+        "replacement nodes lack the labels that only some nodes of their pool have": dropped if answer.pending else [],
+        f"the cluster was still busy {format_duration(PATIENCE_NS)} after the drain": [] if cluster.converged else list(answer.degraded),
+    }
+    answer.warnings = [f"{text}: {some(subjects)}" for text, subjects in found.items() if subjects]
+    return answer
+
+
+def _roll(cluster: Cluster, templates: dict[str, NodeTemplate], size: int, show: Progress) -> tuple[Drained, list[Object]]:
+    names, steps, total = list(templates), [], Drained()
     for start in range(0, len(names), size):
         show(f"replacing node {start + 1} of {len(names)}")
         batch = names[start : start + size]
-        replacements = join(cluster, [(models[name], 1) for name in batch])
-        started = cluster.virtual_seconds
-        drained = cluster.drain(*batch, timeout=timeout_ns)
-        outcome = {"evicted": len(drained.evicted), "seconds": round(cluster.virtual_seconds - started), "completed": not drained.blocked}
+        replacements = join(cluster, [(templates[name], "replacement-", 1) for name in batch])
+        drained = drain_patiently(cluster, batch)
+        total = Drained(drained.evicted, drained.blocked, drained.terminating, total.seconds | drained.seconds)
+        outcome = {"evicted": len(drained.evicted), "seconds": round(sum(drained.seconds.values())), "completed": not drained.blocked}
         steps.append({"nodes": batch, "replacements": replacements, **outcome})
         if drained.blocked:
             break
         for name in batch:
             cluster.remove_node(name)
-    return drained, steps
+    return total, steps

@@ -15,9 +15,11 @@ from kubesim.controllers.volume import CLAIMS, claims_of_pod
 from kubesim.kernel.time import MINUTE
 from kubesim.report import Section
 from kubesim.types import Object
-from kubesim.whatif.answer import Answer, counted, warnings_for
+from kubesim.whatif.answer import Answer, counted
+from kubesim.whatif.caveats import add_warnings, autoscaler_caveat, competing
+from kubesim.whatif.demand import as_simulated
 from kubesim.whatif.isolation import LEAD_IN, Progress, on_copy, settle
-from kubesim.whatif.pods import is_active, node_of, why_pending
+from kubesim.whatif.pods import is_active, node_of, why_pending, workload_of
 from kubesim.whatif.shapes import Shape, prepare_shapes, read_manifest
 
 PODS_MAX = 100_000
@@ -95,12 +97,19 @@ def capacity(
     manifest = read_manifest(*sources)
 
     def experiment(show: Progress) -> Capacity:
-        shapes = prepare_shapes(cluster, manifest)
+        demand = as_simulated(cluster, manifest)
+        shapes = prepare_shapes(cluster, demand.manifest)
         settle(cluster, LEAD_IN)
         unit, required = ("set", 1) if len(shapes) > 1 else ("Pod", shapes[0].replicas)
         answer = Capacity(unit=unit, required=required if at_least is None else at_least)
-        answer.warnings = warnings_for(cluster, "ResourceQuota", "LimitRange")
-        _Filler(cluster, answer, show).fill(shapes, limit)
+        others, filler = competing(cluster), _Filler(cluster, answer, show)
+        filler.fill(shapes, limit)
+        answer.warnings = [*demand.warnings, *(autoscaler_caveat(cluster) if answer.harmful else ())]
+        asked = {shape.workload for shape in shapes}
+        dumped = {name: pod for pod in filler.existing if (name := workload_of(cluster, pod)) in asked}
+        others += [namespace_of(shape.pod) for shape in shapes if shape.workload not in dumped]
+        others += map(name_of, cluster.objects("nodes"))
+        add_warnings(answer, cluster, [*dumped.values(), *filler.last.values()], ("ResourceQuota", "LimitRange"), others)
         return answer
 
     return on_copy(cluster, experiment, progress)
@@ -114,9 +123,10 @@ class _Filler:
         self._answer = answer
         self._show = show
         self._numbers = count(1)
-        self._existing = [pod for pod in cluster.objects("pods") if is_active(pod) and node_of(pod)]
+        self.existing = [pod for pod in cluster.objects("pods") if is_active(pod) and node_of(pod)]
         self._placed: list[tuple[Shape, Object]] = []
         self._has_preempted = False
+        self.last: dict[str, Object] = {}  # the last copy of each workload
 
     def fill(self, shapes: Sequence[Shape], limit: int) -> None:
         answer = self._answer
@@ -129,7 +139,7 @@ class _Filler:
             answer.fits_without_preemption += not self._has_preempted
         answer.nodes = dict(Counter(sorted(node_of(pod) for _, pod in self._placed)).most_common())
         answer.workloads = dict(Counter(shape.workload for shape, _ in self._placed))
-        answer.preempted = [key_of(pod) for pod in self._existing if self._has_preempted and self._is_gone(pod)]
+        answer.preempted = [key_of(pod) for pod in self.existing if self._has_preempted and self._is_gone(pod)]
         reasons = re.split(r"\.(?: |$)", answer.message.partition("nodes are available: ")[2])[0]
         counts = {reason: int(nodes) for nodes, reason in re.findall(r"(?:^|, )(\d+) (.*?)(?=, \d+ |$)", reasons)}
         answer.runs_out = dict(Counter(counts).most_common())
@@ -166,6 +176,7 @@ class _Filler:
             volumes.append({"name": name_of(claim), "persistentVolumeClaim": {"claimName": f"{name_of(claim)}-{name}"}})
             pod["spec"] = {**pod["spec"], "volumes": volumes}
         created: Object = call(create("pods", namespace, pod))
+        self.last[shape.workload] = created
         return created
 
     def _outcome(self, pod: Object) -> tuple[Object, bool]:

@@ -1,101 +1,81 @@
-"""Which nodes to add. In each trial the nodes join first, and then the manifests are applied."""
+"""Which nodes to add. The scheduling engine proposes them; in a simulation they join, and then the manifests are applied."""
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
-from functools import cache
-from itertools import count, cycle, islice
-from typing import NamedTuple
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+from functools import cache, cached_property
 
-from kubesim.api.conditions import is_true
-from kubesim.api.meta import controller_of, labels_of, name_of, uid_of, with_labels
+from kubesim.api.meta import controller_of, key_of, name_of, namespace_of, uid_of
 from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.draining import stays_with_node
 from kubesim.types import Object
-from kubesim.whatif.answer import has_scheduler
+from kubesim.whatif.demand import scale_to_minimums
+from kubesim.whatif.forecast import Forecast
 from kubesim.whatif.isolation import Trials, settle
 from kubesim.whatif.needs import Supply, needs_of
-from kubesim.whatif.new_nodes import NodeModel, join, models_of
-from kubesim.whatif.pods import demand_of, free_resources, is_active, node_of, why_pending, workload_of
-from kubesim.whatif.search import Counts, Need, Search
+from kubesim.whatif.new_nodes import join
+from kubesim.whatif.offers import Greedy, Outcome, offers_of, outcome_of
+from kubesim.whatif.pods import free_resources, has_scheduler, is_active, is_replaceable, node_of, why_pending, workload_of
+from kubesim.whatif.search import Counts, Need, Search, forecast_budget
+from kubesim.whatif.spare import Spare
 from kubesim.workload.manifests import Manifest
-from kubesim.workload.nodes import ZONE
-from kubesim.workload.pools import Pool, name_prefix
+from kubesim.workload.pools import Pool
 
-ROLLOUT = "2h"
-CAREFUL_ROUNDS = 4  # then the smallest step doubles in each round
-LEAP = 4  # the factor on the last step that is tried before giving up
-
-
-class Offer(NamedTuple):
-    """New nodes of one pool in one zone."""
-
-    pool: Pool
-    zone: str
-    model: NodeModel
-
-
-class Outcome(NamedTuple):
-    """The end of a trial, by workload: Pods with a node, Pods without one, why, and one of those. ``used`` is what the placed request."""
-
-    placed: Counter[str]
-    pending: Counter[str]
-    reasons: dict[str, str]
-    samples: dict[str, Object]
-    used: Counter[str]
-
-
-def offers_of(cluster: Cluster, pools: Sequence[Pool]) -> list[Offer]:
-    """A model for each pool and zone, the dearest first, after the pool's newest ready node there."""
-    nodes = sorted(cluster.objects("nodes"), key=lambda node: (is_true(node, "Ready"), node["metadata"]["creationTimestamp"]))
-    models, offers = models_of(cluster), []
-    in_zone = {labels_of(node).get(ZONE, ""): node for node in nodes}
-    for pool in sorted(pools, key=lambda pool: -pool.price):
-        members = {labels_of(node).get(ZONE, ""): models[name_of(node)] for node in nodes if pool.has(node)}
-        for zone in pool.zones or ([pool.labels[ZONE]] if ZONE in pool.labels else sorted(members or in_zone)) or [""]:
-            like = members.get(zone) or next(iter(members.values()), NodeModel("", {"metadata": {}}))
-            place = labels_of(in_zone[zone]) if zone in in_zone else {}  # storage drivers have zone labels of their own
-            template = with_labels(like.template, {key: place[key] for key in place if key.endswith(("/zone", "/zone-id", "/region"))})
-            model = NodeModel(name_prefix(pool.name, zone, "new"), pool.template(zone, template), like.static_pods)
-            offers.append(Offer(pool, zone, model))
-    return offers
+ROLLOUT = "6h"
 
 
 class Growth:
-    """The search for nodes to add. ``outcome(counts)`` simulates a choice; ``supplies`` has what one new node of each offer has free."""
+    """The search for nodes to add. ``outcome(counts)`` simulates a choice."""
 
-    def __init__(self, cluster: Cluster, manifest: Manifest, pools: Sequence[Pool], trials: Trials) -> None:
-        self._cluster = cluster
-        self._manifest = manifest
-        self._trials = trials
+    def __init__(self, cluster: Cluster, manifest: Manifest, pools: Sequence[Pool], spare: Spare, trials: Trials) -> None:
+        self._cluster, self._manifest, self._spare, self._trials = cluster, manifest, spare, trials
         self._sizes = Counter(pool.name for pool in pools for node in cluster.objects("nodes") if pool.has(node))
-        self._settled = {uid_of(pod) for pod in cluster.objects("pods") if node_of(pod)}
+        self._settled = {uid_of(pod): pod for pod in cluster.objects("pods") if node_of(pod)}
         self._waiting = {uid_of(pod) for pod in cluster.objects("pods") if not node_of(pod)}
         self.offers = offers_of(cluster, pools)
         self.nothing = (0,) * len(self.offers)
         self.outcome = cache(lambda counts: trials.run(f"adding {sum(counts):,} nodes", lambda: self._simulate(counts)))
-        self.supplies = trials.run("measuring DaemonSets", self._measure)
 
-    def search(self, budget: int) -> Search:
-        """Add nodes until nothing more gets placed, then look for a cheaper way to place as much."""
-        start = self._grow()
-        goal = self.outcome(start)
+    @cached_property
+    def supplies(self) -> list[Supply]:
+        """One new node of each offer, with its DaemonSets' Pods and what they leave free."""
+        return self._trials.run("measuring DaemonSets", self._measure)
 
-        def works(counts: Counts) -> bool:
+    def search(self, budget: Callable[[int], int]) -> Search:
+        """Add nodes until nothing more gets placed, then look for a cheaper way; ``budget`` gives the simulations for so many Pods."""
+        counts, first = self.nothing, self.outcome(self.nothing)
+        if first.pending or any(first.shortage):
+            greedy = Greedy(self.offers, self.supplies, self._sizes, self.outcome)
+            counts, predicted = self._trials.run("searching for nodes to add", self._predict)
             found = self.outcome(counts)
-            return found.reasons.keys() <= goal.reasons.keys() and all(found.placed[name] >= goal.placed[name] for name in goal.reasons)
+            if found.reasons or not found.shortage.is_within(predicted.shortage):
+                is_foreseen = found.pending.keys() <= predicted.pending.keys() and found.is_as_good_as(predicted)
+                counts = counts if is_foreseen and not budget(found.placed.total()) else greedy.grow(counts)
+            counts = self.nothing if first.is_as_good_as(self.outcome(counts)) else counts
+        goal = self.outcome(counts)
+        needs = self._trials.run("computing the lower bound", lambda: self._needs_after_applying(goal)) if any(counts) else []
+        return self._improve(counts, self.outcome, needs, budget(goal.placed.total()))
 
-        needs = self._trials.run("computing the lower bound", lambda: self._needs(goal)) if any(start) else []
+    def _improve(self, start: Counts, outcome: Callable[[Counts], Outcome], needs: list[Need], budget: int) -> Search:
         limits = tuple(max(offer.pool.max - self._sizes[offer.pool.name], 0) for offer in self.offers)
-        search = Search([offer.pool for offer in self.offers], limits, self._sizes, needs, works, budget)
+        pools, goal = [offer.pool for offer in self.offers], outcome(start)
+        search = Search(pools, limits, self._sizes, needs, lambda counts: outcome(counts).is_as_good_as(goal), budget)
         search.run(start)
         return search
 
     def apply(self, counts: Counts, cordoned: bool = False) -> list[str]:
         """Add nodes and apply the manifests; return the nodes' names."""
-        names = join(self._cluster, zip((offer.model for offer in self.offers), counts), cordoned)
+        names = join(self._cluster, ((offer.template, offer.prefix, count) for offer, count in zip(self.offers, counts)), cordoned)
         self._cluster.apply(self._manifest)
+        scale_to_minimums(self._cluster)
         settle(self._cluster, ROLLOUT)
         return names
+
+    def new_pods(self) -> list[Object]:
+        """The Pods that had no node before, in the order in which they are scheduled."""
+        pods = (pod for pod in self._pods() if uid_of(pod) not in self._settled)
+        by_age = sorted(pods, key=lambda pod: pod["metadata"]["creationTimestamp"])
+        return sorted(by_age, key=lambda pod: (not stays_with_node(pod), -pod["spec"].get("priority", 0)))
 
     def _pods(self) -> list[Object]:
         """The Pods that should run. More nodes cannot help gated Pods, those of other schedulers, or waiting Pods of DaemonSets."""
@@ -106,73 +86,80 @@ class Growth:
             and (node_of(pod) or (has_scheduler(self._cluster, pod) and "schedulingGates" not in pod["spec"]))
         ]
 
+    def _victims(self) -> list[Object]:
+        """The Pods that were preempted and lost their work."""
+        preempted = {event["involvedObject"].get("uid") for event in self._cluster.events(reason="Preempted")}
+        old = (pod for uid, pod in self._settled.items() if uid in preempted and is_active(pod))
+        return [pod for pod in old if not is_replaceable(pod)]
+
     def _simulate(self, counts: Counts) -> Outcome:
         cluster = self._cluster
         revision = cluster.parts.store.revision
         self.apply(counts)
         pods = [(workload_of(cluster, pod), pod) for pod in self._pods()]
-        samples = {name: pod for name, pod in pods if not node_of(pod)}
-        reasons = dict(_refused(cluster, revision)) | {name: why_pending(pod) for name, pod in samples.items()}
-        placed, pending = (Counter(name for name, pod in pods if bool(node_of(pod)) is bound) for bound in (True, False))
-        return Outcome(placed, pending, reasons, samples, demand_of(pod for _, pod in pods if node_of(pod)))
+        pending = [(name, pod, why_pending(pod)) for name, pod in pods if not node_of(pod)]
+        pending += [(workload_of(cluster, pod), pod, f"Pod {key_of(pod)} is preempted and loses its work") for pod in self._victims()]
+        outcome = outcome_of([(name, pod) for name, pod in pods if node_of(pod)], pending, self._spare.simulated(cluster))
+        return outcome._replace(reasons=dict(_refused(cluster, revision)) | outcome.reasons)
+
+    def _predict(self) -> tuple[Counts, Outcome]:
+        """Apply the manifests to learn their Pods, and search by placing those again and again."""
+        cluster = self._cluster
+        self.apply(self.nothing)
+        forecast, pods, victims = Forecast(cluster), self.new_pods(), self._victims()
+        for pod in filter(node_of, pods):
+            forecast.lift(pod, node_of(pod))
+        for pod in victims:
+            forecast.add_pod(pod, node_of(pod))
+        pods += [forecast.sibling(pod, name) for pod in pods if not node_of(pod) for name in _waiting_behind(cluster, pod)]
+        names = {uid_of(pod): workload_of(cluster, pod) for pod in pods}
+        outcome = cache(lambda counts: self._forecast(forecast, pods, names, counts))
+        start = Greedy(self.offers, self.supplies, self._sizes, outcome).grow(self.nothing)
+        needs = self._needs([pod for pod in pods if names[uid_of(pod)] not in outcome(start).reasons])
+        size = sum(map(len, forecast.pods.values())) + len(pods) if self._spare.survive else len(pods)
+        best = self._improve(start, outcome, needs, forecast_budget(size)).best
+        return best, outcome(best)
+
+    def _forecast(self, forecast: Forecast, pods: list[Object], names: dict[str, str], counts: Counts) -> Outcome:
+        with forecast.trial():
+            for offer, supply, count in zip(self.offers, self.supplies, counts):
+                for number in range(count):
+                    forecast.add_node(replace(offer.template, node=supply.node), f"{offer.prefix}forecast-{number}", supply.daemons)
+            stuck = {uid_of(pod): (names[uid_of(pod)], pod, why) for pod, why in forecast.place(pods)}
+            placed = [(names[uid_of(pod)], pod) for pod in pods if uid_of(pod) not in stuck]
+            return outcome_of(placed, list(stuck.values()), self._spare.predicted(forecast))
 
     def _measure(self) -> list[Supply]:
         names = self.apply((1,) * len(self.offers), cordoned=True)
-        free = free_resources(self._cluster, filter(stays_with_node, self._cluster.objects("pods")))
-        nodes = [{**self._cluster.get("Node", name), "spec": offer.model.template["spec"]} for name, offer in zip(names, self.offers)]
-        return [Supply(node, free[name_of(node)]) for node in nodes]
+        daemons = [pod for pod in self._cluster.objects("pods") if stays_with_node(pod)]
+        free = free_resources(self._cluster, daemons)
+        nodes = [{**self._cluster.get("Node", name), "spec": offer.template.node["spec"]} for name, offer in zip(names, self.offers)]
+        return [Supply(node, free[name], [pod for pod in daemons if node_of(pod) == name]) for name, node in zip(names, nodes)]
 
-    def _needs(self, goal: Outcome) -> list[Need]:
+    def _needs_after_applying(self, goal: Outcome) -> list[Need]:
+        self.apply(self.nothing)
+        return self._needs([pod for pod in self.new_pods() if workload_of(self._cluster, pod) not in goal.reasons])
+
+    def _needs(self, wanted: list[Object]) -> list[Need]:
         """Every new Pod may go anywhere. Old Pods stay, unless a rollout or a preemption may remove them."""
         cluster = self._cluster
-        self.apply(self.nothing)
-        new = [pod for pod in self._pods() if uid_of(pod) not in self._settled]
-        owners = {workload_of(cluster, pod): controller_of(pod) for pod in new}
+        owners = {workload_of(cluster, pod): controller_of(pod) for pod in self.new_pods()}
         old = (pod for pod in cluster.objects("pods") if uid_of(pod) in self._settled or stays_with_node(pod))
         free = free_resources(cluster, (pod for pod in old if owners.get(workload_of(cluster, pod)) in (None, controller_of(pod))))
-        fixed = [Supply(node, free[name_of(node)]) for node in cluster.objects("nodes")]
-        return needs_of((pod for pod in new if workload_of(cluster, pod) not in goal.reasons), self.supplies, fixed)
+        return needs_of(wanted, self.supplies, [Supply(node, free[name_of(node)]) for node in cluster.objects("nodes")])
 
-    def _grow(self) -> Counts:
-        """Repeatedly take the step that places the most for its price."""
-        counts: Counts = self.nothing
-        for round_ in count():
-            smallest = 1 << max(round_ - CAREFUL_ROUNDS, 0)
-            better = self._best_step(counts, smallest) or self._best_step(counts, smallest * LEAP)
-            if better is None:
-                break
-            counts = better
-        return counts
 
-    def _best_step(self, counts: Counts, smallest: int) -> Counts | None:
-        before = self.outcome(counts)
-        wanted = demand_of(before.samples[name] for name in before.pending.elements())
-
-        def value(step: Counts) -> float:
-            after = self.outcome(step)
-            gain = sum((after.used[name] - before.used[name]) / amount for name, amount in wanted.items() if amount)
-            price = sum(offer.pool.price * (new - old) for offer, new, old in zip(self.offers, step, counts))
-            if after.reasons.keys() < before.reasons.keys():  # a finished rollout may use no more than a stuck one
-                return max(gain, 1 / before.pending.total()) / price
-            return gain / price if after.used["pods"] > before.used["pods"] or after.used > before.used else 0
-
-        best = max((step for step in self._steps(counts, before, smallest) if step != counts), key=value, default=None)
-        return best if best is not None and value(best) > 0 else None
-
-    def _steps(self, counts: Counts, before: Outcome, smallest: int) -> Iterator[Counts]:
-        """For each offer, and for each pool over all its zones, add as many nodes as the waiting Pods would fill."""
-        filled = {}
-        for index, supply in enumerate(self.supplies):
-            fitting = {name for name, pod in before.samples.items() if supply.admits(pod) and demand_of([pod]) <= supply.free}
-            if demand := +demand_of(before.samples[name] for name in before.pending.elements() if name in fitting):
-                filled[index] = max(amount // supply.free[name] for name, amount in demand.items())
-        for index, nodes in filled.items():
-            pool = self.offers[index].pool
-            siblings = [other for other, offer in enumerate(self.offers) if offer.pool is pool]
-            room = max(pool.max - self._sizes[pool.name] - sum(counts[other] for other in siblings), 0)
-            for group in (sorted(filled.keys() & siblings), [index]):
-                more = Counter(islice(cycle(group), min(max(nodes, smallest * len(group)), room)))
-                yield tuple(old + more[other] for other, old in enumerate(counts))
+def _waiting_behind(cluster: Cluster, pod: Object) -> Iterator[str]:
+    """The names of the Pods that a StatefulSet creates only when this pending one is ready."""
+    reference, namespace, peek = controller_of(pod) or {}, namespace_of(pod), cluster.apiserver.peek
+    owner = peek("statefulsets.apps", namespace, reference["name"]) if reference.get("kind") == "StatefulSet" else None
+    if owner is not None and owner["spec"].get("podManagementPolicy") != "Parallel":
+        end = owner["spec"].get("ordinals", {}).get("start", 0) + owner["spec"]["replicas"]
+        for ordinal in range(int(name_of(pod).rpartition("-")[2]) + 1, end):
+            if (later := peek("pods", namespace, f"{name_of(owner)}-{ordinal}")) is None:
+                yield f"{name_of(owner)}-{ordinal}"
+            elif not node_of(later):  # it has the rest behind it
+                return
 
 
 def _refused(cluster: Cluster, revision: int) -> Iterator[tuple[str, str]]:

@@ -4,14 +4,12 @@ A Service counts as up while it selects a ready Pod on a running node. The API s
 50 seconds, but clients get no response from them.
 """
 
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
-from kubesim.api import selectors
 from kubesim.api.conditions import is_true
-from kubesim.api.meta import controller_of, is_terminating, key_of, labels_of, namespace_of, uid_of
-from kubesim.api.selector_index import SelectorIndex
+from kubesim.api.meta import controller_of, is_terminating, key_of, namespace_of, uid_of
 from kubesim.apiserver.requests import Request
 from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.draining import stays_with_node
@@ -19,6 +17,7 @@ from kubesim.kernel.time import SECOND, format_duration
 from kubesim.observe.recorder import is_removal
 from kubesim.report import Section
 from kubesim.types import Object
+from kubesim.whatif import availability
 from kubesim.whatif.pods import is_active, node_of, why_pending, workload_of
 
 
@@ -28,8 +27,10 @@ class Impact:
 
     Attributes:
         services: Each Service that lost its last ready endpoint, with the seconds without one; None if it did not recover.
+        budgets: Each PodDisruptionBudget that had fewer ready Pods than it demands, with the seconds; None if it still has.
         pending: The new Pods without a node, by workload.
         degraded: How many fewer ready Pods each workload has at the end, for any reason.
+        refused: The workloads whose replacements admission refuses.
         reasons: Why, for each pending or degraded workload.
         moved: The Pods that were replaced on a node: ``workload``, ``pod``, ``from``, ``replacement`` and ``to``.
         lost: Pods without a controller, which nothing creates again.
@@ -37,8 +38,10 @@ class Impact:
     """
 
     services: dict[str, float | None] = field(default_factory=dict)
+    budgets: dict[str, float | None] = field(default_factory=dict)
     pending: dict[str, int] = field(default_factory=dict)
     degraded: dict[str, int] = field(default_factory=dict)
+    refused: list[str] = field(default_factory=list)
     reasons: dict[str, str] = field(default_factory=dict)
     moved: list[dict[str, str]] = field(default_factory=list)
     lost: list[str] = field(default_factory=list)
@@ -49,6 +52,7 @@ class Impact:
         workloads = [(name, self.pending.get(name, 0), self.degraded.get(name, 0), why) for name, why in self.reasons.items()]
         return [
             Section("Services without a ready endpoint", ("Service", "For"), [(k, downtime(v)) for k, v in self.services.items()]),
+            Section("Below their PodDisruptionBudget", ("Budget", "For"), [(k, downtime(v)) for k, v in self.budgets.items()]),
             Section("Workloads that do not recover", ("Workload", "Pending", "Fewer ready", "Why"), workloads),
             Section("Lost for good: Pods without a controller", ("Pod",), [(pod,) for pod in self.lost]),
         ]
@@ -64,22 +68,20 @@ class Observer:
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
-        self._services: SelectorIndex[str] = SelectorIndex()
-        for service in cluster.objects("services"):
-            if service["spec"].get("selector") and service["spec"].get("type") != "ExternalName":
-                self._services.set(key_of(service), selectors.from_labels(service["spec"]["selector"]), [namespace_of(service)])
+        self.services, self._budgets = availability.of_services(cluster), availability.of_budgets(cluster)
         self._down_nodes = {name for name, agent in cluster.parts.kubelets.nodes.items() if not agent.alive}
         self._before = {uid_of(pod): pod for pod in cluster.objects("pods") if is_active(pod)}
         self._on_node: defaultdict[str, list[Object]] = defaultdict(list)
-        self._serves: dict[str, tuple[str, ...]] = {}  # by the uid of a ready Pod
-        self._endpoints: Counter[str] = Counter()
-        self._down_since_ns: dict[str, int] = {}
-        self._down_ns: Counter[str] = Counter()
+        self._ready: set[str] = set()
         self._changed: dict[str, Object | None] = {}
+        self._warnings: dict[tuple[str, str], str] = {}  # the last warning Event by namespace and name
+        self._refused: set[str] = set()  # the uids of controllers that failed to create a Pod
         for uid, pod in self._before.items():
             self._on_node[node_of(pod)].append(pod)
             self._count(uid, pod)
-        self._was_ready = set(self._serves)
+        self._was_ready = set(self._ready)
+        self.services.start()
+        self._budgets.start()
         cluster.apiserver.audit.append(self._on_write)
 
     def lose(self, nodes: Iterable[str]) -> None:
@@ -102,23 +104,21 @@ class Observer:
         return is_active(pod) and node_of(pod) not in self._down_nodes
 
     def _count(self, uid: str, pod: Object | None) -> None:
-        now_ns, before = self._cluster.kernel.now_ns, self._serves.pop(uid, ())
-        if pod is not None and self._is_alive(pod) and is_true(pod, "Ready"):
-            self._serves[uid] = self._services.selecting(namespace_of(pod), labels_of(pod))
-            for service in self._serves[uid]:
-                self._endpoints[service] += 1
-                if service in self._down_since_ns:
-                    self._down_ns[service] += now_ns - self._down_since_ns.pop(service)
-        for service in before:
-            self._endpoints[service] -= 1
-            if not self._endpoints[service]:
-                self._down_since_ns[service] = now_ns
+        ready = pod if pod is not None and self._is_alive(pod) and is_true(pod, "Ready") else None
+        if ready is not None or uid in self._ready:
+            (self._ready.discard if ready is None else self._ready.add)(uid)
+            self.services.count(uid, ready, self._cluster.kernel.now_ns)
+            self._budgets.count(uid, ready, self._cluster.kernel.now_ns)
+
+    def gone(self) -> list[Object]:
+        """The Pods that no longer run, as they were."""
+        changed = ((self._before[uid], pod) for uid, pod in self._changed.items() if uid in self._before)
+        return [old for old, pod in changed if pod is None or not self._is_alive(pod)]
 
     def impact(self) -> Impact:
-        """What has happened so far; the longest interruptions of Services first."""
-        impact = Impact(services=dict.fromkeys(sorted(self._down_since_ns)))
-        for service, down_ns in self._down_ns.most_common():
-            impact.services.setdefault(service, round(down_ns / SECOND, 3))
+        """What has happened so far; the longest interruptions first."""
+        impact = Impact(services=self.services.shortages(), budgets=self._budgets.shortages())
+        self._read_events()
         changes: defaultdict[str, tuple[list[Object], list[Object]]] = defaultdict(lambda: ([], []))  # gone, new
         for uid, pod in self._changed.items():
             old, is_alive = self._before.get(uid), pod is not None and self._is_alive(pod)
@@ -130,6 +130,14 @@ class Observer:
             self._add_workload(impact, workload, sorted(gone, key=key_of), sorted(new, key=key_of))
         return impact
 
+    def _read_events(self) -> None:
+        events = (each for each in self._cluster.objects("events") if each.get("type") == "Warning")
+        for event in sorted(events, key=lambda each: int(each["metadata"]["resourceVersion"])):
+            about = event.get("involvedObject", {})
+            self._warnings[namespace_of(event), about.get("name", "")] = event.get("message", "")
+            if event.get("reason") == "FailedCreate":
+                self._refused.add(about.get("uid", ""))
+
     def _add_workload(self, impact: Impact, workload: str, gone: list[Object], new: list[Object]) -> None:
         impact.lost_data += [key_of(pod) for pod in gone if any("emptyDir" in volume for volume in pod["spec"].get("volumes", ()))]
         if gone and controller_of(gone[0]) is None:
@@ -140,9 +148,11 @@ class Observer:
         for old, pod in zip(sorted(gone, key=lambda old: key_of(old) not in names), placed):  # a StatefulSet's Pod keeps its name
             move = {"pod": key_of(old), "from": node_of(old), "replacement": key_of(pod), "to": node_of(pod)}
             impact.moved.append({"workload": workload, **move})
-        missing = sum(uid_of(pod) in self._was_ready for pod in gone) - sum(uid_of(pod) in self._serves for pod in new)
+        missing = sum(uid_of(pod) in self._was_ready for pod in gone) - sum(uid_of(pod) in self._ready for pod in new)
         if missing > 0 and not self._has_completed(gone[0]):
             impact.degraded[workload], impact.reasons[workload] = missing, self._why_degraded(gone, placed)
+            is_refused = len(new) < len(gone) and (controller_of(gone[0]) or {})["uid"] in self._refused
+            impact.refused += [workload] if is_refused else []
         if waiting:
             impact.pending[workload], impact.reasons[workload] = len(waiting), why_pending(waiting[0])
 
@@ -152,10 +162,10 @@ class Observer:
         return job is not None and is_true(job, "Complete")
 
     def _why_degraded(self, gone: list[Object], placed: list[Object]) -> str:
-        unready = [pod for pod in placed if uid_of(pod) not in self._serves]
+        unready = [pod for pod in placed if uid_of(pod) not in self._ready]
         if not unready and any(self._changed[uid_of(pod)] is not None for pod in gone):
             return "the old Pod stays on its node, and is not replaced until it is gone"
         about = unready[0]["metadata"] if unready else controller_of(gone[0]) or {}
-        events = [each for each in self._cluster.events(name=about["name"], namespace=namespace_of(gone[0])) if each["type"] == "Warning"]
+        message = self._warnings.get((namespace_of(gone[0]), about["name"]))
         what = "the replacement does not become ready" if unready else "the controller has created no replacement"
-        return f"{what}: {events[-1]['message']}" if events else what
+        return f"{what}: {message}" if message else what

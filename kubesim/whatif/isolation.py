@@ -38,13 +38,13 @@ class Trials:
     """Runs the trials of a search, each on its own copy, and counts them."""
 
     def __init__(self, show: Progress) -> None:
-        self._show = show
+        self.show = show
         self.count = 0
 
     def run(self, what: str, trial: Callable[[], Result]) -> Result:
         """Run one trial; ``what`` is for the progress line."""
         self.count += 1
-        self._show(f"simulation {self.count}: {what}")
+        self.show(f"simulation {self.count}: {what}")
         return in_child(lambda show: trial())
 
 

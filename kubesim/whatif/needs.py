@@ -14,10 +14,11 @@ from kubesim.whatif.search import Need
 
 
 class Supply(NamedTuple):
-    """A node, and what it has free for the Pods in question."""
+    """A node, and what it has free for the Pods in question beside the Pods of its DaemonSets."""
 
     node: Object
     free: Counter[str]
+    daemons: Sequence[Object] = ()
 
     def admits(self, pod: Object) -> bool:
         """Whether node selector, node affinity and taints allow a Pod here."""

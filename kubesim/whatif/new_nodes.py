@@ -1,56 +1,54 @@
-"""New nodes that are modelled on existing ones."""
+"""Add nodes that are like fresh ones of a pool."""
 
+from collections import defaultdict
 from collections.abc import Iterable, Sequence
-from typing import NamedTuple
+from itertools import count, islice
 
 from kubesim.api.meta import labels_of, name_of, namespace_of
+from kubesim.api.node_labels import INSTANCE_TYPE, is_control_plane, zone_of
+from kubesim.api.node_template import NodeTemplate, NodeTemplates
+from kubesim.apiserver.requests import create
 from kubesim.cluster.cluster import Cluster
-from kubesim.kubelet.static_pods import is_mirror
 from kubesim.types import Object
-from kubesim.whatif.pods import node_of
+from kubesim.workload.node_pool import POOL_LABELS
 
-# Taints that describe the state of one machine, not its pool.
-STATE_TAINTS = (
-    "node.kubernetes.io/", "node.cloudprovider.kubernetes.io/", "karpenter.sh/disrupt",
-    "ToBeDeletedByClusterAutoscaler", "DeletionCandidateOfClusterAutoscaler",
-)  # fmt: skip
 JOIN_TIME = "15s"
 
 
-class NodeModel(NamedTuple):
-    """How to make nodes: the start of their names, their template and their static Pods."""
-
-    prefix: str
-    template: Object
-    static_pods: Sequence[Object] = ()
-
-
-def models_of(cluster: Cluster) -> dict[str, NodeModel]:
-    """For each node, the model of a fresh one like it."""
-    static: dict[str, list[Object]] = {}
-    for pod in filter(is_mirror, cluster.objects("pods")):
-        metadata = {"name": name_of(pod).removesuffix(f"-{node_of(pod)}"), "namespace": namespace_of(pod), "labels": dict(labels_of(pod))}
-        static.setdefault(node_of(pod), []).append({"metadata": metadata, "spec": pod["spec"]})
-    return {name_of(node): NodeModel("replacement-", _template(node), static.get(name_of(node), ())) for node in cluster.objects("nodes")}
+def replacement_templates(cluster: Cluster, names: Sequence[str]) -> dict[str, NodeTemplate]:
+    """For each of these nodes, a fresh one of its pool, size and zone. A node without a pool label is a pool by itself."""
+    nodes, templates = {name_of(node): node for node in cluster.objects("nodes")}, NodeTemplates(cluster.objects)
+    pools = defaultdict(list)
+    for node in nodes.values():
+        pools[_pool_of(node)].append(node)
+    return {name: templates.of(pools[_pool_of(nodes[name])], zone_of(nodes[name]), like=nodes[name]) for name in names}
 
 
-def _template(node: Object) -> Object:
-    taints = [taint for taint in node["spec"].get("taints", ()) if not taint["key"].startswith(STATE_TAINTS)]
-    labels = {key: value for key, value in labels_of(node).items() if value != name_of(node)}  # local volumes select by such labels
-    return {"metadata": {"labels": labels}, "spec": {"taints": taints}, "status": {"allocatable": node["status"].get("allocatable", {})}}
+def _pool_of(node: Object) -> tuple[str, bool]:
+    labels = labels_of(node)
+    pool = next((f"{key}={labels[key]}" for key in POOL_LABELS if key in labels and key != INSTANCE_TYPE), name_of(node))
+    return pool, is_control_plane(node)
 
 
-def join(cluster: Cluster, orders: Iterable[tuple[NodeModel, int]], cordoned: bool = False) -> list[str]:
-    """Add so many nodes of each model. They take other Pods only after their DaemonSets' Pods, which could otherwise find no room."""
-    names = []
-    for model, count in orders:
-        template = {**model.template, "spec": {**model.template["spec"], "unschedulable": True}}
-        for name in cluster.add_nodes({"count": count, "template": template, "prefix": model.prefix}) if count else ():
-            names.append(name)
-            for pod in model.static_pods:
-                cluster.add_static_pod(name, pod)
-    if names:
-        cluster.run_for(JOIN_TIME)
-        if not cordoned:
-            cluster.uncordon(*names)
-    return names
+def join(cluster: Cluster, orders: Iterable[tuple[NodeTemplate, str, int]], cordoned: bool = False) -> list[str]:
+    """Add nodes by template, start of the name and count, and return their names.
+
+    They take other Pods only after their DaemonSets' Pods, which could otherwise find no room.
+    """
+    taken, planned = set(map(name_of, cluster.objects("nodes"))), dict[str, NodeTemplate]()
+    for template, prefix, number in orders:
+        free = (name for index in count(1) if (name := f"{prefix}{index}") not in taken and name not in planned)
+        planned |= dict.fromkeys(islice(free, number), template)
+    if not planned:
+        return []
+    nodes = (template.named(name) for name, template in planned.items())
+    cluster.add_nodes([{**node, "spec": {**node.get("spec", {}), "unschedulable": True}} for node in nodes])
+    for name, template in planned.items():
+        for resource, obj in template.companions(cluster.get("Node", name)):
+            cluster.apiserver.submit(create(resource, namespace_of(obj), obj), lambda outcome: None)  # a simulated driver may be first
+        for pod in template.static_pods:
+            cluster.add_static_pod(name, pod)
+    cluster.run_for(JOIN_TIME)
+    if not cordoned:
+        cluster.uncordon(*planned)
+    return list(planned)

@@ -4,7 +4,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
 
-from kubesim.api.meta import labels_of, name_of
+from kubesim.api.meta import name_of
+from kubesim.api.node_labels import ZONE, is_control_plane, zone_of
 from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.config import Duration, duration_ns
 from kubesim.cluster.selecting import select_nodes
@@ -12,13 +13,12 @@ from kubesim.drive.child_process import in_child
 from kubesim.kernel.time import format_duration
 from kubesim.report import Section
 from kubesim.snapshot.model import some
-from kubesim.whatif.answer import Answer, counted, warnings_for
+from kubesim.whatif.answer import Answer, counted
+from kubesim.whatif.caveats import add_warnings, autoscaler_caveat, competing
 from kubesim.whatif.impact import Impact, Observer, downtime
 from kubesim.whatif.isolation import Progress, on_copy, settle
-from kubesim.workload.nodes import ZONE
-
-OLD_ZONE = "failure-domain.beta.kubernetes.io/zone"
-CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
+from kubesim.whatif.pods import pods_on
+from kubesim.whatif.self_check import unexplained
 
 
 @dataclass(kw_only=True)
@@ -31,9 +31,9 @@ class Scenario(Impact):
 
     @property
     def severity(self) -> tuple[float, ...]:
-        """Services that never recover, all interrupted Services, Pods that never recover, and seconds of interruption."""
-        seconds = list(self.services.values())
-        return seconds.count(None), len(seconds), sum(self.degraded.values()) + len(self.lost), sum(filter(None, seconds))
+        """Services that never recover, all interrupted Services, Pods that never recover, broken budgets, and seconds of interruption."""
+        seconds, pods = list(self.services.values()), sum(self.degraded.values()) + len(self.lost)
+        return seconds.count(None), len(seconds), pods, len(self.budgets), sum(filter(None, seconds))
 
 
 @dataclass(kw_only=True)
@@ -41,7 +41,8 @@ class Outage(Answer):
     """The result of one or more outages.
 
     Attributes:
-        single_points_of_failure: The names of the scenarios that leave a Service without a ready endpoint, the worst first.
+        single_points_of_failure: The names of the scenarios that leave a Service without a ready endpoint or a workload below its
+            PodDisruptionBudget, the worst first.
         scenarios: All scenarios, the worst first.
     """
 
@@ -50,13 +51,14 @@ class Outage(Answer):
 
     @property
     def harmful(self) -> bool:
-        """Whether any scenario interrupts a Service, or has Pods that never recover."""
+        """Whether any scenario interrupts a Service, breaks a PodDisruptionBudget, or has Pods that never recover."""
         return any(self.scenarios[0].severity)
 
     def __str__(self) -> str:
         worst = self.scenarios[0]
         never, interrupted, pods = map(int, worst.severity[:3])
         effect = f"interrupts {counted(interrupted, 'Service')} ({never} for good) and leaves {counted(pods, 'Pod')} unrecovered."
+        effect += f" It takes {counted(len(worst.budgets), 'workload')} below a PodDisruptionBudget." if worst.budgets else ""
         if len(self.scenarios) == 1:
             return f"Losing {worst.name} ({counted(len(worst.nodes), 'node')}) {effect}"
         points = f"{counted(len(self.single_points_of_failure), 'single point')} of failure in {len(self.scenarios):,} outages."
@@ -67,10 +69,12 @@ class Outage(Answer):
         if len(self.scenarios) == 1:
             return self.scenarios[0].harm_sections()
         services = [(each.name, service, downtime(seconds)) for each in self.scenarios for service, seconds in each.services.items()]
+        budgets = [(each.name, budget, downtime(seconds)) for each in self.scenarios for budget, seconds in each.budgets.items()]
         workloads = [(each.name, name, count, each.reasons[name]) for each in self.scenarios for name, count in each.degraded.items()]
         workloads += [(each.name, pod, 1, "the Pod has no controller") for each in self.scenarios for pod in each.lost]
         return [
             Section("Single points of failure", ("Lost", "Service", "Without a ready endpoint"), services),
+            Section("Below their PodDisruptionBudget", ("Lost", "Budget", "For"), budgets),
             Section("What never recovers", ("Lost", "Workload", "Pods", "Why"), workloads),
         ]
 
@@ -101,13 +105,19 @@ def outage(
         return Scenario(name=name, nodes=groups[name], settled=cluster.converged, **vars(observer.impact()))
 
     def experiment(show: Progress) -> Outage:
-        observer, scenarios = Observer(cluster), []
+        lost = [node for group in groups.values() for node in group]
+        observer, scenarios, pods = Observer(cluster), [], pods_on(cluster, lost)
         for number, name in enumerate(groups, 1):
             show(f"outage {number:,} of {len(groups):,}: {name}")
             scenarios.append(in_child(partial(lose, observer, name)))
         scenarios.sort(key=lambda scenario: scenario.severity, reverse=True)
-        warnings = [*_caveats(cluster, scenarios, horizon_ns), *warnings_for(cluster, "Service", "PersistentVolume")]
-        return Outage(single_points_of_failure=[s.name for s in scenarios if s.services], scenarios=scenarios, warnings=warnings)
+        answer = Outage(single_points_of_failure=[s.name for s in scenarios if s.services or s.budgets], scenarios=scenarios)
+        is_short = any(scenario.pending for scenario in scenarios)
+        answer.warnings = [*_caveats(cluster, scenarios, horizon_ns), *(autoscaler_caveat(cluster) if is_short else ())]
+        answer.warnings += unexplained(cluster, pods)
+        names = [*lost, *(competing(cluster) if is_short else ())]
+        add_warnings(answer, cluster, pods, ("Service", "PersistentVolume", "PodDisruptionBudget"), names)
+        return answer
 
     return on_copy(cluster, experiment, progress)
 
@@ -116,13 +126,13 @@ def _groups(cluster: Cluster, nodes: Sequence[str], selector: str, each: str | N
     """The nodes of each scenario, by its name."""
     if each not in (None, "node", "zone"):
         raise ValueError(f'each is {each!r}; expected "node" or "zone"')
-    labels = {name_of(node): labels_of(node) for node in cluster.objects("nodes")}
-    names = select_nodes(cluster.apiserver, nodes if nodes or selector or not each else list(labels), selector)
+    zones = {name_of(node): zone_of(node) for node in cluster.objects("nodes")}
+    names = select_nodes(cluster.apiserver, nodes if nodes or selector or not each else list(zones), selector)
     if each is None:
         return {selector or some(names): names}
     groups: dict[str, list[str]] = {}
     for name in names:
-        if group := name if each == "node" else labels[name].get(ZONE) or labels[name].get(OLD_ZONE):
+        if group := name if each == "node" else zones[name]:
             groups.setdefault(group, []).append(name)
     if not groups:
         raise ValueError(f"no node has the label {ZONE}, so there are no zones to lose")
@@ -134,7 +144,7 @@ def _caveats(cluster: Cluster, scenarios: list[Scenario], horizon_ns: int) -> li
     found = {
         f"the cluster was still busy after {format_duration(horizon_ns)}": [each.name for each in scenarios if not each.settled],
         "the simulated control plane survives the loss of its nodes": [
-            name_of(node) for node in cluster.objects("nodes") if name_of(node) in lost and CONTROL_PLANE in labels_of(node)
+            name_of(node) for node in cluster.objects("nodes") if name_of(node) in lost and is_control_plane(node)
         ],
     }
     return [f"{text}: {some(names)}" for text, names in found.items() if names]

@@ -5,22 +5,33 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from kubesim.api import quantity
-from kubesim.api.meta import name_of
+from kubesim.api.meta import key_of, name_of, namespace_of
 from kubesim.api.resources import node_amounts
 from kubesim.cluster.cluster import Cluster, Source
 from kubesim.report import Section
 from kubesim.snapshot.model import some
 from kubesim.types import Object
-from kubesim.whatif.answer import Answer, counted, warnings_for
-from kubesim.whatif.growing import Growth, Offer
-from kubesim.whatif.isolation import Progress, Trials, on_copy
+from kubesim.whatif.answer import Answer, counted
+from kubesim.whatif.caveats import add_warnings, competing
+from kubesim.whatif.demand import Demand, as_simulated, waiting_demand
+from kubesim.whatif.drains import drain_patiently
+from kubesim.whatif.growing import Growth
+from kubesim.whatif.isolation import LEAD_IN, Progress, Trials, on_copy, settle
+from kubesim.whatif.keeping import has_scratch_data
 from kubesim.whatif.needs import Supply
-from kubesim.whatif.shapes import add_namespaces, at_peak, read_manifest
+from kubesim.whatif.offers import Offer
+from kubesim.whatif.pods import workload_of
+from kubesim.whatif.search import Search
+from kubesim.whatif.self_check import unexplained
+from kubesim.whatif.shapes import add_namespaces, read_manifest
 from kubesim.whatif.shrinking import Shrinkage
+from kubesim.whatif.spare import LOSSES_MAX, Spare, read_spare
 from kubesim.workload.manifests import Manifest
 from kubesim.workload.pools import Pool, PoolSource, read_pools
 
 SIMULATIONS = 100
+SIMULATED_PODS_MAX = 500  # in a larger cluster, simulations only verify
+SEARCH_PODS = 10_000  # the Pods of all simulations that a search for a cheaper plan may make
 DIGITS = 6
 
 
@@ -31,7 +42,12 @@ class Plan(Answer):
     Attributes:
         add: The nodes to add: ``pool``, ``zone``, ``count``, ``price`` of one, and what DaemonSets take of one as ``overhead``.
         remove: The nodes that can go: ``node``, ``pool`` and ``price``. A plan adds or removes, never both.
+        kept: Unless the plan adds nodes: why each of the others stays.
         unplaceable: The workloads that do not run completely even so, each with the reason.
+        uncounted: The workloads that will need room and are not in the plan, each with the reason.
+        spare_lacking: What the pools cannot give of the spare capacity, each with the reason.
+        tied: The workloads that no spare capacity would let survive, each with the reason.
+        lost_data: The Pods on removed nodes that leave emptyDir or hostPath data behind.
         cost_before: The cost now.
         cost: The cost with the plan.
         lower_bound: By resource totals, no plan in the same direction costs less.
@@ -41,7 +57,12 @@ class Plan(Answer):
 
     add: list[Object] = field(default_factory=list)
     remove: list[Object] = field(default_factory=list)
+    kept: dict[str, str] = field(default_factory=dict)
     unplaceable: dict[str, str]
+    uncounted: dict[str, str] = field(default_factory=dict)
+    spare_lacking: dict[str, str] = field(default_factory=dict)
+    tied: dict[str, str] = field(default_factory=dict)
+    lost_data: list[str] = field(default_factory=list)
     cost_before: float
     cost: float
     lower_bound: float
@@ -50,14 +71,16 @@ class Plan(Answer):
 
     @property
     def harmful(self) -> bool:
-        """Whether some Pods do not run, even with the plan."""
-        return bool(self.unplaceable)
+        """Whether some Pods do not run, or spare capacity is lacking, even with the plan."""
+        return bool(self.unplaceable or self.spare_lacking)
 
     def __str__(self) -> str:
         added = sum(each["count"] for each in self.add)
         action = f"Add {counted(added, 'node')}" if added else f"Remove {counted(len(self.remove), 'node')}"
         change = f"{action}: the cost goes from {self.cost_before:g} to" if added or self.remove else "Keep the nodes: the cost stays at"
         rest = f" {counted(len(self.unplaceable), 'workload')} cannot run completely on these pools." if self.unplaceable else ""
+        rest += " The pools cannot give all the spare capacity." if self.spare_lacking else ""
+        rest += f" The plan has no room for {counted(len(self.uncounted), 'uncounted workload')}." if self.uncounted else ""
         quality = "every cheaper plan was ruled out" if self.exhaustive else "a cheaper plan may exist"
         return f"{change} {self.cost:g} (lower bound {self.lower_bound:g}).{rest} Found by a heuristic, verified by simulation; {quality}."
 
@@ -69,54 +92,126 @@ class Plan(Answer):
             Section("Add", ("Pool", "Zone", "Nodes", "Price of one", "DaemonSets take of one"), add),
             Section("Remove", ("Node", "Pool", "Price"), [(each["node"], each["pool"], f"{each['price']:g}") for each in self.remove]),
             Section("Cannot run", ("Workload", "Why"), list(self.unplaceable.items())),
+            Section("Not counted", ("Workload", "Why"), list(self.uncounted.items())),
+            Section("Spare capacity that is lacking", ("What", "Why"), list(self.spare_lacking.items())),
+            Section("Tied to a node or zone", ("Workload", "Why"), list(self.tied.items())),
+            Section("Kept", ("Node", "Why"), list(self.kept.items())),
         ]
 
 
-def plan(cluster: Cluster, *sources: Source, pools: PoolSource, simulations: int = SIMULATIONS, progress: Progress | None = None) -> Plan:
+def plan(
+    cluster: Cluster,
+    *sources: Source,
+    pools: PoolSource,
+    headroom: float | str = 0,
+    survive: str | None = None,
+    simulations: int = SIMULATIONS,
+    progress: Progress | None = None,
+) -> Plan:
     """Find cheap nodes to add so that all Pods are placed; if none are needed, find nodes that can go.
 
     Args:
         cluster: It stays unchanged.
         sources: Manifests to apply, as for ``Cluster.apply``.
         pools: A pools file, or its content.
-        simulations: How many trials may be spent on making the first working plan cheaper.
+        headroom: The share of allocatable CPU and memory that stays unrequested: ``"20%"``, 20 or 0.2.
+        survive: ``"node"`` or ``"zone"``: keep room for the Pods of any one that is lost.
+        simulations: In a small cluster, how many may be spent on making the first verified plan cheaper.
         progress: Called with a line of text from time to time.
 
     Raises:
-        ValueError: The manifests or the pools are invalid.
+        ValueError: The manifests, the pools or an option are invalid.
     """
-    known, manifest = read_pools(pools), at_peak(read_manifest(*sources))
+    known, manifest = read_pools(pools), read_manifest(*sources)
+    spare = read_spare(cluster, headroom, survive, any(pool.zones for pool in known))
     memberships = {name_of(node): [pool.name for pool in known if pool.has(node)] for node in cluster.objects("nodes")}
     for name, own in memberships.items():
         if len(own) > 1:
             raise ValueError(f"node {name} is in the pools {' and '.join(own)}; expected selectors that do not overlap")
-    answer = on_copy(cluster, lambda show: _plan(cluster, manifest, known, simulations, Trials(show)), progress)
+    answer = on_copy(cluster, lambda show: _Planner(cluster, known, spare, simulations, Trials(show)).plan(manifest), progress)
     if outside := [name for name, own in memberships.items() if not own]:
         answer.warnings.insert(0, f"nodes that are in no pool stay, and are not in the cost: {some(outside)}")
     return answer
 
 
-def _plan(cluster: Cluster, manifest: Manifest, pools: Sequence[Pool], budget: int, trials: Trials) -> Plan:
-    before = base = sum(pool.price for pool in pools for node in cluster.objects("nodes") if pool.has(node))
-    add_namespaces(cluster, manifest)
-    growth = Growth(cluster, manifest, pools, trials)
-    search = growth.search(budget)
-    unplaceable = growth.outcome(search.best).reasons
-    add, remove = [_addition(*each) for each in zip(growth.offers, growth.supplies, search.best) if each[2]], []
-    growth.apply(search.best)
-    if not add:
-        shrinkage = Shrinkage(cluster, pools, trials)
-        search, candidates = shrinkage.search(budget), shrinkage.candidates
-        remove = [{"node": name, "pool": candidates[name].name, "price": candidates[name].price} for name in shrinkage.removed(search.best)]
-        base -= sum(pool.price for pool in candidates.values())
-    warnings = warnings_for(cluster, "ResourceQuota" if add else "PodDisruptionBudget", "PersistentVolume")
-    if search.calls_left <= 0 and not search.exhaustive:
-        warnings.insert(0, f"the search stopped at its limit of {budget:,} simulations")
-    return Plan(
-        add=add, remove=remove, unplaceable=unplaceable, cost_before=round(before, DIGITS),
-        cost=round(base + search.cost(search.best), DIGITS), lower_bound=round(base + search.lower_bound, DIGITS),
-        exhaustive=search.exhaustive, simulations=trials.count, warnings=warnings,
-    )  # fmt: skip
+class _Planner:
+    """Makes a plan on a copy of the cluster."""
+
+    def __init__(self, cluster: Cluster, pools: Sequence[Pool], spare: Spare, simulations: int, trials: Trials) -> None:
+        self._cluster, self._pools, self._spare, self._simulations, self._trials = cluster, pools, spare, simulations, trials
+        cost = round(sum(pool.price for pool in pools for node in cluster.objects("nodes") if pool.has(node)), DIGITS)
+        self._answer = Plan(unplaceable={}, cost_before=cost, cost=cost, lower_bound=cost, exhaustive=False, simulations=0)
+
+    def plan(self, manifest: Manifest) -> Plan:
+        cluster, answer, others = self._cluster, self._answer, competing(self._cluster)
+        demand = as_simulated(cluster, manifest, is_applied=True)
+        add_namespaces(cluster, demand.manifest)
+        pods = self._add(demand)
+        others += sorted({namespace_of(pod) for pod in pods})
+        answer.uncounted = demand.uncounted | waiting_demand(cluster)
+        answer.warnings += Demand(manifest, answer.uncounted, demand.rewritten).warnings
+        if demand.uncounted and not answer.add:
+            answer.kept = {name_of(node): "the manifests have demand that is not counted" for node in cluster.objects("nodes")}
+        elif not answer.add:
+            pods += self._remove()
+        if self._spare != Spare():
+            self._check_spare()
+        others += (key_of(each) for resource in ("nodes", "cronjobs.batch") for each in cluster.objects(resource))
+        add_warnings(answer, cluster, pods, ("ResourceQuota" if answer.add else "PodDisruptionBudget", "PersistentVolume"), others)
+        answer.simulations = self._trials.count
+        return answer
+
+    def _budget(self, pod_count: int) -> int:
+        if pod_count > SIMULATED_PODS_MAX:
+            return 0
+        return min(self._simulations, SEARCH_PODS // max(pod_count, 1) // (1 + LOSSES_MAX if self._spare.survive else 1))
+
+    def _add(self, demand: Demand) -> list[Object]:
+        """Add the nodes and apply the manifests; return the new Pods."""
+        growth = Growth(self._cluster, demand.manifest, self._pools, self._spare, self._trials)
+        search = growth.search(self._budget)
+        self._answer.unplaceable = growth.outcome(search.best).reasons
+        if any(search.best):
+            self._answer.add = [_addition(*each) for each in zip(growth.offers, growth.supplies, search.best) if each[2]]
+            self._take_costs(search, self._answer.cost_before)
+        growth.apply(search.best)
+        return growth.new_pods()
+
+    def _remove(self) -> list[Object]:
+        """Find the nodes that can go; return the Pods that the answer depends on."""
+        cluster, answer = self._cluster, self._answer
+        shrinkage = Shrinkage(cluster, self._pools, self._spare, self._trials)
+        pods, candidates = [pod for own in shrinkage.movable.values() for pod in own], shrinkage.candidates
+        search = shrinkage.search(self._budget(len(pods)))
+        names = shrinkage.removed(search.best)
+        answer.remove = [{"node": name, "pool": candidates[name].name, "price": candidates[name].price} for name in names]
+        answer.kept = shrinkage.reasons(set(names))
+        self._take_costs(search, answer.cost_before - sum(pool.price for pool in candidates.values()))
+        if leaving := [pod for name in names for pod in shrinkage.movable[name] if has_scratch_data(pod)]:
+            answer.lost_data = list(map(key_of, leaving))
+            workloads = sorted({workload_of(cluster, pod) for pod in leaving})
+            answer.warnings.append(f"Pods on the removed nodes leave their emptyDir and hostPath data behind: {some(workloads)}")
+        answer.warnings += unexplained(cluster, pods)
+        return pods
+
+    def _take_costs(self, search: Search, base: float) -> None:
+        answer = self._answer
+        answer.cost, answer.lower_bound = round(base + search.cost(search.best), DIGITS), round(base + search.lower_bound, DIGITS)
+        answer.exhaustive = search.exhaustive
+        if search.budget == self._simulations and search.calls_left <= 0 and not search.exhaustive:
+            answer.warnings.append(f"the search stopped at its limit of {self._simulations:,} simulations")
+
+    def _check_spare(self) -> None:
+        """Carry the plan out, and name what it leaves of the shortage."""
+        cluster, answer = self._cluster, self._answer
+        if names := [each["node"] for each in answer.remove]:
+            drain_patiently(cluster, names)
+            for name in names:
+                cluster.remove_node(name)
+            settle(cluster, LEAD_IN)
+        answer.spare_lacking, answer.tied = self._spare.unmet(cluster)
+        if answer.tied:
+            answer.warnings.append(f"no spare capacity lets workloads survive the loss of their {self._spare.survive}: {some(answer.tied)}")
 
 
 def _addition(offer: Offer, supply: Supply, count: int) -> Object:

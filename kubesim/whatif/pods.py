@@ -5,9 +5,11 @@ from collections.abc import Iterable
 
 from kubesim.api.conditions import get_condition
 from kubesim.api.meta import controller_of, is_terminating, name_of, namespace_of
+from kubesim.api.resizes import held_spec
 from kubesim.api.resources import node_amounts, pod_requests
 from kubesim.cluster.cluster import Cluster
-from kubesim.scheduler.pod_facts import is_terminal
+from kubesim.cluster.draining import stays_with_node
+from kubesim.scheduler.pod_facts import DEFAULT_SCHEDULER_NAME, is_terminal
 from kubesim.types import Object
 
 OWNERS_MAX = 8  # owner references can form a cycle
@@ -21,6 +23,22 @@ def is_active(pod: Object) -> bool:
 def node_of(pod: Object) -> str:
     """The name of a Pod's node, or the empty string."""
     return str(pod["spec"].get("nodeName", ""))
+
+
+def has_scheduler(cluster: Cluster, pod: Object) -> bool:
+    """Whether the scheduler that a Pod names is simulated."""
+    return pod["spec"].get("schedulerName", DEFAULT_SCHEDULER_NAME) in cluster.parts.scheduler.engine.frameworks
+
+
+def pods_on(cluster: Cluster, nodes: Iterable[str]) -> list[Object]:
+    """The active Pods of some nodes, without those of DaemonSets and mirror Pods."""
+    names = set(nodes)
+    return [pod for pod in cluster.objects("pods") if node_of(pod) in names and is_active(pod) and not stays_with_node(pod)]
+
+
+def is_replaceable(pod: Object) -> bool:
+    """Whether nothing is lost if a Pod is evicted: it has a controller, and is not a run that would start over."""
+    return controller_of(pod) is not None and pod["spec"].get("restartPolicy", "Always") == "Always"
 
 
 def workload_of(cluster: Cluster, obj: Object) -> str:
@@ -46,7 +64,7 @@ def demand_of(pods: Iterable[Object]) -> Counter[str]:
     """What Pods request together: CPU in millicores, the rest in units, and ``pods``."""
     total: Counter[str] = Counter()
     for pod in pods:
-        total.update(pod_requests(pod["spec"]))
+        total.update(pod_requests(held_spec(pod)))
         total["pods"] += 1
     return total
 

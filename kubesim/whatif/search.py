@@ -1,12 +1,13 @@
-"""Find cheap node counts that pass a simulation.
+"""Find cheap node counts that pass a test: first a prediction, then a simulation.
 
 Adding and removing nodes are one problem: choose a count for each option (a kind of new node, or an existing node to keep) at the least
-price. Resource totals rule out most choices and give the lower bound; only a simulation accepts one.
+price. Resource totals rule out most choices and give the lower bound; only the test accepts one.
 """
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from functools import cache
+from itertools import islice
 from typing import NamedTuple
 
 import numpy as np
@@ -14,6 +15,10 @@ import numpy as np
 from kubesim.workload.pools import Pool
 
 VISITS_MAX = 50_000
+EXCHANGES_MAX = 2000
+OPTIONS_MAX = 40  # with more, there are so many choices that few are visited
+FORECAST_PODS = 20_000  # placements that a search may spend on predictions
+FORECASTS = range(6, 401)
 EPSILON = 1e-9
 Counts = tuple[int, ...]
 
@@ -23,6 +28,11 @@ class Need(NamedTuple):
 
     amount: float
     supplies: tuple[float, ...]
+
+
+def forecast_budget(pod_count: int) -> int:
+    """How many predictions of so many Pods a search may make."""
+    return min(max(FORECAST_PODS // max(pod_count, 1), FORECASTS[0]), FORECASTS[-1])
 
 
 class Search:
@@ -42,11 +52,13 @@ class Search:
     ) -> None:
         self._pools = pools
         self._limits = limits
-        self._fixed = fixed
+        numbers = {name: number for number, name in enumerate(dict.fromkeys(pool.name for pool in pools))}
+        self._pool_numbers = np.array([numbers[pool.name] for pool in pools], dtype=int)
+        self._room = np.array(list({pool.name: max(pool.max - fixed[pool.name], 0) for pool in pools}.values()))
         self._prices = np.array([pool.price for pool in pools], dtype=float)
         self._shares = np.array([np.divide(need.supplies, need.amount) for need in needs], dtype=float).reshape(len(needs), len(pools))
         self._works = cache(works)
-        self._budget = budget
+        self.budget = budget
         self.best: Counts = ()
         self.lower_bound = 0.0
         self.exhaustive = False  # whether every cheaper choice has been ruled out
@@ -62,9 +74,9 @@ class Search:
         cheaper = self._cheaper()
         self.lower_bound = self._relaxed_bound() if cheaper is None else min(map(self.cost, [*cheaper, self.best]))
         if cheaper is not None:
-            self._try_in_order(list({tuple(self._sizes(each).values()): each for each in reversed(cheaper)}.values())[::-1])
+            self._try_in_order(list({tuple(self._sizes(each)): each for each in reversed(cheaper)}.values())[::-1])
             self.exhaustive = self._try_in_order(cheaper)
-        while not self.exhaustive and any(map(self._accept, self._exchanges())):
+        while not self.exhaustive and any(map(self._accept, islice(self._exchanges(), EXCHANGES_MAX))):
             self._prune()
         self.lower_bound = min(self.lower_bound, self.cost(self.best))
         self.exhaustive |= self.cost(self.best) <= self.lower_bound + EPSILON
@@ -72,22 +84,19 @@ class Search:
     @property
     def calls_left(self) -> int:
         """How many more simulations the budget allows."""
-        return self._budget - self._works.cache_info().misses
+        return self.budget - self._works.cache_info().misses
 
-    def _sizes(self, counts: Counts) -> Counter[str]:
-        sizes = self._fixed.copy()
-        for pool, count in zip(self._pools, counts):
-            sizes[pool.name] += count
-        return sizes
+    def _sizes(self, counts: Counts) -> np.ndarray:
+        return np.bincount(self._pool_numbers, counts)
 
-    def _is_possible(self, counts: Counts) -> bool:
+    def is_possible(self, counts: Counts) -> bool:
+        """Whether a choice supplies enough, and grows no pool beyond its maximum."""
         if (self._shares @ counts < 1 - EPSILON).any():
             return False
-        sizes, now = self._sizes(counts), self._sizes(self.best)
-        return all(sizes[pool.name] <= max(pool.max, now[pool.name]) for pool in self._pools)
+        return bool((self._sizes(counts) <= np.maximum(self._room, self._sizes(self.best or self._limits))).all())
 
     def _accept(self, counts: Counts) -> bool:
-        if self.calls_left > 0 and self._is_possible(counts) and self._works(counts):
+        if self.calls_left > 0 and self.is_possible(counts) and self._works(counts):
             self.best = counts
         return self.best == counts
 
@@ -107,8 +116,8 @@ class Search:
     def _exchanges(self) -> Iterator[Counts]:
         """Choices with one node replaced by as many of another option as cost less."""
         for out in (index for index, count in enumerate(self.best) if count and self.calls_left > 0):
-            for into, price in enumerate(self._prices):
-                if more := min(int((self._prices[out] - EPSILON) // price), self._limits[into] - self.best[into]):
+            for into in np.flatnonzero(self._prices < self._prices[out] - EPSILON).tolist():
+                if more := min(int((self._prices[out] - EPSILON) // self._prices[into]), self._limits[into] - self.best[into]):
                     yield tuple(count - (index == out) + more * (index == into) for index, count in enumerate(self.best))
 
     def _try_in_order(self, choices: list[Counts]) -> bool:
@@ -126,11 +135,11 @@ class Search:
         found: list[Counts] = []
         stack: list[tuple[Counts, float, np.ndarray]] = [((), self.cost(self.best) - EPSILON, np.full(len(self._shares), 1 - EPSILON))]
         visits = 0
-        while stack and visits < VISITS_MAX:
+        while stack and visits < (VISITS_MAX if len(self._pools) <= OPTIONS_MAX else VISITS_MAX // 25):
             counts, money, lacking = stack.pop()
             index = len(counts)
             if index == len(self._pools):
-                found += [counts] if money > 0 and self._is_possible(counts) else []
+                found += [counts] if money > 0 and self.is_possible(counts) else []
             elif (lacking <= np.minimum(most[:, index], money * rate[:, index])).all():
                 for count in range(min(self._limits[index], int(money // self._prices[index])) + 1):
                     stack.append(((*counts, count), money - count * self._prices[index], lacking - count * self._shares[:, index]))
@@ -146,4 +155,6 @@ class Search:
                 count = min(self._limits[index], lacking / shares[index])
                 cost, lacking = cost + count * self._prices[index], lacking - count * shares[index]
             costs.append(float(cost))
+        if len(set(self._prices)) == 1:  # only whole nodes can be had
+            return float(np.ceil(max(costs) / self._prices[0] - EPSILON) * self._prices[0])
         return max(costs)

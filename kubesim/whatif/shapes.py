@@ -5,13 +5,14 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from kubesim.api.documents import value_at
-from kubesim.api.meta import annotations_of, with_annotations, with_field, with_metadata
+from kubesim.api.meta import with_annotations, with_field, with_metadata
 from kubesim.api.problems import Problem, refusal
 from kubesim.cluster.cluster import Cluster, Source
 from kubesim.cluster.decode import Decoded, Decoder
 from kubesim.controllers.daemonset.template import pinned_to
 from kubesim.drive.render import render
 from kubesim.kubelet.adoption import ENDLESS
+from kubesim.snapshot.admission import LIKE
 from kubesim.snapshot.replacer import template_from
 from kubesim.types import Object
 from kubesim.workload.exported import SERVER_FIELDS, without
@@ -71,29 +72,10 @@ def _shape(decoded: Decoded) -> Shape:
     spec = value_at(obj, "spec.jobTemplate.spec") or obj.get("spec", {})
     template = {"metadata": {}, "spec": {}, **spec.get("template", obj)}
     name = name or obj["metadata"]["generateName"]
-    pod = with_annotations({"apiVersion": "v1", "kind": "Pod", **template_from(template)}, ENDLESS)
+    pod = with_annotations({"apiVersion": "v1", "kind": "Pod", **template_from(template)}, {**ENDLESS, LIKE: f"{obj['kind']}/{name}"})
     pod = with_metadata(pod, name=name, namespace=namespace, ownerReferences=[PROBE_OWNER])
     if node := template["spec"].get("nodeName"):
         pod = with_field(pod, ("spec", "affinity", "nodeAffinity"), pinned_to(node)["nodeAffinity"])
     replicas = spec.get("replicas", spec.get("parallelism", 1))
     replicas = max(min(replicas, spec.get("completions", replicas)), 1)
     return Shape(f"{namespace}/{obj['kind']}/{name}", pod, replicas, spec.get("volumeClaimTemplates", ()))
-
-
-def at_peak(manifest: Manifest) -> Manifest:
-    """The manifest with Jobs and Pods that never end, and without CronJobs. Otherwise Pods would seem to fit by taking turns."""
-    items, warnings = [], list(manifest.warnings)
-    for item in manifest.items:
-        obj = item.object
-        if _type_of(item) == ("batch/v1", "CronJob"):
-            warnings.append(item.warning("left out; give a Job to plan room for its Pods"))
-        elif _type_of(item) == ("batch/v1", "Job") and isinstance(value_at(obj, "spec.template"), dict):
-            items.append(item.with_object(with_field(obj, ("spec", "template"), _endless(obj["spec"]["template"]))))
-        else:
-            items.append(item.with_object(_endless(obj)) if _type_of(item) == ("v1", "Pod") else item)
-    return Manifest(manifest.source, tuple(items), tuple(warnings))
-
-
-def _endless(pod: Object) -> Object:
-    pod = {**pod, "metadata": pod.get("metadata") or {}}
-    return with_annotations(pod, ENDLESS) if isinstance(pod["metadata"], dict) and hasattr(annotations_of(pod), "keys") else pod

@@ -1,82 +1,211 @@
-"""Which nodes can go. In each trial they are drained together and removed."""
+"""Which nodes can go. The scheduling engine proposes them; in a simulation they are drained together and removed."""
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Collection, Sequence
+from itertools import count
+from typing import NamedTuple
 
-from kubesim.api.meta import annotations_of, controller_of, labels_of, name_of
+from kubesim.api.meta import key_of
+from kubesim.api.node_labels import zone_of
 from kubesim.cluster.cluster import Cluster
-from kubesim.cluster.draining import stays_with_node
 from kubesim.types import Object
-from kubesim.whatif.drains import RECOVERY
+from kubesim.whatif.drains import PATIENCE_NS, drain_patiently
+from kubesim.whatif.forecast import Forecast
 from kubesim.whatif.impact import Observer
 from kubesim.whatif.isolation import Trials, settle
+from kubesim.whatif.keeping import must_stay
 from kubesim.whatif.needs import Supply, needs_of
-from kubesim.whatif.outages import CONTROL_PLANE
-from kubesim.whatif.pods import demand_of, free_resources, is_active, node_of
-from kubesim.whatif.search import Counts, Need, Search
+from kubesim.whatif.pods import demand_of, free_resources, is_replaceable, node_of, workload_of
+from kubesim.whatif.search import Counts, Need, Search, forecast_budget
+from kubesim.whatif.spare import Spare
 from kubesim.workload.pools import Pool
 
-PROTECTED = frozenset((  # annotations of nodes and Pods that autoscalers honour
-    ("cluster-autoscaler.kubernetes.io/scale-down-disabled", "true"),
-    ("cluster-autoscaler.kubernetes.io/safe-to-evict", "false"),
-    ("karpenter.sh/do-not-disrupt", "true"),
-))  # fmt: skip
+SWEEPS = 2
+NEEDED_AS_SPARE = "it is part of the spare capacity"
+
+
+class Failure(NamedTuple):
+    """The nodes whose removal did harm in a simulation, and how. If room was short, keeping a few of them may be enough."""
+
+    reasons: dict[str, str]
+    lacks_room: bool
 
 
 class Shrinkage:
     """The search for nodes to remove. ``candidates`` has the pool of each node that may go, the dearest for its load first."""
 
-    def __init__(self, cluster: Cluster, pools: Sequence[Pool], trials: Trials) -> None:
-        self._cluster = cluster
-        self._pools = pools
-        self._trials = trials
-        self._nodes = {name_of(node): node for node in cluster.objects("nodes")}
-        self._movable: dict[str, list[Object]] = {name: [] for name in self._nodes}
-        for pod in cluster.objects("pods"):
-            if is_active(pod) and not stays_with_node(pod) and node_of(pod) in self._nodes:
-                self._movable[node_of(pod)].append(pod)
-        self._free = free_resources(cluster, cluster.objects("pods"))
-        members = [(name, pool) for pool in pools for name, node in self._nodes.items() if pool.has(node)]
-        members.sort(key=lambda member: (demand_of(self._movable[member[0]])["cpu"] + 1) / member[1].price)
-        self.candidates = {name: pool for name, pool in members if self._may_go(name)}
-        self._kept = Counter(pool.name for name, pool in members if name not in self.candidates)
+    def __init__(self, cluster: Cluster, pools: Sequence[Pool], spare: Spare, trials: Trials) -> None:
+        self._cluster, self._pools, self._spare, self._trials = cluster, pools, spare, trials
+        self._forecast, self._observer = Forecast(cluster), Observer(cluster)
+        nodes = self._nodes = dict(self._forecast.nodes)
+        self.movable = {name: self._forecast.movable(name) for name in nodes}
+        members = [(name, pool) for pool in pools for name, node in nodes.items() if pool.has(node)]
+        members.sort(key=lambda member: (demand_of(self.movable[member[0]])["cpu"] + 1) / member[1].price)
+        self._kept = dict.fromkeys(nodes.keys() - dict(members).keys(), "it is in no pool") | must_stay(cluster, self.movable)
+        self.candidates = {name: pool for name, pool in self._in_turns(members) if name not in self._kept}
+        self._fixed = Counter(pool.name for name, pool in members if name in self._kept)
+        self._needs = self._resource_needs() + self._minimums()
+        self._predicted_shortage, self._shortage = spare.predicted(self._forecast), spare.simulated(cluster)
+        self._failed: dict[str, str] = {}
 
-    def _may_go(self, name: str) -> bool:
-        node, pods = self._nodes[name], self._movable[name]
-        is_protected = any(not PROTECTED.isdisjoint(annotations_of(obj).items()) for obj in (node, *pods))
-        return not is_protected and CONTROL_PLANE not in labels_of(node) and all(map(controller_of, pods))
+    def _in_turns(self, members: list[tuple[str, Pool]]) -> list[tuple[str, Pool]]:
+        """To survive the loss of a zone, the largest zone gives up nodes first."""
+        if self._spare.survive != "zone":
+            return members
+        left, rank = Counter(map(zone_of, self._nodes.values())), {}
+        for name, _ in members:
+            rank[name] = -left[zone_of(self._nodes[name])]
+            left[zone_of(self._nodes[name])] -= 1
+        return sorted(members, key=lambda member: rank[member[0]])
 
     def removed(self, keep: Counts) -> list[str]:
         """The nodes that a choice does not keep, in the order in which they are drained."""
         return sorted(name for name, is_kept in zip(self.candidates, keep) if not is_kept)
 
+    def _keeping(self, removed: Collection[str]) -> Counts:
+        gone = set(removed)
+        return tuple(int(name not in gone) for name in self.candidates)
+
+    def _search(self, works: Callable[[list[str]], bool], budget: int) -> Search:
+        pools = list(self.candidates.values())
+        return Search(pools, self._keeping(()), self._fixed, self._needs, lambda keep: works(self.removed(keep)), budget)
+
     def search(self, budget: int) -> Search:
-        """Look for the cheapest nodes to keep."""
-        observer, everything = Observer(self._cluster), (1,) * len(self.candidates)
-
-        def works(keep: Counts) -> bool:
-            names = self.removed(keep)
-            return self._trials.run(f"removing {len(names):,} nodes", lambda: self._is_harmless(observer, names))
-
-        search = Search(list(self.candidates.values()), everything, self._kept, self._needs(), works, budget)
-        search.run(everything)
+        """Look for the cheapest nodes to keep, with at most ``budget`` simulations after the first that succeeds."""
+        self._trials.show("searching for nodes to remove")
+        predicted = self._search(self._fits, forecast_budget(sum(map(len, self.movable.values()))))
+        predicted.run(self._keeping(self._sweep(predicted)))
+        search = self._search(lambda names: self._simulate(names) is None, budget)
+        search.run(self._keeping(self._verified(self.removed(predicted.best))))
         return search
 
-    def _needs(self) -> list[Need]:
-        options = [Supply(self._nodes[name], self._free[name] + demand_of(self._movable[name])) for name in self.candidates]
-        fixed = [Supply(node, self._free[name]) for name, node in self._nodes.items() if name not in self.candidates]
-        needs = needs_of((pod for name in self.candidates for pod in self._movable[name]), options, fixed)
+    # Prediction
+
+    def _drain(self, names: Collection[str]) -> list[str]:
+        """Drain nodes in the forecast; return those that could be emptied. The others stay, and take Pods again."""
+        forecast, emptied = self._forecast, []
+        for name in names:
+            forecast.cordon(name)
+        for name in sorted(names):
+            if forecast.drain(name):
+                forecast.cordon(name, bool(self._nodes[name]["spec"].get("unschedulable")))
+            else:
+                emptied.append(name)
+        forecast.remove_nodes(emptied)
+        return emptied
+
+    def _fits(self, names: list[str]) -> bool:
+        with self._forecast.trial():
+            return len(self._drain(names)) == len(names) and self._spare.predicted(self._forecast).is_within(self._predicted_shortage)
+
+    def _sweep(self, search: Search) -> list[str]:
+        """Take out all that resource totals allow, give back what cannot be emptied, and offer the rest their turn."""
+        best: list[str] = []
+        tried: set[str] = set()
+        for _ in range(SWEEPS):
+            keep = list(self._keeping(best))
+            for index, name in enumerate(self.candidates):
+                if keep[index] and name not in tried:
+                    keep[index] = 0
+                    keep[index] = int(not search.is_possible(tuple(keep)))
+            tried.update(self.removed(tuple(keep)))
+            best = max(best, self._emptied(self.removed(tuple(keep))), key=lambda names: -search.cost(self._keeping(names)))
+        return self._with_spare([name for name in self.candidates if name in best])
+
+    def _emptied(self, names: list[str]) -> list[str]:
+        while True:
+            with self._forecast.trial():
+                emptied = self._drain(names)
+            if len(emptied) == len(names):
+                return names
+            names = emptied
+
+    def _with_spare(self, names: list[str]) -> list[str]:
+        """The longest start of a list that leaves the spare capacity, by bisection."""
+        low, high = 0 if self._spare != Spare() else len(names), len(names)
+        while low < high:
+            middle = (low + high + 1) // 2
+            low, high = (middle, high) if self._fits(names[:middle]) else (low, middle - 1)
+        return names[:low]
+
+    # Simulation
+
+    def _verified(self, names: list[str]) -> list[str]:
+        """Give back nodes until a simulation accepts the rest."""
+        for attempt in count():
+            if not names or (failure := self._simulate(names)) is None:
+                break
+            blamed = [name for name in reversed(self.candidates) if name in failure.reasons]
+            returned = set(blamed[: 1 << attempt] if failure.lacks_room else blamed)
+            names = [name for name in names if name not in returned]
+        return names
+
+    def _simulate(self, names: list[str]) -> Failure | None:
+        failure = self._trials.run(f"removing {len(names):,} nodes", lambda: self._remove(names))
+        self._failed |= failure.reasons if failure else {}
+        return failure
+
+    def _remove(self, names: list[str]) -> Failure | None:
+        cluster, observer = self._cluster, self._observer
+        blocked = drain_patiently(cluster, names).blocked
+        for name in () if blocked else names:
+            cluster.remove_node(name)
+        if not blocked:
+            settle(cluster, PATIENCE_NS)
+        impact, pods = observer.impact(), [pod for name in names for pod in self.movable[name]]
+        if blocked and not impact.pending:
+            refused = (pod for pod in pods if key_of(pod) in blocked)
+            return Failure({node_of(pod): f"{', '.join(blocked[key_of(pod)])} refuses to evict {key_of(pod)}" for pod in refused}, False)
+        if harmed := impact.pending or impact.degraded:
+            whose = ((node_of(pod), workload_of(cluster, pod)) for pod in pods)
+            found = {node: f"{name} does not recover: {impact.reasons[name]}" for node, name in whose if name in harmed}
+            return Failure(found or dict.fromkeys(names, f"{next(iter(harmed))} would be preempted"), bool(impact.pending))
+        return self._loss(names, {name for name, seconds in impact.services.items() if seconds is None})
+
+    def _loss(self, names: list[str], ended: set[str]) -> Failure | None:
+        """What is lost although all evicted Pods run again."""
+        gone, removed = self._observer.gone(), set(names)
+        if victims := [key_of(pod) for pod in gone if node_of(pod) not in removed and not is_replaceable(pod)]:
+            return Failure(dict.fromkeys(names, f"Pod {victims[0]} would be preempted"), True)
+        if ended:
+            served = ((node_of(pod), name) for pod in gone for name in self._observer.services.selecting(pod) if name in ended)
+            found = {node: f"Service {name} would have no endpoint" for node, name in served if node in removed}
+            return Failure(found or dict.fromkeys(names, f"Service {min(ended)} would have no endpoint"), True)
+        has_spare = self._spare.simulated(self._cluster).is_within(self._shortage)
+        return None if has_spare else Failure(dict.fromkeys(names, NEEDED_AS_SPARE), True)
+
+    # Bounds and reasons
+
+    def _resource_needs(self) -> list[Need]:
+        free = free_resources(self._cluster, self._cluster.objects("pods"))
+        options = [Supply(self._nodes[name], free[name] + demand_of(self.movable[name])) for name in self.candidates]
+        fixed = [Supply(node, free[name]) for name, node in self._nodes.items() if name not in self.candidates]
+        return needs_of((pod for name in self.candidates for pod in self.movable[name]), options, fixed)
+
+    def _minimums(self) -> list[Need]:
+        needs = []
         for pool in self._pools:
             own = tuple(int(each is pool) for each in self.candidates.values())
-            if (lacking := min(pool.min - self._kept[pool.name], sum(own))) > 0:
+            if (lacking := min(pool.min - self._fixed[pool.name], sum(own))) > 0:
                 needs.append(Need(lacking, own))
         return needs
 
-    def _is_harmless(self, observer: Observer, names: list[str]) -> bool:
-        if self._cluster.drain(*names).blocked:
-            return False
-        for name in names:
-            self._cluster.remove_node(name)
-        settle(self._cluster, RECOVERY)
-        impact = observer.impact()
-        return not (impact.pending or impact.degraded or impact.lost or None in impact.services.values())
+    def reasons(self, removed: Collection[str]) -> dict[str, str]:
+        """Why each of the other nodes stays."""
+        reasons = dict(self._kept)
+        kept = {name: pool for name, pool in self.candidates.items() if name not in removed}
+        sizes = self._fixed + Counter(pool.name for pool in kept.values())
+        with self._forecast.trial():
+            self._drain(removed)
+            for name, pool in kept.items():
+                at_minimum = sizes[pool.name] <= pool.min
+                reasons[name] = f"the pool {pool.name} is at its minimum of {pool.min:,}" if at_minimum else self._reason(name)
+        return dict(sorted(reasons.items()))
+
+    def _reason(self, name: str) -> str:
+        with self._forecast.trial():
+            stuck: list[tuple[Object, str]] = self._forecast.drain(name)
+        if stuck:
+            return f"a Pod of {workload_of(self._cluster, stuck[0][0])} would fit nowhere else: {stuck[0][1]}"
+        usual = NEEDED_AS_SPARE if self._spare != Spare() else "its Pods fit elsewhere only just, and no simulation confirmed that"
+        return self._failed.get(name, usual)

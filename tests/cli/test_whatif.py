@@ -18,7 +18,7 @@ REAL = ROOT.parent / "shared/acceptance/cluster"
     [
         (["capacity", SEARCH, "--at-least", "6"], 0, {"fits": 6}),
         (["drain", "general-b-2", "data-b-1"], 1, {"blocked_by": ["shop/payments"], "pending": {"shop/StatefulSet/postgres": 1}}),
-        (["outage", "--each", "zone"], 1, {"single_points_of_failure": ["b"]}),
+        (["outage", "--each", "zone"], 1, {"single_points_of_failure": ["b", "a"]}),
         (["plan", "--pools", POOLS], 0, {"cost": 0.82, "lower_bound": 0.82}),
     ],
 )

@@ -29,11 +29,13 @@ def test_a_full_pool_cannot_be_drained_but_can_be_replaced():
     assert (rolling.harmful, rolling.services, cluster.digest) == (False, {}, digest)
 
 
-def test_a_lost_pod_is_harmful_only_when_strict():
-    cluster = loaded(2, pod("bare", nodeName="node-1", volumes=[{"name": "v", "emptyDir": {}}]), service("bare"))
+@pytest.mark.parametrize("has_service", [False, True])
+def test_a_lost_pod_is_harmful_when_strict_or_if_a_service_ends_with_it(has_service):
+    cluster = loaded(2, pod("bare", nodeName="node-1", volumes=[{"name": "v", "emptyDir": {}}]), service("bare" if has_service else "x"))
     answer = whatif.drain(cluster, "node-1")
-    assert (answer.lost, answer.lost_data, answer.services) == (["default/bare"], ["default/bare"], {"default/bare": None})
-    assert (answer.harmful, whatif.drain(cluster, "node-1", strict=True).harmful) == (False, True)
+    assert (answer.lost, answer.lost_data) == (["default/bare"], ["default/bare"])
+    assert answer.services == ({"default/bare": None} if has_service else {})
+    assert (answer.harmful, whatif.drain(cluster, "node-1", strict=True).harmful) == (has_service, True)
 
 
 @pytest.mark.parametrize("seed", range(3))

@@ -1,0 +1,86 @@
+"""The warnings of an answer: those that bear on it come first, and the other assumptions are summed up in a line."""
+
+from collections.abc import Collection, Iterable, Iterator
+
+from kubesim.api.documents import value_at
+from kubesim.api.meta import annotations_of, controller_of, key, key_of, labels_of, name_of, namespace_of
+from kubesim.cluster.cluster import Cluster
+from kubesim.controllers.volume import CLAIMS, claims_of_pod
+from kubesim.snapshot.assumptions import AUTOSCALERS
+from kubesim.snapshot.model import Snapshot, some
+from kubesim.types import Object
+from kubesim.whatif.answer import Answer, counted
+from kubesim.whatif.pods import has_scheduler, is_active, node_of, workload_of
+
+# What goes wrong if the cluster has objects of a kind and the dump does not.
+GAPS = {
+    "PodDisruptionBudget": "no eviction is refused, no quorum is known, and the result may look falsely safe",
+    "PersistentVolume": "Pods are not tied to the zone or node of their volume and the result may look falsely safe",
+    "CSINode": "nodes attach any number of volumes",
+    "Service": "no loss of endpoints can be found",
+    "ResourceQuota": "only the nodes limit what fits",
+    "LimitRange": "new Pods get no default requests",
+}
+AUTOSCALER_SIGNS = {  # in the keys of a node's labels, annotations and taints, or in the name of a Pod or ConfigMap
+    "karpenter": ("karpenter",),
+    "cluster-autoscaler": ("cluster-autoscaler", "ClusterAutoscaler", "k8s.io/autoscaler"),
+}
+
+
+def add_warnings(answer: Answer, cluster: Cluster, pods: Collection[Object], gaps: Iterable[str], names: Iterable[str] = ()) -> None:
+    """Add to an answer's own warnings those about these Pods, about other objects by name, and about the kinds that it depends on."""
+    snapshot = cluster.config.snapshot or Snapshot("")
+    kinds = [*gaps, *(["CSINode"] if any(map(claims_of_pod, pods)) else [])]
+    involved = {*names, *_involved(cluster, pods)}
+    specific, general = [], []
+    for problem in cluster.warnings:
+        text = problem.message if problem.source == snapshot.source else str(problem)
+        if text not in snapshot.subjects:
+            general.append(text)
+            continue
+        assumption, subjects = snapshot.subjects[text]
+        if own := [each for each in subjects if each.rpartition(" ")[2] in involved]:
+            specific.append(f"{assumption}: {some(own)}")
+        else:
+            answer.assumptions.append(text)
+    if foreign := sorted({pod["spec"]["schedulerName"] for pod in pods if not has_scheduler(cluster, pod)}):
+        specific.insert(0, f"Pods of other schedulers stay pending unless the scheduler configuration has such a profile: {some(foreign)}")
+    lacking = [f"the dump has no {kind}s; if the cluster has, {GAPS[kind]}" for kind in kinds if snapshot.lacks(kind)]
+    answer.warnings = list(dict.fromkeys([*answer.warnings, *lacking, *specific, *general]))
+    if answer.assumptions:
+        others = counted(len(answer.assumptions), "other assumption")
+        answer.warnings.append(f"this answer does not depend on {others} about the dump; --json and --report list them")
+
+
+def _involved(cluster: Cluster, pods: Collection[Object]) -> Iterator[str]:
+    """The keys of Pods and their siblings, of their owners and autoscalers, and of their claims, volumes and classes."""
+    samples = {(controller_of(pod) or pod["metadata"]).get("uid"): pod for pod in pods}
+    workloads = {workload_of(cluster, pod) for pod in samples.values()}
+    yield from (key(*name.split("/")[::2]) for name in workloads)
+    yield from (key(namespace_of(pod), owner["name"]) for pod in samples.values() if (owner := controller_of(pod)))
+    yield from (key_of(pod) for pod in cluster.objects("pods") if (controller_of(pod) or pod["metadata"])["uid"] in samples)
+    for scaler in cluster.objects(AUTOSCALERS):
+        target = scaler["spec"].get("scaleTargetRef", {})
+        if f"{namespace_of(scaler)}/{target.get('kind')}/{target.get('name')}" in workloads:
+            yield key_of(scaler)
+    for name in (name for pod in pods for name in claims_of_pod(pod)):
+        claim = cluster.apiserver.peek(CLAIMS, *name.split("/", 1))
+        volume = value_at(claim, "spec.volumeName")
+        yield from (name, volume or "", value_at(claim, "spec.storageClassName") or "")
+
+
+def competing(cluster: Cluster) -> list[str]:
+    """The keys of the Pods whose room is in doubt, which bear on any shortage: pending and terminating ones."""
+    return [key_of(pod) for pod in cluster.objects("pods") if not node_of(pod) or not is_active(pod)]
+
+
+def autoscaler_caveat(cluster: Cluster) -> list[str]:
+    """A warning for an answer with pending Pods, if the cluster shows a node autoscaler that is not simulated."""
+    if getattr(cluster.config, "autoscaler", None):
+        return []
+    words = {name_of(obj) for resource in ("pods", "configmaps") for obj in cluster.objects(resource)}
+    for node in cluster.objects("nodes"):
+        words.update(labels_of(node), annotations_of(node), (taint["key"] for taint in node["spec"].get("taints", ())))
+    text = " ".join(words)
+    found = [name for name, signs in AUTOSCALER_SIGNS.items() if any(sign in text for sign in signs)]
+    return [f"the cluster seems to run {name}, which may add nodes; drain and outage take --autoscaler {name}" for name in found]

@@ -1,0 +1,166 @@
+"""Demand that would not show as Pods in a simulation. It is rewritten so that it does, or else named."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+from kubesim.api.documents import value_at
+from kubesim.api.kinds import KINDS
+from kubesim.api.meta import annotations_of, name_of, namespace_of, with_annotations, with_field
+from kubesim.cluster.cluster import Cluster
+from kubesim.cluster.draining import stays_with_node
+from kubesim.cluster.workload_checks import TEMPLATES
+from kubesim.kubelet.adoption import ENDLESS
+from kubesim.snapshot.assumptions import AUTOSCALERS
+from kubesim.types import Object
+from kubesim.whatif.pods import has_scheduler, is_active, node_of, workload_of
+from kubesim.workload.manifests import Item, Manifest
+
+SIGNS_OF_PODS = frozenset(("containers", "replicas", "instances", "resources", "podTemplate", "image", "minReplicaCount"))
+SCALED = ("Deployment", "StatefulSet", "ReplicaSet", "ReplicationController")
+
+
+@dataclass
+class Demand:
+    """A manifest as it is simulated. ``uncounted`` has what it asks for beside that, by workload, with the reason."""
+
+    manifest: Manifest
+    uncounted: dict[str, str] = field(default_factory=dict)
+    rewritten: list[str] = field(default_factory=list)
+
+    @property
+    def warnings(self) -> list[str]:
+        """A sentence for each workload that is not counted, or not as it was given."""
+        return [*(f"{name} is not counted: {why}" for name, why in self.uncounted.items()), *self.rewritten]
+
+
+def as_simulated(cluster: Cluster, manifest: Manifest, is_applied: bool = False) -> Demand:
+    """Rewrite a manifest so that all its Pods are created and scheduled.
+
+    With ``is_applied``, its Jobs and Pods never end, or they would seem to fit by taking turns, and a custom workload counts with
+    the Pods that it does not have yet.
+    """
+    demand, items = Demand(manifest), []
+    built_in = {(kind.group, kind.kind): kind.resource for kind in KINDS}
+    minimums = _minimums([*cluster.objects(AUTOSCALERS), *(item.object for item in manifest.items)])
+    for item in manifest.items:
+        obj, name = item.object, _name(item.object)
+        resource = built_in.get((obj["apiVersion"].rpartition("/")[0], obj["kind"]))
+        if resource is None and _has_any(obj.get("spec"), SIGNS_OF_PODS):
+            items += _stand_in(cluster, item, max(_count(obj), minimums.get(name, 0)), is_applied, demand)
+        elif resource == "cronjobs.batch" and is_applied:
+            demand.rewritten.append(f"{name} is left out; give a Job to plan room for its Pods")
+        elif resource in TEMPLATES:
+            obj = _runnable(cluster, obj, TEMPLATES[resource], is_applied, demand)
+            items.append(item.with_object(_at_minimum(cluster, obj, resource, minimums.get(name, 0), is_applied, demand)))
+        else:
+            items.append(item)
+    demand.manifest = replace(manifest, items=tuple(items))
+    return demand
+
+
+def scale_to_minimums(cluster: Cluster) -> None:
+    """Do now what HorizontalPodAutoscalers do within a minute, even without metrics."""
+    for name, least in _minimums(list(cluster.objects(AUTOSCALERS))).items():
+        namespace, kind, own = name.split("/", 2)
+        resource = cluster.apiserver.registry.of({"apiVersion": "v1" if kind == "ReplicationController" else "apps/v1", "kind": kind})
+        target = resource and kind in SCALED and cluster.apiserver.peek(resource.name, namespace, own)
+        if target and 0 < _count(target) < least:
+            cluster.scale(kind, own, least, namespace)
+
+
+def waiting_demand(cluster: Cluster) -> dict[str, str]:
+    """The workloads of a cluster that wait for something other than nodes, and will then need room."""
+    found = {_name(job): "the Job is suspended" for job in cluster.objects("jobs.batch") if job["spec"].get("suspend")}
+    for pod in cluster.objects("pods"):
+        if is_active(pod) and not node_of(pod) and not stays_with_node(pod):
+            if "schedulingGates" in pod["spec"]:
+                found[workload_of(cluster, pod)] = "its Pods have scheduling gates"
+            elif not has_scheduler(cluster, pod):
+                found[workload_of(cluster, pod)] = f"its Pods wait for the scheduler {pod['spec']['schedulerName']}"
+    return found
+
+
+def _name(obj: Object) -> str:
+    return f"{namespace_of(obj) or 'default'}/{obj['kind']}/{name_of(obj) or obj['metadata'].get('generateName', '')}"
+
+
+def _count(obj: Object) -> int:
+    count = value_at(obj, "spec.replicas")
+    return count if type(count) is int else 1
+
+
+def _minimums(objects: list[Object]) -> dict[str, int]:
+    """By workload, the least that its HorizontalPodAutoscaler or KEDA's ScaledObject keeps."""
+    found = {}
+    for obj in (each for each in objects if each["kind"] in ("HorizontalPodAutoscaler", "ScaledObject")):
+        least, target = value_at(obj, "spec.minReplicas") or value_at(obj, "spec.minReplicaCount"), value_at(obj, "spec.scaleTargetRef")
+        if type(least) is int and isinstance(target, dict):
+            found[f"{namespace_of(obj) or 'default'}/{target.get('kind', 'Deployment')}/{target.get('name')}"] = least
+    return found
+
+
+def _at_minimum(cluster: Cluster, obj: Object, resource: str, least: int, is_applied: bool, demand: Demand) -> Object:
+    if obj["kind"] not in SCALED or not isinstance(obj.get("spec"), dict) or not 0 < _count(obj) < least:
+        return obj
+    live = cluster.apiserver.peek(resource, namespace_of(obj) or "default", name_of(obj)) if is_applied else None
+    demand.rewritten.append(f"{_name(obj)} is counted with the minimum of its autoscaler, {least:,} replicas")
+    return with_field(obj, ("spec", "replicas"), max(least, _count(live) if live else 0))
+
+
+def _runnable(cluster: Cluster, obj: Object, path: str, is_applied: bool, demand: Demand) -> Object:
+    """A workload without what keeps its Pods from being scheduled. A malformed one stays as it is, for ``apply`` to refuse."""
+    template, steps = value_at(obj, path) if path else obj, []
+    if not isinstance(template, dict) or not isinstance(spec := template.get("spec"), dict):
+        return obj
+    if obj["kind"] == "Job" and obj["spec"].get("suspend") is True:
+        obj, steps = with_field(obj, ("spec", "suspend"), False), ["it were not suspended"]
+    if spec.get("schedulingGates"):
+        spec, steps = _without(spec, "schedulingGates"), [*steps, "it had no scheduling gates"]
+    if isinstance(spec.get("schedulerName"), str) and spec["schedulerName"] and not has_scheduler(cluster, template):
+        spec, steps = _without(spec, "schedulerName"), [*steps, f"it used the default scheduler in place of {spec['schedulerName']}"]
+    if steps:
+        demand.rewritten.append(f"{_name(obj)} is counted as if {' and '.join(steps)}")
+    template = {**template, "spec": spec}
+    if is_applied and obj["kind"] in ("Job", "Pod"):
+        template = _endless(template)
+    return with_field(obj, tuple(path.split(".")), template) if path else template
+
+
+def _stand_in(cluster: Cluster, item: Item, replicas: int, is_applied: bool, demand: Demand) -> Iterator[Item]:
+    """A custom workload that has the form of a Deployment counts as a ReplicaSet."""
+    obj, name = item.object, _name(item.object)
+    if obj["kind"] == "ScaledObject":
+        return
+    if not isinstance(value_at(obj, "spec.template.spec.containers"), list) or not isinstance(obj["spec"].get("replicas", 1), int):
+        demand.uncounted[name] = "its controller is not simulated; give the workloads that it makes"
+        return
+    if is_applied:
+        replicas = max(replicas - sum(_belongs(cluster, pod, name) for pod in cluster.objects("pods") if is_active(pod)), 0)
+    own, template = f"{obj['kind'].lower()}-{name_of(obj)}"[:63].rstrip("-."), obj["spec"]["template"]
+    labels = {**(value_at(template, "metadata.labels") or {}), "kubesim.dev/stand-in": own}
+    template = {"metadata": {"labels": labels}, "spec": {**template["spec"], "restartPolicy": "Always"}}
+    spec = {"replicas": replicas, "selector": {"matchLabels": labels}, "template": template}
+    metadata = {"name": own, "namespace": namespace_of(obj) or "default"}
+    demand.rewritten.append(f"{name} has no simulated controller; {replicas:,} Pods of its template are counted as the ReplicaSet {own}")
+    made = {"apiVersion": "apps/v1", "kind": "ReplicaSet", "metadata": metadata, "spec": spec}
+    yield item.with_object(_runnable(cluster, made, "spec.template", is_applied, demand))
+
+
+def _belongs(cluster: Cluster, pod: Object, workload: str) -> bool:
+    return workload.startswith(f"{namespace_of(pod)}/") and workload_of(cluster, pod) == workload
+
+
+def _has_any(value: Any, keys: frozenset[str]) -> bool:
+    if isinstance(value, dict):
+        return not keys.isdisjoint(value) or any(_has_any(each, keys) for each in value.values())
+    return isinstance(value, list) and any(_has_any(each, keys) for each in value)
+
+
+def _without(values: Object, name: str) -> Object:
+    return {key: value for key, value in values.items() if key != name}
+
+
+def _endless(pod: Object) -> Object:
+    pod = {**pod, "metadata": pod.get("metadata") or {}}
+    return with_annotations(pod, ENDLESS) if isinstance(pod["metadata"], dict) and hasattr(annotations_of(pod), "keys") else pod

@@ -1,0 +1,45 @@
+"""Test the model against the cluster: the scheduler's filters must let each running Pod onto the node where it runs."""
+
+from collections import defaultdict
+from collections.abc import Iterable
+
+from kubesim.api.conditions import is_true
+from kubesim.api.documents import value_at
+from kubesim.api.meta import key_of, uid_of, with_field
+from kubesim.cluster.cluster import Cluster
+from kubesim.cluster.draining import stays_with_node
+from kubesim.controllers.daemonset.template import pinned_to
+from kubesim.scheduler.engine import SchedulingEngine
+from kubesim.snapshot.model import some
+from kubesim.types import Object
+from kubesim.whatif.pods import has_scheduler, is_active, node_of
+
+WARNED_ON_LOADING = ("NodeAffinity", "TaintToleration")
+
+
+def unexplained(cluster: Cluster, pods: Iterable[Object]) -> list[str]:
+    """A warning for each reason for which the filters reject some of these Pods on their own node."""
+    if cluster.config.snapshot is None:
+        return []
+    nodes = {key_of(node) for node in cluster.objects("nodes") if is_true(node, "Ready") and not node["spec"].get("unschedulable")}
+    found = defaultdict(list)
+    for pod in pods:
+        is_running = is_active(pod) and node_of(pod) in nodes and not stays_with_node(pod)
+        if is_running and has_scheduler(cluster, pod) and (reason := _rejection(cluster.parts.scheduler.engine, pod)):
+            found[reason].append(key_of(pod))
+    text = "the simulated scheduler would refuse Pods the node where they run ({}), so it may misjudge their replacements: {}"
+    return [text.format(reason, some(keys)) for reason, keys in found.items()]
+
+
+def _rejection(engine: SchedulingEngine, pod: Object) -> str:
+    """The Pod is pinned to its node, so that one row is filtered, and the skew that later Pods have caused does not count."""
+    known, node = engine.cache.get(uid_of(pod)), node_of(pod)
+    if known is None:
+        return ""
+    pinned = with_field(pod, ("spec", "affinity"), {**(value_at(pod, "spec.affinity") or {}), **pinned_to(node)})
+    info = engine.memo.info({**pinned, "spec": {key: value for key, value in pinned["spec"].items() if key != "nodeName"}})
+    with engine.table.without(known):
+        if engine.frameworks[info.facts.scheduler_name].only_row(info) >= 0:
+            return ""
+    own = [(plugin, rejection) for name, plugin, rejection in engine.explanation(pinned).rejected() if name == node]
+    return ", ".join(reason for plugin, rejection in own if plugin not in WARNED_ON_LOADING for reason in rejection.reasons)

@@ -1,0 +1,136 @@
+"""Spare capacity that a plan must keep: a share of CPU and memory, and room for the Pods of a lost node or zone."""
+
+from collections import Counter, defaultdict
+from dataclasses import dataclass
+from functools import partial
+from typing import NamedTuple
+
+from kubesim.api.conditions import is_true
+from kubesim.api.meta import controller_of
+from kubesim.api.node_labels import ZONE, is_control_plane, lasting_taints, zone_of
+from kubesim.api.resources import CPU, MEMORY, node_amounts
+from kubesim.cluster.cluster import Cluster
+from kubesim.drive.child_process import Progress, in_child
+from kubesim.types import Object
+from kubesim.whatif.drains import PATIENCE_NS
+from kubesim.whatif.forecast import Forecast, Stuck
+from kubesim.whatif.impact import Observer
+from kubesim.whatif.isolation import settle
+from kubesim.whatif.pods import workload_of
+
+LOSSES_MAX = 6  # that are simulated, the hardest first; the others are predicted
+UNITS = {CPU: 1000, MEMORY: 4 << 30}  # weigh a lack of headroom against one Pod without room
+EPSILON = 1e-9
+
+
+class Shortage(NamedTuple):
+    """What is missing of the spare capacity: headroom in CPUs or 4 GiB, and the Pods without room, summed over all losses."""
+
+    headroom: float = 0
+    pods: int = 0
+
+    def is_within(self, other: "Shortage") -> bool:
+        """Whether no more is missing than in another."""
+        return self.headroom <= other.headroom + EPSILON and self.pods <= other.pods
+
+
+@dataclass(frozen=True)
+class Spare:
+    """``headroom`` is the share that stays unrequested; ``survive`` is "node", "zone" or None."""
+
+    headroom: float = 0
+    survive: str | None = None
+
+    def predicted(self, forecast: Forecast) -> Shortage:
+        """The shortage of a forecast."""
+        stranded = sum(len(_stranded(forecast, nodes)) for nodes in self.losses(forecast).values())
+        return Shortage(sum(lack for lack, _ in self._lacks(forecast).values()), stranded)
+
+    def simulated(self, cluster: Cluster) -> Shortage:
+        """The shortage of a cluster, with the hardest losses simulated."""
+        if not (self.headroom or self.survive):
+            return Shortage()
+        forecast = Forecast(cluster)
+        losses = self.losses(forecast)
+        counts = {name: len(_stranded(forecast, nodes)) for name, nodes in losses.items()}
+        hardest = sorted(losses, key=lambda name: (-counts[name], -_used(forecast, losses[name])[CPU]))
+        counts |= {name: in_child(partial(_pending_without, cluster, losses[name])) for name in hardest[:LOSSES_MAX]}
+        return Shortage(sum(lack for lack, _ in self._lacks(forecast).values()), sum(counts.values()))
+
+    def unmet(self, cluster: Cluster) -> tuple[dict[str, str], dict[str, str]]:
+        """What a cluster lacks for want of room, and the workloads that no room would save, each with the reason."""
+        forecast, tied = Forecast(cluster), {}
+        lacking = {name: text for name, (_, text) in self._lacks(forecast).items()}
+        for name, nodes in self.losses(forecast).items():
+            for pod, message in _stranded(forecast, nodes):
+                workload = workload_of(cluster, pod)
+                if workload not in tied and workload not in lacking:
+                    (tied if _is_tied(forecast, nodes, pod) else lacking)[workload] = f"after the loss of {self.survive} {name}: {message}"
+        return lacking, tied
+
+    def losses(self, forecast: Forecast) -> dict[str, list[str]]:
+        """The nodes of each loss to survive, by its name."""
+        groups = defaultdict(list)
+        for name, node in forecast.nodes.items() if self.survive else ():
+            groups[name if self.survive == "node" else zone_of(node)].append(name)
+        return {name: nodes for name, nodes in groups.items() if name}
+
+    def _lacks(self, forecast: Forecast) -> dict[str, tuple[float, str]]:
+        """Nodes with other taints serve other Pods, so each set of taints has its own headroom."""
+        groups, lacks = defaultdict(list), {}
+        for name, node in forecast.nodes.items() if self.headroom else ():
+            taints = ", ".join(sorted(each["key"] for each in lasting_taints(node) if each["effect"] != "PreferNoSchedule"))
+            if is_true(node, "Ready") and not node["spec"].get("unschedulable") and not (taints and is_control_plane(node)):
+                groups[f"nodes with the taint {taints}" if taints else "nodes without taints"].append(name)
+        for group, names in groups.items():
+            used = _used(forecast, names)
+            for resource, unit in UNITS.items() if any(map(forecast.movable, names)) else ():
+                total = sum(node_amounts(forecast.nodes[name]["status"]["allocatable"]).get(resource, 0) for name in names)
+                if total and (lack := used[resource] - (1 - self.headroom) * total) > EPSILON * total:
+                    lacks[f"{resource} of {group}"] = lack / unit, f"{1 - used[resource] / total:.1%} is free, not {self.headroom:.0%}"
+        return lacks
+
+
+def read_spare(cluster: Cluster, headroom: float | str, survive: str | None, has_zones: bool) -> Spare:
+    """Check the options of a plan. Raises ValueError."""
+    text = str(headroom).strip()
+    try:
+        number = float(text.removesuffix("%"))
+    except ValueError:
+        number = -1
+    share = number / 100 if text.endswith("%") or number >= 1 else number
+    if not 0 <= share < 1:
+        raise ValueError(f'headroom is {headroom!r}; expected a share below 100%, such as "20%" or 0.2')
+    if survive not in (None, "node", "zone"):
+        raise ValueError(f'survive is {survive!r}; expected "node" or "zone"')
+    if survive == "zone" and not has_zones and not any(map(zone_of, cluster.objects("nodes"))):
+        raise ValueError(f"no node has the label {ZONE} and no pool has zones, so there is no zone to lose")
+    return Spare(share, survive)
+
+
+def _used(forecast: Forecast, nodes: list[str]) -> Counter[str]:
+    requests = [info.facts.requests.real for name in nodes for info in forecast.pods[name].values()]
+    return Counter({resource: sum(each.get(resource, 0) for each in requests) for resource in UNITS})
+
+
+def _stranded(forecast: Forecast, nodes: list[str]) -> Stuck:
+    with forecast.trial():
+        return forecast.place(filter(controller_of, forecast.remove_nodes(nodes)))
+
+
+def _is_tied(forecast: Forecast, nodes: list[str], pod: Object) -> bool:
+    """Whether a Pod would fit nowhere else even if it asked for nothing."""
+    spec = {key: value for key, value in pod["spec"].items() if key not in ("initContainers", "resources", "overhead")}
+    with forecast.trial():
+        forecast.remove_nodes(nodes)
+        return bool(forecast.nodes and forecast.place([{**pod, "spec": {**spec, "containers": [{"name": "main"}]}}]))
+
+
+def _pending_without(cluster: Cluster, nodes: list[str], show: Progress) -> int:
+    """The cloud deletes the lost nodes, which frees their volumes and the names of their Pods."""
+    observer = Observer(cluster)
+    for name in nodes:
+        cluster.remove_node(name)
+    cluster.run_for("2m")  # until the Pods are collected
+    settle(cluster, PATIENCE_NS)
+    return sum(observer.impact().pending.values())
