@@ -83,4 +83,4 @@ def test_a_redacted_dump_gives_the_same_answer(tmp_path):
     dump = json.loads(EXAMPLE.read_text())
     (tmp_path / "dump.json").write_text(json.dumps({**dump, "items": [*map(redacted, dump["items"])]}))
     before, after = (whatif.drain(Cluster.from_snapshot(path), "general-b-2") for path in (EXAMPLE, tmp_path / "dump.json"))
-    assert after.answer == before.answer
+    assert str(after) == str(before)
