@@ -10,7 +10,7 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from kubesim.api import quantity
-from kubesim.kernel.time import SECOND, parse_duration
+from kubesim.kernel.time import SECOND, read_duration
 
 NEVER_NS = 2**62
 POINTS_MAX = 1000
@@ -81,7 +81,7 @@ def parse_curve(text: str, resource: str = "memory") -> Curve:
     for index, part in enumerate(parts):
         time, equals, amount = part.strip().rpartition("=")
         base, plus, growth = amount.partition("+")
-        time_ns = parse_duration(time) if equals else 0
+        time_ns = read_duration(time) if equals else 0
         if (points and time_ns <= points[-1][0]) or (not points and time_ns) or (not equals and len(parts) > 1):
             raise ValueError(f"{part.strip()!r}: {EXPECTED}, the first point at 0s and each later than the last")
         if plus and (index < len(parts) - 1 or not growth.endswith("/s")):

@@ -11,8 +11,16 @@ import click
 import orjson
 
 from kubesim.cli.errors import BadInput
+from kubesim.kernel.time import HOUR, SECOND, read_duration
 
-COUNT, SECONDS = click.IntRange(min=0), click.FloatRange(0, 3600, min_open=True)
+COUNT = click.IntRange(min=0)
+
+
+def seconds(value: object) -> float:
+    """The value of a flag for real time."""
+    if not 0 < (span_ns := read_duration(value)) <= HOUR:
+        raise ValueError("expected more than 0 and at most 1h")
+    return span_ns / SECOND
 
 
 @click.command(context_settings={"show_default": True})
@@ -28,8 +36,8 @@ COUNT, SECONDS = click.IntRange(min=0), click.FloatRange(0, 3600, min_open=True)
 @click.option("--workers", type=click.IntRange(1, 1024), default=1, metavar="N", help="Local processes, each with an operator of its own.")
 @click.option("--budget", type=COUNT, help="Combinations of faults to try after the systematic runs.  [default: 2]")
 @click.option("--max-runs", type=COUNT, default=2000, help="Run a sample of this size if there are more systematic runs.")
-@click.option("--timeout", type=SECONDS, default=30, help="Real seconds after which the operator counts as hanging.")
-@click.option("--patience", type=SECONDS, default=5, help="Real seconds that the operator may sleep before it retries or polls.")
+@click.option("--timeout", type=seconds, default=30, help="Real time after which the operator counts as hanging.")
+@click.option("--patience", type=seconds, default=5, help="Real time that the operator may sleep before it retries or polls.")
 @click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 def explore(scenario: str, command: tuple[str, ...], timeout: float, patience: float, as_json: bool, **options: Any) -> int:
     """Find bugs in an operator written in any language.

@@ -8,6 +8,7 @@ from typing import Any
 import click
 
 from kubesim.cli.errors import BadInput
+from kubesim.cli.reporting import print_warnings
 
 _JSON_LINE = re.compile(r'^\{ *".*\} *$', re.MULTILINE)
 
@@ -27,12 +28,15 @@ def schedule(path: str) -> None:
     """
     import orjson
 
+    from kubesim.scheduler.scenario_checks import ignored_fields
     from kubesim.scheduler.scenarios import run_scenario
 
     wrong: list[str] = []
     for number, scenario in _scenarios(path):
         try:
-            answer = run_scenario(_checked(scenario))
+            scenario = _checked(scenario)
+            print_warnings([f"{path}:{number}: {text}" for text in ignored_fields(scenario)])
+            answer = run_scenario(scenario)
         except (ValueError, KeyError) as error:
             text = f"field {error} is missing" if isinstance(error, KeyError) else str(error)
             wrong += [f"{path}:{number}: {sentence}" for sentence in text.splitlines()]

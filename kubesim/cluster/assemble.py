@@ -199,7 +199,7 @@ def start_controllers(
 def start_scheduler(config: ClusterConfig, kernel: Kernel, apiserver: ApiServer, links: list[DirectLink] | None = None) -> Scheduler:
     """Start the scheduler."""
     link = link_of(config, kernel, apiserver, "kube-scheduler", links)
-    scheduler = Scheduler(kernel, link, config.scheduler, plugins=config.scheduler_plugins, door=config.scheduler_door)
+    scheduler = Scheduler(kernel, link, config.scheduler, plugins=config.scheduler_plugins, extender_transport=config.scheduler_door)
     scheduler.start()
     return scheduler
 

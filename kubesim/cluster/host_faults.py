@@ -1,15 +1,12 @@
 """``cluster.hosts``: the hosts of a control plane, whose methods inject and end faults."""
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from kubesim.cluster.durations import Duration, duration_ns
 from kubesim.cluster.hosts import Host, Hosts
 from kubesim.cluster.journal import recorded
 from kubesim.faults.contract import Fault
-
-if TYPE_CHECKING:
-    from kubesim.cluster.failing import Failing
 
 UNDOES = {"restart": ("fail-host",), "resume": ("pause-host",), "rejoin": ("isolate-host",), "mend": ("cut-link", "slow-host")}
 HEALED = ("partition-hosts", *(kind for kinds in UNDOES.values() for kind in kinds))
@@ -18,7 +15,7 @@ HEALED = ("partition-hosts", *(kind for kinds in UNDOES.values() for kind in kin
 class _Proxy:
     """Has the attributes of ``plain``, which does the damage without logging it."""
 
-    def __init__(self, cluster: "Failing", plain: Any) -> None:
+    def __init__(self, cluster: Any, plain: Any) -> None:
         self._cluster, self._plain = cluster, plain
 
     def __getattr__(self, name: str) -> Any:

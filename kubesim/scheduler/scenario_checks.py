@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from kubesim.api import schema
+from kubesim.api.checker import Checker, Record, choices
 from kubesim.api.kinds import KINDS
 from kubesim.api.kinds.contract import Kind
 from kubesim.types import Object
@@ -37,29 +38,29 @@ KIND_OF = {
     "podGroups": "podgroups.scheduling.k8s.io",
 }
 MODES = ("record", "nominate", "evict")
+SCENARIO = Record(
+    {"id": object, "family": object, "features": object, "preemption": MODES, "config": str, **dict.fromkeys(KIND_OF, list[dict])}, NEEDED
+)
+
+
+def ignored_fields(scenario: Mapping[str, Any]) -> list[str]:
+    """A warning for each field that a scenario cannot have."""
+    unknown = [name for name in scenario if name not in SCENARIO.fields]
+    return [f"{name}: unknown field, ignored; expected {choices(name, list(SCENARIO.fields))}" for name in unknown]
 
 
 def problems(scenario: Mapping[str, Any]) -> list[str]:
     """Every problem of shape; [] when the scenario can be run. O(its size)."""
-    found = [f"field {field!r} is missing; expected a scenario with {', '.join(NEEDED)}" for field in NEEDED if field not in scenario]
-    mode = scenario.get("preemption")
-    if mode is not None and mode not in MODES:
-        found.append(f'preemption: "{mode}"; expected one of {", ".join(MODES)}')
-    config = scenario.get("config")
-    if config is not None and not isinstance(config, str):
-        found.append(f"config: a {type(config).__name__}; expected a KubeSchedulerConfiguration as a JSON string")
-    for field, resource in KIND_OF.items():
-        objects = scenario.get(field)
-        if objects is None:
-            continue
-        if not isinstance(objects, list):
-            found.append(f"{field}: a {type(objects).__name__}; expected a list of objects")
-            continue
+    checker = Checker()
+    checker.record("", {name: value for name, value in scenario.items() if name in SCENARIO.fields}, SCENARIO)
+    found = [str(problem) for problem in checker.problems]
+    for field, resource in () if found else KIND_OF.items():
+        objects = scenario.get(field) or ()
         kind = KINDS.get(resource)
         seen: dict[tuple[str, str], int] = {}
         for index, obj in enumerate(objects):
             found += [f"{field}[{index}]{text}" for text in _object_problems(obj, kind)]
-            if isinstance(obj, dict) and isinstance(obj.get("metadata"), dict):
+            if isinstance(obj.get("metadata"), dict):
                 metadata = obj["metadata"]
                 key = (str(metadata.get("namespace") or ""), str(metadata.get("name")))
                 if key in seen:
@@ -69,9 +70,6 @@ def problems(scenario: Mapping[str, Any]) -> list[str]:
 
 
 def _object_problems(obj: Any, kind: Kind | None) -> Iterator[str]:
-    if not isinstance(obj, dict):
-        yield f": a {type(obj).__name__}; expected an object"
-        return
     metadata = obj.get("metadata")
     if not isinstance(metadata, dict) or not metadata.get("name"):
         yield ".metadata.name: missing; expected the object's name"

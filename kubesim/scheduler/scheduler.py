@@ -55,7 +55,10 @@ WATCHED_FOR = {"GangScheduling": {"podgroups.scheduling.k8s.io": "podgroups"}}  
 
 
 class Scheduler(SchedulingLoop):
-    """One scheduler process; ``plugins`` may add the user's own. ``engine`` answers questions about why and where."""
+    """One scheduler process; ``plugins`` may add the user's own. ``engine`` answers questions about why and where.
+
+    ``door`` is the former name of ``extender_transport``.
+    """
 
     def __init__(
         self,
@@ -66,10 +69,11 @@ class Scheduler(SchedulingLoop):
         plugins: Iterable[type[Plugin]] = (),
         door: Door = nobody,
         name: str = "kube-scheduler",
+        extender_transport: Door | None = None,
     ) -> None:
         plugins = tuple(plugins)
         self._has_own_plugins = bool(plugins)
-        super().__init__(kernel, link, config, plugins=plugins, door=door, name=name)
+        super().__init__(kernel, link, config, plugins=plugins, door=extender_transport or door, name=name)
         self.link: Link = link
         self._factory = InformerFactory(link)
         self._pods = self._factory.informer("pods")

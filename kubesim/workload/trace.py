@@ -12,7 +12,7 @@ import numpy as np
 
 from kubesim.api import quantity
 from kubesim.api.resources import CPU, MEMORY, PODS, pod_requests
-from kubesim.kernel.time import format_duration, parse_duration
+from kubesim.kernel.time import format_duration, read_duration
 from kubesim.types import Object
 
 NEVER = -1  # a time that does not come
@@ -317,6 +317,6 @@ def _template_of(pod: Object) -> Template:
 
 def _duration_ns(run_for: str | None) -> int:
     try:
-        return parse_duration(run_for or "")
+        return read_duration(run_for or "")
     except ValueError:  # absent, or a form that only a kubelet's model reads
         return NEVER

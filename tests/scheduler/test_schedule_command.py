@@ -47,9 +47,9 @@ def with_config(**profile: Any) -> Object:
 BAD_LINES = {
     "not JSON": ("{", "scenarios.jsonl:1: not JSON: "),
     "a list": ([], "scenarios.jsonl:1: a scenario is a JSON object, got list"),
-    "empty": ({}, "scenarios.jsonl:1: scenario: field 'id' is missing; expected a scenario with id, nodes, pending"),
-    "nodes are no list": (scenario(nodes={}), "scenario: nodes: a dict; expected a list of objects"),
-    "a Pod is a text": (scenario(pending=["p"]), "scenario: pending[0]: a str; expected an object"),
+    "empty": ({}, "scenarios.jsonl:1: scenario: id: missing; this field is required"),
+    "nodes are no list": (scenario(nodes={}), "scenario: nodes: Invalid value: a mapping: expected a list"),
+    "a Pod is a text": (scenario(pending=["p"]), 'scenario: pending[0]: Invalid value: "p": expected a mapping'),
     "a node without a name": (scenario(nodes=[{}]), "scenario: nodes[0].metadata.name: missing; expected the object's name"),
     "two nodes of one name": (
         scenario(nodes=[node("a"), node("a")]),
@@ -76,8 +76,8 @@ BAD_LINES = {
         "matchExpressions[0].values: Required value: must be specified when `operator` is 'In' or 'NotIn'",
     ),
     "a missing PriorityClass": (scenario(pending=[pod("p", priorityClassName="none")]), "pod p: no PriorityClass with name none was found"),
-    "an unknown way to preempt": (scenario(preemption="maybe"), 'preemption: "maybe"; expected one of record, nominate, evict'),
-    "a configuration that is no text": (scenario(config={}), "config: a dict; expected a KubeSchedulerConfiguration as a JSON string"),
+    "an unknown way to preempt": (scenario(preemption="maybe"), 'preemption: Invalid value: "maybe": expected one of record'),
+    "a configuration that is no text": (scenario(config={}), "config: Invalid value: a mapping: expected a string"),
     "a configuration that is not JSON": (scenario(config="{"), "scenario: config: not JSON: "),
     "an unknown field of the configuration": (
         scenario(config=json.dumps({"profile": 1})),
@@ -177,3 +177,9 @@ def test_a_configuration_file_is_used(tmp_path: Path, capfd: pytest.CaptureFixtu
     assert pods["phases"] == {"Pending": 1}, "there is no default-scheduler any more"
     assert main(["run", "--pods", "1", "--nodes", "1", "--scheduler-config", str(tmp_path / "none.yaml")]) == 2
     assert "none.yaml: cannot be read: No such file or directory" in capfd.readouterr().err
+
+
+def test_a_misspelt_field_is_named(tmp_path, capsys):
+    (tmp_path / "s.jsonl").write_text(json.dumps(scenario(pdb=[])))
+    assert main(["schedule", "--scenarios", str(tmp_path / "s.jsonl")]) == 0
+    assert 'pdb: unknown field, ignored; expected "pdbs"' in capsys.readouterr().err

@@ -79,13 +79,13 @@ def test_stages_refusals_and_impersonation(door: Door, tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("document", "message"),
     [
-        ({}, "expected an object of apiVersion audit.k8s.io/v1 and kind Policy"),
+        ({}, "apiVersion: missing"),
         (policy(), "rules: expected at least one rule"),
-        (policy({"level": "Everything"}), "rules[0].level: 'Everything': expected one of None, Metadata, Request, RequestResponse"),
-        (policy({"level": "None", "verb": ["get"]}), "rules[0].verb: an unknown field"),
-        (policy({"level": "None", "verbs": "get"}), "rules[0].verbs: 'get': expected a list"),
-        (policy({"level": "None"}, omitStages=["Soon"]), "omitStages: 'Soon': expected some of RequestReceived"),
-        (policy({"level": "None", "nonResourceURLs": ["/x"], "namespaces": ["a"]}), "rules[0].nonResourceURLs: ['/x']: expected either"),
+        (policy({"level": "Everything"}), 'rules[0].level: Invalid value: "Everything": expected one of None, Metadata, Request'),
+        (policy({"level": "None", "verb": ["get"]}), "rules[0].verb: unknown field"),
+        (policy({"level": "None", "verbs": "get"}), 'rules[0].verbs: Invalid value: "get": expected a list'),
+        (policy({"level": "None"}, omitStages=["Soon"]), 'omitStages[0]: Invalid value: "Soon": expected one of RequestReceived'),
+        (policy({"level": "None", "nonResourceURLs": ["/x"], "namespaces": ["a"]}), "rules[0].nonResourceURLs: expected either"),
     ],
 )
 def test_a_bad_policy_is_one_sentence(document: dict[str, Any], message: str, tmp_path: Path) -> None:

@@ -13,6 +13,8 @@ from urllib.parse import unquote
 
 import orjson
 
+from kubesim.api import checker
+from kubesim.api.checker import Checker, list_of
 from kubesim.api.files import load_document
 from kubesim.kernel.time import format_micro_time
 from kubesim.server.apiserver.call import Call
@@ -21,11 +23,13 @@ from kubesim.types import Object
 API_VERSION = "audit.k8s.io/v1"
 NONE, METADATA, REQUEST, REQUEST_RESPONSE = LEVELS = ("None", "Metadata", "Request", "RequestResponse")
 RECEIVED, STARTED, COMPLETE, PANIC = STAGES = ("RequestReceived", "ResponseStarted", "ResponseComplete", "Panic")
-POLICY_FIELDS = ("apiVersion", "kind", "metadata", "omitManagedFields", "omitStages", "rules")
-RULE_FIELDS = (
-    "level", "namespaces", "nonResourceURLs", "omitManagedFields", "omitStages", "resources", "userGroups", "users", "verbs",
-)  # fmt: skip
-RESOURCE_FIELDS = ("group", "resourceNames", "resources")
+OMISSIONS = {"omitManagedFields": bool, "omitStages": list_of(STAGES)}
+RESOURCE = checker.Record({"group": str, "resourceNames": list[str], "resources": list[str]})
+FILTERS = dict.fromkeys(("namespaces", "nonResourceURLs", "userGroups", "users", "verbs"), list[str])
+RULE = checker.Record({"level": LEVELS, "resources": list_of(RESOURCE), **FILTERS, **OMISSIONS}, ("level",))
+POLICY = checker.Record(
+    {"apiVersion": (API_VERSION,), "kind": ("Policy",), "metadata": dict, "rules": list_of(RULE), **OMISSIONS}, ("apiVersion", "kind")
+)
 LINE_BYTES_MAX = 1 << 20  # of a body in an event; a longer one is left out
 
 
@@ -61,67 +65,37 @@ class Record(NamedTuple):
 def read_policy(path: str) -> Policy:
     """The policy in a file. Raises ValueError naming file, field, value and expectation."""
     try:
-        document = load_document(path).value
+        document = load_document(path)
+        return policy_of(document.value, Checker(path, document))
     except ValueError as error:
         raise ValueError(f"--audit-policy-file {error}") from None
-    try:
-        return policy_of(document)
-    except ValueError as error:
-        raise ValueError(f"--audit-policy-file {path}: {error}") from None
 
 
-def policy_of(document: Any) -> Policy:
+def policy_of(document: Any, problems: Checker | None = None) -> Policy:
     """A Policy from its object. Raises ValueError."""
-    if not isinstance(document, dict) or (document.get("apiVersion"), document.get("kind")) != (API_VERSION, "Policy"):
-        raise ValueError(f"expected an object of apiVersion {API_VERSION} and kind Policy")
-    _known_fields(document, POLICY_FIELDS, "")
-    rules = document.get("rules")
-    if not isinstance(rules, list) or not rules:
-        raise ValueError("rules: expected at least one rule")
-    common = _stages(document.get("omitStages"), "omitStages")
-    omits = bool(document.get("omitManagedFields"))
-    return Policy([_rule(rule, f"rules[{index}]", common, omits) for index, rule in enumerate(rules)])
+    problems = problems or Checker()
+    policy = problems.record("", document, POLICY) or {}
+    if policy and not policy.get("rules"):
+        problems.complain("rules", "expected at least one rule")
+    for index, rule in enumerate(policy.get("rules", ())):
+        if rule.get("nonResourceURLs") and (rule.get("resources") or rule.get("namespaces")):
+            problems.complain(f"rules[{index}].nonResourceURLs", "expected either these or resources and namespaces")
+    problems.finish()
+    return Policy([_rule(rule, policy) for rule in policy["rules"]])
 
 
-def _rule(rule: Any, path: str, common: frozenset[str], omits: bool) -> Rule:
-    if not isinstance(rule, dict):
-        raise ValueError(f"{path}: {rule!r}: expected an object")
-    _known_fields(rule, RULE_FIELDS, f"{path}.")
-    if rule.get("level") not in LEVELS:
-        raise ValueError(f"{path}.level: {rule.get('level')!r}: expected one of {', '.join(LEVELS)}")
-    resources = _list(rule, "resources", path)
-    for index, each in enumerate(resources):
-        if not isinstance(each, dict):
-            raise ValueError(f"{path}.resources[{index}]: {each!r}: expected an object")
-        _known_fields(each, RESOURCE_FIELDS, f"{path}.resources[{index}].")
-    paths = _list(rule, "nonResourceURLs", path)
-    if paths and (resources or rule.get("namespaces")):
-        raise ValueError(f"{path}.nonResourceURLs: {paths}: expected either these or resources and namespaces")
+def _rule(rule: Object, policy: Object) -> Rule:
     return Rule(
-        rule["level"], _list(rule, "users", path), _list(rule, "userGroups", path), _list(rule, "verbs", path), resources,
-        _list(rule, "namespaces", path), paths, common | _stages(rule.get("omitStages"), f"{path}.omitStages"),
-        bool(rule.get("omitManagedFields", omits)),
-    )  # fmt: skip
-
-
-def _known_fields(value: Mapping[str, Any], known: Sequence[str], path: str) -> None:
-    for name in value:
-        if name not in known:
-            raise ValueError(f"{path}{name}: an unknown field; expected some of {', '.join(known)}")
-
-
-def _list(rule: Mapping[str, Any], name: str, path: str) -> list[Any]:
-    value = rule.get(name) or []
-    if not isinstance(value, list):
-        raise ValueError(f"{path}.{name}: {value!r}: expected a list")
-    return value
-
-
-def _stages(value: Any, path: str) -> frozenset[str]:
-    for stage in value or ():
-        if stage not in STAGES:
-            raise ValueError(f"{path}: {stage!r}: expected some of {', '.join(STAGES)}")
-    return frozenset(value or ())
+        level=rule["level"],
+        users=rule.get("users", []),
+        groups=rule.get("userGroups", []),
+        verbs=rule.get("verbs", []),
+        resources=rule.get("resources", []),
+        namespaces=rule.get("namespaces", []),
+        paths=rule.get("nonResourceURLs", []),
+        omitted_stages=frozenset((*policy.get("omitStages", ()), *rule.get("omitStages", ()))),
+        omits_managed_fields=rule.get("omitManagedFields", policy.get("omitManagedFields", False)),
+    )
 
 
 def fits(rule: Rule, call: Call) -> bool:

@@ -19,7 +19,7 @@ import orjson
 from kubesim.api.errors import ApiError, bad_request
 from kubesim.apiserver.server import ApiServer
 from kubesim.cluster.conditions import holds, parse_condition
-from kubesim.cluster.config import duration_ns
+from kubesim.cluster.durations import duration_ns, unit_warning
 from kubesim.cluster.names import resource_of
 from kubesim.drive.guest import Guest
 from kubesim.drive.stepped import Stepped
@@ -76,7 +76,9 @@ class Control:
         if span_ns > ADVANCE_DAYS_MAX * DAY:
             raise ValueError(f"duration is {document['duration']!r}; expected at most {ADVANCE_DAYS_MAX}d in one request")
         reached = await self._driver.advance(span_ns, until)
-        return _answer({**self._time(), **({"reached": reached} if until is not None else {})})
+        warning = unit_warning("duration", document["duration"])  # an integer is nanoseconds here, as released
+        more = ({"reached": reached} if until is not None else {}) | ({"warning": str(warning)} if warning else {})
+        return _answer(self._time() | more)
 
     def _on_faults(self, call: Call, number: int) -> Answer:
         faults = self.faults.api

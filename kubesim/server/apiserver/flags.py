@@ -7,7 +7,7 @@ from typing import Any
 
 from kubesim.apiserver.admission import IMPLEMENTED, serve_profile
 from kubesim.controllers import all_controllers
-from kubesim.kernel.time import MINUTE, SECOND, parse_duration
+from kubesim.kernel.time import MINUTE, SECOND, read_duration
 from kubesim.server.apiserver.outbound.dialer import is_loopback
 from kubesim.server.etcd.client import BadEndpoint, Endpoint, read_endpoints
 
@@ -197,10 +197,10 @@ class Flags:
         """The time between two compactions; 0 never compacts. Raises BadFlags."""
         text = self.etcd_compaction_interval
         try:
-            interval_ns = 0 if text == "0" else parse_duration(text)
+            interval_ns = read_duration(text)
         except ValueError:
             raise BadFlags(f"--etcd-compaction-interval is {text!r}; expected a duration such as 5m") from None
-        if interval_ns < 0 or 0 < interval_ns < SECOND:
+        if 0 < interval_ns < SECOND:
             raise BadFlags(f"--etcd-compaction-interval is {text!r}; expected 0 or at least 1s")
         return interval_ns or 10**6 * MINUTE
 
