@@ -75,14 +75,15 @@ class Pipeline:
     ) -> Generator[Any, Any, Object | None]:
         """Create ``obj``, or put it in place of the etcd record ``found``. Return it as stored, or None if ``found`` is stale."""
         old = None if found is None else found.value
-        obj = self._prepare(resource, request, obj, old)
+        written = _as_written(resource, request) if resource.kind.is_custom else resource
+        obj = self._prepare(written, request, obj, old)
         name = request.name if old else obj["metadata"].get("name") or obj["metadata"].get("generateName") or ""
         write = Attributes(UPDATE if old else CREATE, resource, request, name, obj, old)
         admitted, review = self.admission.mutate(write) if strategy.is_whole else obj, None
         if self.dynamic.is_on:
             admitted, review = yield from self._admit_dynamic(write, strategy)
         for _ in range(1 if old or admitted["metadata"].get("name") else GENERATED_NAME_TRIES_MAX):
-            self._validate(write, strategy, admitted)
+            self._validate(write, written, strategy, admitted)
             if review is not None:
                 review.obj, review.name = strategy.view.shown(write.obj), write.name
                 yield from self.dynamic.validate(review)
@@ -117,9 +118,9 @@ class Pipeline:
         write.obj = obj
         return self.admission.mutate(write)
 
-    def _validate(self, write: Attributes, strategy: Strategy, admitted: Object) -> None:
+    def _validate(self, write: Attributes, written: Resource, strategy: Strategy, admitted: Object) -> None:
         """Complete and validate the object, and leave it in ``write``."""
-        obj = write.obj = strategy.complete(self, write.resource, write.request, admitted, write.old)
+        obj = write.obj = strategy.complete(self, written, write.request, admitted, write.old)
         write.name = obj["metadata"]["name"]
         if strategy.is_whole:
             if write.resource.name in POD_COUNTS:
@@ -194,6 +195,13 @@ class Pipeline:
 def with_version_of(obj: Object, old: Object) -> Object:
     """The response for a state that was not stored."""
     return {**obj, "metadata": {**obj["metadata"], "resourceVersion": old["metadata"]["resourceVersion"]}}
+
+
+def _as_written(resource: Resource, request: Request) -> Resource:
+    """A custom resource has the defaults and validation of the version in which it is written, not of the stored one."""
+    version, in_version = request.options.get("apiVersion"), resource.kind.in_version
+    kind = in_version(version) if version and in_version and version != resource.api_version else None
+    return resource if kind is None else Resource(kind, resource.prefix)
 
 
 def _is_charged(write: Attributes) -> bool:

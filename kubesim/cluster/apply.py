@@ -86,11 +86,12 @@ class Applier:
 
     def _request(self, decoded: Decoded) -> Request:
         live = self._apiserver.peek(*decoded.key) if decoded.key[2] else None
+        kind, given = decoded.version.stored, decoded.version.given
+        options = {"apiVersion": given.api_version} if kind.is_custom and given is not kind else {}
         if live is None:
-            return Request("create", *decoded.key, self._last_applied.create_body(decoded.object), user=USER)
-        kind = decoded.version.stored
+            return Request("create", *decoded.key, self._last_applied.create_body(decoded.object), options=options, user=USER)
         body = self._last_applied.patch_body(decoded.object, live, "" if kind.is_custom else kind.schema)
-        return Request("patch", *decoded.key, body, options={"patchType": "merge" if kind.is_custom else "strategic"}, user=USER)
+        return Request("patch", *decoded.key, body, options={**options, "patchType": "merge" if kind.is_custom else "strategic"}, user=USER)
 
     def _dry_run(self, objects: Sequence[Decoded], requests: dict[int, Request], warnings: list[Problem]) -> list[Object]:
         """Return the results of the dry runs that can be made before anything is written. Raises ManifestError."""
@@ -188,6 +189,8 @@ def _depends_on(error: ApiError, decoded: Decoded, foundations: set[Key]) -> boo
 def _offline_problems(decoded: Decoded) -> list[Problem]:
     """Validate a new object by itself, where a dry run needs objects that do not exist yet."""
     kind, (_, namespace, name) = decoded.version.stored, decoded.key
+    if kind.in_version is not None and decoded.version.given is not kind:
+        kind = kind.in_version(decoded.version.given.api_version) or kind
     metadata = decoded.object["metadata"]
     metadata = {**metadata, "namespace": namespace, "name": name or metadata["generateName"][:58] + "00000", "uid": "dry-run"}
     errors = create_errors(kind, kind.prepare_create(kind.default({**decoded.object, "metadata": metadata})))

@@ -36,6 +36,7 @@ class RootCaPublisher(ControllerBase):
 
     def __init__(self, root_ca: str = ROOT_CA) -> None:
         self.data = {"ca.crt": root_ca}
+        self.is_only_publisher = True  # servers that share an etcd may have different authorities, and must not undo each other
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Create the ConfigMap, or put back what it should say."""
@@ -48,7 +49,8 @@ class RootCaPublisher(ControllerBase):
             config_map = {"kind": "ConfigMap", "apiVersion": "v1", "metadata": metadata, "data": self.data}
             return Result([Burst([create("configmaps", key, config_map)])])
         annotations = known["metadata"].get("annotations") or {}
-        if known.get("data") == self.data and ANNOTATIONS.items() <= annotations.items():
+        is_anothers = not self.is_only_publisher and (known.get("data") or {}).get("ca.crt", ROOT_CA) != ROOT_CA
+        if (known.get("data") == self.data or is_anothers) and ANNOTATIONS.items() <= annotations.items():
             return DONE
         metadata = {**known["metadata"], "annotations": {**annotations, **ANNOTATIONS}}
         return Result([update("configmaps", {**known, "metadata": metadata, "data": self.data})])

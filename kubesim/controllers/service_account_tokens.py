@@ -1,11 +1,11 @@
 """The token controller: a Secret of type service-account-token gets its token, and goes when its ServiceAccount goes.
 
-Upstream: pkg/controller/serviceaccount/tokens_controller.go. The token is a JWT with upstream's claims whose signature nobody can check: in
-process nobody authenticates with one.
+Upstream: pkg/controller/serviceaccount/tokens_controller.go. In process nobody authenticates with a token, so its signature is a
+placeholder; a served cluster signs it with its key.
 """
 
 from base64 import b64encode, urlsafe_b64encode
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from hashlib import blake2b
 
 import orjson
@@ -17,6 +17,7 @@ from kubesim.controllers.contract import DONE, ControllerBase, Mapper, Result, V
 from kubesim.controllers.root_ca_publisher import ROOT_CA
 from kubesim.types import Object
 
+LEGACY_ISSUER = "kubernetes/serviceaccount"
 TYPE = "kubernetes.io/service-account-token"
 ACCOUNT_NAME, ACCOUNT_UID = "kubernetes.io/service-account.name", "kubernetes.io/service-account.uid"
 
@@ -46,6 +47,10 @@ class TokensController(ControllerBase):
     watches: Mapping[str, Mapper] = {"secrets": own_key, "serviceaccounts": account_to_secrets}
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {"secrets": {"account": account_of}}
 
+    def __init__(self) -> None:
+        self.root_ca = ROOT_CA
+        self.sign: Callable[[Object], str] = _placeholder_token
+
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Delete a Secret whose account is not there, or another one; complete one whose is."""
         secret = view.get("secrets", key)
@@ -59,28 +64,35 @@ class TokensController(ControllerBase):
             preconditions = {"uid": metadata["uid"]}
             return Result([delete("secrets", metadata["namespace"], metadata["name"], preconditions=preconditions)])
         data = secret.get("data") or {}
-        wanted = {**data, **{field: text for field, text in token_data(secret, account).items() if field not in data}}
+        wanted = {"ca.crt": _encoded(self.root_ca), "namespace": _encoded(metadata["namespace"]), **data}
+        if wanted["ca.crt"] == _encoded(ROOT_CA) != _encoded(self.root_ca):  # stored by a cluster that was not served
+            wanted |= {"ca.crt": _encoded(self.root_ca), "token": ""}
+        wanted["token"] = wanted.get("token") or _encoded(self.sign(_claims(secret, account)))
         if wanted == data and uid:
             return DONE
         metadata = {**metadata, "annotations": {**annotations, ACCOUNT_UID: account["metadata"]["uid"]}}
         return Result([update("secrets", {**secret, "metadata": metadata, "data": wanted})])
 
 
-def token_data(secret: Object, account: Object) -> Object:
-    """The data of a token Secret, base64."""
+def _claims(secret: Object, account: Object) -> Object:
     namespace, name = account["metadata"]["namespace"], account["metadata"]["name"]
-    claims = {
-        "iss": "kubernetes/serviceaccount",
+    return {
+        "iss": LEGACY_ISSUER,
         "kubernetes.io/serviceaccount/namespace": namespace,
         "kubernetes.io/serviceaccount/secret.name": secret["metadata"]["name"],
         "kubernetes.io/serviceaccount/service-account.name": name,
         "kubernetes.io/serviceaccount/service-account.uid": account["metadata"]["uid"],
         "sub": f"system:serviceaccount:{namespace}:{name}",
     }
+
+
+def _placeholder_token(claims: Object) -> str:
     signed = f"{_base64url(orjson.dumps({'alg': 'RS256'}))}.{_base64url(orjson.dumps(claims))}"
-    token = f"{signed}.{_base64url(blake2b(signed.encode(), digest_size=32).digest())}"
-    found = {"ca.crt": ROOT_CA, "namespace": namespace, "token": token}
-    return {field: b64encode(text.encode()).decode() for field, text in found.items()}
+    return f"{signed}.{_base64url(blake2b(signed.encode(), digest_size=32).digest())}"
+
+
+def _encoded(text: str) -> str:
+    return b64encode(text.encode()).decode()
 
 
 def _base64url(data: bytes) -> str:

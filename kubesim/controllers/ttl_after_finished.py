@@ -1,6 +1,7 @@
 """The TTL controller: a finished Job with ``ttlSecondsAfterFinished`` is deleted, its Pods with it, when that time is over.
 
 Upstream: pkg/controller/ttlafterfinished/ttlafterfinished_controller.go. The Job is looked at once more, live, before it is deleted.
+The wait is a background timer: a cluster converges without it.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -45,7 +46,7 @@ class TtlAfterFinishedController(ControllerBase):
         if job is None or wait_ns is None:
             return DONE
         if wait_ns:
-            return Result((), wait_ns)
+            return Result([Again(wait_ns, is_standing=True)])
         namespace, name, uid = job["metadata"]["namespace"], job["metadata"]["name"], job["metadata"]["uid"]
 
         def expired(live: Object) -> Sequence[Intent]:
@@ -53,7 +54,7 @@ class TtlAfterFinishedController(ControllerBase):
                 return ()
             wait_ns = left_ns(live, now_ns)
             if wait_ns:
-                return [Again(wait_ns)]
+                return [Again(wait_ns, is_standing=True)]
             preconditions = {"uid": uid}
             return [delete(RESOURCE, namespace, name, propagationPolicy="Foreground", preconditions=preconditions)] if wait_ns == 0 else ()
 

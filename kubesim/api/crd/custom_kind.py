@@ -4,10 +4,13 @@ Upstream: apiextensions-apiserver/pkg/registry/customresource (strategy.go, stat
 """
 
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from functools import cache, partial
 from typing import Any
 
 from kubesim.api import errors, field
 from kubesim.api.crd import defaults, paths, values
+from kubesim.api.crd.conversion import client_of
 from kubesim.api.crd.definitions import define
 from kubesim.api.crd.rules import Rules, compile_rules, rule_errors
 from kubesim.api.errors import FieldError
@@ -68,7 +71,18 @@ def kind_of(definition: Object, version: Object | None = None) -> Kind:
         allow_unconditional_update=False,
         scale=subresources.get("scale"),
         is_custom=True,
+        in_version=cache(partial(_in_version, definition)),
     )
+
+
+def _in_version(definition: Object, api_version: str) -> Kind | None:
+    """The stored kind as a write in another version meets it. None if a webhook converts, whose result has the stored schema."""
+    version = next((each for each in served_versions(definition) if each["name"] == api_version.rpartition("/")[2]), None)
+    if version is None or client_of(definition) is not None:
+        return None
+    given, stored = kind_of(definition, version), kind_of(definition)
+    checks = {name: getattr(given, name) for name in ("validate_create", "validate_update", "validate_status")}
+    return replace(stored, default=lambda obj: stored.default(given.default(obj)), **checks)
 
 
 def _same(obj: Object) -> Object:

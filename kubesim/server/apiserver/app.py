@@ -40,6 +40,7 @@ from kubesim.server.apiserver.metrics import Requests, metrics_text, subject_of
 from kubesim.server.apiserver.operations import Operations
 from kubesim.server.apiserver.outbound.forwarding import forward, forward_socket
 from kubesim.server.apiserver.pages import VERSION, Pages
+from kubesim.server.apiserver.socket_watch import SocketWatch
 from kubesim.server.apiserver.storage.journal import Journal
 from kubesim.server.apiserver.storage.remote import Remote
 from kubesim.server.apiserver.watching import BOOKMARK_SECONDS, TIMEOUT_SECONDS_MIN, EventEncoder, Stream
@@ -88,10 +89,13 @@ class App:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""
-        if scope["type"] == "websocket":
-            await self._socket(scope, receive, send)
-            return
         call = self._call_of(scope)
+        if scope["type"] == "websocket":
+            if not call.is_watch or self.server.api_services.backend_at(call.path) is not None:
+                await self._socket(call, scope, receive, send)
+                return
+            socket = SocketWatch(receive, send, scope["subprotocols"])
+            receive, send = socket.receive, socket.send
         outcome: Answer | Stream | Feed | Broken
         try:
             call.body = await self._read_body(call, receive)
@@ -428,9 +432,8 @@ class App:
             gone.cancel()
             sending.cancel()
 
-    async def _socket(self, scope: Scope, receive: Receive, send: Send) -> None:
+    async def _socket(self, call: Call, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve exec and attach; what is refused is refused before the upgrade, with a Status."""
-        call = self._call_of(scope)
         await receive()
         protocol = next((each for each in PROTOCOLS if each in scope["subprotocols"]), "")
         backend = self.server.api_services.backend_at(call.path)

@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import logging
 import signal
 import socket
 import ssl
@@ -11,7 +10,7 @@ from typing import Any
 import uvicorn
 
 from kubesim.server.apiserver.app import App
-from kubesim.server.apiserver.protocol import Protocol, SocketProtocol
+from kubesim.server.apiserver.protocol import configuration
 
 BACKLOG = 2048
 KEEP_ALIVE_SECONDS = 180
@@ -23,11 +22,7 @@ class Listener(uvicorn.Server):
     """uvicorn's server; the first signal ends the streams, so that it can wait for the rest."""
 
     def __init__(self, app: App, context: ssl.SSLContext, takes_signals: bool) -> None:
-        config = uvicorn.Config(
-            app, http=Protocol, ws=SocketProtocol, lifespan="off", log_level=logging.CRITICAL, access_log=False, server_header=False,
-            backlog=BACKLOG, timeout_keep_alive=KEEP_ALIVE_SECONDS, timeout_graceful_shutdown=STOP_SECONDS_MAX, interface="asgi3",
-            proxy_headers=False,
-        )  # fmt: skip
+        config = configuration(app, backlog=BACKLOG, timeout_keep_alive=KEEP_ALIVE_SECONDS, timeout_graceful_shutdown=STOP_SECONDS_MAX)
         config.load()
         config.ssl = context
         super().__init__(config)

@@ -31,6 +31,8 @@ from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.config import SEED_MAX, ClusterConfig, configure
 from kubesim.cluster.custom.supervisor import Supervisor
 from kubesim.controllers.certificate_requests import give_authority
+from kubesim.controllers.root_ca_publisher import RootCaPublisher
+from kubesim.controllers.service_account_tokens import TokensController
 from kubesim.drive import virtual
 from kubesim.drive.guest import Guest
 from kubesim.drive.render import render
@@ -104,6 +106,7 @@ class Process:
         self.cluster_parts: tuple[ClusterConfig, LocalControlPlane] | None = None  # of a cluster that is whole
         self.kubeconfig_path: Path
         self._files: ServerFiles
+        self._issuer: Issuer
         self._cleanup = contextlib.ExitStack()
 
     @property
@@ -161,6 +164,7 @@ class Process:
         server = await self._start_apiserver(kernel, etcd, loop, kinds)
         modes = flags.authorization_mode.split(",")
         authorizer = AlwaysAllow() if "AlwaysAllow" in modes else Rbac(server) if "RBAC" in modes else AlwaysDeny(server)
+        self._issuer = Issuer(server, flags.service_account_issuer, self.certificates.file("sa.key"))
         kubelets = self._start_components(config, etcd, server, authorizer)
         has_storage = any(item.object.get("kind") == "StorageClass" for item in manifest.items)
         has_storage |= snapshot is not None and not snapshot.lacks("StorageClass")
@@ -241,12 +245,22 @@ class Process:
             controllers = start_controllers(config, kernel, server, flags.chosen_controllers(), links=links)
             authority = CertificateAuthority(self.certificates.authority, authorizer)
             give_authority((worker.controller for worker in controllers.workers), authority)
+            self._publish_credentials(worker.controller for worker in controllers.workers)
         scheduler = start_scheduler(config, kernel, server, links) if "scheduler" in chosen else None
         kubelets = self._start_kubelets(config, server, links) if "kubelet" in chosen else None
         if controllers is not None and scheduler is not None and kubelets is not None and remote is None:
             link = partial(link_of, config, kernel, server, links=links)
             self.cluster_parts = config, LocalControlPlane(kernel, etcd, server, controllers, scheduler, kubelets, link, links, config)
         return kubelets
+
+    def _publish_credentials(self, controllers: Iterable[object]) -> None:
+        """Have the server's own authority and signatures in ``kube-root-ca.crt`` and in token Secrets."""
+        root_ca = self.certificates.authority.certificate.decode()
+        for controller in controllers:
+            if isinstance(controller, RootCaPublisher):
+                controller.data, controller.is_only_publisher = {"ca.crt": root_ca}, self._remote is None
+            elif isinstance(controller, TokensController):
+                controller.root_ca, controller.sign = root_ca, self._issuer.encode
 
     def _start_kubelets(self, config: ClusterConfig, server: ApiServer, links: list[DirectLink]) -> Kubelets:
         if config.snapshot is not None:
@@ -279,7 +293,7 @@ class Process:
         FlowSchemaStatus(server, USER)
         if self._remote is not None and isinstance(authorizer, Rbac):
             authorizer.watch_other_servers()
-        issuer = Issuer(server, flags.service_account_issuer, self.certificates.file("sa.key"))
+        issuer = self._issuer
         authenticator = Authenticator(tokens, issuer.user_of, flags.anonymous_auth)
         server.api_services.start()
         server.dynamic.decide = decider(authorizer)

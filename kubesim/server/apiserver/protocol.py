@@ -1,14 +1,16 @@
-"""uvicorn's HTTP/1.1 protocol with three things more: the client's certificate, SPDY, and methods that its parser does not know.
+"""uvicorn's HTTP/1.1 protocol with the client's certificate, SPDY, and what Go accepts but its parser does not.
 
 The parser refuses a method that no standard names before anybody can answer 405, so such a word is replaced by one that it takes and
 kept beside it.
 """
 
+import logging
 import re
 from asyncio import AbstractEventLoop
 from typing import Any
 
 import httptools
+import uvicorn
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 from uvicorn.protocols.websockets.wsproto_impl import WSProtocol
 
@@ -23,9 +25,19 @@ HEAD_TOO_LARGE = (
     b"HTTP/1.1 431 Request Header Fields Too Large\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\n\r\n"
     b"431 Request Header Fields Too Large: limit is %d bytes" % HEAD_BYTES_MAX
 )
+URL_BYTES_MAX = 65_535  # what httptools can split
 REPLACEMENT = b"TRACE"
 SPDY_PATHS = (b"/exec", b"/attach", b"/portforward")
 _LINE = re.compile(rb"([A-Z]{1,20}) [^ \r\n]+ HTTP/1\.[01]\r\n")
+_H2C = re.compile(rb"(?i)\r\nUpgrade: *h2c *(?=\r\n)")
+
+
+def configuration(app: Any, **options: Any) -> uvicorn.Config:
+    """uvicorn's settings for the API. It sends no pings: a client that does not read an exec stream cannot answer them."""
+    return uvicorn.Config(
+        app, http=Protocol, ws=SocketProtocol, lifespan="off", log_level=logging.CRITICAL, access_log=False, server_header=False,
+        interface="asgi3", proxy_headers=False, ws_ping_interval=None, ws_ping_timeout=None, **options,
+    )  # fmt: skip
 
 
 class Joined:
@@ -81,17 +93,24 @@ class Protocol(HttpToolsProtocol):
     def on_headers_complete(self) -> None:
         """Begin to answer; the task that does so starts in a later turn of the loop, so that it sees what is set here."""
         self._head_bytes = 0
+        query = None
+        if len(self.url) > URL_BYTES_MAX and not self.parser.should_upgrade():
+            self.url, _, query = self.url.partition(b"?")
         super().on_headers_complete()
+        if query is not None:
+            self.scope["query_string"] = query
         if self.cycle is not None:
             self.cycle.transport = self._joined  # type: ignore[assignment]
 
     def data_received(self, data: bytes) -> None:
-        """Take bytes; a request line with an unknown method is rewritten."""
+        """Take bytes; a request line with an unknown method is rewritten, and an offer of HTTP/2 is dropped."""
         if self.cycle is None or self.cycle.response_complete:
             match = _LINE.match(data)
             if match is not None and match[1] not in KNOWN:
                 self._odd_method = match[1].decode()
                 data = REPLACEMENT + data[match.end(1) :]
+            if match is not None and b"h2c" in data and (offer := _H2C.search(data, 0, data.find(b"\r\n\r\n") + 2)):
+                data = data[: offer.start()] + data[offer.end() :]  # the parser would stop before the body
         self._head_bytes += len(data)
         super().data_received(data)
         if self._head_bytes > HEAD_BYTES_MAX and not self.transport.is_closing():

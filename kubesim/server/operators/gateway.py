@@ -5,7 +5,6 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any
 
-import uvicorn
 from uvicorn.server import ServerState
 
 from kubesim.api.limits import BODY_BYTES_MAX
@@ -23,7 +22,7 @@ from kubesim.server.apiserver.discovery.routes import Routes
 from kubesim.server.apiserver.exec.containers import Containers
 from kubesim.server.apiserver.exec.streams import Streams
 from kubesim.server.apiserver.pages import Pages
-from kubesim.server.apiserver.protocol import Protocol, SocketProtocol
+from kubesim.server.apiserver.protocol import Protocol, configuration
 from kubesim.server.operators.endpoint import Endpoint
 from kubesim.server.operators.loop import SteppedLoop
 
@@ -67,10 +66,7 @@ class Gateway:
         self.on_request: Callable[[str], object] = bool
         self.waiting: list[tuple[tuple[Any, ...], asyncio.Event]] = []
         app.authenticator.tokens[endpoint.token] = authenticated(User(user, ("system:masters",)))
-        config = uvicorn.Config(
-            self, http=Protocol, ws=SocketProtocol, lifespan="off", log_config=None, log_level="critical", access_log=False,
-            timeout_keep_alive=KEEP_ALIVE_SECONDS, interface="asgi3", proxy_headers=False,
-        )  # fmt: skip
+        config = configuration(self, log_config=None, timeout_keep_alive=KEEP_ALIVE_SECONDS)
         self._state = ServerState()
         protocol = partial(_Connection, config, self._state, {}, loop)
         self._server = loop.create_task(loop.create_server(protocol, sock=endpoint.socket.dup(), ssl=endpoint.tls))

@@ -105,7 +105,7 @@ class KopfOperator(Operator):
         assert thread is not None
         gateway.release()
         if gateway.is_open and not self.run_round(thread):
-            raise self.failure(f"hangs: it has kept running for {self.timeout:g} s of real time")
+            raise self.hang(" of real time")
         if not gateway.is_open:
             return
         if thread.exit is not None:

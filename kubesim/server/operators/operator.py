@@ -1,6 +1,5 @@
 """What kopf operators and operator processes share: they take turns with the cluster, and restart if a fault makes them exit."""
 
-from collections import deque
 from collections.abc import Callable
 
 from kubesim.cluster.custom.contract import Controller, HotLoop, OperatorError
@@ -11,18 +10,13 @@ from kubesim.kernel.wake import Wakeup
 from kubesim.server.operators.gateway import Gateway
 
 OUTPUT_LINES_MAX = 30
-LOG_LINES_MAX = 2_000
 TURNS_MAX = 5_000  # in one instant
 EXITS_MAX = 3  # in a row, without a new fault
 RESTART_NS = 10 * SECOND  # the kubelet's first back-off
 
 
 class Operator(Controller):
-    """A controller behind HTTP. The clock stands during its turn.
-
-    Attributes:
-        log: The last lines that its handlers have logged or printed, each with the cluster's time in nanoseconds.
-    """
+    """A controller behind HTTP. The clock stands during its turn."""
 
     gateway: Gateway
 
@@ -35,7 +29,6 @@ class Operator(Controller):
         self.timeout = timeout
         self.wakeup = Wakeup(self.kernel, self._on_wakeup, 0, PRIORITY_LATE)
         self.start_count = 0
-        self.log: deque[tuple[int, str]] = deque(maxlen=LOG_LINES_MAX)
         self._timer: int | None = None
         self._turns = (0, 0)  # an instant, and the turns in it
         self._exits = (0, 0)  # the number of faults so far, and the exits since the last of them
@@ -70,6 +63,10 @@ class Operator(Controller):
         if (not fault_count and self.start_count == 1) or self._exits[1] > EXITS_MAX:
             raise self.failure(how)
         self.supervisor.restart(self.name, RESTART_NS)
+
+    def hang(self, how: str = "") -> OperatorError:
+        """The failure of an operator that has used up its timeout."""
+        return self.failure(f"hangs: it has kept running for {self.timeout:g} s{how} (if it is only slow, raise timeout= or --timeout)")
 
     def failure(self, what: str) -> OperatorError:
         """Kill the operator, and return the error to raise."""

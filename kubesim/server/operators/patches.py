@@ -28,6 +28,7 @@ import time_machine
 
 from kubesim.server.apiserver.discovery.groups import built_in
 from kubesim.server.operators.endpoint import IN_CLUSTER
+from kubesim.server.operators.output import captured_log
 from kubesim.server.operators.threads import Killed, OperatorLoop, Worker, current
 
 WAIT_SLICE_SECONDS = 0.1
@@ -53,7 +54,7 @@ def patched() -> Iterator[None]:
 
 def _install() -> None:
     _install_clock()
-    _install_log()
+    _installed.enter_context(captured_log())
     _installed.enter_context(patch.object(uuid, "os", SimpleNamespace(**vars(os))))
     replacements: list[tuple[Any, str, Function]] = [
         (time, "sleep", _sleep),
@@ -138,38 +139,6 @@ async def _discover(loop: OperatorLoop, real: Function, **options: Any) -> Any:
 
 
 # -- output
-
-
-class _Log(logging.Handler):
-    def emit(self, record: logging.LogRecord) -> None:
-        loop = current.loop
-        if loop is None:
-            last_resort = logging.lastResort
-            if last_resort is not None and record.levelno >= last_resort.level and not _has_other_handler(record.name, self):
-                last_resort.handle(record)
-        elif (
-            not loop.is_dead
-            and not str(record.msg).startswith("OS signals are ignored")
-            and (record.levelno >= logging.WARNING or not record.name.startswith(("kopf._", "aiohttp", "httpx")))
-        ):
-            subject = getattr(record, "k8s_ref", {}).get("name")
-            loop.on_output(f"[{subject}] " * bool(subject) + self.format(record), record.levelno)
-
-
-def _has_other_handler(name: str, own: logging.Handler) -> bool:
-    logger: logging.Logger | None = logging.getLogger(name)
-    while logger is not None and all(each is own for each in logger.handlers):
-        logger = logger.parent
-    return logger is not None
-
-
-def _install_log() -> None:
-    handler, objects = _Log(logging.INFO), logging.getLogger("kopf.objects")
-    logging.root.addHandler(handler)
-    _installed.callback(logging.root.removeHandler, handler)
-    _installed.callback(setattr, objects, "filters", [*objects.filters])
-    _installed.callback(objects.setLevel, objects.level)
-    objects.setLevel(min(objects.getEffectiveLevel(), logging.INFO))  # the level of `kopf run`
 
 
 def _print(loop: OperatorLoop, real: Function, *values: object, **options: Any) -> None:

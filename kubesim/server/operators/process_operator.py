@@ -45,13 +45,14 @@ class ProcessOperator(Operator):
         self.gateway = Gateway(application(supervisor), Endpoint(uses_tls=True), self.name, SteppedLoop(time.monotonic, self.wakeup.set))
         self.gateway.on_request = self._on_request
         self._command = [str(each) for each in command]
-        self._patience = patience
+        self.patience = patience
         self._env = env
         self._log = self.gateway.endpoint.home / "output"
         self._process: subprocess.Popen[bytes] | None = None
         self._requests: Counter[str] = Counter()  # by path, since the last change
         self._progress_count = self._check_ns = self._watch_count = 0
         self._has_begun = False
+        self._read_bytes = 0  # of its output
         self._unanswered = ""  # the resource of a failed request that has not been tried again
         supervisor.faults.observers.append(self._on_attempt)
         supervisor.plane.apiserver.audit.append(self._on_write)
@@ -66,7 +67,7 @@ class ProcessOperator(Operator):
         deadline = time.monotonic() + self.timeout
         while not self._has_begun and self._serve():
             if time.monotonic() > deadline:
-                raise self.failure(f"did not start, or hangs: it asked for no resource within {self.timeout:g} s")
+                raise self.failure(f"did not start, or hangs: it asked for no resource within {self.timeout:g} s (timeout=, --timeout)")
         self._listen(IDLE_SECONDS)
         self._check_later()
 
@@ -86,8 +87,9 @@ class ProcessOperator(Operator):
 
     def _on_attempt(self, attempt: Attempt, fault: str) -> None:
         if attempt.user == self.name and attempt.verb != "event":
+            self._read_output()
             self._has_begun = True
-            if fault and attempt.verb in api.WRITES:
+            if fault and attempt.verb in (*api.WRITES, *api.READS):
                 self._unanswered = attempt.resource
             elif attempt.resource == self._unanswered:
                 self._unanswered = ""
@@ -113,7 +115,7 @@ class ProcessOperator(Operator):
         self._listen(IDLE_SECONDS, is_patient=True)
 
     def linger(self) -> None:
-        self._listen(self._patience)
+        self._listen(self.patience)
 
     def _is_expected(self) -> bool:
         """Whether it has yet to retry a write, to open a watch again, or to poll."""
@@ -135,11 +137,11 @@ class ProcessOperator(Operator):
             if len(self._requests) != known:
                 known, since = len(self._requests), time.monotonic()
             sleeps = 0 if _is_runnable(self._process.pid) and self._poll_count() < POLLS_MAX else sleeps + 1
-            silence = time.monotonic() - since - (self._patience if self._is_expected() and is_patient else seconds)
+            silence = time.monotonic() - since - (self.patience if self._is_expected() and is_patient else seconds)
             if silence > 0 and sleeps > 1:
                 break
             if silence > self.timeout:
-                raise self.failure(f"hangs: it has kept running for {self.timeout:g} s without a new request")
+                raise self.hang(" without a new request")
         if is_patient:
             self._unanswered, self._watch_count = "", 0
         self._read_output()
@@ -152,10 +154,14 @@ class ProcessOperator(Operator):
         return self._process is not None
 
     def _read_output(self) -> None:
-        with self._log.open("rb") as log:
-            log.seek(max(log.seek(0, os.SEEK_END) - OUTPUT_BYTES_MAX, 0))
-            self.last_error = ""
-            self.record(log.read().decode(errors="replace"))
+        """Take what it has printed since the last call. What precedes its first request is start-up, and stays out of the log."""
+        with self._log.open("rb") as file:
+            file.seek(max(file.seek(0, os.SEEK_END) - OUTPUT_BYTES_MAX, self._read_bytes))
+            text = file.read(OUTPUT_BYTES_MAX).decode(errors="replace")
+            self._read_bytes = file.tell()
+        self.record(text)
+        if self._has_begun:
+            self.log.extend((self.kernel.now_ns, line) for line in text.splitlines())
 
     def busy_until_ns(self) -> int:
         return self._check_ns

@@ -5,6 +5,7 @@ pkg/serviceaccount/{jwt,claims}.go.
 """
 
 import hashlib
+from base64 import b64decode
 from pathlib import Path
 from typing import Any
 
@@ -15,7 +16,8 @@ from jwt.utils import base64url_encode, to_base64url_uint
 
 from kubesim.api.errors import ApiError, conflict
 from kubesim.apiserver.server import ApiServer
-from kubesim.kernel.time import SECOND
+from kubesim.controllers.service_account_tokens import LEGACY_ISSUER
+from kubesim.kernel.time import SECOND, parse_time
 from kubesim.server.apiserver.auth.certificates import write_private
 from kubesim.server.apiserver.auth.users import CREDENTIAL, SERVICE_ACCOUNT_PREFIX, User, authenticated
 from kubesim.types import Object
@@ -26,7 +28,7 @@ REMEMBERED_MAX = 4096
 LEEWAY_SECONDS = 60
 BINDABLE = {("v1", "Pod"): "pods", ("v1", "Secret"): "secrets", ("v1", "Node"): "nodes"}
 # PyJWT would compare times with the wall clock, but they are the cluster's. The audience depends on the caller.
-DECODE_OPTIONS: Any = {"verify_exp": False, "verify_nbf": False, "verify_iat": False, "verify_aud": False, "require": ["exp", "nbf"]}
+DECODE_OPTIONS: Any = {"verify_exp": False, "verify_nbf": False, "verify_iat": False, "verify_aud": False}
 
 
 class Issuer:
@@ -82,17 +84,42 @@ class Issuer:
             "nbf": now,
             "sub": f"{SERVICE_ACCOUNT_PREFIX}{namespace}:{name}",
         }
+        return self.encode(claims)
+
+    def encode(self, claims: Object) -> str:
+        """A token with these claims."""
         return jwt.encode(claims, self._key, "RS256", headers={"kid": self._key_id(), "typ": None})
 
     def claims(self, token: str) -> Object | None:
-        """What a token of this issuer says, or None when it is none, or its time is over."""
+        """What a token of this issuer says, or None when it is none, or its time is over. A Secret's token has no time."""
         if token.count(".") != 2:  # not worth generating the key for
             return None
         try:
-            claims: Object = jwt.decode(token, self._key.public_key(), ["RS256"], DECODE_OPTIONS, issuer=self.url)
+            claims: Object = jwt.decode(token, self._key.public_key(), ["RS256"], DECODE_OPTIONS, issuer=[self.url, LEGACY_ISSUER])
         except jwt.InvalidTokenError:
             return None
-        return claims if claims["nbf"] - LEEWAY_SECONDS <= self._server.kernel.now_ns // SECOND < claims["exp"] else None
+        if claims["iss"] == LEGACY_ISSUER:
+            return self._legacy_claims(token, claims)
+        return claims if claims["nbf"] - LEEWAY_SECONDS <= self._server.kernel.now_ns // SECOND <= claims["exp"] + LEEWAY_SECONDS else None
+
+    def _legacy_claims(self, token: str, claims: Object) -> Object | None:
+        """The same in today's form, if the Secret still holds the token."""
+        namespace, secret_name, name, uid = (
+            claims[f"kubernetes.io/serviceaccount/{each}"]
+            for each in ("namespace", "secret.name", "service-account.name", "service-account.uid")
+        )
+        secret = self._server.peek("secrets", namespace, secret_name)
+        if (
+            secret is None
+            or "deletionTimestamp" in secret["metadata"]
+            or b64decode(secret.get("data", {}).get("token", "")) != token.encode()
+        ):
+            return None
+        return {
+            "sub": claims["sub"],
+            "aud": [self.url],
+            "kubernetes.io": {"namespace": namespace, "serviceaccount": {"name": name, "uid": uid}},
+        }
 
     def verify(self, token: str) -> tuple[User, tuple[str, ...]] | None:
         """The user of a token and its audiences, or None for one that is not good."""
@@ -116,16 +143,15 @@ class Issuer:
         return found[0] if found is not None and self.url in found[1] else None
 
     def _is_alive(self, claims: Object) -> bool:
+        """Whether the account and the bound object exist, and have not been terminating for a minute. A Pod's node does not count."""
         private = claims["kubernetes.io"]
-        namespace, account = private["namespace"], private["serviceaccount"]
-        found = self._server.peek("serviceaccounts", namespace, account["name"])
-        if found is None or found["metadata"]["uid"] != account["uid"]:
-            return False
-        for kind, resource in (("pod", "pods"), ("secret", "secrets")):
-            if kind in private:
-                bound = self._server.peek(resource, namespace, private[kind]["name"])
-                if bound is None or bound["metadata"]["uid"] != private[kind]["uid"]:
-                    return False
+        for kind in {"serviceaccount", "secret", "pod" if "pod" in private else "node"} & private.keys():
+            found = self._server.peek(f"{kind}s", "" if kind == "node" else private["namespace"], private[kind]["name"])
+            if found is None or found["metadata"]["uid"] != private[kind]["uid"]:
+                return False
+            deleted = found["metadata"].get("deletionTimestamp")
+            if deleted and parse_time(deleted) < self._server.kernel.now_ns - LEEWAY_SECONDS * SECOND:
+                return False
         return True
 
     def bound_object(self, reference: Object, namespace: str) -> Object:
@@ -164,7 +190,7 @@ class Issuer:
 def _user_of(claims: Object) -> User:
     private = claims["kubernetes.io"]
     namespace = private["namespace"]
-    extra = {CREDENTIAL: (f"JTI={claims['jti']}",)}
+    extra = {CREDENTIAL: (f"JTI={claims['jti']}",)} if "jti" in claims else {}
     for kind in ("node", "pod"):
         if kind in private:
             extra[f"authentication.kubernetes.io/{kind}-name"] = (private[kind]["name"],)

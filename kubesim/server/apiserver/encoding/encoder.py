@@ -20,6 +20,13 @@ from kubesim.types import Object
 
 REMEMBERED_MAX = 200_000
 OPTIONS = orjson.OPT_NON_STR_KEYS
+SORTED = OPTIONS | orjson.OPT_SORT_KEYS  # Go sorts the keys of maps, and a custom resource is maps throughout
+
+
+def to_json(obj: Object) -> bytes:
+    """The JSON of an object or a list, with sorted keys. A Status and a discovery document have no maps, and keep Go's order."""
+    is_resource = obj.get("metadata") and obj.get("kind") != "Status"
+    return orjson.dumps(obj, option=SORTED if is_resource else OPTIONS)
 
 
 class Encoder:
@@ -59,7 +66,7 @@ class Encoder:
         full = complete(obj, schema) if schema else obj
         if not schema.startswith(CUSTOM):  # a custom resource keeps its type, in lists too
             full = {key: value for key, value in full.items() if key not in ("kind", "apiVersion")}
-        return orjson.dumps(full, option=OPTIONS)
+        return orjson.dumps(full, option=SORTED)
 
     def forget(self, now_ns: int, request: Request, obj: Object, revision: int) -> None:
         """Forget an object that was written: a follower of all writes of a server."""
@@ -97,7 +104,7 @@ class Encoder:
         else:
             obj = self.completed(obj)
         if media == JSON:
-            return orjson.dumps(obj, option=OPTIONS)
+            return to_json(obj)
         if media == YAML:
             return yaml_text.dump(obj)
         return protobuf.encode(obj)

@@ -123,7 +123,9 @@ def prepare(
             headers.append(("Content-Type", question.content_type))
     if question.user is not None:
         headers = [*headers, *identity_headers(question.user)]
-    body = question.body if isinstance(question.body, bytes) else b"" if question.body is None else orjson.dumps(question.body)
+    body = b"" if question.body is None else question.body
+    if not isinstance(body, bytes):
+        body = orjson.dumps(body, option=orjson.OPT_SORT_KEYS)
     return Exchange(question.method, question.url, headers, body, address, server_name(question), context, dial)
 
 

@@ -1,0 +1,61 @@
+"""Passes what a kopf operator logs to its ``on_output``."""
+
+import logging
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from kubesim.server.operators.threads import current
+
+HANDLERS = "kopf.objects"  # the logger that handlers get
+CHATTER = ("kopf._", "aiohttp", "httpx")
+
+
+@contextmanager
+def captured_log() -> Iterator[None]:
+    """Capture until the end of the block. The outcomes of handlers are taken before an operator's own filters can drop them."""
+    handler, logger = _Others(logging.INFO), logging.getLogger(HANDLERS)
+    filters, level = logger.filters, logger.level
+    logger.filters = [_take, *filters]
+    logger.setLevel(min(logger.getEffectiveLevel(), logging.INFO))  # the level of `kopf run`
+    logging.root.addHandler(handler)
+    try:
+        yield
+    finally:
+        logging.root.removeHandler(handler)
+        logger.filters = filters
+        logger.setLevel(level)
+
+
+def _take(record: logging.LogRecord) -> bool:
+    loop = current.loop
+    if loop is not None and not loop.is_dead and record.levelno >= logging.INFO:
+        reference = getattr(record, "k8s_ref", {})
+        subject = "/".join(filter(None, (reference.get("namespace"), reference.get("name"))))
+        try:
+            text = logging.Formatter().format(record)
+        except (TypeError, ValueError):  # arguments that do not fit the message must not fail the handler
+            text = f"{record.msg} {record.args}"
+        loop.on_output(f"[{subject}] {text}" if subject else text, record.levelno)
+    return True
+
+
+class _Others(logging.Handler):
+    """Takes the operator's other loggers. For other threads it stands in for the last resort, which its presence turns off."""
+
+    def emit(self, record: logging.LogRecord) -> None:
+        if current.loop is None:
+            last_resort = logging.lastResort
+            if last_resort is not None and record.levelno >= last_resort.level and not self._has_other_handler(record.name):
+                last_resort.handle(record)
+        elif record.name != HANDLERS and not _is_chatter(record):
+            _take(record)
+
+    def _has_other_handler(self, name: str) -> bool:
+        logger: logging.Logger | None = logging.getLogger(name)
+        while logger is not None and all(each is self for each in logger.handlers):
+            logger = logger.parent
+        return logger is not None
+
+
+def _is_chatter(record: logging.LogRecord) -> bool:
+    return record.name.startswith(CHATTER) and (record.levelno < logging.WARNING or str(record.msg).startswith("OS signals are ignored"))
