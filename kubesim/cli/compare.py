@@ -74,7 +74,7 @@ def compare(
         write_report(report, document)
     print_warnings(comparison.warnings)
     if as_json:
-        tables = {"comparison": list(comparison.table), "runs": list(comparison.runs)}
+        tables = {"comparison": list(comparison.table), "owners": list(comparison.owners), "runs": list(comparison.runs)}
         print_json({"answer": document.answer, "variants": comparison.variants, "warnings": comparison.warnings, **tables})
     else:
         print_report(document.answer, document.sections[:1])

@@ -103,6 +103,13 @@ output_options = option_group(
     ),
 )
 trace_options = option_group(
+    click.option("--trace-format", metavar="NAME", help="The trace's format, such as swf, sacct or table.  [default: recognised]"),
+    click.option(
+        "--column", "columns", multiple=True, metavar="FIELD=HEADER[:UNIT]", help="Map a column of the trace, or ignore=HEADER. Repeatable."
+    ),
+    click.option("--machine", multiple=True, metavar="cpu=N,memory=SIZE", help="The machine that the trace's amounts are fractions of."),
+    click.option("--window", metavar="FROM..TO", help="Use only the jobs that arrive in this time, such as 2d..3d."),
+    click.option("--load", type=float, default=1, metavar="F", help="Divide the trace's arrival times by F."),
     click.option("--limit", type=click.IntRange(1), metavar="N", help="Use only the first N Pods of the trace."),
     click.option("--saturate", type=float, metavar="PERCENT", help="Fill this share of the cluster with random, endless trace Pods."),
     click.option(

@@ -1,7 +1,7 @@
 """``kubesim replay``: a trace of Pods on a list of nodes."""
 
 import time
-from bisect import bisect_right
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -13,7 +13,7 @@ from kubesim.cli.reporting import print_json, print_report, print_warnings, repo
 if TYPE_CHECKING:
     from kubesim.results import Results, Table
 
-JSON_SAMPLES, TEXT_SAMPLES, CAUSES_MAX = 200, 10, 5
+JSON_SAMPLES, TEXT_SAMPLES, CAUSES_MAX, OWNERS_MAX = 200, 10, 5, 10
 
 
 @click.command()
@@ -26,14 +26,16 @@ JSON_SAMPLES, TEXT_SAMPLES, CAUSES_MAX = 200, 10, 5
 def replay(trace: str, as_json: bool, output: str | None, table_format: str, report: str | None, **inputs: Any) -> None:
     """Replay a trace of Pods: waits, makespan and allocation over time.
 
-    TRACE is a CSV file with the columns arrival, duration, cpu and memory, and optionally name, gpu, priority and labels. Or it is a
-    folder with pods.csv and nodes.csv, or with the files of the openb trace. See docs/guides/replay.md.
+    TRACE is a table with the columns arrival, duration, cpu and memory, a public trace as it is published (SWF, sacct, Batsim, Helios,
+    Philly, Alibaba, Google, Azure), or a folder with one and its nodes. See docs/guides/replay.md.
 
     \b
     Examples:
       kubesim replay examples/trace --report report.html
       kubesim replay pods.csv --nodes-file nodes.csv --json
       kubesim replay openb/ --nodes 12 --scheduler-config packing.yaml --output results
+      kubesim replay NASA-iPSC-1993.swf.gz --window 7d..14d --load 2
+      kubesim replay jobs.csv --nodes 20 --column arrival=submitted:ms --column memory=ram:GiB
     """
     started = time.perf_counter()
     shared.check_output(output, table_format)
@@ -44,7 +46,7 @@ def replay(trace: str, as_json: bool, output: str | None, table_format: str, rep
     with shared.bad_input():
         options = shared.cluster_arguments()
         seed = options.get("seed", 0)
-        workload = read_workload(trace, **inputs)
+        workload = read_workload(trace, nodes=options.get("nodes"), **inputs)
         run = workload.start(workload.configure(options), seed)
     with ReplayProgress(run.player) as progress:
         results = run.finish(progress.update)
@@ -54,7 +56,8 @@ def replay(trace: str, as_json: bool, output: str | None, table_format: str, rep
         facts = {"seed": seed, "mode": run.mode, "mode_reason": run.mode_reason}
         facts |= {"digest": run.digest, "wall_seconds": round(time.perf_counter() - started, 3)}
         series = _sample(results.series, JSON_SAMPLES)
-        print_json({**facts, "nodes": len(results.nodes), "metrics": results.metrics, "warnings": results.warnings, "series": list(series)})
+        facts |= {"nodes": len(results.nodes), "metrics": results.metrics, "owners": list(results.owners)}
+        print_json({**facts, "warnings": results.warnings, "series": list(series)})
     else:
         _print(results)
 
@@ -63,8 +66,9 @@ def _sample(series: "Table", steps: int) -> "Table":
     """The series at evenly spaced times, unless it is that short already."""
     if len(series) <= steps:
         return series
-    times = [series["time"][-1] * (step / steps) for step in range(steps + 1)]
-    return series.from_rows({**series[bisect_right(series["time"], moment) - 1], "time": moment} for moment in times)
+    time_T = series.array("time")
+    times = [min(time_T[0] + (time_T[-1] - time_T[0]) * (step / steps), time_T[-1]).item() for step in range(steps + 1)]
+    return series.from_rows({**row, "time": moment} for row, moment in zip(series.take(time_T.searchsorted(times, "right") - 1), times))
 
 
 def _print(results: "Results") -> None:
@@ -78,10 +82,13 @@ def _print(results: "Results") -> None:
     usage = [(name, *(percent(metrics[f"{name}_{kind}"]) for kind in RESOURCE_METRICS)) for name in resources]
     shares = [map(percent, share(series, name, "allocated")) for name in resources]
     over_time = list(zip(map(duration, series["time"]), series["bound_pods"], series["pending_pods"], *shares))
-    causes = [(pods, cause) for cause, pods, *_ in sections.causes(results.pods, metrics["duration_seconds"]).rows[:CAUSES_MAX]]
+    causes = [(pods, cause) for cause, pods, *_ in sections.causes(results.pods, series["time"][-1]).rows[:CAUSES_MAX]]
     figures = [name for name in METRICS if name.startswith(("wait", "makespan", "nodes", "cost"))]
+    has_jobs = metrics["jobs"] < metrics["pods"] or len(results.owners) or metrics["job_wait_max_seconds"] != metrics["wait_max_seconds"]
+    jobs = [replace(each, rows=each.rows[:OWNERS_MAX]) for each in sections.jobs(metrics, results.owners)] if has_jobs else []
     tables = [
         Section("", ("", ""), sections.figures(metrics, figures)),
+        *jobs,
         Section("", ("resource", *RESOURCE_METRICS), usage),
         Section("", ("time", "on a node", "in the queue", *resources), over_time),
         Section("", ("Pods", "waited because of"), causes),

@@ -20,7 +20,14 @@ CAUSE_COLUMNS = ("cause", "Pods", "still waiting", "mean wait", "for example")
 MAPPED_RESOURCES_MAX = 4
 EXAMPLES_MAX = 50_000  # the Pods among which the most frequent workload is sought
 JOB_FIGURES = {"wait": "job_wait_{}_seconds", "completion time": "job_completion_{}_seconds", "bounded slowdown": "job_slowdown_{}"}
-OWNER_METRICS = ("jobs", "jobs_unscheduled", "job_wait_mean_seconds", "job_wait_p99_seconds", "job_completion_mean_seconds")
+OWNER_METRICS = {
+    "jobs": "jobs",
+    "jobs_unscheduled": "unscheduled",
+    "job_wait_mean_seconds": "mean wait",
+    "job_wait_p99_seconds": "p99 wait",
+    "job_completion_mean_seconds": "mean completion",
+    "job_slowdown_mean": "mean slowdown",
+}
 
 
 def _is_unready(pods: Table) -> Any:
@@ -134,12 +141,13 @@ def jobs(metrics: Mapping[str, Any], owners: Table) -> list[Section]:
         return []
     rows = [(label, *_shown(metrics, map(name.format, STATISTICS))) for label, name in JOB_FIGURES.items()]
     lost = [name for name in metrics if name.startswith("work_lost") and metrics[name]]
-    text = ", ".join(f"{value} {label}" for label, value in figures(metrics, ("jobs", "jobs_unscheduled", "jobs_timed_out", *lost)))
-    found = [Section("Jobs", ("", *STATISTICS.values()), rows, f"{text}.")]
+    troubles = [name for name in ("jobs_unscheduled", "jobs_timed_out") if metrics[name]]
+    text = " ".join(f"{label[0].upper()}{label[1:]}: {value}." for label, value in figures(metrics, (*troubles, *lost)))
+    found = [Section("Jobs", (counted(metrics["jobs"], "job"), *STATISTICS.values()), rows, text)]
     if len(owners):
-        names = [*OWNER_METRICS, "job_slowdown_mean", *lost[:1]]
-        columns = ("owner", *(describe(name).label for name in names))
-        found.append(Section("Jobs by owner", columns, [(owner["owner"] or "none", *_shown(owner, names)) for owner in owners]))
+        names = OWNER_METRICS | {name: describe(name).label for name in lost[-1:]}
+        rows = [(owner["owner"] or "none", *_shown(owner, names)) for owner in owners]
+        found.append(Section("Jobs by owner", ("owner", *names.values()), rows))
     return found
 
 

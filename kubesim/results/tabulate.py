@@ -14,6 +14,7 @@ from kubesim.results.columns import in_units, seconds
 from kubesim.results.jobs import Jobs, job_metrics
 from kubesim.results.metrics import compute_metrics
 from kubesim.results.node_history import PRICE_SCALE, NodeHistory
+from kubesim.results.oversized import oversized
 from kubesim.results.pod_columns import PodColumns, from_attempts, from_records
 from kubesim.results.results import Results
 from kubesim.results.stranded import stranded
@@ -65,6 +66,7 @@ def _results(pods: PodColumns, states: Nodes, end_ns: int, faults: Table, warnin
     jobs = Jobs(trace, pods, end_ns)
     table, job_table = Table(_pod_columns(pods) | jobs.pod_table_columns()), jobs.table()
     metrics = compute_metrics(table, series)
+    notes += oversized(trace, job_table, _last_versions(states))
     return Results(table, nodes, series, faults, metrics | jobs.pod_counts(metrics) | job_metrics(job_table), notes, job_table)
 
 
@@ -88,8 +90,12 @@ def _pod_columns(pods: PodColumns) -> dict[str, Any]:
     }
 
 
+def _last_versions(states: Nodes) -> list[Object]:
+    return [next(state.node for state in reversed(each) if state.node) for each in states.values()]
+
+
 def _nodes(states: Nodes, pods: PodColumns, history: NodeHistory) -> Table:
-    nodes = [next(state.node for state in reversed(each) if state.node) for each in states.values()]
+    nodes = _last_versions(states)
     prices = [price_of(node) for node in nodes]
     costs = history.integral(history.price_V[history.version_E]) / PRICE_SCALE / 3600
     columns: dict[str, Any] = {

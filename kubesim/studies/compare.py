@@ -15,8 +15,10 @@ from kubesim.studies.grid import Seeds, seed_list
 from kubesim.studies.sweep import OnProgress, run_sweep
 from kubesim.studies.workload import Workload, read_workload
 from kubesim.types import Object
+from kubesim.workload.trace_options import Pairs
 
 VARIANTS_MAX = 32
+OWNERS_MAX = 200  # those with the most jobs are compared
 ADAPTIVE = 0  # percentageOfNodesToScore when a configuration leaves it out
 
 
@@ -28,6 +30,11 @@ def compare(
     snapshot: Any = None,
     reschedule: bool = False,
     pods: int = 0,
+    trace_format: str | None = None,
+    columns: Pairs = (),
+    machine: Pairs = (),
+    window: str | Sequence[Any] | None = None,
+    load: float = 1,
     limit: int | None = None,
     saturate: float | None = None,
     faults: str | Path | None = None,
@@ -50,6 +57,11 @@ def compare(
         snapshot: A dump, as ``Cluster.from_snapshot`` takes it. A variant's nodes are added to its own.
         reschedule: Place the dump's Pods again; a variant's nodes then replace the dump's. Implied when a dump is all there is.
         pods: Generate Deployments with this many Pods.
+        trace_format: As in ``replay``.
+        columns: As in ``replay``.
+        machine: As in ``replay``; by default the size of the first variant's nodes.
+        window: As in ``replay``.
+        load: As in ``replay``.
         limit: As in ``replay``.
         saturate: As in ``replay``.
         faults: A FaultScenario file.
@@ -73,14 +85,22 @@ def compare(
     folders.check_format(table_format)
     seeds = seed_list(seeds)
     inputs: dict[str, Any] = {"pods": pods, "limit": limit, "saturate": saturate, "faults": faults, "until": until}
-    workload = read_workload(trace, manifests, snapshot, reschedule, recursive=recursive, mode=mode, **inputs)
+    reading: dict[str, Any] = {"trace_format": trace_format, "columns": columns, "machine": machine, "window": window, "load": load}
+    inputs |= {"recursive": recursive, "mode": mode, "nodes": _target(variants, options)}
+    workload = read_workload(trace, manifests, snapshot, reschedule, **inputs, **reading)
     configs = _checked(workload, variants, options, seeds[0])
     function = partial(_run, workload, next(iter(configs.values())).all_nodes, seeds[0])
     comparison = Comparison(run_sweep(function, {"variant": configs}, seeds, executor, output, progress))
     if output is not None:
         saved = Comparison.load(output)  # with the seeds of earlier calls too
-        folders.write_tables(Path(output), {"runs": saved.runs, "comparison": saved.table}, table_format)
+        folders.write_tables(Path(output), saved.tables, table_format)
     return comparison
+
+
+def _target(variants: Mapping[str, Any], shared: Mapping[str, Any]) -> Any:
+    """The nodes to read a trace for: its own if a variant runs on those, and else the first variant's."""
+    given = [{**shared, **options}.get("nodes") for options in variants.values() if isinstance(options, Mapping)]
+    return next((nodes for nodes in given if nodes is None or isinstance(nodes, int)), given[0] if given else None)
 
 
 def _checked(workload: Workload, variants: Mapping[str, Any], shared: Mapping[str, Any], seed: int) -> dict[str, ClusterConfig]:
@@ -113,4 +133,5 @@ def _with_equal_sampling(configs: dict[str, Any], configured: Sequence[str]) -> 
 def _run(workload: Workload, reference_nodes: Sequence[Object], first_seed: int, variant: ClusterConfig, seed: int) -> dict[str, Any]:
     results = workload.start(variant, seed, reference_nodes).finish()
     modes = {"mode": results.mode, "mode_reason": results.mode_reason}
-    return {**results.metrics, **modes, "warnings": results.warnings, "details": details_of(results) if seed == first_seed else None}
+    extras = {"warnings": results.warnings, "details": details_of(results) if seed == first_seed else None}
+    return {**results.metrics, **modes, **extras, **({"owners": results.owners[:OWNERS_MAX]} if len(results.owners) else {})}

@@ -22,14 +22,18 @@ class Comparison:
         variants: Their names; the first is the baseline.
         runs: A row per variant and seed, with its metrics or its error.
         table: A row per metric and variant: the mean, the mean difference from the baseline with its 95 % interval, and a verdict.
+        owners: The same for the job metrics of each owner; empty if no job has one.
         warnings: Failed runs, and what else limits the comparison.
     """
 
     def __init__(self, runs: Table) -> None:
         self.variants: list[str] = list(dict.fromkeys(runs["variant"]))
-        self.runs = Table({name: values for name, values in runs.columns.items() if name not in ("details", "warnings")})
+        self.runs = Table({name: values for name, values in runs.columns.items() if name not in ("details", "warnings", "owners")})
         metrics = [name for name in self.runs.columns if name not in ("variant", "seed", "error", "mode", "mode_reason")]
-        self.table = Table.from_rows(row for metric in metrics for row in self._rows(metric))
+        self.table = Table.from_rows(row for metric in metrics for row in self._rows(self.runs, metric))
+        self.owners = Table.from_rows(
+            {"owner": owner, **row} for owner, own in _by_owner(runs).items() for metric in own.names[2:] for row in self._rows(own, metric)
+        )
         self.warnings = _warnings(runs)
         self._details = {run["variant"]: run["details"] for run in runs if run.get("details")}
 
@@ -41,9 +45,14 @@ class Comparison:
             raise ValueError(f"{folder} holds no runs of a comparison; load_sweep reads those of a sweep")
         return cls(runs)
 
-    def _rows(self, metric: str) -> list[dict[str, Any]]:
+    @property
+    def tables(self) -> dict[str, Table]:
+        """The tables by the names of their files."""
+        return {"runs": self.runs, "comparison": self.table, **({"owners": self.owners} if len(self.owners) else {})}
+
+    def _rows(self, runs: Table, metric: str) -> list[dict[str, Any]]:
         values: dict[str, BySeed] = {variant: {} for variant in self.variants}
-        for variant, seed, value in zip(self.runs["variant"], self.runs["seed"], self.runs[metric]):
+        for variant, seed, value in zip(runs["variant"], runs["seed"], runs[metric]):
             if value is not None:
                 values[variant][seed] = value
         baseline = values[self.variants[0]]
@@ -57,14 +66,25 @@ class Comparison:
     def report(self, title: str = "kubesim compare") -> Report:
         """Return the report; ``comparison.report().write("report.html")`` saves it."""
         table = comparison_report.metrics_section(self.table, self.variants, len(set(self.runs["seed"])))
+        owners = comparison_report.owner_sections(self.owners, self.variants)
         charts = comparison_report.detail_sections(self._details, min(self.runs["seed"]))
-        return Report(title, self.answer(), "bad" if any(self.runs["error"]) else "", (), [table, *charts], self.warnings)
+        verdict = "bad" if any(self.runs["error"]) else ""
+        return Report(title, self.answer(), verdict, (), [table, *owners, *charts], self.warnings)
 
     def __repr__(self) -> str:
         return f"<Comparison: {self.answer()}>"
 
     def _repr_html_(self) -> str:
         return self.report()._repr_html_()
+
+
+def _by_owner(runs: Table) -> dict[str, Table]:
+    """For each owner, a row per run with its variant, its seed and the owner's metrics."""
+    rows: dict[str, list[dict[str, Any]]] = {}
+    for run in runs:
+        for row in Table(run.get("owners") or {}):
+            rows.setdefault(row.pop("owner"), []).append({"variant": run["variant"], "seed": run["seed"], **row})
+    return {owner: Table.from_rows(own) for owner, own in rows.items()}
 
 
 def _against(metric: str, own: BySeed, baseline: BySeed) -> dict[str, Any]:

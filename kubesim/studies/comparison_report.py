@@ -1,5 +1,6 @@
 """The parts of a comparison's report."""
 
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -8,12 +9,19 @@ from kubesim.report.charts import thin, time_chart
 from kubesim.report.heat_map import heat_map
 from kubesim.report.units import counted
 from kubesim.results import Results, Table, sections
-from kubesim.results.metrics import describe
+from kubesim.results.metrics import JOB_METRICS, describe
 
 Row = Mapping[str, Any]
 MAPS_MAX, CAUSES_MAX = 4, 8
-NOT_SHOWN = ("pods", "duration_seconds", "wait_p90_seconds")
-FIRST_IN_ANSWER = ("pods_unscheduled", "pods_failed", "wait_mean_seconds", "makespan_seconds", "cost", "cost_per_hour", "preemptions")
+NOT_SHOWN = ("pods", "attempts", "duration_seconds", "wait_p90_seconds")
+JOBS_SHOWN = ("job_completion_mean_seconds", "job_completion_p99_seconds", "job_slowdown_mean", "job_slowdown_p99")
+LIKE_PODS = {"jobs_unscheduled": "pods_unscheduled", **{f"job_wait_{each}_seconds": f"wait_{each}_seconds" for each in ("mean", "p99")}}
+ZERO_NOT_SHOWN = ("pods_failed", "evictions", "jobs_timed_out", "work_lost_cpu_seconds", "work_lost_gpu_seconds")
+OWNERS_SHOWN = ("job_wait_mean_seconds", "job_slowdown_mean")
+FIRST_IN_ANSWER = (
+    *("pods_unscheduled", "pods_failed", "job_wait_mean_seconds", "wait_mean_seconds"),
+    *("makespan_seconds", "cost", "cost_per_hour", "preemptions"),
+)
 COLOURS = {"better": "good", "worse": "bad"}
 
 
@@ -37,7 +45,10 @@ def _shown(table: Table) -> dict[str, list[Row]]:
     for row in table:
         rows.setdefault(row["metric"], []).append(row)
     costs = ("cost_per_hour", "cost_in_use_per_hour") if "makespan_seconds" in rows else ("cost", "cost_in_use")
-    absent = [metric for metric in ("pods_failed", "evictions") if not any(row["mean"] for row in rows.get(metric, ()))]
+    means = defaultdict(list, {metric: [row["mean"] for row in each] for metric, each in rows.items()})
+    absent = [metric for metric in ZERO_NOT_SHOWN if not any(means[metric])]
+    absent += [metric for metric, of_pods in LIKE_PODS.items() if means[metric] == means[of_pods]]
+    absent += [metric for metric in JOB_METRICS if metric not in (*JOBS_SHOWN, *LIKE_PODS, *ZERO_NOT_SHOWN)]
     return {metric: each for metric, each in rows.items() if metric not in (*NOT_SHOWN, *costs, *absent)}
 
 
@@ -76,6 +87,15 @@ def metrics_section(table: Table, variants: Sequence[str], seed_count: int) -> S
     rows = [(describe(metric).label, *map(_cell, each)) for metric, each in _shown(table).items()]
     text = f"Means of {counted(seed_count, 'seed')}, with the difference from {variants[0]} and its paired 95 % confidence interval."
     return Section("Metrics", ("metric", *variants), rows, text)
+
+
+def owner_sections(owners: Table, variants: Sequence[str]) -> list[Section]:
+    """Return the table of each owner's waits and slowdown, if the jobs have owners."""
+    cells: dict[tuple[str, str], list[Cell]] = {}
+    for row in owners:
+        if row["metric"] in OWNERS_SHOWN:
+            cells.setdefault((row["owner"] or "none", describe(row["metric"]).label), []).append(_cell(row))
+    return [Section("Jobs by owner", ("owner", "metric", *variants), [(*key, *each) for key, each in cells.items()])] if cells else []
 
 
 def _cell(row: Row) -> Cell:

@@ -1,6 +1,6 @@
 """``replay``: run a trace of Pods on a list of nodes."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -10,6 +10,7 @@ from kubesim.cluster.config import Duration
 from kubesim.results import Results
 from kubesim.studies.workload import read_workload
 from kubesim.workload.csv_rows import Source
+from kubesim.workload.trace_options import Pairs
 from kubesim.workload.traces import Trace
 
 
@@ -18,6 +19,11 @@ def replay(
     nodes: Any = None,
     seed: int = 0,
     *,
+    trace_format: str | None = None,
+    columns: Pairs = (),
+    machine: Pairs = (),
+    window: str | Sequence[Any] | None = None,
+    load: float = 1,
     limit: int | None = None,
     saturate: float | None = None,
     faults: str | Path | None = None,
@@ -29,10 +35,15 @@ def replay(
     """Submit each Pod at its arrival, and run it for its duration once it has a node.
 
     Args:
-        trace: A CSV file, a folder (pods.csv and nodes.csv, or openb's files), a DataFrame, dicts by column name, or a ``Trace``.
+        trace: A file or folder in a known format, a DataFrame, dicts or arrays by column name, or a ``Trace``.
         nodes: As for ``Cluster``. If the trace has nodes, they are the default, and a number takes that many of them.
         seed: Decides ties between nodes, and the order of Pods with ``saturate``.
-        limit: Replay only the first Pods.
+        trace_format: Such as "swf" or "table"; by default it is recognised.
+        columns: For any other table, the header and unit of each field: ``{"arrival": "submitted:ms", "ignore": ["gpus_used"]}``.
+        machine: For amounts that are fractions of a machine, its size: ``{"cpu": 64, "memory": "256Gi"}``. By default the nodes' size.
+        window: Replay only the jobs that arrive from one time until before another: ``"2d..3d"``, or a pair. Its start becomes time 0.
+        load: Divide arrival times by this.
+        limit: Replay only the jobs that hold the first so many Pods.
         saturate: Ignore the trace's times, and submit its Pods in random order until they request this percentage of the cluster.
         faults: A FaultScenario file.
         until: Stop after this virtual time instead of when nothing more happens.
@@ -49,6 +60,7 @@ def replay(
         >>> round(replay(pods, nodes=1).metrics["makespan_seconds"])
         120
     """
-    workload = read_workload(trace, limit=limit, saturate=saturate, faults=faults, until=until, mode=mode)
+    reading: dict[str, Any] = {"trace_format": trace_format, "columns": columns, "machine": machine, "window": window, "load": load}
+    workload = read_workload(trace, limit=limit, saturate=saturate, faults=faults, until=until, mode=mode, nodes=nodes, **reading)
     run = workload.start(workload.configure({"nodes": nodes, **options}), seed, need="progress=" if progress else "")
     return run.finish(None if progress is None or run.cluster is None else partial(progress, run.cluster))

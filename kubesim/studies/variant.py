@@ -16,6 +16,7 @@ from kubesim.studies.gpu_devices import GpuDevices
 from kubesim.studies.plugins import with_plugins
 from kubesim.types import Object
 from kubesim.workload.csv_rows import Warn
+from kubesim.workload.nodes import CAPACITY
 from kubesim.workload.trace_rows import IMAGE
 from kubesim.workload.traces import Trace
 
@@ -39,10 +40,20 @@ def part_of(nodes: Sequence[Object], count: int | None) -> list[Object]:
     return [nodes[index] for index in sorted(by_size[(2 * step + 1) * len(nodes) // (2 * count)] for step in range(count))]
 
 
-def for_trace(config: ClusterConfig) -> ClusterConfig:
+def for_trace(config: ClusterConfig, trace: Trace | None = None) -> ClusterConfig:
     """Return the configuration with containers that start at once, and with GPUs that can be shared."""
     model = config.model or (config.kubelet.model if config.kubelet else None) or InstantModel()
-    return replace(config, nodes=tuple(map(with_share_resource, config.nodes)), model=model)
+    nodes = map(_with_pod_per_core, config.nodes) if trace is not None and trace.is_pod_per_core else config.nodes
+    return replace(config, nodes=tuple(map(with_share_resource, nodes)), model=model)
+
+
+def _with_pod_per_core(node: Object) -> Object:
+    """Raise the default limit of 110 Pods, which would leave the other cores of a large node unused."""
+    amounts = amounts_of(node["status"].get("allocatable"))
+    if amounts.get("pods") != int(CAPACITY["pods"]) or (cores := amounts.get("cpu", 0) // 1000) <= amounts["pods"]:
+        return node
+    raised = {field: {**node["status"].get(field, {}), "pods": str(cores)} for field in ("capacity", "allocatable")}
+    return {**node, "status": {**node["status"], **raised}}
 
 
 def with_share_resource(node: Object) -> Object:

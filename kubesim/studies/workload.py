@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import cache, partial
 from pathlib import Path
 from typing import Any, NamedTuple, cast
 
@@ -25,6 +26,7 @@ from kubesim.types import Object
 from kubesim.workload import generators, sources
 from kubesim.workload.manifests import Manifest
 from kubesim.workload.node_pool import price_of
+from kubesim.workload.node_sources import make_nodes
 from kubesim.workload.traces import Trace, read_trace
 
 TIMEOUT = "24h"
@@ -96,7 +98,7 @@ class Workload:
             raise ValueError(f"expected arguments of Cluster: {error}") from error
         for node in config.all_nodes:
             price_of(node)
-        return variant.for_trace(config) if self.trace else config
+        return variant.for_trace(config, self.trace) if self.trace else config
 
     def _machines(self, nodes: Any) -> dict[str, Any]:
         """The arguments of ``Cluster`` that decide its nodes."""
@@ -162,8 +164,13 @@ def read_workload(
     until: Duration | None = None,
     recursive: bool = False,
     mode: str = AUTO,
+    nodes: Any = None,
+    **reading: Any,
 ) -> Workload:
-    """Read the inputs of ``replay`` or ``compare``, which document them. Raises ValueError."""
+    """Read the inputs of ``replay`` or ``compare``, which document them. Raises ValueError.
+
+    ``nodes`` are those that a trace is to run on, and ``reading`` has further arguments of ``read_trace``.
+    """
     workload = Workload(pods=pods, saturate=saturate, mode=mode, until_ns=None if until is None else duration_ns("until", until))
     if trace is None and (limit is not None or saturate is not None):
         raise ValueError("limit and saturate apply to a trace, and there is none")
@@ -172,8 +179,10 @@ def read_workload(
     if limit is not None and limit < 1:
         raise ValueError(f"limit is {limit}; expected 1 or more")
     if trace is not None:
-        trace = trace.refreshed() if isinstance(trace, Trace) else read_trace(trace, warn=workload.warnings.append)
-        workload.trace = trace.head(limit)
+        target = nodes if nodes is None or isinstance(nodes, int) else cache(partial(make_nodes, nodes, lambda _: None))
+        workload.trace = read_trace(trace, warn=workload.warnings.append, limit=limit, target=target, **reading)
+    elif given := [name for name, value in reading.items() if value and (name, value) != ("load", 1)]:
+        raise ValueError(f"{given[0]} applies to a trace, and there is none")
     if manifests:
         workload.manifest = sources.load(manifests, render=render, recursive=recursive)
     if snapshot:

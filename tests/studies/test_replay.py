@@ -62,7 +62,10 @@ def test_a_share_stays_on_one_gpu():
 def test_pods_that_never_fit_or_never_end_do_not_hang_the_run():
     results = replay(rows("arrival duration cpu namespace", (0, 10, 5, "a"), (0, None, 1, "b"), (5, 0, 1, "b")), machine())
     assert results.pods["reason"] == ["Unschedulable", "", "Completed"]
-    assert results.warnings == ["<rows>:2: no duration, so the Pod never finishes (1 of 3 rows)"]
+    assert results.warnings == [
+        "<rows>:2: no duration, so the Pod never finishes (1 of 3 rows)",
+        "<rows>:1: job pod-1 (1 Pod with cpu 5) is too large for these nodes, and never runs (1 of 3 jobs)",
+    ]
 
 
 def test_a_run_that_is_cut_short_has_no_makespan():

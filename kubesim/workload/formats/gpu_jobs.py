@@ -42,7 +42,10 @@ def read(content: Content, reading: Reading) -> Jobs:
         frame.set("memory", frame.numbers("memory_per_pod") * np.fmax(frame.numbers("nodes"), 1), "gb")
     if not frame.headers["arrival"][1] and frame.row(0).number("arrival") is not None:
         reading.warn(f"{frame.source}: the times have no stated unit, and are read as seconds (set another with --column)")
-    set_labels(frame, ("user", "type") if "user" in frame and frame.headers["user"] != frame.headers.get("owner") else ("type",))
+    if "owner" not in frame:
+        frame.set("owner", frame.texts("user"))
+        frame.drop("user")
+    set_labels(frame, ("user", "type"))
     number_repeats(frame)
     return Jobs(frame)
 
