@@ -23,9 +23,10 @@ from kubesim.client.leader_election import ElectionSettings
 from kubesim.cluster import polling
 from kubesim.cluster.apply import Applier
 from kubesim.cluster.assemble import assemble
+from kubesim.cluster.autoscaling import start_autoscaler, why_no_node, why_stays
 from kubesim.cluster.callbacks import Callbacks
 from kubesim.cluster.conditions import holds, parse_condition, state_hint
-from kubesim.cluster.config import DEFAULT_NODES, ClusterConfig, Duration, Nodes, configure, duration_ns, given_options
+from kubesim.cluster.config import ClusterConfig, Duration, Nodes, configure, duration_ns, given_options
 from kubesim.cluster.control_plane import ControlPlane
 from kubesim.cluster.copies import Copies
 from kubesim.cluster.custom.contract import HotLoop
@@ -57,6 +58,7 @@ from kubesim.scheduler.settings import SchedulerSource, Transport
 from kubesim.snapshot.model import Snapshot
 from kubesim.types import Object
 from kubesim.workload.manifests import Manifest, Problem
+from kubesim.workload.pools import PoolSource
 from kubesim.workload.sources import load
 
 if TYPE_CHECKING:
@@ -95,6 +97,7 @@ class Cluster(Operations, Copies, Hosting, Failing):
     Args:
         nodes: A number of nodes with 8 CPUs and 32 GiB; Node objects and groups such as ``{"count": 3, "template": Node}``; rows such
             as ``{"count": 2, "cpu": 16, "memory": "64Gi"}`` or a DataFrame; ``{"pools": [...]}``; or a YAML, JSON or CSV file of these.
+            Default: 10 nodes, or with ``pools`` only theirs.
         seed: Seeds all random choices. The same seed and calls give the same ``digest``.
         zones: Spread the nodes that have no zone label over ``zone-1`` to ``zone-N``.
         start_time: When the clock starts; UTC unless it has an offset. Default: ``"2026-01-01T00:00:00Z"``.
@@ -106,6 +109,9 @@ class Cluster(Operations, Copies, Hosting, Failing):
         tie_break: Which of equally good nodes wins: a random one with ``"seeded"`` (default), or the ``"first"``.
         backlog: ``"screened"`` (default) skips scheduling retries that are certain to fail; ``"upstream"`` makes all of them.
         extender_transport: Calls scheduler extenders: ``(url, body, timeout_ns)`` returns the decoded response or raises ``OSError``.
+        autoscaler: ``"cluster-autoscaler"`` or ``"karpenter"``: it adds and removes nodes. Default: none.
+        pools: What the autoscaler can launch: a pools file, or its content. Default: the kinds of node that the cluster starts with.
+        autoscaler_options: Its flags by upstream's names, such as ``{"scale-down-unneeded-time": "5m"}``.
         model: How containers behave. Overrides the model in ``kubelet``. Default: ``DefaultModel``.
         kubelet: Eviction, image garbage collection and shutdown settings of all nodes.
         proxy_mode: kube-proxy's mode: ``"iptables"``, ``"ipvs"`` or ``"nftables"``.
@@ -124,6 +130,7 @@ class Cluster(Operations, Copies, Hosting, Failing):
 
     Attributes:
         config (ClusterConfig): The validated configuration.
+        autoscaler (Autoscaler | None): The node autoscaler. Its ``history.changes`` are the launches and removals so far.
         warnings (list[Problem]): Input that was skipped, was completed by assumptions, or has no effect.
 
     Raises:
@@ -141,7 +148,7 @@ class Cluster(Operations, Copies, Hosting, Failing):
     @virtual.POSTPONEMENT.during_creation()
     def __init__(
         self,
-        nodes: Nodes = DEFAULT_NODES,
+        nodes: Nodes | None = None,
         seed: int = 0,
         *,
         zones: int = 0,
@@ -153,6 +160,9 @@ class Cluster(Operations, Copies, Hosting, Failing):
         tie_break: Literal["seeded", "first"] | None = None,
         backlog: Literal["screened", "upstream"] | None = None,
         extender_transport: Transport | None = None,
+        autoscaler: str | None = None,
+        pools: PoolSource | None = None,
+        autoscaler_options: Mapping[str, Any] | None = None,
         model: Model | None = None,
         kubelet: KubeletConfig | None = None,
         proxy_mode: str = "iptables",
@@ -202,6 +212,7 @@ class Cluster(Operations, Copies, Hosting, Failing):
         self.recorder = Recorder(self.start_ns, self.apiserver.peek_all) if self.config.record else None
         if self.recorder is not None:
             self.apiserver.audit.append(self.recorder)
+        self.autoscaler = start_autoscaler(self.config, self.parts, self.objects, self.warnings)
 
     def __repr__(self) -> str:
         nodes, pods = (len(list(self.objects(resource))) for resource in ("nodes", "pods"))
@@ -418,13 +429,16 @@ class Cluster(Operations, Copies, Hosting, Failing):
         """Run until the cluster is idle. A Pod that fails in the same way on every attempt does not keep it running.
 
         Raises:
-            NotConverged: ``timeout`` of virtual time has passed, or a kubelet rejects a controller's Pods without end.
+            NotConverged: ``timeout`` of virtual time has passed, a kubelet rejects a controller's Pods without end, or an autoscaler
+                launches and removes nodes without end.
         """
         until_ns = self._after("timeout", timeout)
         with self.parts.kubelets.rejections.limited(REJECTIONS_MAX):
             self.supervisor.settle(until_ns, lambda time_ns: self._drive(time_ns, progress), lambda: self._settle(until_ns, progress))
         if not self.converged:
             raise self._not_reached("convergence", timeout)
+        if self.autoscaler is not None and self.autoscaler.history.diagnosis:
+            raise NotConverged(self.autoscaler.history.diagnosis, self.waits())
         return self
 
     def _after(self, field: str, duration: Duration) -> int:
@@ -468,12 +482,17 @@ class Cluster(Operations, Copies, Hosting, Failing):
 
         Returns:
             A dict with ``rejected`` (node -> (plugin, rejection)), ``scores`` (node -> plugin -> score), ``totals`` and ``best``.
+            For a Pod that waits for a node, ``autoscaler`` says what the autoscaler does for it. For the name ``node/NAME``, the
+            dict has ``node``, ``reason`` and ``message``: why the autoscaler keeps that node.
 
         Raises:
             ApiError: 404 for an unknown Pod.
-            ValueError: The Pod names another scheduler.
+            ValueError: The Pod names another scheduler; or the node is unknown, or there is no autoscaler to ask about it.
         """
-        return self.explanation(name, namespace).as_dict()
+        kind, slash, node = name.partition("/")
+        if slash and kind.lower() in ("node", "nodes", "no"):
+            return why_stays(self.autoscaler, node)
+        return self.explanation(name, namespace).as_dict() | why_no_node(self.autoscaler, self.get("Pod", name, namespace))
 
     def explanation(self, name: str, namespace: str = "default") -> Explanation:
         """Like ``explain``, but return an object that can rank and compare nodes."""
@@ -522,7 +541,8 @@ class Cluster(Operations, Copies, Hosting, Failing):
 
         if self.recorder is None:
             raise RuntimeError("this cluster was created with record=False, so it has no results")
-        return tabulate(self.recorder, self.kernel.now_ns, self.faults.log if "faults" in vars(self) else (), self.warnings)
+        faults, scaling = self.faults.log if "faults" in vars(self) else (), self.autoscaler and self.autoscaler.history
+        return tabulate(self.recorder, self.kernel.now_ns, faults, self.warnings, scaling=scaling)
 
     def summary(self) -> Object:
         """Return a JSON-serialisable overview: nodes, Pods, placements, Deployments, Services, waits, writes and latencies."""

@@ -6,11 +6,12 @@ from dataclasses import dataclass, field, fields, replace
 from datetime import UTC, datetime
 from difflib import get_close_matches
 from inspect import signature
-from typing import Any
+from typing import Any, cast
 
 from kubesim.api.kinds import KINDS, KindRegistry
 from kubesim.api.kinds.registry import kinds_with
 from kubesim.api.problems import Problem
+from kubesim.autoscaler.settings import AutoscalerSettings, configure_autoscaler
 from kubesim.client.leader_election import ElectionSettings
 from kubesim.cloud.balancing import ALGORITHMS, ROUND_ROBIN
 from kubesim.cluster.durations import Duration, duration_ns
@@ -25,6 +26,7 @@ from kubesim.snapshot.model import Snapshot
 from kubesim.types import Object
 from kubesim.workload.node_sources import Nodes, make_nodes
 from kubesim.workload.nodes import NODES_MAX, not_ready_warnings, with_zones
+from kubesim.workload.pools import PoolSource, holds_pools, pool_groups, read_pools, unfilled
 
 DEFAULT_NODES = 10
 CONTROL_PLANES_MAX = 9
@@ -39,7 +41,8 @@ class ClusterConfig:
     """The validated, immutable configuration of a cluster. ``Cluster`` builds it from its options, and documents them.
 
     The fields differ from the options in these ways: ``nodes`` are complete Node objects, times are nanoseconds, ``scheduler`` is the
-    parsed ``scheduler_config``, and ``scheduler_door`` holds ``extender_transport``. An invalid value raises ValueError.
+    parsed ``scheduler_config``, ``scheduler_door`` holds ``extender_transport``, and ``autoscaler`` includes its pools and options.
+    An invalid value raises ValueError.
     """
 
     nodes: tuple[Object, ...] = ()
@@ -62,6 +65,7 @@ class ClusterConfig:
     start_ns: int = EPOCH_NS
     snapshot: Snapshot | None = None
     warnings: tuple[Problem, ...] = field(default=(), compare=False)  # from reading the options
+    autoscaler: AutoscalerSettings | None = None
 
     def __post_init__(self) -> None:
         _number("the number of nodes", len(self.nodes), 0, NODES_MAX)
@@ -119,7 +123,7 @@ class ClusterConfig:
 
 
 def configure(
-    nodes: Nodes = DEFAULT_NODES,
+    nodes: Nodes | None = None,
     seed: int = 0,
     *,
     zones: int = 0,
@@ -130,6 +134,9 @@ def configure(
     tie_break: str | None = None,
     backlog: str | None = None,
     extender_transport: Transport | None = None,
+    autoscaler: str | None = None,
+    pools: PoolSource | None = None,
+    autoscaler_options: Mapping[str, Any] | None = None,
     **rest: Any,
 ) -> ClusterConfig:
     """Build a ClusterConfig from the options of ``Cluster``. ``rest`` are those that are fields as they are.
@@ -151,12 +158,33 @@ def configure(
     scheduler = configure_scheduler(scheduler_config, plugins, tie_break, backlog)
     if scheduler_config is not None or tie_break or backlog:
         rest["scheduler"] = scheduler
-    made = make_nodes(nodes, lambda text: warnings.append(Problem("nodes", text.removeprefix("nodes: "))))
+    made, rest["autoscaler"] = _nodes_and_autoscaler(nodes, rest.get("snapshot"), autoscaler, pools, autoscaler_options, warnings)
     zoned = with_zones(made, _plain(zones))
     if zones and zoned == made:
         warnings.append(Problem("zones", "has no effect, because it applies to new nodes without a zone, and there is none"))
     config = ClusterConfig(tuple(zoned), _plain(seed), duration_ns("watch_latency", watch_latency), scheduler_plugins=plugins, **rest)
     return replace(config, warnings=tuple(warnings)) if warnings else config
+
+
+def _nodes_and_autoscaler(
+    nodes: Nodes | None, dump: Snapshot | None, name: str | None, source: PoolSource | None, options: Any, warnings: list[Problem]
+) -> tuple[list[Object], AutoscalerSettings | None]:
+    """Each pool adds its ``count`` of nodes, unless some of the other nodes belong to it."""
+
+    def warn(text: str) -> None:
+        warnings.append(Problem("nodes", text.removeprefix("nodes: ")))
+
+    if name is not None and source is None and holds_pools(nodes):
+        nodes, source = None, cast("PoolSource", nodes)
+    pools = [] if source is None else read_pools(source)
+    made = make_nodes((0 if pools else DEFAULT_NODES) if nodes is None else nodes, warn)
+    groups = pool_groups(unfilled(pools, [*made, *(dump.all("nodes") if dump else ())])) if pools else []
+    made += make_nodes(groups, warn) if groups else []
+    if name is not None:
+        return made, configure_autoscaler(name, options, pools)
+    unused = {"pools": pools and not groups, "autoscaler_options": options}
+    warnings += (Problem(option, "has no effect without an autoscaler") for option, is_unused in unused.items() if is_unused)
+    return made, None
 
 
 # The arguments of ``Cluster`` that describe it, with their defaults.

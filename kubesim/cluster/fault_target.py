@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 from kubesim.api.problems import Problem
 from kubesim.apiserver.requests import Request
 from kubesim.cluster.hosts import Host
-from kubesim.faults.contract import CONTROL_PLANE, End, on_nodes
+from kubesim.faults.contract import CONTROL_PLANE, End, Provider, on_nodes
 
 if TYPE_CHECKING:
     from kubesim.cluster.cluster import Cluster
@@ -28,6 +28,12 @@ class ClusterTarget:
         """Add a warning to the cluster's, once."""
         if problem not in self._cluster.warnings:
             self._cluster.warnings.append(problem)
+
+    def provider(self) -> Provider | None:
+        """The autoscaler's cloud."""
+        from kubesim.autoscaler.provider import CloudProvider
+
+        return None if self._cluster.autoscaler is None else CloudProvider(self._cluster.autoscaler)
 
     def node_names(self) -> Collection[str]:
         """The nodes that have a kubelet."""

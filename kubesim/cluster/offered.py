@@ -21,6 +21,7 @@ from kubesim.kubelet.stages.stage import read_stage
 from kubesim.types import Object
 
 DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
+NODE_POOLS = "nodepools.karpenter.sh"
 
 
 class Offer(NamedTuple):
@@ -28,6 +29,12 @@ class Offer(NamedTuple):
 
     definition: Object
     check: Callable[[Object], Iterable[tuple[str, str]]]
+
+
+def _check_node_pool(obj: Object) -> Iterable[tuple[str, str]]:
+    from kubesim.autoscaler.karpenter.node_pools import wrong_values  # few clusters have any
+
+    return wrong_values(obj)
 
 
 OFFERS = {
@@ -39,6 +46,7 @@ OFFERS = {
     )
 }
 CHECKS = {**{name: offer.check for name, offer in OFFERS.items()}, storage_driver.DRIVERS: storage_driver.check}
+CHECKS[NODE_POOLS] = _check_node_pool
 
 
 def _version_of(definition: Object) -> str:

@@ -24,6 +24,22 @@ SEED_MAX = 2**64 - 1
 CONTROL_PLANE = ("kube-controller-manager", "kube-scheduler", "kube-apiserver", "etcd")
 
 
+class Provider(Protocol):
+    """The cloud of a node autoscaler. An empty pool, zone or capacity type means any."""
+
+    def places(self) -> Collection[tuple[str, str, str]]:
+        """The (pool, zone, capacity type) of everything that it offers."""
+
+    def sell_out(self, pool: str, zone: str, capacity_type: str) -> End:
+        """Refuse launches of these nodes; returns what ends that."""
+
+    def spot_nodes(self, pool: str, zone: str) -> Sequence[str]:
+        """The names of the spot nodes that run there."""
+
+    def interrupt(self, node: str, notice_ns: int) -> None:
+        """Take a node away after a notice."""
+
+
 class Target(Protocol):
     """What faults can be done to: a cluster, as far as they need to know one."""
 
@@ -33,6 +49,9 @@ class Target(Protocol):
 
     def warn(self, problem: Problem) -> None:
         """Report a doubt about the input."""
+
+    def provider(self) -> Provider | None:
+        """The cloud, if the cluster has a node autoscaler."""
 
     def node_names(self) -> Collection[str]:
         """The names of the nodes that have a kubelet."""

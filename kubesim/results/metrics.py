@@ -37,6 +37,15 @@ JOB_METRICS = {
     "work_lost_cpu_seconds": Metric("core-seconds lost", number, LOWER),
     "work_lost_gpu_seconds": Metric("GPU-seconds lost", number, LOWER),
 }
+SCALING_METRICS = {
+    "nodes_launched": Metric("nodes launched", number, NEITHER),
+    "nodes_removed": Metric("nodes removed", number, NEITHER),
+    "launches_failed": Metric("failed launches", number, LOWER),
+    "autoscaler_evictions": Metric("evictions by the autoscaler", number, LOWER),
+    "pods_waited_for_node": Metric("Pods that waited for a node", number, LOWER),
+    "node_wait_mean_seconds": Metric("mean wait for a node", duration, LOWER),
+    "node_wait_max_seconds": Metric("longest wait for a node", duration, LOWER),
+}
 METRICS = {
     "pods": Metric("Pods", number, NEITHER),
     "attempts": Metric("attempts", number, LOWER),
@@ -52,10 +61,12 @@ METRICS = {
     "makespan_seconds": Metric("makespan", duration, LOWER),
     "duration_seconds": Metric("virtual time", duration, NEITHER),
     "nodes_in_use": Metric("mean nodes in use", number, LOWER),
+    "node_hours": Metric("node-hours", number, LOWER),
     "cost": Metric("cost", number, LOWER),
     "cost_in_use": Metric("cost of nodes in use", number, LOWER),
     "cost_per_hour": Metric("hourly cost", number, LOWER),
     "cost_in_use_per_hour": Metric("hourly cost of nodes in use", number, LOWER),
+    **SCALING_METRICS,
     **JOB_METRICS,
 }
 RESOURCE_METRICS = {
@@ -132,6 +143,7 @@ def _over_time(series: Table) -> dict[str, float | None]:
         return total(steps * series.array(column)) / span if span else series.array(column)[-1].item()  # type: ignore[no-any-return]
 
     metrics: dict[str, float | None] = {"duration_seconds": span, "nodes_in_use": mean("nodes_in_use")}
+    metrics["node_hours"] = mean("nodes") * span / 3600
     for name in resources_of(series):
         whole = mean(f"{name}_allocatable")
         metrics[f"{name}_utilisation"] = mean(f"{name}_allocated") / whole if whole else None

@@ -1,8 +1,9 @@
 """Turn a recording or a direct replay into the tables of ``Results``. Times become seconds since the start, cpu cores and gpu devices."""
 
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
-from typing import Any
+from typing import Any, Protocol
 
 import numpy as np
 
@@ -27,6 +28,16 @@ ZONE_LABEL = "topology.kubernetes.io/zone"
 Nodes = Mapping[str, Sequence[NodeState]]
 
 
+class Scaling(Protocol):
+    """What a node autoscaler knows about a run."""
+
+    def billed(self, states: Nodes, origin_ns: int) -> Nodes:
+        """Return the nodes with their prices, and with the time from their launch until they registered."""
+
+    def metrics(self) -> Mapping[str, float | None]:
+        """Return its own metrics."""
+
+
 def tabulate(
     recorder: Recorder,
     now_ns: int,
@@ -34,13 +45,20 @@ def tabulate(
     warnings: Iterable[object],
     trace: Trace | None = None,
     origin_ns: int | None = None,
+    scaling: Scaling | None = None,
 ) -> Results:
     """Return the results of a cluster's run up to now. If it replays a trace, ``origin_ns`` is the trace's time 0."""
     recorder.resync(now_ns)
     start_ns = recorder.start_ns if origin_ns is None else origin_ns
-    nodes = {name: [each._replace(time_ns=max(each.time_ns - start_ns, 0)) for each in states] for name, states in recorder.nodes.items()}
+    seen = {name: [each._replace(time_ns=max(each.time_ns - start_ns, 0)) for each in states] for name, states in recorder.nodes.items()}
+    nodes = seen if scaling is None else scaling.billed(seen, start_ns)
     pods = from_records(recorder.records(), list(nodes), start_ns, trace)
-    return _results(pods, nodes, now_ns - start_ns, _faults(faults, start_ns), warnings, trace)
+    return with_scaling(_results(pods, nodes, now_ns - start_ns, _faults(faults, start_ns), warnings, trace), scaling)
+
+
+def with_scaling(results: Results, scaling: Scaling | None) -> Results:
+    """Return the results with the metrics of an autoscaler."""
+    return results if scaling is None else replace(results, metrics={**results.metrics, **scaling.metrics()})
 
 
 def tabulate_replay(trace: Trace, attempts: Attempts, nodes: Sequence[Object] | Nodes, end_ns: int, warnings: Iterable[object]) -> Results:

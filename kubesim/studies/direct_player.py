@@ -14,8 +14,9 @@ from kubesim.kubelet.registration import complete_node
 from kubesim.observe.recorder import NodeState
 from kubesim.results import Results
 from kubesim.results.attempts import Attempts
-from kubesim.results.tabulate import tabulate_replay
+from kubesim.results.tabulate import tabulate_replay, with_scaling
 from kubesim.scheduler.pod_facts import PodInfo
+from kubesim.studies.direct_autoscaling import DirectEnvironment
 from kubesim.studies.direct_scheduler import DirectScheduler
 from kubesim.studies.player import TIMEOUT_NS, Player
 from kubesim.studies.trace_pods import TracePods
@@ -33,15 +34,17 @@ class DirectPlayer(DirectPods, Player):
 
     def __init__(self, config: ClusterConfig, trace: Trace) -> None:
         kernel = Kernel(config.seed, config.start_ns)
-        self.pods = TracePods(trace, config.start_ns + BOOT_NS)
+        origin_ns = config.start_ns + (BOOT_NS if config.nodes else BOOT_NS - LATENCY_NS)
+        self.pods = TracePods(trace, origin_ns)
         self._scheduler = self.watcher = DirectScheduler(kernel, config, self, trace, self.pods)
-        kernel.run_due(config.start_ns + BOOT_NS)
+        kernel.run_due(origin_ns)
         DirectPods.__init__(self, kernel, trace, self.pods.duration_ns_J, self.pods.deadline_ns_J, LATENCY_NS)
         self._nodes: dict[str, list[NodeState]] = {name: [] for name in sorted(map(name_of, config.nodes))}  # as a cluster lists them
         self.node_numbers = {name: number for number, name in enumerate(self._nodes)}
         for node in config.nodes:
             self.engine.add_node(self._store_node(node))
         self._scheduler.begin()
+        self.autoscaler = None if config.autoscaler is None else DirectEnvironment(self, config, self._stored_nodes()).autoscaler
 
     @property
     def scheduler(self) -> DirectScheduler:
@@ -65,7 +68,10 @@ class DirectPlayer(DirectPods, Player):
     def results(self, warnings: Iterable[object] = ()) -> Results:
         *columns, shared_gpu_A = self.columns() if self.done else self.columns().copy()
         attempts = Attempts._make((*columns, list(self._scheduler.wait_reasons), shared_gpu_A))
-        return tabulate_replay(self.trace, attempts, self._nodes, self.now_ns, warnings)
+        if self.autoscaler is None:
+            return tabulate_replay(self.trace, attempts, self._nodes, self.now_ns, warnings)
+        history, notes = self.autoscaler.history, [*warnings, *self.autoscaler.warnings]
+        return with_scaling(tabulate_replay(self.trace, attempts, history.billed(self._nodes, self.origin_ns), self.now_ns, notes), history)
 
     def _pods_on(self, node_name: str) -> list[int]:
         return self.pods_on(self.node_numbers[node_name] if node_name else -1)
@@ -77,6 +83,9 @@ class DirectPlayer(DirectPods, Player):
 
     def _stored(self, name: str) -> Object | None:
         return self._nodes[name][-1].node if name in self._nodes else None
+
+    def _stored_nodes(self) -> list[Object]:
+        return list(filter(None, map(self._stored, self._nodes)))
 
     def _store_node(self, node: Object) -> Object:
         name = node["metadata"]["name"]

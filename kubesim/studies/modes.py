@@ -43,6 +43,7 @@ def cluster_needs(config: ClusterConfig, trace: Trace) -> Iterator[str]:
         "debug": config.debug,
         "record": not config.record,
         "scheduler extenders": config.scheduler is not None and config.scheduler.extenders,
+        "an autoscaler with Pods that are given as objects": config.autoscaler is not None and trace.objects is not None,
         "nodes that are given as unhealthy": not_ready_warnings(config.nodes),
     }
     yield from (need for need, applies in needs.items() if applies)

@@ -66,7 +66,8 @@ class ClusterPlayer(Player):
         faults, notes = cluster.faults.log if "faults" in vars(cluster) else (), [*warnings, *cluster.warnings]
         if self._refused:
             notes.append(f"a ResourceQuota still refuses {len(self._refused):,} Pods, the first at {self._place(self._refused[0])}")
-        return tabulate(self._recorder, self.kernel.now_ns, faults, notes, trace=self.trace, origin_ns=self.origin_ns)
+        scaling = cluster.autoscaler and cluster.autoscaler.history
+        return tabulate(self._recorder, self.kernel.now_ns, faults, notes, self.trace, self.origin_ns, scaling)
 
     def _place(self, pod: int) -> str:
         return self.trace.place(self.trace.job_P[pod])

@@ -16,7 +16,8 @@ from kubesim.studies.gpu_devices import GpuDevices
 from kubesim.studies.plugins import with_plugins
 from kubesim.types import Object
 from kubesim.workload.csv_rows import Warn
-from kubesim.workload.nodes import CAPACITY
+from kubesim.workload.nodes import CAPACITY, from_template
+from kubesim.workload.pools import Pool
 from kubesim.workload.trace_rows import IMAGE
 from kubesim.workload.traces import Trace
 
@@ -43,8 +44,20 @@ def part_of(nodes: Sequence[Object], count: int | None) -> list[Object]:
 def for_trace(config: ClusterConfig, trace: Trace | None = None) -> ClusterConfig:
     """Return the configuration with containers that start at once, and with GPUs that can be shared."""
     model = config.model or (config.kubelet.model if config.kubelet else None) or InstantModel()
-    nodes = map(_with_pod_per_core, config.nodes) if trace is not None and trace.is_pod_per_core else config.nodes
-    return replace(config, nodes=tuple(map(with_share_resource, nodes)), model=model)
+    is_pod_per_core = trace is not None and trace.is_pod_per_core
+
+    def prepared(node: Object) -> Object:
+        return with_share_resource(_with_pod_per_core(node) if is_pod_per_core else node)
+
+    def prepared_pool(pool: Pool) -> Pool:
+        if not pool.allocatable.keys() >= {"cpu", "memory"}:  # it copies existing nodes
+            return pool
+        return replace(pool, allocatable=prepared(from_template(pool.template(""), ""))["status"]["allocatable"])
+
+    autoscaler = config.autoscaler
+    if autoscaler is not None:
+        autoscaler = replace(autoscaler, pools=tuple(map(prepared_pool, autoscaler.pools)), replaces_bare_pods=True)
+    return replace(config, nodes=tuple(map(prepared, config.nodes)), model=model, autoscaler=autoscaler)
 
 
 def _with_pod_per_core(node: Object) -> Object:

@@ -91,7 +91,8 @@ class Workload:
     def configure(self, options: Mapping[str, Any]) -> ClusterConfig:
         """Return the configuration that these arguments of ``Cluster`` mean for this workload. Raises ValueError."""
         arguments = {"timeline_entries_max": 0, **(self.snapshot.options if self.snapshot else {}), **options}
-        arguments |= self._machines(options.get("nodes")) | variant.scheduler_arguments(options, self.trace, self.warnings.append)
+        arguments |= self._machines(options.get("nodes"), options.get("pools") is not None)
+        arguments |= variant.scheduler_arguments(options, self.trace, self.warnings.append)
         try:
             config = configure(**arguments)
         except TypeError as error:
@@ -100,7 +101,7 @@ class Workload:
             price_of(node)
         return variant.for_trace(config, self.trace) if self.trace else config
 
-    def _machines(self, nodes: Any) -> dict[str, Any]:
+    def _machines(self, nodes: Any, has_pools: bool) -> dict[str, Any]:
         """The arguments of ``Cluster`` that decide its nodes."""
         takes_own = nodes is None or isinstance(nodes, int)
         if (snapshot := self.snapshot) is not None:
@@ -108,6 +109,8 @@ class Workload:
                 kept, nodes = (variant.part_of(snapshot.all("nodes"), nodes), 0) if takes_own else ([], nodes)
                 snapshot = rescheduling.unbound(snapshot, set(map(name_of, kept)))
             return {"nodes": 0 if nodes is None else nodes, "snapshot": snapshot, "start_ns": snapshot.now_ns}
+        if has_pools and (nodes is None or (takes_own and not nodes)):  # the pools say which nodes there are at first
+            return {"nodes": 0}
         if self.trace and self.trace.nodes and takes_own:
             return {"nodes": variant.part_of(self.trace.nodes, nodes)}
         if self.trace and nodes is None:

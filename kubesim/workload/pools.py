@@ -1,6 +1,7 @@
 """Node pools: the kinds of node that can be bought, with their prices (docs/reference/snapshots.md has the file format)."""
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from math import isfinite
 from pathlib import Path
@@ -11,17 +12,23 @@ from kubesim.api.checker import Checker, Record, check, is_number, list_of, mapp
 from kubesim.api.meta import labels_of
 from kubesim.api.plain import Interner
 from kubesim.api.problems import refusal
+from kubesim.kernel.time import MINUTE, read_duration
 from kubesim.types import Object
 from kubesim.workload.node_pool import POOL_LABEL, PRICE_ANNOTATION, pool_of
 from kubesim.workload.nodes import NODES_MAX, ZONE, ZONES_MAX
 
 POOLS_MAX = 100
+ON_DEMAND, SPOT = "on-demand", "spot"
 PoolSource = str | Path | Mapping[str, Any] | Sequence[Mapping[str, Any]]
 
 
 @dataclass(frozen=True)
 class Pool:
-    """Nodes of one kind. ``price`` is that of one node; ``min`` and ``max`` count existing nodes too."""
+    """Nodes of one kind. ``price`` is that of one node; ``min`` and ``max`` count existing nodes too.
+
+    Autoscalers also read ``provision_time_ns`` (from a request to a ready node), ``capacity_type``, and ``spot_price``: the price of
+    the same machine as a spot node.
+    """
 
     name: str
     price: float
@@ -33,6 +40,9 @@ class Pool:
     min: int = 0
     max: int = NODES_MAX
     count: int = 0
+    provision_time_ns: int = 2 * MINUTE
+    capacity_type: str = ON_DEMAND
+    spot_price: float | None = None
 
     def has(self, node: Object) -> bool:
         """Whether an existing node belongs to the pool: by the selector, or else by a provider's pool label."""
@@ -61,6 +71,19 @@ def pool_groups(pools: Sequence[Pool]) -> list[Object]:
     return groups
 
 
+def unfilled(pools: Sequence[Pool], nodes: Sequence[Object]) -> list[Pool]:
+    """The pools that none of these nodes belongs to."""
+    return [pool for pool in pools if not any(map(pool.has, nodes))]
+
+
+def holds_pools(source: Any) -> bool:
+    """Whether a value of ``nodes`` is ``{"pools": [...]}``, or a file of that."""
+    if isinstance(source, str | Path) and Path(source).suffix in (".yaml", ".yml", ".json"):
+        with suppress(ValueError):
+            source = files.load_document(source).value
+    return isinstance(source, Mapping) and source.keys() == {"pools"}
+
+
 def name_prefix(*words: str) -> str:
     """The start of a valid node name that contains these words."""
     return "-".join(filter(None, words)).lower().replace("_", "-")[:50].rstrip(".-") + "-"
@@ -74,10 +97,11 @@ def _is_selector(value: Any) -> bool:
 
 
 _COUNT = whole(0, NODES_MAX)
+_PRICE = satisfying(lambda value: is_number(value) and isfinite(value) and value > 0, "a positive number")
 POOL = Record(
     {
         "name": satisfying(lambda name: isinstance(name, str) and name and _is_selector(f"a={name}"), "a name that can be a label value"),
-        "price": satisfying(lambda value: is_number(value) and isfinite(value) and value > 0, "a positive number"),
+        "price": _PRICE,
         "selector": satisfying(_is_selector, 'a label selector such as "pool=general"'),
         "allocatable": mapping_of(satisfying(lambda value: quantity.is_quantity(str(value)), "a quantity such as 8 or 30Gi")),
         "labels": dict[str, str],
@@ -86,6 +110,9 @@ POOL = Record(
         "min": _COUNT,
         "max": whole(0, 2**31),
         "count": _COUNT,
+        "provision_time": read_duration,
+        "capacity_type": (ON_DEMAND, SPOT),
+        "spot_price": _PRICE,
     },
     required=("name", "price"),
 )
@@ -105,11 +132,14 @@ def check_pools(value: Any, name: str, document: files.Document | None) -> list[
     entries, at = (value["pools"], "pools") if isinstance(value, dict) and value.keys() == {"pools"} else (value, "")
     if not isinstance(entries, list) or not 0 < len(entries) <= POOLS_MAX:
         raise refusal(name, f'expected "pools:" with a list of 1 to {POOLS_MAX} pools, each with a name and a price')
-    pools = [Pool(**entry) for entry in check(entries, list_of(POOL), name, document, at)]
+    checked = check(entries, list_of(POOL), name, document, at)
+    pools = [Pool(**{f"{key}_ns" if key == "provision_time" else key: value for key, value in entry.items()}) for entry in checked]
     checker = Checker(name, document)
     for index, pool in enumerate(pools):
         if pool.min > pool.max:
             checker.complain(f"{at}[{index}].min", "is larger than max")
+        if pool.capacity_type == SPOT and pool.spot_price is not None:
+            checker.complain(f"{at}[{index}].spot_price", "the pool is spot already; expected its price in price")
         if len(pool.zones) > ZONES_MAX:
             checker.complain(f"{at}[{index}].zones", f"has {len(pool.zones):,} zones; expected at most {ZONES_MAX:,}")
         if any(other.name == pool.name for other in pools[:index]):

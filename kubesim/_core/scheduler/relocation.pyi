@@ -1,0 +1,19 @@
+from typing import Any
+
+from kubesim._core.scheduler.placement import Demand, Rows
+
+class Mask:
+    def __init__(self, allowed_N: Any) -> None: ...
+    def bind(self, allowed_N: Any) -> None: ...
+
+class Movable:
+    demand: Demand
+    mask: Any
+    hint: int
+    def negated_size(self) -> tuple[int, int]: ...
+
+class Search:
+    cursor: int
+    def __init__(self, rows: Rows, order_K: Any, wraps: bool = False, cursor: int = 0) -> None: ...
+    def set_open(self, row: int, is_open: bool) -> bool: ...
+    def find(self, pod: Movable, mask: Mask, checks_amounts: bool = True) -> int: ...

@@ -1,0 +1,224 @@
+"""What both autoscalers share: they follow the changes of a cluster, and sleep while nothing changes."""
+
+from abc import ABC, abstractmethod
+from collections.abc import Sequence
+
+from kubesim.api.problems import Problem
+from kubesim.autoscaler.checks import is_too_large, useless
+from kubesim.autoscaler.cloud import Cloud
+from kubesim.autoscaler.drain_rules import Stay
+from kubesim.autoscaler.environment import Environment
+from kubesim.autoscaler.fleet import Fleet
+from kubesim.autoscaler.history import REMOVED
+from kubesim.autoscaler.records import DELETING, PROBE, UPCOMING, Node, Pod
+from kubesim.autoscaler.view import View, state_of
+from kubesim.kernel.time import format_duration
+from kubesim.types import Object
+
+INTERRUPTED = "spot interruption"
+
+
+class Autoscaler(ABC):
+    """A node autoscaler. The environment reports changes through the ``*_changed`` and ``*_removed`` methods.
+
+    Attributes:
+        history: Its launches and removals.
+        warnings: Input that has no effect or cannot work, and endless loops.
+    """
+
+    name: str
+
+    def __init__(self, view: View, cloud: Cloud, environment: Environment, warnings: list[Problem]) -> None:
+        self.view, self.cloud, self.environment, self.kernel = view, cloud, environment, environment.kernel
+        self.fleet = Fleet(view, cloud, environment)
+        self.history, self.warnings = self.fleet.history, warnings
+        self.stream = self.kernel.rng(self.name)
+        self.start_ns = self.changed_ns = self.kernel.now_ns
+        self.told: dict[str, str] = {}  # the last message of a repeated Event, by the uid of a Pod or the name of a node
+        self._pending_ns: dict[str, int] = {}  # since when, by uid
+        self._owed_count = 0  # Pods that we displaced and whose replacements have not come
+        self._checked_version, self._has_told_too_large = -1, False
+        cloud.on_change.append(self._cloud_changed)
+
+    # ---- what each autoscaler decides ----------------------------------------------------------------------------------------
+
+    @abstractmethod
+    def wake(self, has_new_pod: bool) -> None:
+        """Look again: something changed, or a Pod became unschedulable."""
+
+    @abstractmethod
+    def group_of(self, node: Node) -> int:
+        """The index of the node group or NodePool that manages an existing node, or -1."""
+
+    @abstractmethod
+    def managed_stay(self, node: Node) -> Stay:
+        """Why a node that it manages is still there."""
+
+    @abstractmethod
+    def why_no_node(self, pod: Pod) -> str:
+        """What it does for an unschedulable Pod, or why it does nothing."""
+
+    def interrupt(self, node: Node, notice_ns: int) -> None:
+        """The cloud will take a spot node away."""
+        self.kernel.after(notice_ns, self._reclaim, node)
+
+    def _reclaim(self, node: Node) -> None:
+        if self.view.nodes.get(node.name) is node and node.name not in self.fleet.deleted:
+            self.fleet.terminate(node, INTERRUPTED, is_chosen=False)
+
+    # ---- changes -------------------------------------------------------------------------------------------------------------
+
+    def node_changed(self, obj: Object) -> None:
+        """A Node was added or changed."""
+        name = obj["metadata"]["name"]
+        if name in self.fleet.starting and not self.fleet.has_started(obj):
+            return
+        is_new = name not in self.view.nodes
+        node = self.view.set_node(obj, self.kernel.now_ns)
+        if is_new:
+            self.fleet.adopt(node, self.cloud.offering_of(obj))
+            self.view.columns.group_N[node.row] = self.group_of(node)
+            self.history.restart()
+        self.changed()
+
+    def node_removed(self, name: str) -> None:
+        """A Node was deleted."""
+        if name in self.view.nodes:
+            if name not in self.fleet.deleted:
+                self.history.restart()
+            self.fleet.forget(self.view.nodes[name])
+            self.told.pop(name, None)
+            self.changed()
+
+    def pod_changed(self, pod: Pod, node_name: str, is_unschedulable: bool = False, nominated: str = "") -> None:
+        """A Pod was added or changed. ``node_name`` is "" while it is not bound."""
+        now_ns, old = self.kernel.now_ns, self.view.pods.get(pod.uid)
+        if pod.moves and old is None:
+            self._arrived()
+        elif old is not None and old.moves and not pod.moves:
+            self._left(old)
+        self.view.put_pod(pod, node_name, is_unschedulable, nominated, now_ns)
+        is_new = pod.uid in self.view.pending and pod.uid not in self._pending_ns
+        if is_new:
+            self._pending_ns[pod.uid] = now_ns
+        elif node_name and (since_ns := self._pending_ns.pop(pod.uid, None)) and self.fleet.ready_ns.get(node_name, 0) >= since_ns:
+            self.history.waits_ns.append(now_ns - since_ns)
+        self.changed(is_new)
+
+    def pod_removed(self, uid: str) -> None:
+        """A Pod has ended or was deleted."""
+        old = self.view.pods.get(uid)
+        if old is not None:
+            if old.moves:
+                self._left(old)
+            self.view.remove_pod(uid, self.kernel.now_ns)
+            self._pending_ns.pop(uid, None)
+            self.told.pop(uid, None)
+            self.changed()
+
+    def _arrived(self) -> None:
+        """A replacement may be reported before the Pod that it replaces is reported as gone, so draining nodes excuse it too."""
+        if self._owed_count > 0 or self.fleet.drains:
+            self._owed_count -= 1
+        else:
+            self._owed_count = 0
+            self.history.restart()
+
+    def _left(self, pod: Pod) -> None:
+        if pod.node is not None and self.view.phase(pod.node) == DELETING:
+            self._owed_count += 1
+        else:
+            self.history.restart()
+
+    def object_changed(self, resource: str, old: Object | None, new: Object | None) -> None:
+        """An object of one of ``view.RESOURCES`` was added, changed or deleted."""
+        if new is not None:
+            self.view.set_object(resource, new)
+        elif old is not None:
+            self.view.remove_object(resource, old)
+        self.changed()
+
+    def _cloud_changed(self) -> None:
+        self.history.restart()
+        self.changed()
+
+    def changed(self, has_new_pod: bool = False) -> None:
+        """Anything changed that a decision may depend on."""
+        self.changed_ns = self.kernel.now_ns
+        for drain in self.fleet.drains.values():
+            drain.wake()
+        self.wake(has_new_pod)
+
+    # ---- reporting -----------------------------------------------------------------------------------------------------------
+
+    def tell(self, key: str, subject: Pod | Node, type_: str, reason: str, message: str) -> None:
+        """Record an Event, unless it repeats the last one about this Pod or node."""
+        if self.told.get(key) != message:
+            self.told[key] = message
+            self.environment.event(subject, type_, reason, message)
+
+    def warn(self, message: str, source: str = "") -> None:
+        """Add a warning, once."""
+        problem = Problem(source or self.name, message)
+        if problem not in self.warnings:
+            self.warnings.append(problem)
+
+    def check_pools(self, unhelped: Sequence[Pod]) -> None:
+        """Warn of pools that can never hold a Pod, and of the first Pod that is too large for every pool."""
+        if self._checked_version != self.view.daemons.version:
+            self._checked_version = self.view.daemons.version
+            for offering in self.cloud.offerings:
+                if reason := useless(self.view, offering.template):
+                    self.warn(f"{offering.pool.name} can never hold a Pod: {reason}", "pools")
+        for pod in () if self._has_told_too_large else unhelped:
+            is_new, pod.is_checked = not pod.is_checked, True
+            if is_new and is_too_large(self.view, self.cloud, pod):
+                self._has_told_too_large = True
+                self.warn(f"no pool can ever hold Pod {pod.info.key}: it requests more than any node has beside its DaemonSets", "pools")
+                return
+
+    def may_remove(self) -> bool:
+        """False while launches and removals go round in circles."""
+        if self.history.diagnosis and not any(each.message.startswith(self.history.diagnosis[:40]) for each in self.warnings):
+            self.warn(f"{self.history.diagnosis}. The simulation removes no more nodes until the workload changes")
+        return not self.history.diagnosis
+
+    def why_stays(self, name: str) -> Stay:
+        """Why a node is still there, or when it will go. Raises ValueError for an unknown node."""
+        node = self.view.nodes.get(name)
+        if node is None and (gone := [each for each in self.history.changes if each.node == name and each.action == REMOVED]):
+            after = format_duration(round(gone[-1].time_ns - self.start_ns, -9))
+            return Stay("Removed", f"it was removed after {after}: {gone[-1].reason}")
+        if node is None or self.view.phase(node) == PROBE:
+            raise ValueError(f"node {name!r} does not exist")
+        if self.view.phase(node) == UPCOMING:
+            return Stay("Starting", "it was launched and is not ready yet")
+        if self.view.phase(node) == DELETING:
+            left = ", ".join(sorted(pod.info.key for pod in node.movable.values())[:5])
+            return Stay("CurrentlyBeingDeleted", "it is being removed" + (left and f", and waits for the eviction of {left}"))
+        if self.view.columns.group_N[node.row] < 0:
+            return Stay("NotAutoscaled", "it belongs to no pool" if node.offering is None else f"{self.name} does not manage it")
+        return Stay("Flapping", self.history.diagnosis) if self.history.diagnosis else self.managed_stay(node)
+
+    def explain_pod(self, uid: str) -> str:
+        """What is done for a Pod that waits for a node, or why nothing is; "" for any other Pod."""
+        pod = self.view.pods.get(uid)
+        if pod is None or (state := state_of(pod.obj))[0]:
+            return ""
+        if uid in self.view.pending:
+            return self.why_no_node(pod)
+        if pod.facts.priority < self.view.priority_min:
+            return f"its priority is below expendable-pods-priority-cutoff ({self.view.priority_min}), so it gets no node"
+        return f"it waits for a preemption on {state[2]}, so no node is added" if state[2] else "no node is added for a DaemonSet's Pod"
+
+    def planned_on(self, node: Node) -> str:
+        """The answer of ``why_no_node`` for a Pod that fits on this node."""
+        if self.view.phase(node) == UPCOMING:
+            return f"it waits for node {node.name}, which is starting"
+        return f"it fits on the existing node {node.name}, so no node is added"
+
+
+def pods_text(pods: Sequence[Pod]) -> str:
+    """Some Pods in a few words."""
+    first = min(pods, key=lambda pod: pod.order[2:]).info.key
+    return f"Pod {first}" if len(pods) == 1 else f"Pod {first} and {len(pods) - 1} more"

@@ -1,0 +1,1 @@
+"""Cluster Autoscaler: it resizes groups of identical nodes. Upstream: kubernetes/autoscaler, cluster-autoscaler 1.36."""

@@ -1,0 +1,68 @@
+"""Expanders choose among the options of a scale-up. Each keeps the options with the lowest score. Upstream: expander/."""
+
+import math
+from collections.abc import Callable, Mapping, Sequence
+from typing import NamedTuple
+
+from kubesim.api.gpus import GPU
+from kubesim.autoscaler.ca.groups import Group
+from kubesim.autoscaler.cloud import capacity_of
+from kubesim.autoscaler.records import Pod
+
+CPU_PRICE, GIB_PRICE, GPU_PRICE = 0.033174, 0.004446, 0.7  # per hour: what the price expander takes a Pod to be worth
+PREFERRED_CPUS = ((2, 1), (6, 2), (20, 4), (60, 8), (200, 16))  # (nodes of the cluster at most, CPUs); then 32
+GPU_UNFITNESS = 1000
+
+
+class Option(NamedTuple):
+    """New nodes of one group, the Pods that they would take, and the groups that may share them."""
+
+    group: Group
+    node_count: int
+    pods: list[Pod]
+    similar: Sequence[Group] = ()
+
+    def requested(self, resource: str) -> int:
+        """The sum of its Pods' requests."""
+        return sum(pod.facts.requests.real.get(resource, 0) for pod in self.pods)
+
+
+def narrow(options: list[Option], expanders: Sequence[str], node_count: int, priorities: Mapping[int, list[str]]) -> list[Option]:
+    """The options that are left after each expander in turn. ``node_count`` is the size of the cluster."""
+    scores: dict[str, Callable[[Option], float]] = {
+        "least-waste": _waste,
+        "least-nodes": lambda option: option.node_count,
+        "most-pods": lambda option: -len(option.pods),
+        "price": lambda option: _price(option, node_count),
+        "priority": lambda option: -_priority(option, priorities),
+        "random": lambda option: 0,
+    }
+    for name in expanders:
+        scored = [(scores[name](option), option) for option in options]
+        lowest = min(score for score, _ in scored)
+        options = [option for score, option in scored if score == lowest]
+    return options
+
+
+def _waste(option: Option) -> float:
+    """The idle share of the new nodes' CPU, plus that of their memory."""
+    capacity = capacity_of(option.group.offering.template.node)
+    return sum(1 - option.requested(name) / (capacity[name] * option.node_count) for name in ("cpu", "memory") if capacity.get(name))
+
+
+def _price(option: Option, cluster_size: int) -> float:
+    """u * (nodes' price + s) / (Pods' price + s), where s is a small Pod's price and u the distance from a preferred size."""
+    capacity = capacity_of(option.group.offering.template.node)
+    preferred = 1000 * next((cpus for size_max, cpus in PREFERRED_CPUS if cluster_size <= size_max), 32)
+    ratio = max(preferred, capacity["cpu"]) / max(min(preferred, capacity["cpu"]), 1)
+    unfitness = GPU_UNFITNESS if capacity.get(GPU) else 1 + (ratio - 1) * (1 - math.tanh((option.node_count - 1) / 15))
+    small = 0.5 * CPU_PRICE + 500 / 1024 * GIB_PRICE
+    pods = option.requested("cpu") / 1000 * CPU_PRICE + option.requested("memory") / 2**30 * GIB_PRICE + option.requested(GPU) * GPU_PRICE
+    return unfitness * (option.node_count * option.group.offering.price + small) / (pods + small)
+
+
+def _priority(option: Option, priorities: Mapping[int, list[str]]) -> float:
+    import re2
+
+    matching = (priority for priority, patterns in priorities.items() if any(re2.search(each, option.group.name) for each in patterns))
+    return max(matching, default=-math.inf)

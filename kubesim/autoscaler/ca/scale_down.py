@@ -1,0 +1,93 @@
+"""The scale-down decision: which nodes are little used, and which of them the cluster can do without. Nothing is changed.
+
+Dimension key: N rows of the node table. Upstream: core/scaledown/{eligibility,planner}, simulator/utilization.
+"""
+
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+import numpy as np
+
+from kubesim.api.gpus import GPU, SHARE_RESOURCE
+from kubesim.api.meta import annotations_of
+from kubesim.autoscaler.drain_rules import SCALE_DOWN_DISABLED, Stay, first_blocker
+from kubesim.autoscaler.options import CaOptions
+from kubesim.autoscaler.packing import relocate
+from kubesim.autoscaler.records import READY, UNREADY, Node, Pod
+from kubesim.autoscaler.trial import Trial
+from kubesim.autoscaler.view import View
+
+TO_BE_DELETED = "ToBeDeletedByClusterAutoscaler"
+GPUS = (GPU, "amd.com/gpu", SHARE_RESOURCE)
+DRAINING = {"key": TO_BE_DELETED, "effect": "NoSchedule"}
+
+
+def utilization(view: View, options: CaOptions) -> tuple[Any, Any]:
+    """Each row's requests over its allocatable (the larger of CPU and memory; GPUs alone on a GPU node), and its threshold."""
+    table = view.table
+    columns = [0, 1, *(column for column in map(table.columns.find, GPUS) if column >= 0)]
+    used_NR, allocatable_NR = table.used_NR[:, columns], table.allocatable_NR[:, columns]
+    for row, pod, shrinks in _uncounted(view, options):
+        amounts = dict(pod.demand.items())
+        used_NR[row] -= (requests := [amounts.get(column, 0) for column in columns])
+        allocatable_NR[row] -= requests if shrinks else 0
+    shares_NR = used_NR / np.maximum(allocatable_NR, 1)
+    share_N = np.maximum(shares_NR[:, 0], shares_NR[:, 1])
+    if len(columns) == 2:
+        return share_N, options.scale_down_utilization_threshold
+    has_gpu_N = allocatable_NR[:, 2:].any(axis=1)
+    threshold_N = np.where(has_gpu_N, options.scale_down_gpu_utilization_threshold, options.scale_down_utilization_threshold)
+    return np.where(has_gpu_N, shares_NR[:, 2:].max(axis=1), share_N), threshold_N
+
+
+def _uncounted(view: View, options: CaOptions) -> Iterator[tuple[int, Pod, bool]]:
+    """(row, Pod, whether it is taken from the allocatable too). Pods cannot finish terminating on a node that is down."""
+    for row in view.rows(UNREADY).tolist():
+        yield from ((row, pod, False) for pod in view.at[row].pods.values() if pod.info.is_terminating and not pod.is_daemon)
+    daemons, mirrors = options.ignore_daemonsets_utilization, options.ignore_mirror_pods_utilization
+    for node in view.nodes.values() if daemons or mirrors else ():
+        if len(node.pods) > len(node.movable):
+            yield from ((node.row, pod, True) for pod in node.pods.values() if (daemons and pod.is_daemon) or (mirrors and pod.is_mirror))
+
+
+def eligible_N(view: View, options: CaOptions) -> Any:
+    """The rows of autoscaled nodes that pass the utilisation test."""
+    phase_N, (share_N, threshold_N) = view.columns.phase_N, utilization(view, options)
+    is_candidate_N = (phase_N == READY) | (phase_N == UNREADY) if options.scale_down_unready_enabled else phase_N == READY
+    return is_candidate_N & (view.columns.group_N >= 0) & (share_N <= threshold_N)
+
+
+class Removals:
+    """Removal trials, one node after the other. A successful one stays in the trial, and uses up PodDisruptionBudgets."""
+
+    def __init__(self, trial: Trial, options: CaOptions, now_ns: int) -> None:
+        self._trial, self._options, self._now_ns = trial, options, now_ns
+        self.search = trial.search(trial.view.rows(READY), wraps=True)
+        self._spent: Counter[str] = Counter()
+
+    def attempt(self, node: Node, explains: bool = False) -> Stay | None:
+        """Why the node is needed; None if it is not."""
+        view, pods = self._trial.view, self._trial.movable(node)
+        if annotations_of(node.obj).get(SCALE_DOWN_DISABLED) == "true":
+            return Stay("ScaleDownDisabledAnnotation", f'it has {SCALE_DOWN_DISABLED}: "true"')
+        if stay := first_blocker(view, pods, self._options, self._now_ns, self._spent):
+            return stay
+        if stuck := relocate(self._trial, node, self.search, explains, DRAINING):
+            return Stay("NoPlaceToMovePods", f"Pod {stuck.pod.info.key} fits on no other node" + (stuck.reasons and f": {stuck.reasons}"))
+        if view.budgets:
+            self._spent.update(name for pod in pods for name in view.budgets_of(pod))
+        return None
+
+    def attempt_all(self, rows: Iterable[int], count_max: int) -> tuple[list[int], dict[int, int]]:
+        """Try rows until so many are unneeded. Returns these, and the others that were tried, each with its ``Stay.until_ns``."""
+        unneeded: list[int] = []
+        needed: dict[int, int] = {}
+        for row in rows:
+            if len(unneeded) >= count_max:
+                break
+            if stay := self.attempt(self._trial.view.at[row]):
+                needed[row] = stay.until_ns
+            else:
+                unneeded.append(row)
+        return unneeded, needed

@@ -1,0 +1,55 @@
+"""Warnings about pools: what was assumed about them, and what in them cannot work."""
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+
+from kubesim.api.meta import name_of
+from kubesim.api.node_labels import is_control_plane
+from kubesim.api.node_template import NodeTemplate
+from kubesim.api.resources import node_amounts
+from kubesim.autoscaler.cloud import Cloud
+from kubesim.autoscaler.options import CaOptions, KarpenterOptions
+from kubesim.autoscaler.records import Pod
+from kubesim.autoscaler.view import View
+from kubesim.kernel.time import format_duration
+from kubesim.types import Object
+from kubesim.workload.pools import Pool
+
+
+def cloud_warnings(pools: Sequence[Pool], options: CaOptions | KarpenterOptions, cloud: Cloud, nodes: Sequence[Object]) -> Iterator[str]:
+    """Those that are known at the start."""
+    offerings = {name_of(node): cloud.offering_of(node) for node in nodes if not is_control_plane(node)}
+    sizes = Counter(each.pool.name for each in offerings.values() if each)
+    if not pools:
+        assumed = "any size from 0 and a provision_time of 2m" + ("" if cloud.has_prices else "; no cost is known without prices")
+        yield f"none are given, so those of the nodes are used ({', '.join(sizes)}), with {assumed}"
+    if outside := [name for name, offering in offerings.items() if offering is None]:
+        yield f"{len(outside):,} of {len(offerings):,} worker nodes belong to no pool, such as {outside[0]}"
+    for pool in pools:
+        if sizes[pool.name] > pool.max:
+            yield f"{pool.name} has {sizes[pool.name]} nodes, more than its max of {pool.max}; it will not grow"
+        if not isinstance(options, CaOptions):
+            yield from [f"{pool.name}: min has no effect under Karpenter"] * bool(pool.min)
+            continue
+        if sizes[pool.name] < pool.min and not options.enforce_node_group_min_size:
+            yield f"{pool.name} has {sizes[pool.name]} nodes; it grows to its min of {pool.min} only with enforce-node-group-min-size"
+        if pool.spot_price is not None:
+            yield f"{pool.name}: spot_price has no effect under Cluster Autoscaler; add a pool with capacity_type: spot"
+        if pool.provision_time_ns > options.max_node_provision_time_ns:
+            limit = format_duration(options.max_node_provision_time_ns)
+            yield f"{pool.name} can never grow: its provision_time exceeds max-node-provision-time ({limit})"
+
+
+def useless(view: View, template: NodeTemplate) -> str:
+    """Why a fresh node has no room for any Pod; "" if it has."""
+    allocatable, free = node_amounts(template.node["status"]["allocatable"]), view.daemons.free_on(template)
+    for name in ("cpu", "memory", "pods"):
+        if free.get(name, 0) <= 0:
+            return f"its DaemonSets take all of its {name}" if allocatable.get(name) else f"its allocatable {name} is 0"
+    return ""
+
+
+def is_too_large(view: View, cloud: Cloud, pod: Pod) -> bool:
+    """Whether a Pod requests more than a fresh node of any pool has left."""
+    rooms = (view.daemons.free_on(offering.template) for offering in cloud.offerings)
+    return all(any(amount > free.get(name, 0) for name, amount in pod.facts.requests.real.items()) for free in rooms)

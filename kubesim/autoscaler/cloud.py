@@ -1,0 +1,158 @@
+"""The simulated cloud: what can be launched where, at what price, how soon, and what is sold out."""
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, field, replace
+
+from kubesim.api.meta import labels_of, without_field
+from kubesim.api.node_labels import INSTANCE_TYPE, is_control_plane, zone_of
+from kubesim.api.node_template import NodeTemplate, NodeTemplates, ObjectsOf
+from kubesim.api.resources import Amounts, node_amounts
+from kubesim.types import Object
+from kubesim.workload.node_pool import POOL_LABEL, PRICE_ANNOTATION, pool_of, price_of
+from kubesim.workload.nodes import from_template
+from kubesim.workload.pools import ON_DEMAND, SPOT, Pool
+
+CAPACITY_TYPE = "karpenter.sh/capacity-type"
+SPOT_LABELS = {
+    CAPACITY_TYPE: (SPOT, ON_DEMAND),
+    "eks.amazonaws.com/capacityType": ("SPOT", "ON_DEMAND"),
+    "cloud.google.com/gke-spot": ("true", "false"),
+    "cloud.google.com/gke-preemptible": ("true", "false"),
+    "kubernetes.azure.com/scalesetpriority": ("spot", "regular"),
+}
+
+
+@dataclass(eq=False)
+class Offering:
+    """Nodes of one pool in one zone, as one capacity type. ``price`` is per node and hour."""
+
+    pool: Pool
+    zone: str
+    capacity_type: str
+    price: float
+    template: NodeTemplate
+    stock_outs: int = 0  # active faults
+
+    @property
+    def provision_time_ns(self) -> int:
+        """From the request to a ready node."""
+        return self.pool.provision_time_ns
+
+    def __str__(self) -> str:
+        return " ".join(filter(None, (self.pool.name, self.zone and f"in {self.zone}", "(spot)" * (self.capacity_type == SPOT))))
+
+
+@dataclass
+class Cloud:
+    """The offerings. Without ``has_prices`` the prices only rank the offerings, and no cost is reported.
+
+    ``pool_name`` names the pool of a node, where the pools were inferred from the nodes.
+    """
+
+    offerings: list[Offering]
+    has_prices: bool = True
+    pool_name: Callable[[Object], str] | None = None
+    on_change: list[Callable[[], object]] = field(default_factory=list)
+
+    @property
+    def pools(self) -> list[Pool]:
+        """The pools, in their order."""
+        return list({each.pool.name: each.pool for each in self.offerings}.values())
+
+    def offering_of(self, node: Object) -> Offering | None:
+        """What an existing node is; None if it belongs to no pool."""
+        pool = _pool_with(self.pools, node, self.pool_name)
+        place = (capacity_type_of(node, pool.capacity_type), zone_of(node)) if pool else ("", "")
+        of_pool = (each for each in self.offerings if each.pool is pool)
+        return max(of_pool, key=lambda each: (each.capacity_type == place[0], each.zone == place[1]), default=None)
+
+    def sell_out(self, offerings: Sequence[Offering], count: int = 1) -> None:
+        """Begin a stock-out of these offerings, or end it with ``count=-1``."""
+        for offering in offerings:
+            offering.stock_outs += count
+        for listener in self.on_change:
+            listener()
+
+
+def capacity_type_of(node: Object, default: str = ON_DEMAND) -> str:
+    """Whether a node is spot or on-demand, by the label of any provider."""
+    labels = labels_of(node)
+    found = [labels[key] == spot for key, (spot, _) in SPOT_LABELS.items() if key in labels]
+    return SPOT if any(found) else ON_DEMAND if found else default
+
+
+def capacity_of(node: Object) -> Amounts:
+    """A node's capacity, which limits count."""
+    status = node.get("status") or {}
+    return node_amounts(status.get("capacity") or status.get("allocatable") or {})
+
+
+def _pool_with(pools: Sequence[Pool], node: Object, pool_name: Callable[[Object], str] | None) -> Pool | None:
+    if is_control_plane(node):
+        return None
+    labels, by_name = labels_of(node), {pool.name: pool for pool in pools}
+    if pool_name is not None and POOL_LABEL not in labels:
+        return by_name.get(pool_name(node))
+    typed = by_name.get(labels.get(INSTANCE_TYPE, ""))
+    by_type = typed if typed and not typed.selector else None
+    return by_name.get(labels.get(POOL_LABEL, "")) or by_type or next((pool for pool in pools if pool.has(node)), None)
+
+
+def make_cloud(pools: Sequence[Pool], objects: ObjectsOf, by_instance_type: bool) -> Cloud:
+    """The cloud of these pools; a pool's new nodes are like its existing ones. Raises ValueError for a pool without a size.
+
+    Without pools, the existing nodes are grouped by their pool label or, with ``by_instance_type``, by their instance type.
+    """
+    nodes, cloud = list(objects("nodes")), Cloud([])
+    if not pools:
+        cloud.pool_name = lambda node: (labels_of(node).get(INSTANCE_TYPE) if by_instance_type else pool_of(node)) or _shape(node)
+        pools, cloud.has_prices = _inferred_pools([node for node in nodes if not is_control_plane(node)], cloud.pool_name)
+    members: dict[str, list[Object]] = {pool.name: [] for pool in pools}
+    for node in nodes:
+        if pool := _pool_with(pools, node, cloud.pool_name):
+            members[pool.name].append(node)
+    templates = NodeTemplates(objects)
+    for pool in pools:
+        for zone in pool.zones or _zones(members[pool.name]) or _zones(nodes) or [""]:
+            cloud.offerings += _offerings(pool, zone, templates.of(members[pool.name], zone), cloud.has_prices)
+    return cloud
+
+
+def _zones(nodes: Iterable[Object]) -> list[str]:
+    return sorted(set(map(zone_of, nodes)) - {""})
+
+
+def _shape(node: Object) -> str:
+    capacity = capacity_of(node)
+    return f"{capacity.get('cpu', 0) / 1000:g}cpu-{round(capacity.get('memory', 0) / 2**30)}gi"
+
+
+def _inferred_pools(nodes: Sequence[Object], pool_name: Callable[[Object], str]) -> tuple[list[Pool], bool]:
+    """The pools, and whether all have prices. If not, all get prices by size: 0.025 a CPU, 0.001 a GB, and 1 a GPU."""
+    if not nodes:
+        raise ValueError("an autoscaler needs pools, or worker nodes to copy; give a pools file")
+    members: dict[str, list[Object]] = {}
+    for node in nodes:
+        members.setdefault(pool_name(node), []).append(node)
+    has_prices = all(price_of(node) is not None for node in nodes)
+    pools = []
+    for name, alike in members.items():
+        capacity = capacity_of(alike[0])
+        by_size = capacity.get("cpu", 0) * 25e-6 + capacity.get("memory", 0) * 1e-12 + capacity.get("nvidia.com/gpu", 0)
+        capacity_type = Counter(map(capacity_type_of, alike)).most_common(1)[0][0]
+        pools.append(Pool(name, (price_of(alike[0]) or 0) if has_prices else by_size, capacity_type=capacity_type))
+    return pools, has_prices
+
+
+def _offerings(pool: Pool, zone: str, like: NodeTemplate, has_prices: bool) -> list[Offering]:
+    prices = {pool.capacity_type: pool.price} | ({} if pool.spot_price is None else {SPOT: pool.spot_price})
+    node = without_field(from_template(pool.template(zone, like.node), ""), ("metadata", "name"))
+    if not pool.allocatable:
+        node = {**node, "status": {**node["status"], "capacity": {**node["status"]["capacity"], **like.node["status"]["capacity"]}}}
+    offerings = []
+    for capacity_type, price in prices.items():
+        told = {key: values[capacity_type != SPOT] for key, values in SPOT_LABELS.items() if key in labels_of(node) or key == CAPACITY_TYPE}
+        metadata = {"labels": {**labels_of(node), **told}, "annotations": {PRICE_ANNOTATION: str(price)} if has_prices else {}}
+        offerings.append(Offering(pool, zone, capacity_type, price, replace(like, node={**node, "metadata": metadata})))
+    return offerings

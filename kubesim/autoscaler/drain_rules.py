@@ -1,0 +1,106 @@
+"""Which Pods keep their node, by the rules of Cluster Autoscaler and of Karpenter.
+
+Upstream: cluster-autoscaler/simulator/drainability/rules; karpenter/pkg/controllers/state/statenode.go.
+"""
+
+from collections import Counter
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from kubesim.autoscaler.options import DrainOptions
+from kubesim.autoscaler.records import CA_PREFIX, DO_NOT_DISRUPT, SAFE_TO_EVICT, Pod
+from kubesim.autoscaler.view import View
+from kubesim.kernel.time import format_duration, parse_duration, parse_time
+
+SCALE_DOWN_DISABLED = f"{CA_PREFIX}scale-down-disabled"
+LOCAL_VOLUMES = f"{CA_PREFIX}safe-to-evict-local-volumes"
+REPLICATING = frozenset(("ReplicaSet", "ReplicationController", "StatefulSet", "Job"))
+
+
+class Stay(NamedTuple):
+    """Why a node is not removed: upstream's name of the reason, a sentence, and the time at which it lapses (0: not by itself)."""
+
+    reason: str
+    message: str
+    until_ns: int = 0
+
+
+def first_blocker(view: View, pods: Iterable[Pod], options: DrainOptions, now_ns: int, spent: Counter[str] | None = None) -> Stay | None:
+    """Why Cluster Autoscaler cannot evict all of these Pods. ``spent`` counts other nodes' disruptions, by PodDisruptionBudget."""
+    for pod in pods:
+        if stay := drain_blocker(view, pod, options, now_ns, spent):
+            return stay
+    return None
+
+
+def drain_blocker(view: View, pod: Pod, options: DrainOptions, now_ns: int, spent: Counter[str] | None = None) -> Stay | None:
+    """Why Cluster Autoscaler cannot evict a Pod. The first rule that applies decides."""
+    if not pod.moves or (pod.is_unguarded and not view.budgets):
+        return None
+    (kind, owner), what, safe = pod.owner, f"Pod {pod.info.key}", pod.annotations.get(SAFE_TO_EVICT)
+    if kind in REPLICATING and options.skip_nodes_with_custom_controller_pods and not view.has_controller(kind, pod.info.namespace, owner):
+        return Stay("ControllerNotFound", f"{what} belongs to {kind} {owner}, which does not exist")
+    if safe == "true":
+        return None
+    if safe == "on-completion":
+        return Stay("BlockedByOnCompletionPod", f"{what} has {SAFE_TO_EVICT}: on-completion and is still running")
+    if not kind and not view.replaces_bare_pods:
+        return Stay("NotReplicated", f"{what} has no controller that would replace it")
+    if kind and kind not in REPLICATING and options.skip_nodes_with_custom_controller_pods:
+        return Stay("NotReplicated", f"{what} belongs to a custom controller, {kind} {owner}")
+    budgets = view.budgets_of(pod)
+    if pod.info.namespace == "kube-system" and options.skip_nodes_with_system_pods and not budgets:
+        return _system_pod(pod, options.blocking_system_pod_distruption_timeout_ns, now_ns)
+    if safe == "false":
+        return Stay("NotSafeToEvictAnnotation", f'{what} has {SAFE_TO_EVICT}: "false"')
+    if options.skip_nodes_with_local_storage and (volume := local_volume(pod)):
+        return Stay("LocalStorageRequested", f"{what} has local storage in the volume {volume}")
+    return _exhausted(what, {name: allowed - (spent[name] if spent else 0) for name, allowed in budgets.items()})
+
+
+def _system_pod(pod: Pod, age_ns: int, now_ns: int) -> Stay | None:
+    if now_ns > pod.created_ns + age_ns:
+        return None
+    message = f"Pod {pod.info.key} is a system Pod without a PodDisruptionBudget, and younger than {format_duration(age_ns)}"
+    return Stay("UnmovableKubeSystemPod", message, pod.created_ns + age_ns + 1)
+
+
+def local_volume(pod: Pod) -> str:
+    """The name of a Pod's first volume on the node's disk that is not marked as safe to lose, or ""."""
+    safe = pod.annotations.get(LOCAL_VOLUMES, "").split(",")
+    for volume in pod.obj["spec"].get("volumes") or ():
+        is_local = "hostPath" in volume or ("emptyDir" in volume and (volume["emptyDir"] or {}).get("medium") != "Memory")
+        if is_local and volume["name"] not in safe:
+            return str(volume["name"])
+    return ""
+
+
+def _exhausted(what: str, budgets: dict[str, int]) -> Stay | None:
+    name = next((name for name, allowed in budgets.items() if allowed < 1), None)
+    return Stay("NotEnoughPdb", f"{what} is covered by PodDisruptionBudget {name}, which allows no more disruptions") if name else None
+
+
+def do_not_disrupt(pod: Pod, now_ns: int) -> Stay | None:
+    """Karpenter's annotation on a Pod: "true", or a duration from the Pod's start."""
+    value = pod.annotations.get(DO_NOT_DISRUPT)
+    if value is None or pod.info.is_terminating:
+        return None
+    stay = Stay("DoNotDisrupt", f'Pod {pod.info.key} has {DO_NOT_DISRUPT}: "{value}"')
+    try:
+        span_ns = parse_duration(value)
+    except ValueError:
+        return stay if value == "true" else None
+    started = (pod.obj.get("status") or {}).get("startTime")
+    until_ns = (parse_time(started) if started else pod.created_ns) + span_ns
+    return stay._replace(until_ns=until_ns) if now_ns < until_ns else None
+
+
+def disruption_blocker(view: View, pod: Pod, now_ns: int) -> Stay | None:
+    """Why Karpenter cannot evict a Pod. Bare Pods, local storage and system Pods do not hold it back."""
+    stay = do_not_disrupt(pod, now_ns)
+    if stay or not view.budgets or pod.is_mirror or pod.info.is_terminating:
+        return stay
+    budgets, what = view.budgets_of(pod), f"Pod {pod.info.key}"
+    if len(budgets) > 1:
+        return Stay("SeveralPdbs", f"{what} is covered by several PodDisruptionBudgets ({', '.join(budgets)}), so it cannot be evicted")
+    return _exhausted(what, budgets)

@@ -1,0 +1,172 @@
+"""The machines of a cluster: launch them, drain and remove them, and record it. Both autoscalers act through this."""
+
+from collections import Counter
+from collections.abc import Callable
+from functools import partial
+
+from kubesim.api.conditions import is_down
+from kubesim.api.node_template import NodeTemplate
+from kubesim.autoscaler.cloud import Cloud, Offering
+from kubesim.autoscaler.drain import Drain, DrainPolicy
+from kubesim.autoscaler.environment import TICK_NS, Environment, whole_tick
+from kubesim.autoscaler.history import FAILED, LAUNCHED, REMOVED, Change, History, Lifetime
+from kubesim.autoscaler.records import DELETING, READY, UNREADY, Node
+from kubesim.autoscaler.view import View
+from kubesim.types import Object
+from kubesim.workload.node_pool import price_of
+from kubesim.workload.pools import name_prefix
+
+# A new node registers cordoned and opens this much later, so that its DaemonSets' Pods come first, as on a real node.
+JOIN_NS = 5 * TICK_NS
+NOT_READY = "node.kubernetes.io/not-ready"
+
+
+class Fleet:
+    """The nodes of a view as machines of a cloud.
+
+    Attributes:
+        sizes: The nodes of each pool, with those that are starting or being removed.
+        ready_ns: When each launched node became ready.
+    """
+
+    def __init__(self, view: View, cloud: Cloud, environment: Environment) -> None:
+        self.view, self.cloud, self.environment, self.kernel = view, cloud, environment, environment.kernel
+        self.history = History()
+        self.sizes: Counter[str] = Counter()
+        self.starting: set[str] = set()
+        self.drains: dict[str, Drain] = {}
+        self.ready_ns: dict[str, int] = {}
+        self.deleted: set[str] = set()  # by us, and not yet seen to be gone
+        self._lifetimes = self.history.lifetimes
+        self._name_count = 0
+        self.version = 0  # moves when a node comes or goes
+
+    def adopt(self, node: Node, offering: Offering | None) -> None:
+        """Count a node that is new in the view."""
+        price = price_of(node.obj)
+        if price is None and offering is not None and self.cloud.has_prices:
+            price = offering.price
+        node.offering = offering
+        self.version += 1
+        self.sizes[offering.pool.name if offering else ""] += 1
+        self.view.columns.price_N[node.row] = offering.price if offering and (price is None or not self.cloud.has_prices) else price or 0
+        self._lifetimes[node.name] = Lifetime(self.kernel.now_ns, price)
+
+    def forget(self, node: Node) -> None:
+        """A node is gone."""
+        self.sizes[node.offering.pool.name if node.offering else ""] -= 1
+        self.version += 1
+        lifetime = self._lifetimes[node.name]
+        lifetime.end_ns = lifetime.end_ns or self.kernel.now_ns
+        self.starting.discard(node.name)
+        self.deleted.discard(node.name)
+        self.ready_ns.pop(node.name, None)
+        if drain := self.drains.pop(node.name, None):
+            drain.cancel()
+        self.view.remove_node(node.name)
+
+    def price_per_hour(self) -> float | None:
+        """What the nodes cost now; None unless all have a price."""
+        prices = [each.price for each in self._lifetimes.values() if each.end_ns is None]
+        return None if None in prices else sum(filter(None, prices))
+
+    def _change(self, action: str, name: str, offering: Offering | None, reason: str, pod_count: int) -> Change:
+        place = (offering.pool.name, offering.zone, offering.capacity_type) if offering else ("", "", "")
+        return Change(self.kernel.now_ns, action, name, *place, self._lifetimes[name].price if name else None, reason, pod_count)
+
+    # ---- launching -----------------------------------------------------------------------------------------------------------
+
+    def launch(
+        self, offering: Offering, template: NodeTemplate, reason: str, pod_count: int, timeout_ns: int, timed_out: Callable[[], object]
+    ) -> Node:
+        """Request a node. If it takes longer than ``timeout_ns``, it is given up then, and ``timed_out`` is called."""
+        now_ns = self.kernel.now_ns
+        node = self.view.expect_node(template, self._new_name(offering), now_ns)
+        self.adopt(node, offering)
+        self.starting.add(node.name)
+        self._lifetimes[node.name].starting = node.obj
+        columns = self.view.columns
+        change = self._change(LAUNCHED, node.name, offering, reason, pod_count)
+        self.history.launched(change, float(columns.price_N[columns.phase_N != DELETING].sum()))
+        if offering.provision_time_ns > timeout_ns:
+            self.kernel.at(whole_tick(now_ns + timeout_ns), self._give_up, node, timed_out)
+        else:
+            self.kernel.at(whole_tick(now_ns + max(offering.provision_time_ns - JOIN_NS, 0)), self._register, node, template)
+        return node
+
+    def failed(self, offering: Offering, reason: str) -> None:
+        """Record a launch that gave no node."""
+        self.history.changes.append(self._change(FAILED, "", offering, reason, 0))
+
+    def _new_name(self, offering: Offering) -> str:
+        while True:
+            self._name_count += 1
+            name = f"{name_prefix(offering.pool.name, offering.zone)}{self._name_count:05}"
+            if name not in self._lifetimes:
+                return name
+
+    def _give_up(self, node: Node, timed_out: Callable[[], object]) -> None:
+        assert node.offering is not None
+        self.failed(node.offering, f"{node.name} was not ready in time")
+        self.forget(node)
+        timed_out()
+
+    def _register(self, node: Node, template: NodeTemplate) -> None:
+        if node.name not in self.starting:
+            return
+        self.environment.register_node({**node.obj, "spec": {**node.obj.get("spec", {}), "unschedulable": True}}, template)
+        self.kernel.after(JOIN_NS, self._open, node)
+
+    def _open(self, node: Node) -> None:
+        if node.name in self.starting:
+            self.ready_ns[node.name] = self.view.columns.changed_ns_N[node.row] = self.kernel.now_ns
+            self.environment.update_node(node, cordoned=False)
+
+    def has_started(self, obj: Object) -> bool:
+        """Whether a starting node is now open for Pods, or has failed. Until then its template stands for it."""
+        spec, name = obj.get("spec") or {}, obj["metadata"]["name"]
+        is_closed = spec.get("unschedulable") or any(taint["key"] == NOT_READY for taint in spec.get("taints") or ())
+        if name in self.ready_ns and (not is_closed or is_down(obj)):
+            self.starting.remove(name)
+        return name not in self.starting
+
+    # ---- removing ------------------------------------------------------------------------------------------------------------
+
+    def close(self, node: Node, taint: Object, cordons: bool | None = None) -> None:
+        """Mark a node for removal."""
+        self.view.columns.phase_N[node.row] = DELETING
+        self.environment.update_node(node, add=[taint], cordoned=cordons)
+
+    def reopen(self, node: Node, taint_key: str, cordoned: bool | None = None) -> None:
+        """Undo ``close``."""
+        self.view.columns.phase_N[node.row] = READY if node.is_ready else UNREADY
+        self.environment.update_node(node, remove=[taint_key], cordoned=cordoned)
+
+    def drain(
+        self, node: Node, policy: DrainPolicy, reason: str, failed: Callable[[], object] | None = None, is_chosen: bool = True
+    ) -> None:
+        """Drain a closed node and remove it. ``failed`` is called if the policy gives up."""
+        if node.name not in self.drains and node.name not in self.deleted:
+            self.drains[node.name] = Drain(self.environment, node, policy, partial(self._drained, node, reason, failed, is_chosen))
+
+    def _drained(self, node: Node, reason: str, failed: Callable[[], object] | None, is_chosen: bool, is_empty: bool) -> None:
+        if is_empty:
+            self.terminate(node, reason, is_chosen)
+            return
+        self.history.eviction_count += len(self.drains.pop(node.name).evicted)
+        if failed is not None:
+            failed()
+
+    def terminate(self, node: Node, reason: str, is_chosen: bool) -> None:
+        """Stop a machine now, whatever runs on it."""
+        drain = self.drains.pop(node.name, None)
+        evicted = drain.evicted if drain else {}
+        if drain:
+            drain.cancel()
+        self.history.eviction_count += len(evicted)
+        self.history.removed(self._change(REMOVED, node.name, node.offering, reason, len(evicted | node.movable)), is_chosen)
+        self._lifetimes[node.name].end_ns = self.kernel.now_ns
+        self.view.columns.phase_N[node.row] = DELETING
+        self.starting.discard(node.name)
+        self.deleted.add(node.name)
+        self.environment.delete_node(node)

@@ -1,0 +1,112 @@
+"""What an autoscaler did, what it cost, and whether it is going round in circles."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from kubesim.api.meta import annotations_of, with_annotations
+from kubesim.kernel.time import SECOND
+from kubesim.observe.recorder import NodeState
+from kubesim.types import Object
+from kubesim.workload.node_pool import PRICE_ANNOTATION
+
+LAUNCHED, REMOVED, FAILED = "launched", "removed", "failed"
+ROUNDS_MAX = 10
+
+
+class Change(NamedTuple):
+    """One launch, removal or failed launch. ``pod_count`` Pods asked for the node, or were evicted from it."""
+
+    time_ns: int
+    action: str
+    node: str
+    pool: str
+    zone: str
+    capacity_type: str
+    price: float | None
+    reason: str
+    pod_count: int = 0
+
+
+@dataclass(slots=True)
+class Lifetime:
+    """When a machine ran and was paid for: from its launch, before it was a Node, to its removal. ``starting`` is its Node to be."""
+
+    start_ns: int
+    price: float | None
+    end_ns: int | None = None
+    starting: Object | None = None
+
+
+class History:
+    """The record of one autoscaler.
+
+    Attributes:
+        changes: Launches and removals, in order.
+        lifetimes: Those of all nodes by name, also of the ones that are not autoscaled.
+        waits_ns: Of each Pod that was bound to a node that became ready while it was unschedulable.
+        diagnosis: Set while nodes are launched and removed without end; nothing is removed then.
+    """
+
+    def __init__(self) -> None:
+        self.changes: list[Change] = []
+        self.lifetimes: dict[str, Lifetime] = {}
+        self.waits_ns: list[int] = []
+        self.eviction_count = 0
+        self.diagnosis = ""
+        self.restart()
+
+    def restart(self) -> None:
+        """The workload or the cloud changed, so earlier launches and removals say nothing about a loop."""
+        self.diagnosis = ""
+        self._rounds, self._lowest_price, self._removal = 0, float("inf"), ""
+
+    def launched(self, change: Change, total_price: float) -> None:
+        """Record a launch. One that follows a removal without making the cluster cheaper than before is a round of a loop."""
+        self.changes.append(change)
+        if not self._removal:
+            return
+        self._rounds = 0 if total_price < self._lowest_price - 1e-9 else self._rounds + 1
+        if self._rounds >= ROUNDS_MAX:
+            self.diagnosis = (
+                f"nodes are launched and removed without end: {self._rounds} times while the workload stayed the same. The last removal: "
+                f"{self._removal}. The last launch: {change.node}, {change.reason}. The scheduler does not place Pods as the autoscaler "
+                "plans; look at their preferences and spread constraints"
+            )
+        self._lowest_price, self._removal = min(self._lowest_price, total_price), ""
+
+    def removed(self, change: Change, is_chosen: bool) -> None:
+        """Record a removal. ``is_chosen``: it was the autoscaler's choice, not an expiry or an interruption."""
+        self.changes.append(change)
+        if is_chosen:
+            self._removal = f"{change.node}, {change.reason}"
+        else:
+            self.restart()
+
+    def billed(self, states: Mapping[str, Sequence[NodeState]], origin_ns: int) -> dict[str, list[NodeState]]:
+        """The recorded states of nodes, whose times count from ``origin_ns``, with each pool's price and from each launch on."""
+        billed = {name: list(each) for name, each in states.items()}
+        for name, lifetime in self.lifetimes.items():
+            own = billed.setdefault(name, [])
+            if lifetime.price is not None:
+                price = {PRICE_ANNOTATION: str(lifetime.price)}
+                unpriced = (at for at, each in enumerate(own) if each.node and PRICE_ANNOTATION not in annotations_of(each.node))
+                for at in unpriced:
+                    own[at] = own[at]._replace(node=with_annotations(own[at].node or {}, price))
+            if lifetime.starting is not None:
+                ended = [NodeState(lifetime.end_ns - origin_ns, None, False)] if lifetime.end_ns and not own else []
+                own[:0] = [NodeState(lifetime.start_ns - origin_ns, {**lifetime.starting, "status": {"allocatable": {}}}, False), *ended]
+        return {name: each for name, each in billed.items() if each}
+
+    def metrics(self) -> dict[str, float | None]:
+        """The counts and waits so far."""
+        actions, waits_ns = [change.action for change in self.changes], self.waits_ns
+        return {
+            "nodes_launched": actions.count(LAUNCHED),
+            "nodes_removed": actions.count(REMOVED),
+            "launches_failed": actions.count(FAILED),
+            "autoscaler_evictions": self.eviction_count,
+            "pods_waited_for_node": len(waits_ns),
+            "node_wait_mean_seconds": sum(waits_ns) / len(waits_ns) / SECOND if waits_ns else None,
+            "node_wait_max_seconds": max(waits_ns) / SECOND if waits_ns else None,
+        }

@@ -1,0 +1,164 @@
+"""Karpenter's provisioning: it batches unschedulable Pods, asks for a decision, and launches the claims.
+
+Upstream: pkg/controllers/provisioning/{batcher,provisioner}.go.
+"""
+
+from functools import partial
+
+from kubesim.api.meta import name_of
+from kubesim.api.problems import ManifestError, Problem
+from kubesim.autoscaler.base import INTERRUPTED, Autoscaler, pods_text
+from kubesim.autoscaler.cloud import Cloud, Offering
+from kubesim.autoscaler.drain_rules import Stay
+from kubesim.autoscaler.environment import Alarm, Environment, next_period
+from kubesim.autoscaler.karpenter.batch import Batch
+from kubesim.autoscaler.karpenter.claims import Claim
+from kubesim.autoscaler.karpenter.disruption import NOMINATION_NS, Disruption
+from kubesim.autoscaler.karpenter.node_pools import read_node_pool
+from kubesim.autoscaler.karpenter.state import State
+from kubesim.autoscaler.options import KARPENTER, KarpenterOptions
+from kubesim.autoscaler.records import DELETING, Node, Pod
+from kubesim.autoscaler.trial import Trial
+from kubesim.autoscaler.view import View
+from kubesim.kernel.time import MINUTE, SECOND
+from kubesim.types import Object
+
+RETRY_NS = 10 * SECOND
+HIDDEN_NS = 3 * MINUTE  # a sold-out offering is not tried again for this long
+REGISTRATION_NS_MAX = 15 * MINUTE
+
+
+class Karpenter(Autoscaler):
+    """Pods that are still pending start another batch every 10 s, but only if anything has changed."""
+
+    name = KARPENTER
+
+    def __init__(self, view: View, cloud: Cloud, environment: Environment, warnings: list[Problem], options: KarpenterOptions) -> None:
+        super().__init__(view, cloud, environment, warnings)
+        self.options = options
+        self.state = State(self.fleet, options, self.warn)
+        self.disruption = Disruption(self, self.state, self.launch, partial(self.wake, True))
+        self._alarm = Alarm(self.kernel, self._close_batch)
+        self._batch_ns = self.kernel.now_ns  # of the last one
+        self._window: tuple[int, int] | None = None  # when the first and the last Pod of the open batch came
+        for obj in options.node_pools:
+            self.node_pool_changed(None, obj)
+
+    def node_pool_changed(self, old: Object | None, new: Object | None) -> None:
+        """A NodePool was added, changed or deleted. One with a wrong value is a warning, and launches nothing."""
+        pool = None
+        try:
+            pool = None if new is None else read_node_pool(new, self.warnings)
+        except ManifestError as error:
+            for problem in error.problems:
+                self.warn(f"{problem.message}; Karpenter does not use this NodePool", problem.source)
+        self.state.set_node_pool(name_of(new or old or {}), pool)
+        self.history.restart()
+        self.changed()
+
+    def group_of(self, node: Node) -> int:
+        """See ``State.group_of``."""
+        return self.state.group_of(node)
+
+    def wake(self, has_new_pod: bool) -> None:
+        """A new unschedulable Pod opens a batch, or keeps it open."""
+        now_ns = self.kernel.now_ns
+        if has_new_pod:
+            self._window = (self._window[0] if self._window else now_ns, now_ns)
+            self._alarm.set(self._window_end_ns())
+        elif self._window is None and (self.view.pending or self.state.planned):
+            self._alarm.set(next_period(self._batch_ns, RETRY_NS, now_ns))
+        self.disruption.wake()
+
+    def _window_end_ns(self) -> int:
+        first_ns, last_ns = self._window or (0, 0)
+        return min(last_ns + self.options.batch_idle_duration_ns, first_ns + self.options.batch_max_duration_ns)
+
+    def _close_batch(self) -> None:
+        if self.kernel.now_ns < self._window_end_ns():
+            self._alarm.set(self._window_end_ns())
+        else:
+            self.provision()
+
+    def _solve(self, trial: Trial) -> Batch:
+        batch, search = self.state.batch(trial), trial.search(self.state.destination_rows())
+        batch.solve([*self.view.pending.values(), *self.state.displaced_pods(trial)], lambda pod: search)
+        return batch
+
+    def provision(self) -> None:
+        """Decide about one batch, and launch its claims."""
+        state, now_ns = self.state, self.kernel.now_ns
+        self._batch_ns, self._window = now_ns, None
+        state.refresh(now_ns)
+        with Trial(self.view) as trial:
+            batch = self._solve(trial)
+            self.check_pools(batch.failed)
+            for pod in batch.failed:
+                if self.environment.records_events and pod.uid not in state.hopeless and pod.node is None:
+                    self.tell(pod.uid, pod, "Warning", "FailedScheduling", f"Failed to schedule pod, {batch.why_failed(pod)}")
+        chosen = {pod: self.view.at[row] for pod, row in batch.placed.items()}
+        for claim in batch.claims:
+            if node := self.launch(claim, f"for {pods_text(claim.pods)}"):
+                chosen.update(dict.fromkeys(claim.pods, node))
+        self._nominate(chosen)
+        state.hopeless = {pod.uid for pod in batch.failed}
+        if batch.failed and batch.claims:  # the claims were charged more than their nodes take
+            self._alarm.set(now_ns + RETRY_NS)
+        for offering, until_ns in state.hidden_ns.items() if batch.failed else ():
+            self._alarm.set(until_ns, offering.stock_outs > 0 or offering.provision_time_ns > REGISTRATION_NS_MAX)
+
+    def _nominate(self, chosen: dict[Pod, Node]) -> None:
+        for node in {*self.state.planned.values(), *chosen.values()}:
+            if self.view.at.get(node.row) is node:
+                self.view.columns.held_ns_N[node.row] = self.kernel.now_ns + NOMINATION_NS
+        self.state.planned = {pod.uid: node for pod, node in chosen.items() if pod.node is None}
+        for pod, node in chosen.items():
+            if pod.node is None:
+                self.tell(pod.uid, pod, "Normal", "Nominated", f"Pod should schedule on: node/{node.name}")
+        self.disruption.wake()
+
+    def launch(self, claim: Claim, reason: str) -> Node | None:
+        """Launch the cheapest of a claim's choices that the cloud has, in any of its equally cheap zones."""
+        choices = [claim.catalogue.choices[index] for index in claim.choices_C.nonzero()[0].tolist()]
+        while choices := [each for each in choices if self.state.is_available(each.offering)]:
+            first = choices[0].offering
+            equal = [each for each in choices if each.offering.pool is first.pool and each.offering.price == first.price]
+            offering, template = self.stream.choice([each for each in equal if each.offering.capacity_type == first.capacity_type])
+            if not offering.stock_outs:
+                timed_out = partial(self._hide, offering)
+                node = self.fleet.launch(offering, template, reason, len(claim.pods), REGISTRATION_NS_MAX, timed_out)
+                self.view.columns.group_N[node.row] = claim.catalogue.index
+                return node
+            self.fleet.failed(offering, "sold out")
+            self.environment.event(None, "Warning", "InsufficientCapacityError", f"{offering} is sold out")
+            self._hide(offering)
+        self.wake(True)
+        return None
+
+    def _hide(self, offering: Offering) -> None:
+        self.state.hidden_ns[offering] = self.kernel.now_ns + HIDDEN_NS
+        self.changed()
+
+    def interrupt(self, node: Node, notice_ns: int) -> None:
+        """Drain the node during its notice, while a replacement starts."""
+        super().interrupt(node, notice_ns)
+        if self.view.phase(node) != DELETING and self.view.columns.group_N[node.row] >= 0:
+            self.disruption.force(node, INTERRUPTED)
+
+    def managed_stay(self, node: Node) -> Stay:
+        """See ``Disruption.why_stays``."""
+        return self.disruption.why_stays(node)
+
+    def why_stays(self, name: str) -> Stay:
+        """As for any autoscaler, with the NodePools as they are now."""
+        self.state.refresh(self.kernel.now_ns)
+        return super().why_stays(name)
+
+    def why_no_node(self, pod: Pod) -> str:
+        """The upcoming node that the Pod waits for, or what speaks against each NodePool."""
+        self.state.refresh(self.kernel.now_ns)
+        with Trial(self.view) as trial:
+            batch = self._solve(trial)
+            if pod in batch.failed:
+                return f"no NodePool can give it a node: {batch.why_failed(pod)}"
+        return self.planned_on(self.view.at[batch.placed[pod]]) if pod in batch.placed else "the next batch launches a node for it"

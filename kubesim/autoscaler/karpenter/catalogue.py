@@ -1,0 +1,160 @@
+"""What a NodePool can launch. Each choice is in the view as a probe: a fresh node that the scheduler's filters can be asked about.
+
+Probes also make the pools' zones count as topology domains while they have no node. Dimension key: C choices, cheapest first.
+"""
+
+import re
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
+from functools import cached_property, partial
+from itertools import islice, product
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from kubesim.api.meta import annotations_of, labels_of
+from kubesim.api.node_labels import INSTANCE_TYPE
+from kubesim.api.node_template import NodeTemplate
+from kubesim.api.resources import amount_of
+from kubesim.autoscaler.cloud import Offering, capacity_of
+from kubesim.autoscaler.karpenter.node_pools import NODE_POOL_LABEL, NodePool
+from kubesim.autoscaler.records import PROBE
+from kubesim.autoscaler.view import View
+from kubesim.scheduler.node_selector import Requirement
+from kubesim.types import Object
+from kubesim.workload.pools import SPOT
+
+AWS = "karpenter.k8s.aws/instance-"
+AWS_TYPE = re.compile(r"(?P<family>(?P<category>[a-z]+)(?P<generation>\d+)[a-z0-9-]*)\.(?P<size>[a-z0-9-]+)")
+PROVIDER_LABELS = (
+    "karpenter.k8s.aws/",
+    "karpenter.azure.com/",
+    "eks.amazonaws.com/",
+    "topology.k",
+    "node.kubernetes.io/",
+    "kubernetes.io/",
+)
+LABEL_SETS_MAX = 64
+
+
+class Choice(NamedTuple):
+    """An offering with the labels and taints that a NodePool gives it."""
+
+    offering: Offering
+    template: NodeTemplate
+
+
+class Catalogue:
+    """The choices of one NodePool, as arrays. ``index`` is its number in ``Columns.group_N``."""
+
+    def __init__(self, view: View, pool: NodePool, index: int, choices: Sequence[Choice], now_ns: int) -> None:
+        self.pool, self.index, self._view = pool, index, view
+        self.choices = sorted(choices, key=lambda each: (each.offering.price, each.offering.capacity_type != SPOT))
+        self._probes = [view.expect_node(each.template, f"probe/{pool.name}/{at}", now_ns, PROBE) for at, each in enumerate(self.choices)]
+        self.rows_C = np.array([probe.row for probe in self._probes], np.int64)
+        self.price_C = np.array([each.offering.price for each in self.choices])
+        self.is_spot_C = np.array([each.offering.capacity_type == SPOT for each in self.choices], bool)
+        self.type_C = np.unique([each.offering.pool.name for each in self.choices], return_inverse=True)[1]
+        self.available_C = np.ones(len(self.choices), bool)
+        capacities = [{**capacity_of(each.template.node), "nodes": 1} for each in self.choices]
+        self.capacity = {name: np.array([each.get(name, 0) for each in capacities], np.int64) for name in pool.limits}
+        self.pod_room_C = view.table.pod_count_max_N[self.rows_C] - view.table.pod_count_N[self.rows_C]
+        self._room: dict[int, Any] = {}
+        self._open_sized: dict[int, NodeTemplate] = {}
+
+    def close(self) -> None:
+        """Take the probes out of the view."""
+        for probe in self._probes:
+            self._view.remove_node(probe.name)
+
+    def room_C(self, column: int) -> Any:
+        """What each choice has left of a resource beside its DaemonSets' Pods."""
+        if column not in self._room:
+            table = self._view.table
+            self._room[column] = table.allocatable_NR[self.rows_C, column] - table.used_NR[self.rows_C, column]
+        return self._room[column]
+
+    def domain_C(self, key: str) -> Any:
+        """Each choice's value of a label, as a number; 0 where it has none."""
+        return self._view.table.label_column(key).ids_N[self.rows_C]
+
+    def has_min_values(self, choices_C: Any) -> bool:
+        """Whether these choices are as varied as the NodePool demands."""
+        return all(np.count_nonzero(np.unique(self.domain_C(key)[choices_C])) >= count for key, count in self.pool.min_values.items())
+
+    def open_sized(self, choice: int) -> NodeTemplate:
+        """A choice with the largest amounts of all choices: the node of a claim, whose size is still open."""
+        if choice not in self._open_sized:
+            template = self.choices[choice].template
+            self._open_sized[choice] = replace(template, node={**template.node, "status": {"allocatable": self._largest}})
+        return self._open_sized[choice]
+
+    @cached_property
+    def _largest(self) -> dict[str, str]:
+        sizes = [each.template.node["status"]["allocatable"] for each in self.choices]
+        names = dict.fromkeys(name for size in sizes for name in size)
+        return {name: max((size[name] for size in sizes if name in size), key=partial(amount_of, name)) for name in names}
+
+    @cached_property
+    def soft_taints(self) -> list[tuple[str, str, str]]:
+        """The NodePool's PreferNoSchedule taints."""
+        return [(each["key"], each.get("value", ""), each["effect"]) for each in self.pool.taints if each["effect"] == "PreferNoSchedule"]
+
+
+def choices_of(
+    pool: NodePool,
+    pools: Sequence[NodePool],
+    offerings: Sequence[Offering],
+    wanted: Mapping[str, Collection[str]],
+    warn: Callable[[str, str], object],
+) -> list[Choice]:
+    """The offerings that satisfy a NodePool, one of ``pools``.
+
+    A requirement on a label that no offering has gives the node that label: each value that it lists, or that Pods have ``wanted``.
+    """
+    nodes = [_bare_node(offering, pools) for offering in offerings]
+    known = {key for node in nodes for key in labels_of(node)} | {NODE_POOL_LABEL, *pool.labels}
+    requirements = [each for each in pool.requirements if each.key in known or not each.key.startswith(PROVIDER_LABELS)]
+    for key in sorted({each.key for each in pool.requirements} - {each.key for each in requirements}):
+        warn(f"no pool has the label {key}, so the requirement on it is ignored; give the pools that label", f"NodePool {pool.name}")
+    choices = []
+    for extra in islice(_label_sets([each for each in requirements if each.key not in known], wanted), LABEL_SETS_MAX):
+        for offering, node in zip(offerings, nodes):
+            labels = {**extra, **pool.labels, **labels_of(node), NODE_POOL_LABEL: pool.name}
+            if all(each.matches(labels.get(each.key)) for each in requirements) and pool.labels.items() <= labels.items():
+                metadata = {"labels": labels, "annotations": {**pool.annotations, **annotations_of(node)}}
+                named = {**node, "metadata": metadata, "spec": {"taints": [*node["spec"]["taints"], *pool.taints]}}
+                choices.append(Choice(offering, replace(offering.template, node=named)))
+    if not choices:
+        warn("no pool satisfies its requirements, so it can launch nothing", f"NodePool {pool.name}")
+    return choices
+
+
+def open_keys(pools: Sequence[NodePool]) -> set[str]:
+    """The custom labels whose values a NodePool leaves to the Pods."""
+    requirements = (each for pool in pools for each in pool.requirements)
+    return {each.key for each in requirements if each.operator not in ("In", "DoesNotExist") and not each.key.startswith(PROVIDER_LABELS)}
+
+
+def _label_sets(custom: Sequence[Requirement], wanted: Mapping[str, Collection[str]]) -> Iterator[dict[str, str]]:
+    values: dict[str, list[str]] = {}
+    for each in custom:
+        if each.operator != "DoesNotExist":
+            example = str(int(each.values[0]) + (1 if each.operator == "Gt" else -1)) if each.operator in ("Gt", "Lt") else "any"
+            values.setdefault(each.key, []).extend(each.values if each.operator == "In" else (example, *wanted.get(each.key, ())))
+    return (dict(zip(values, chosen)) for chosen in product(*map(dict.fromkeys, values.values())))
+
+
+def _bare_node(offering: Offering, pools: Sequence[NodePool]) -> Object:
+    """An offering's node with the labels of its instance type, and without what it copied from the nodes of some NodePool."""
+    node, own = offering.template.node, offering.pool
+    custom = {each.key for pool in pools for each in pool.requirements if not each.key.startswith((*PROVIDER_LABELS, "karpenter."))}
+    given = ({key for pool in pools for key in pool.labels} | custom | {NODE_POOL_LABEL}) - own.labels.keys() - {"kubesim.dev/pool"}
+    labels = {INSTANCE_TYPE: own.name} | {key: value for key, value in labels_of(node).items() if key not in given}
+    if match := AWS_TYPE.fullmatch(labels[INSTANCE_TYPE]):
+        capacity = capacity_of(node)
+        sizes = {"cpu": str(-(-capacity["cpu"] // 1000)), "memory": str(-(-capacity["memory"] // 2**30) * 1024)}
+        labels = {f"{AWS}{key}": value for key, value in (match.groupdict() | sizes).items()} | labels
+    tainted = {taint["key"] for pool in pools for taint in pool.taints}
+    taints = [taint for taint in node.get("spec", {}).get("taints") or () if taint["key"] not in tainted]
+    return {**node, "metadata": {**node["metadata"], "labels": labels}, "spec": {"taints": taints}}

@@ -1,0 +1,224 @@
+"""The disruption decisions: which nodes are candidates, and which command removes or replaces some of them. Nothing is changed.
+
+Dimension key: N rows of the node table, C choices of a catalogue. Upstream: pkg/controllers/disruption.
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import chain, islice, zip_longest
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from kubesim.api.meta import annotations_of
+from kubesim.autoscaler.drain_rules import Stay, disruption_blocker
+from kubesim.autoscaler.karpenter.batch import Batch
+from kubesim.autoscaler.karpenter.claims import Claim
+from kubesim.autoscaler.karpenter.node_pools import BALANCED, EMPTY, NEVER, UNDERUTILIZED, WHEN_EMPTY
+from kubesim.autoscaler.karpenter.state import State
+from kubesim.autoscaler.options import SPOT_TO_SPOT
+from kubesim.autoscaler.records import DELETING, DO_NOT_DISRUPT, READY, UNREADY, UPCOMING, Node
+from kubesim.autoscaler.trial import Trial
+from kubesim.workload.pools import SPOT
+
+SET_SIZE_MAX = 101
+SPOT_TYPES_MIN = 15
+BALANCE_MIN = 0.5
+
+
+class Command(NamedTuple):
+    """Remove nodes, after launching a replacement if there is one. ``destinations`` are the rows planned for their Pods."""
+
+    reason: str
+    nodes: Sequence[Node]
+    replacement: Claim | None = None
+    destinations: Sequence[int] = ()
+
+
+class Consolidation:
+    """The decisions at one moment. ``tell`` gets each single node that must stay, with the reason."""
+
+    def __init__(self, state: State, now_ns: int, tell: Callable[[Node, Stay], object] = lambda node, stay: None) -> None:
+        self._state, self._view, self._now_ns, self._tell = state, state.view, now_ns, tell
+        self._columns = columns = state.view.columns
+        after_ns = np.array([*(each.pool.consolidate_after_ns for each in state.catalogues), 0])[columns.group_N]
+        self.settled_ns_N = columns.changed_ns_N + after_ns
+        self._is_ready_N = columns.phase_N == READY
+        self._is_waiting_N = (self.settled_ns_N > now_ns) & (after_ns != NEVER)
+        self.free_ns_N = np.where(after_ns == NEVER, NEVER, np.maximum(self.settled_ns_N, columns.held_ns_N))
+        self.free_ns_N[state.planned_rows()] = NEVER
+        self.is_managed_N = (self._is_ready_N | (columns.phase_N == UNREADY)) & (columns.group_N >= 0)
+
+    # ---- candidates ----------------------------------------------------------------------------------------------------------
+
+    def budgets(self, reason: str) -> list[int]:
+        """How many more nodes of each NodePool may be disrupted for a reason."""
+        phase_N, budgets = self._columns.phase_N, []
+        for each in self._state.catalogues:
+            counts = np.bincount(phase_N[self._columns.group_N == each.index], minlength=DELETING + 1).tolist()
+            disrupted = counts[UNREADY] + counts[DELETING]
+            budgets.append(max(each.pool.allowed_disruptions(reason, counts[READY] + disrupted, self._now_ns) - disrupted, 0))
+        return budgets
+
+    def candidate_rows(self, reason: str) -> Any:
+        """The rows that may be disrupted unless ``blocker`` says otherwise: those that save most for their Pods' cost first."""
+        columns = self._columns
+        is_candidate_N = self.is_managed_N & (self.free_ns_N <= self._now_ns) & ((columns.cost_N <= 0) == (reason == EMPTY))
+        if reason == UNDERUTILIZED:
+            is_candidate_N &= np.array([*(each.pool.policy != WHEN_EMPTY for each in self._state.catalogues), False])[columns.group_N]
+        rows = is_candidate_N.nonzero()[0]
+        return rows[np.argsort(-columns.price_N[rows] / (1 + columns.cost_N[rows]), kind="stable")]
+
+    def blocker(self, node: Node, reason: str) -> Stay | None:
+        """What on a node forbids its disruption."""
+        if annotations_of(node.obj).get(DO_NOT_DISRUPT) == "true":
+            return Stay("DoNotDisrupt", f'it has {DO_NOT_DISRUPT}: "true"')
+        for pod in node.pods.values():
+            if stay := disruption_blocker(self._view, pod, self._now_ns):
+                return stay
+        if node.offering is None and reason != EMPTY:
+            return Stay("Unconsolidatable", "its instance type is not among the pools, so its price is unknown")
+        return None
+
+    def _unblocked(self, rows: Iterable[int], reason: str, budgets: list[int], spends: bool) -> Iterator[Node]:
+        for row in rows:
+            node, pool = self._view.at[row], self._columns.group_N[row]
+            if not budgets[pool]:
+                if not any(budgets):
+                    return
+            elif stay := self.blocker(node, reason):
+                self._tell(node, stay)
+            else:
+                budgets[pool] -= spends
+                yield node
+
+    # ---- methods -------------------------------------------------------------------------------------------------------------
+
+    def emptiness(self) -> Command | None:
+        """All empty nodes that the budgets allow."""
+        rows = self.candidate_rows(EMPTY).tolist()
+        nodes = list(self._unblocked(rows, EMPTY, self.budgets(EMPTY), spends=True)) if rows else []
+        return Command(EMPTY, nodes) if nodes else None
+
+    def multi_node(self) -> Command | None:
+        """The longest prefix of the candidates, by binary search, that can go or become one cheaper node."""
+        rows = self.candidate_rows(UNDERUTILIZED).tolist()
+        nodes = list(islice(self._unblocked(rows, UNDERUTILIZED, self.budgets(UNDERUTILIZED), spends=True), SET_SIZE_MAX))
+        low, high, best = 1, len(nodes) - 1, None
+        while low <= high:
+            middle = (low + high) // 2
+            outcome = self.consolidate(nodes[: middle + 1])
+            if isinstance(outcome, Command):
+                low, best = middle + 1, outcome
+            else:
+                high = middle - 1
+        return best
+
+    def single_node(self) -> Command | None:
+        """The first candidate that can go or become a cheaper node, taking the NodePools in turn."""
+        rows = self.candidate_rows(UNDERUTILIZED)
+        by_pool = [rows[self._columns.group_N[rows] == each.index].tolist() for each in self._state.catalogues]
+        in_turn = (row for row in chain.from_iterable(zip_longest(*by_pool)) if row is not None)
+        for node in self._unblocked(in_turn, UNDERUTILIZED, self.budgets(UNDERUTILIZED), spends=False):
+            outcome = self.consolidate([node])
+            if isinstance(outcome, Command):
+                return outcome
+            self._tell(node, outcome)
+        return None
+
+    def validated(self, command: Command) -> Command | None:
+        """What is left of an earlier command now. Of empty nodes some may drop out; any other command must hold as a whole."""
+        rows = set(self.candidate_rows(command.reason).tolist())
+        still = (node.row for node in command.nodes if node.row in rows and self._view.at[node.row] is node)
+        nodes = list(self._unblocked(still, command.reason, self.budgets(command.reason), spends=True))
+        if command.reason == EMPTY or len(nodes) < len(command.nodes):
+            return command._replace(nodes=nodes) if nodes and command.reason == EMPTY else None
+        outcome, old = self._simulate(nodes), command.replacement
+        if isinstance(outcome, Stay) or (outcome.replacement is None) != (old is None):
+            return None
+        new = outcome.replacement
+        if old and new and (new.catalogue is not old.catalogue or not set(_types(old)) <= set(_types(new))):
+            return None
+        return command._replace(destinations=outcome.destinations)
+
+    # ---- the trial of a set --------------------------------------------------------------------------------------------------
+
+    def consolidate(self, nodes: Sequence[Node], explains: bool = False) -> Command | Stay:
+        """The command that removes these nodes, or why there is none."""
+        outcome = self._simulate(nodes, explains)
+        if isinstance(outcome, Stay):
+            return outcome
+        problem = self._keep_cheaper(outcome.replacement, nodes) if outcome.replacement else ""
+        problem = problem or self._imbalance(outcome)
+        return Stay("Unconsolidatable", problem) if problem else outcome
+
+    def _simulate(self, nodes: Sequence[Node], explains: bool = False) -> Command | Stay:
+        state, leaving = self._state, {node.row for node in nodes}
+        with Trial(self._view) as trial:
+            pods = state.displaced_pods(trial, nodes) + state.hopeful_pods()
+            rows = state.destination_rows()
+            everywhere = trial.search(rows)
+            settled = trial.search(rows[~self._is_waiting_N[rows]]) if self._is_waiting_N.any() else everywhere
+            for row in leaving:
+                everywhere.set_open(row, False)
+                settled.set_open(row, False)
+            batch = state.batch(trial)
+            batch.solve(pods, lambda pod: settled if pod.node and pod.node.row in leaving else everywhere, 2**31 if explains else 1)
+            if problem := self._problem(batch, leaving, explains):
+                return Stay("Unconsolidatable", problem)
+        return Command(UNDERUTILIZED, nodes, next(iter(batch.claims), None), sorted(set(batch.placed.values())))
+
+    def _problem(self, batch: Batch, leaving: set[int], explains: bool) -> str:
+        if stuck := next((pod for pod in batch.failed if pod.node is not None), None):
+            return f"Not all pods would schedule, {stuck.info.key}" + (f" => {batch.why_failed(stuck)}" if explains else "")
+        for pod, row in batch.placed.items():
+            if self._columns.phase_N[row] == UPCOMING and pod.node is not None and pod.node.row in leaving:
+                return f"Not all pods would schedule, {pod.info.key} => would schedule against uninitialized node/{self._view.at[row].name}"
+        return f"Can't remove without creating {len(batch.claims)} candidates" if len(batch.claims) > 1 else ""
+
+    def _keep_cheaper(self, claim: Claim, nodes: Sequence[Node]) -> str:
+        """Cut a replacement to the types whose most expensive offering costs less than the nodes; say why if that cannot be."""
+        catalogue, prices = claim.catalogue, self._columns.price_N[[node.row for node in nodes]].tolist()
+        has_spot = bool(np.any(claim.choices_C & catalogue.is_spot_C))
+        is_spot_to_spot = has_spot and all(node.offering and node.offering.capacity_type == SPOT for node in nodes)
+        if is_spot_to_spot and SPOT_TO_SPOT not in self._state.options.feature_gates:
+            return f"{SPOT_TO_SPOT} is disabled, can't replace a spot node with a spot node"
+        worst_C = _worst_price_C(claim)
+        claim.choices_C = claim.choices_C & (worst_C < sum(prices) - 1e-12) & (catalogue.is_spot_C | (not is_spot_to_spot))
+        if len(nodes) > 1:  # replacing several nodes by one of the same type is only a removal of the others
+            kept = {catalogue.choices[choice].offering.pool.name for choice in claim.choices_C.nonzero()[0].tolist()}
+            same = (price for node, price in zip(nodes, prices) if node.offering and node.offering.pool.name in kept)
+            claim.choices_C &= worst_C < min(same, default=np.inf)
+        if np.any(claim.choices_C & catalogue.is_spot_C):
+            claim.choices_C &= catalogue.is_spot_C
+        if not claim.choices_C.any() or not catalogue.has_min_values(claim.choices_C):
+            return "Can't replace with a cheaper node"
+        if is_spot_to_spot and len(nodes) == 1 and (count := len(set(_types(claim)))) < SPOT_TYPES_MIN:
+            return f"{SPOT_TO_SPOT} requires {SPOT_TYPES_MIN} cheaper instance type options than the current candidate, got {count}"
+        return ""
+
+    def _imbalance(self, command: Command) -> str:
+        """Under the Balanced policy, the share of a NodePool's cost that is saved must be half the share of its disruption cost."""
+        columns, claim = self._columns, command.replacement
+        for each in (each for each in self._state.catalogues if each.pool.policy == BALANCED):
+            rows = np.array([node.row for node in command.nodes])
+            own, of_pool_N, price = rows[columns.group_N[rows] == each.index], columns.group_N == each.index, columns.price_N[rows].sum()
+            if len(own) and price:
+                saving = (price - (claim.catalogue.price_C[claim.choices_C].min() if claim else 0)) * columns.price_N[own].sum() / price
+                disruption = (1 + columns.cost_N[own]).sum() / (1 + columns.cost_N[of_pool_N]).sum()
+                if saving < BALANCE_MIN * disruption * columns.price_N[of_pool_N].sum():
+                    return "The saving is too small for the disruption under the Balanced policy"
+        return ""
+
+
+def _types(claim: Claim) -> list[int]:
+    types: list[int] = claim.catalogue.type_C[claim.choices_C].tolist()
+    return types
+
+
+def _worst_price_C(claim: Claim) -> Any:
+    """For each choice, the highest price of its type in the claim: among its spot offerings, if it has any."""
+    catalogue = claim.catalogue
+    highest = np.zeros((2, len(catalogue.choices)))  # on-demand and spot, by type
+    chosen = claim.choices_C.nonzero()[0]
+    highest[catalogue.is_spot_C[chosen].astype(int), catalogue.type_C[chosen]] = catalogue.price_C[chosen]  # the last is the highest
+    return np.where(highest[1] > 0, highest[1], highest[0])[catalogue.type_C]

@@ -1,0 +1,189 @@
+"""Karpenter's disruption loop: find a command, check it again after 15 s, launch its replacement, and drain. Also expiry.
+
+Upstream: pkg/controllers/disruption/{controller,queue}.go, nodeclaim/expiration, node/termination.
+"""
+
+from collections.abc import Callable
+from functools import partial
+
+from kubesim.api.meta import labels_of
+from kubesim.autoscaler.base import Autoscaler
+from kubesim.autoscaler.drain import NEVER_NS, DrainPolicy
+from kubesim.autoscaler.drain_rules import Stay, do_not_disrupt
+from kubesim.autoscaler.environment import Alarm, next_period, whole_tick
+from kubesim.autoscaler.karpenter.claims import Claim
+from kubesim.autoscaler.karpenter.consolidation import Command, Consolidation
+from kubesim.autoscaler.karpenter.node_pools import EMPTY, NEVER, NODE_POOL_LABEL, UNDERUTILIZED, WHEN_EMPTY, NodePool
+from kubesim.autoscaler.karpenter.state import State
+from kubesim.autoscaler.records import READY, UNREADY, UPCOMING, Node, Pod
+from kubesim.kernel.loop import PRIORITY_STANDING
+from kubesim.kernel.time import SECOND, format_duration
+
+POLL_NS, VALIDATION_NS, NOMINATION_NS = 10 * SECOND, 15 * SECOND, 20 * SECOND
+DISRUPTED = {"key": "karpenter.sh/disrupted", "effect": "NoSchedule"}
+METHODS = (Consolidation.emptiness, Consolidation.multi_node, Consolidation.single_node)
+
+
+class Disruption:
+    """The loop. ``launch`` starts a replacement, and ``provision`` opens a batch."""
+
+    def __init__(
+        self, autoscaler: Autoscaler, state: State, launch: Callable[[Claim, str], Node | None], provision: Callable[[], object]
+    ) -> None:
+        self._autoscaler, self._state, self._launch, self._provision = autoscaler, state, launch, provision
+        self._view, self._fleet, self._kernel = autoscaler.view, autoscaler.fleet, autoscaler.kernel
+        self._alarm = Alarm(self._kernel, self.loop)
+        self._loop_ns = whole_tick(self._kernel.now_ns)
+        self._is_awake = True
+        self.proposed: Command | None = None  # while it waits for its check
+        self._replacing: list[tuple[Command, Node]] = []
+        self._expiries: dict[Node, int] = {}  # the handles of their timers
+        self._expiry_version: object = None
+        self._alarm.set(self._loop_ns)
+
+    def wake(self) -> None:
+        """Something changed."""
+        if self._replacing:
+            self._finish_replacements()
+        if not self._is_awake:
+            self._is_awake = True
+            self._wake_at(self._kernel.now_ns)
+
+    def _wake_at(self, time_ns: int, is_background: bool = False) -> None:
+        if time_ns < NEVER:
+            self._alarm.set(next_period(self._loop_ns, POLL_NS, time_ns), is_background)
+
+    def _decisions(self) -> Consolidation:
+        self._state.refresh(self._kernel.now_ns)
+        return Consolidation(self._state, self._kernel.now_ns, self._tell)
+
+    def _pool(self, node: Node) -> NodePool:
+        return self._state.catalogues[self._view.columns.group_N[node.row]].pool
+
+    def _tell(self, node: Node, stay: Stay) -> None:
+        reason = stay.reason if stay.reason == "Unconsolidatable" else "DisruptionBlocked"
+        self._autoscaler.tell(node.name, node, "Normal", reason, stay.message)
+        if stay.until_ns:
+            self._wake_at(stay.until_ns, is_background=True)
+
+    # ---- commands ------------------------------------------------------------------------------------------------------------
+
+    def loop(self, first_method: int = 0) -> None:
+        """Propose the command of the first method that has one."""
+        if self.proposed is not None:
+            return
+        now_ns = self._loop_ns = self._kernel.now_ns
+        decisions, self._is_awake = self._decisions(), False
+        self._watch_expiry()
+        for index in range(first_method, len(METHODS)) if self._autoscaler.may_remove() else ():
+            if command := METHODS[index](decisions):
+                self.proposed, self._is_awake = command, True
+                self._kernel.after(VALIDATION_NS, self._validate, command, index)
+                return
+        if first_method:
+            self._wake_at(now_ns)
+        free_ns = decisions.free_ns_N[decisions.is_managed_N]
+        self._wake_at(int(free_ns.min(initial=NEVER, where=free_ns > now_ns)))
+        for budget in (budget for each in self._state.catalogues for budget in each.pool.budgets):
+            self._wake_at(budget.state(now_ns)[1], is_background=True)
+
+    def _validate(self, proposed: Command, method: int) -> None:
+        command, self.proposed = self._decisions().validated(proposed), None
+        if command is not None:
+            self._execute(command)
+        self.loop(0 if command else method + 1)
+
+    def _execute(self, command: Command) -> None:
+        replacement = None
+        if command.replacement is not None:
+            replacement = self._launch(command.replacement, f"to replace {_names(command)}")
+            if replacement is None:
+                return
+            self._replacing.append((command, replacement))
+            self._autoscaler.environment.event(None, "Normal", "DisruptionLaunching", f"Launching NodeClaim: {command.reason}")
+        self._view.columns.held_ns_N[list(command.destinations)] = self._kernel.now_ns + NOMINATION_NS
+        for node in command.nodes:
+            self._fleet.close(node, DISRUPTED)
+            if replacement is None:
+                self._drain(node, "empty" if command.reason == EMPTY else "its Pods fit on other nodes")
+
+    def _finish_replacements(self) -> None:
+        view = self._view
+        for command, replacement in list(self._replacing):
+            is_alive = view.nodes.get(replacement.name) is replacement
+            if is_alive and view.phase(replacement) == UPCOMING:
+                continue
+            self._replacing.remove((command, replacement))
+            if is_alive:
+                view.columns.held_ns_N[replacement.row] = whole_tick(self._kernel.now_ns) + NOMINATION_NS
+            for node in command.nodes:
+                if view.nodes.get(node.name) is node and is_alive:
+                    self._drain(node, f"replaced by the cheaper {replacement.name}")
+                elif view.nodes.get(node.name) is node and node.name not in self._fleet.drains:
+                    self._fleet.reopen(node, DISRUPTED["key"])
+
+    def _drain(self, node: Node, reason: str, is_chosen: bool = True) -> None:
+        grace_ns = self._pool(node).termination_grace_ns if self._view.columns.group_N[node.row] >= 0 else NEVER
+        policy = DrainPolicy(self._protects, ("Evicted", f"Evicted pod: {reason}"), force_ns=NEVER_NS if grace_ns == NEVER else grace_ns)
+        self._autoscaler.environment.event(node, "Normal", "DisruptionTerminating", f"Disrupting Node: {reason}")
+        self._fleet.drain(node, policy, reason, is_chosen=is_chosen)
+
+    def _protects(self, pod: Pod) -> int:
+        stay = do_not_disrupt(pod, self._kernel.now_ns)
+        return 0 if stay is None else stay.until_ns or NEVER_NS
+
+    # ---- removals without a trial --------------------------------------------------------------------------------------------
+
+    def force(self, node: Node, reason: str) -> None:
+        """Drain a node at once, outside the disruption budgets. Its Pods get nodes from the next batch."""
+        self._fleet.close(node, DISRUPTED)
+        self._drain(node, reason, is_chosen=False)
+        self._provision()
+
+    def _watch_expiry(self) -> None:
+        """Keep a background timer for the next node to expire. A node that Karpenter did not launch ages from the start of the run."""
+        view, version = self._view, (self._fleet.version, id(self._state.catalogues))
+        if version == self._expiry_version:
+            return
+        self._expiry_version = version
+        for node in [node for node in self._expiries if view.at.get(node.row) is not node]:
+            self._kernel.cancel(self._expiries.pop(node))
+        for row in (view.columns.group_N >= 0).nonzero()[0].tolist():
+            if (node := view.at[row]) not in self._expiries and self._pool(node).expire_after_ns < NEVER:
+                born_ns = node.created_ns if NODE_POOL_LABEL in labels_of(node.obj) else max(node.created_ns, self._autoscaler.start_ns)
+                due_ns = whole_tick(max(born_ns + self._pool(node).expire_after_ns, self._kernel.now_ns))
+                self._expiries[node] = self._kernel.at(due_ns, partial(self._expire, node), priority=PRIORITY_STANDING)
+
+    def _expire(self, node: Node) -> None:
+        if self._view.at.get(node.row) is node and self._view.phase(node) in (READY, UNREADY) and self._view.columns.group_N[node.row] >= 0:
+            self.force(node, "expired")
+
+    # ---- explaining ----------------------------------------------------------------------------------------------------------
+
+    def why_stays(self, node: Node) -> Stay:
+        """The first rule that keeps a node, or the result of trying to consolidate it alone."""
+        decisions, pool, now_ns = Consolidation(self._state, self._kernel.now_ns), self._pool(node), self._kernel.now_ns
+        reason = EMPTY if self._view.columns.cost_N[node.row] <= 0 else UNDERUTILIZED
+        if stay := decisions.blocker(node, reason):
+            return stay
+        if pool.consolidate_after_ns == NEVER:
+            return Stay("Unconsolidatable", f'NodePool "{pool.name}" has consolidation disabled')
+        if reason != EMPTY and pool.policy == WHEN_EMPTY:
+            return Stay("Unconsolidatable", f'NodePool "{pool.name}" has consolidation policy WhenEmpty, but node is not empty')
+        outcome = None if reason == EMPTY else decisions.consolidate([node], explains=True)
+        if isinstance(outcome, Stay):
+            return outcome
+        if (settled_ns := int(decisions.settled_ns_N[node.row])) > now_ns:
+            return Stay("NotConsolidatableYet", f"consolidateAfter ends in {format_duration(round(settled_ns - now_ns, -9))}", settled_ns)
+        if decisions.free_ns_N[node.row] > now_ns:
+            return Stay("Nominated", "it was just planned for other Pods")
+        if not decisions.budgets(reason)[self._view.columns.group_N[node.row]]:
+            return Stay("DisruptionBudget", f'the disruption budgets of NodePool "{pool.name}" allow no more {reason} nodes now')
+        return Stay(
+            "Consolidatable", "it can be replaced by a cheaper node" if outcome and outcome.replacement else "it can go, and soon will"
+        )
+
+
+def _names(command: Command) -> str:
+    first, count = command.nodes[0].name, len(command.nodes)
+    return first if count == 1 else f"{first} and {count - 1} more"

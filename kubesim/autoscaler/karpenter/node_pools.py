@@ -1,0 +1,175 @@
+"""NodePools (``karpenter.sh/v1``): read one, and say how many of its nodes may be disrupted. Upstream: pkg/apis/v1/nodepool.go."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+from kubesim.api import quantity
+from kubesim.api.checker import Checker, Record, list_of, mapping_of, satisfying, whole
+from kubesim.api.documents import value_at
+from kubesim.api.kinds.parts import cron
+from kubesim.api.meta import name_of
+from kubesim.api.problems import ManifestError, Problem
+from kubesim.api.resources import amounts_of
+from kubesim.api.zones import zone
+from kubesim.controllers.cronjob.schedule import next_time
+from kubesim.kernel.time import HOUR, SECOND, read_duration
+from kubesim.scheduler.node_selector import Requirement, as_int64
+from kubesim.types import Object
+
+NODE_POOLS, NODE_POOL_LABEL = "nodepools.karpenter.sh", "karpenter.sh/nodepool"
+EMPTY, UNDERUTILIZED = "Empty", "Underutilized"
+WHEN_EMPTY, WHEN_UNDERUTILIZED, BALANCED = "WhenEmpty", "WhenEmptyOrUnderutilized", "Balanced"
+NEVER = 2**61
+
+
+class Budget(NamedTuple):
+    """A disruption budget: a number of nodes or a percentage, for some reasons (none: all), always or for a while after each due time."""
+
+    nodes: str
+    reasons: Sequence[str] = ()
+    schedule: cron.Schedule | None = None
+    duration: int = 0  # nanoseconds
+
+    def state(self, now_ns: int) -> tuple[bool, int]:
+        """Whether it is active, and the time at which that may change."""
+        begin = self.schedule and next_time(self.schedule, (now_ns - self.duration) // SECOND, zone("UTC"))
+        if not begin:
+            return self.schedule is None, NEVER
+        return (True, begin * SECOND + self.duration) if begin * SECOND <= now_ns else (False, begin * SECOND)
+
+    def count(self, node_count: int) -> int:
+        """Its number of nodes; a percentage rounds up."""
+        return -(-int(self.nodes[:-1]) * node_count // 100) if self.nodes.endswith("%") else int(self.nodes)
+
+
+@dataclass(frozen=True)
+class NodePool:
+    """What the model reads of a NodePool. Times are ``NEVER`` for never; ``limits`` may have ``nodes``."""
+
+    name: str
+    weight: int = 0
+    labels: Mapping[str, str] = field(default_factory=dict)
+    annotations: Mapping[str, str] = field(default_factory=dict)
+    taints: Sequence[Object] = ()
+    requirements: Sequence[Requirement] = ()
+    min_values: Mapping[str, int] = field(default_factory=dict)
+    limits: Mapping[str, int] = field(default_factory=dict)
+    policy: str = WHEN_UNDERUTILIZED
+    consolidate_after_ns: int = 0
+    expire_after_ns: int = 720 * HOUR
+    termination_grace_ns: int = NEVER
+    budgets: Sequence[Budget] = (Budget("10%"),)
+
+    def allowed_disruptions(self, reason: str, node_count: int, now_ns: int) -> int:
+        """The smallest active budget."""
+        active = (each for each in self.budgets if (not each.reasons or reason in each.reasons) and each.state(now_ns)[0])
+        return min((budget.count(node_count) for budget in active), default=node_count)
+
+
+DEFAULT_NODE_POOL = NodePool("default")
+
+
+def _duration_or_never(value: Any) -> int:
+    return NEVER if value == "Never" else read_duration(value)
+
+
+def _schedule(value: Any) -> cron.Schedule:
+    try:
+        return cron.parse(str(value))
+    except ValueError as error:
+        raise ValueError(f"expected a cron schedule: {error}") from None
+
+
+def _budget_nodes(value: Any) -> str:
+    if not str(value).removesuffix("%").isdecimal():
+        raise ValueError('expected a number of nodes or a percentage, such as "10%"')
+    return str(value)
+
+
+TAINTS = list_of(
+    Record({"key": str, "value": str, "effect": ("NoSchedule", "PreferNoSchedule", "NoExecute"), "timeAdded": str}, ("key", "effect"))
+)
+OPERATORS = ("In", "NotIn", "Exists", "DoesNotExist", "Gt", "Lt", "Gte", "Lte")
+REQUIREMENT = Record({"key": str, "operator": OPERATORS, "values": list[str], "minValues": whole(1, 50)}, ("key", "operator"))
+BUDGET = Record(
+    {"nodes": _budget_nodes, "reasons": list_of((EMPTY, UNDERUTILIZED, "Drifted")), "schedule": _schedule, "duration": read_duration}
+)
+FIELDS: dict[str, Any] = {
+    "weight": whole(0, 100),
+    "limits": mapping_of(satisfying(lambda value: quantity.is_quantity(str(value)), "a quantity such as 100 or 400Gi")),
+    "disruption.consolidationPolicy": (WHEN_UNDERUTILIZED, WHEN_EMPTY, BALANCED),
+    "disruption.consolidateAfter": _duration_or_never,
+    "disruption.budgets": list_of(BUDGET),
+    "template.metadata.labels": dict[str, str],
+    "template.metadata.annotations": dict[str, str],
+    "template.spec.requirements": list_of(REQUIREMENT),
+    "template.spec.taints": TAINTS,
+    "template.spec.expireAfter": _duration_or_never,
+    "template.spec.terminationGracePeriod": read_duration,
+}
+ATTRIBUTES = {
+    "weight": "weight", "disruption.consolidationPolicy": "policy", "disruption.consolidateAfter": "consolidate_after_ns",
+    "template.metadata.labels": "labels", "template.metadata.annotations": "annotations", "template.spec.taints": "taints",
+    "template.spec.expireAfter": "expire_after_ns", "template.spec.terminationGracePeriod": "termination_grace_ns",
+}  # fmt: skip
+NOT_MODELLED = {
+    "template.spec.nodeClassRef": "the pools describe the machines",
+    "template.spec.startupTaints": "they count as removed within the pool's provision_time",
+    "replicas": "the NodePool is scaled by demand",
+}
+
+
+def read_node_pool(obj: Object, warnings: list[Problem]) -> NodePool:
+    """Read a NodePool, and warn of each field that is not modelled. Raises ManifestError for a wrong value."""
+    checker, spec = Checker(f"NodePool {name_of(obj)}"), obj.get("spec") or {}
+    given = {path: value for path in FIELDS if (value := value_at(spec, path)) is not None}
+    found = {path: checker.value(f"spec.{path}", value, FIELDS[path]) for path, value in given.items()}
+    checker.finish()
+    requirements = [_requirement(each, checker) for each in found.get("template.spec.requirements", ())]
+    budgets = [Budget(**{"nodes": "10%", **each}) for each in found.get("disruption.budgets", [{}])]
+    if any((budget.schedule is None) != (not budget.duration) for budget in budgets):
+        checker.complain("spec.disruption.budgets", "a budget needs both a schedule and a duration, or neither")
+    checker.finish()
+    for path in _other_fields(spec, ""):
+        problem = checker.problem(f"spec.{path}", "not modelled" + (f"; {NOT_MODELLED[path]}" if path in NOT_MODELLED else ""))
+        warnings += [problem] * (problem not in warnings)
+    return NodePool(
+        name_of(obj),
+        requirements=requirements,
+        min_values={each["key"]: each["minValues"] for each in found.get("template.spec.requirements", ()) if "minValues" in each},
+        limits=amounts_of({name: str(amount) for name, amount in found.get("limits", {}).items()}),
+        budgets=budgets,
+        **{attribute: found[path] for path, attribute in ATTRIBUTES.items() if path in found},
+    )
+
+
+def wrong_values(obj: Object) -> list[tuple[str, str]]:
+    """What ``read_node_pool`` refuses in a ``karpenter.sh/v1`` object: (path, message)."""
+    try:
+        if obj.get("apiVersion") == "karpenter.sh/v1":
+            read_node_pool(obj, [])
+    except ManifestError as error:
+        return [(path, message) for path, _, message in (problem.message.partition(": ") for problem in error.problems)]
+    return []
+
+
+def _requirement(given: Object, checker: Checker) -> Requirement:
+    key, operator, values = given["key"], given["operator"], tuple(given.get("values", ()))
+    if operator in ("Gt", "Lt", "Gte", "Lte"):
+        bound = as_int64(values[0]) if len(values) == 1 else None
+        if bound is None:
+            checker.complain("spec.template.spec.requirements", f"{key} {operator} needs one whole number")
+        else:
+            operator, values = operator[:2], (str(bound + {"Gte": -1, "Lte": 1}.get(operator, 0)),)
+    return Requirement(key, operator, values)
+
+
+def _other_fields(value: Any, prefix: str) -> list[str]:
+    paths = []
+    for key, inner in value.items() if isinstance(value, dict) else ():
+        if any(known.startswith(f"{prefix}{key}.") for known in FIELDS) and (inner is None or isinstance(inner, dict)):
+            paths += _other_fields(inner, f"{prefix}{key}.")
+        elif f"{prefix}{key}" not in FIELDS and inner not in (None, [], {}):
+            paths.append(f"{prefix}{key}")
+    return paths

@@ -1,0 +1,134 @@
+"""What Karpenter's decisions read beside the view: the NodePools with their catalogues, and what earlier decisions left behind."""
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Sequence
+from typing import Any
+
+import numpy as np
+
+from kubesim.api.meta import labels_of
+from kubesim.autoscaler.cloud import Offering, capacity_of
+from kubesim.autoscaler.fleet import Fleet
+from kubesim.autoscaler.karpenter.batch import Batch
+from kubesim.autoscaler.karpenter.catalogue import Catalogue, choices_of, open_keys
+from kubesim.autoscaler.karpenter.node_pools import DEFAULT_NODE_POOL, NODE_POOL_LABEL, NodePool
+from kubesim.autoscaler.karpenter.preferences import Relaxations
+from kubesim.autoscaler.options import KarpenterOptions
+from kubesim.autoscaler.records import DELETING, PROBE, READY, UPCOMING, Node, Pod
+from kubesim.autoscaler.trial import Trial
+
+
+class State:
+    """Call ``refresh`` before a decision.
+
+    Attributes:
+        catalogues: One for each NodePool: the heaviest first, then by name, descending.
+        planned: The node that the last batch chose for each pending Pod, by uid.
+        hopeless: The uids of the Pods that it could not place.
+        hidden_ns: Until when each sold-out offering is not tried.
+    """
+
+    def __init__(self, fleet: Fleet, options: KarpenterOptions, warn: Callable[[str, str], object]) -> None:
+        self.view, self.options, self._fleet, self._warn = fleet.view, options, fleet, warn
+        self.node_pools: dict[str, NodePool] = {}
+        self.has_own_pools = False  # once there was a NodePool, the default one does not come back
+        self.catalogues: list[Catalogue] = []
+        self.planned: dict[str, Node] = {}
+        self.hopeless: set[str] = set()
+        self.hidden_ns: dict[Offering, int] = {}
+        self._relaxations = Relaxations(self.view, options.preference_policy == "Respect")
+        self._wanted: dict[str, dict[str, None]] = {}  # the values that Pods ask of open labels
+        self._built_for: object = None
+        self._limits: dict[str, Counter[str]] = {}
+        self._ordered: tuple[int, Any] = (-1, None)
+        self._fleet_version = -1
+
+    def set_node_pool(self, name: str, pool: NodePool | None) -> None:
+        """Add, replace or remove a NodePool."""
+        self.node_pools = {key: each for key, each in {**self.node_pools, name: pool}.items() if each is not None}
+        self.has_own_pools, self._built_for = True, None
+
+    def group_of(self, node: Node) -> int:
+        """The catalogue of a node's NodePool. The default NodePool takes every node of a pool."""
+        if not self.has_own_pools:
+            return 0 if node.offering else -1
+        name = labels_of(node.obj).get(NODE_POOL_LABEL)
+        return next((each.index for each in self.catalogues if each.pool.name == name), -1)
+
+    def refresh(self, now_ns: int) -> None:
+        """Follow the NodePools, the DaemonSets, the nodes and the cloud."""
+        pools = list(self.node_pools.values()) if self.has_own_pools else [DEFAULT_NODE_POOL]
+        self._note_wanted(open_keys(pools))
+        if self._built_for != (version := (self.view.daemons.version, sum(map(len, self._wanted.values())))):
+            self._built_for, self._fleet_version = version, -1
+            self._build(sorted(pools, key=lambda pool: (pool.weight, pool.name), reverse=True), now_ns)
+        if self._fleet_version != self._fleet.version or self.hidden_ns:
+            self._fleet_version = self._fleet.version
+            self.hidden_ns = {offering: until_ns for offering, until_ns in self.hidden_ns.items() if until_ns > now_ns}
+            self._limits = {each.pool.name: self._left(each) for each in self.catalogues if each.pool.limits}
+            for catalogue in self.catalogues:
+                catalogue.available_C = np.array([self.is_available(each.offering) for each in catalogue.choices], bool)
+
+    def is_available(self, offering: Offering) -> bool:
+        """Whether Karpenter believes that it can launch an offering."""
+        return offering not in self.hidden_ns and self._fleet.sizes[offering.pool.name] < offering.pool.max
+
+    def _note_wanted(self, keys: set[str]) -> None:
+        for pod in self.view.pending.values() if keys else ():
+            required = pod.facts.node_rules.required
+            for each in (*required.labels, *(each for term in required.terms or () for each in term)):
+                if each.key in keys and each.operator == "In":
+                    self._wanted.setdefault(each.key, {}).update(dict.fromkeys(each.values))
+
+    def _build(self, pools: Sequence[NodePool], now_ns: int) -> None:
+        for catalogue in self.catalogues:
+            catalogue.close()
+        offerings = self._fleet.cloud.offerings
+        self.catalogues = [
+            Catalogue(self.view, pool, index, choices_of(pool, pools, offerings, self._wanted, self._warn), now_ns)
+            for index, pool in enumerate(pools)
+        ]
+        for node in self.view.nodes.values():
+            if self.view.phase(node) != PROBE:
+                self.view.columns.group_N[node.row] = self.group_of(node)
+
+    def _left(self, catalogue: Catalogue) -> Counter[str]:
+        """Nodes count until they are gone, so that a limit holds during a replacement too."""
+        left = Counter(catalogue.pool.limits)
+        for row in (self.view.columns.group_N == catalogue.index).nonzero()[0].tolist():
+            capacity = capacity_of(self.view.at[row].obj)
+            for name in left:
+                left[name] -= 1 if name == "nodes" else capacity.get(name, 0)
+        return left
+
+    # ---- the inputs of a batch -----------------------------------------------------------------------------------------------
+
+    def batch(self, trial: Trial) -> Batch:
+        """An empty batch."""
+        return Batch(trial, self.catalogues, self._limits, self._relaxations)
+
+    def destination_rows(self) -> Any:
+        """The ready nodes by name, then the upcoming ones."""
+        view = self.view
+        if self._ordered[0] != self._fleet.version:
+            self._ordered = (self._fleet.version, np.array([view.nodes[name].row for name in sorted(view.nodes)], np.int64))
+        rows = self._ordered[1]
+        phases = view.columns.phase_N[rows]
+        return np.concatenate((rows[phases == READY], rows[phases == UPCOMING]))
+
+    def displaced_pods(self, trial: Trial, nodes: Iterable[Node] = ()) -> list[Pod]:
+        """Take these nodes, and those being removed, out of a trial; return the Pods that need another node."""
+        pods: list[Pod] = []
+        for node in (*nodes, *map(self.view.at.__getitem__, self.view.rows(DELETING).tolist())):
+            pods += node.movable.values()
+            trial.lift(node.movable.values(), node.row)
+            trial.hide(node.row)
+        return pods
+
+    def hopeful_pods(self) -> list[Pod]:
+        """The pending Pods, without those that fit nowhere even with all nodes."""
+        return [pod for uid, pod in self.view.pending.items() if uid not in self.hopeless]
+
+    def planned_rows(self) -> list[int]:
+        """The rows that pending Pods are expected on."""
+        return [node.row for uid, node in self.planned.items() if uid in self.view.pending and self.view.at.get(node.row) is node]

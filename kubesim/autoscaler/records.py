@@ -1,0 +1,150 @@
+"""What an autoscaler keeps about a Pod and a node. Dimension key: N rows of the node table."""
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any
+
+import numpy as np
+
+from kubesim._core.scheduler.placement import Demand
+from kubesim._core.scheduler.relocation import Movable
+from kubesim.api.conditions import is_down
+from kubesim.api.gpus import DEVICES_ANNOTATION
+from kubesim.api.meta import annotations_of, controller_of, with_annotations, without_field
+from kubesim.api.node_template import MIRROR
+from kubesim.kernel.time import parse_time
+from kubesim.scheduler.pod_facts import PodFacts, PodInfo
+from kubesim.types import Object
+
+if TYPE_CHECKING:
+    from kubesim.autoscaler.cloud import Offering
+
+CA_PREFIX = "cluster-autoscaler.kubernetes.io/"
+SAFE_TO_EVICT = f"{CA_PREFIX}safe-to-evict"
+DO_NOT_DISRUPT = "karpenter.sh/do-not-disrupt"
+DELETION_COST = "controller.kubernetes.io/pod-deletion-cost"
+LONG_AGO_NS = -(2**62)
+# The phase of a row. A probe stands for a node that could be launched; an upcoming node was launched and is not ready yet.
+ABSENT, PROBE, UPCOMING, READY, UNREADY, DELETING = range(6)
+
+
+class Pod(Movable):
+    """One Pod. The constructor takes it to be ordinary and without a controller; ``of`` reads all that from its object.
+
+    Attributes:
+        node: The node that it is bound or nominated to.
+        owner: The (kind, name) of its controller.
+        moves: Whether it would have to run elsewhere without its node.
+        is_unguarded: No drain rule can apply to it, apart from PodDisruptionBudgets.
+        order: Sorts the largest Pods first, and then the oldest.
+    """
+
+    node: "Node | None" = None
+    owner = ("", "")
+    annotations: Mapping[str, str] = {}
+    is_daemon = is_mirror = is_checked = False
+    moves = is_unguarded = True
+    _unbound: Object | None = None
+
+    def __init__(self, info: PodInfo, demand: Demand, created_ns: int, number: int) -> None:
+        self.info, self.facts, self.uid, self.demand, self.hint = info, info.facts, info.uid, demand, -1
+        self.created_ns, self.cost = created_ns, _eviction_cost(info.facts.priority, None) if info.facts.priority else 1.0
+        self.order = (*self.negated_size(), created_ns, number)
+
+    @classmethod
+    def of(cls, obj: Object, facts: PodFacts, demand: Demand, now_ns: int, number: int) -> "Pod":
+        """The record of a Pod object."""
+        metadata, controller = obj["metadata"], controller_of(obj)
+        created = metadata.get("creationTimestamp")
+        pod = cls(PodInfo(obj, facts), demand, parse_time(created) if created else now_ns, number)
+        pod.annotations, pod.is_unguarded = annotations_of(obj), False
+        pod.owner = (controller["kind"], controller["name"]) if controller else ("", "")
+        pod.is_daemon = pod.owner[0] == "DaemonSet" or pod.annotations.get(f"{CA_PREFIX}daemonset-pod") == "true"
+        pod.is_mirror = MIRROR in pod.annotations or pod.owner[0] == "Node"
+        is_replaced = "deletionTimestamp" in metadata and pod.owner[0] != "StatefulSet"  # that one waits until its Pod is gone
+        pod.moves = not (pod.is_daemon or pod.is_mirror or is_replaced)
+        pod.cost = _eviction_cost(facts.priority, pod.annotations.get(DELETION_COST))
+        return pod
+
+    @property
+    def obj(self) -> Object:
+        """The Pod as last seen."""
+        return self.info.obj
+
+    def elsewhere(self) -> PodInfo:
+        """The Pod as its replacement would come to another node."""
+        if self._unbound is None:
+            obj = with_annotations(self.obj, {DEVICES_ANNOTATION: None}) if DEVICES_ANNOTATION in annotations_of(self.obj) else self.obj
+            self._unbound = without_field(obj, ("spec", "nodeName"))
+        return PodInfo(self._unbound, self.facts)
+
+    def __repr__(self) -> str:
+        return f"<Pod {self.info.key}>"
+
+
+def _eviction_cost(priority: int, deletion_cost: str | None) -> float:
+    """Karpenter's cost of moving a Pod: 1 + priority / 2^25 + deletion cost / 2^27, from 0 to 10."""
+    extra = int(deletion_cost) if deletion_cost and deletion_cost.removeprefix("-").isdecimal() else 0
+    return min(max(1 + priority / 2**25 + extra / 2**27, 0), 10)
+
+
+class Node:
+    """One node, real or upcoming.
+
+    Attributes:
+        offering: What it is in the cloud; None for a node that is not autoscaled.
+        pods: All its Pods by uid, and ``movable`` those that would have to run elsewhere without it.
+        expected: Stand-ins for the DaemonSet and static Pods that an upcoming node will get.
+    """
+
+    __slots__ = ("created_ns", "expected", "movable", "name", "obj", "offering", "pods", "row")
+
+    def __init__(self, obj: Object, row: int, now_ns: int) -> None:
+        self.name: str = obj["metadata"]["name"]
+        self.obj, self.row = obj, row
+        created = obj["metadata"].get("creationTimestamp")
+        self.created_ns = parse_time(created) if created else now_ns
+        self.offering: Offering | None = None
+        self.pods: dict[str, Pod] = {}
+        self.movable: dict[str, Pod] = {}
+        self.expected: list[PodInfo] = []
+
+    @property
+    def is_ready(self) -> bool:
+        """Whether nothing says that it is down."""
+        return not is_down(self.obj)
+
+    def __repr__(self) -> str:
+        return f"<Node {self.name}>"
+
+
+class Columns:
+    """What the autoscalers compute over all nodes at once, by row. Times are ``LONG_AGO_NS`` until they are set."""
+
+    phase_N: Any
+    group_N: Any  # the index of its node group or NodePool, or -1
+    price_N: Any
+    movable_count_N: Any
+    cost_N: Any  # the sum of its movable Pods' costs
+    changed_ns_N: Any  # when a movable Pod last came or went
+    since_ns_N: Any  # Cluster Autoscaler: since when it is unneeded
+    is_marked_N: Any  # Cluster Autoscaler: it has the taint of a deletion candidate
+    held_ns_N: Any  # until when it is no candidate: after a failed trial (Cluster Autoscaler), or a nomination (Karpenter)
+    BLANK = (
+        ("phase_N", ABSENT), ("group_N", -1), ("price_N", 0.0), ("movable_count_N", 0), ("cost_N", 0.0),
+        ("changed_ns_N", LONG_AGO_NS), ("since_ns_N", LONG_AGO_NS), ("is_marked_N", False), ("held_ns_N", LONG_AGO_NS),
+    )  # fmt: skip
+
+    def __init__(self, capacity: int) -> None:
+        for name, blank in self.BLANK:
+            setattr(self, name, np.full(capacity, blank))
+
+    def grow(self, capacity: int) -> None:
+        """Have as many rows as the node table."""
+        missing = capacity - len(self.phase_N)
+        for name, blank in self.BLANK if missing else ():
+            setattr(self, name, np.append(getattr(self, name), np.full(missing, blank)))
+
+    def clear(self, row: int) -> None:
+        """Forget a row."""
+        for name, blank in self.BLANK:
+            getattr(self, name)[row] = blank

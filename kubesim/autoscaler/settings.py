@@ -1,0 +1,109 @@
+"""Which autoscaler a cluster has, with its pools and options. The models are imported only when one starts."""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any
+
+from kubesim.api.checker import choices
+from kubesim.api.problems import Problem
+from kubesim.api.resources import amount_of
+from kubesim.autoscaler.options import CLUSTER_AUTOSCALER, KARPENTER, CaOptions, KarpenterOptions, read_options
+from kubesim.scheduler import Plugin, SchedulerConfig
+from kubesim.types import Object
+from kubesim.workload.pools import Pool
+from kubesim.workload.sources import load
+
+if TYPE_CHECKING:
+    from kubesim.api.node_template import ObjectsOf
+    from kubesim.autoscaler.base import Autoscaler
+    from kubesim.autoscaler.cloud import Cloud
+    from kubesim.autoscaler.environment import Environment
+
+NAMES = (CLUSTER_AUTOSCALER, KARPENTER)
+
+
+@dataclass(frozen=True)
+class AutoscalerSettings:
+    """An autoscaler's configuration. Without ``pools``, they are inferred from the nodes.
+
+    With ``replaces_bare_pods``, a Pod without a controller comes back after an eviction, as in a replay.
+    """
+
+    name: str
+    options: CaOptions | KarpenterOptions
+    pools: tuple[Pool, ...] = ()
+    replaces_bare_pods: bool = False
+
+    def cloud(self, objects: "ObjectsOf", warnings: list[Problem]) -> "Cloud":
+        """The cloud beside a cluster with these objects. Raises ValueError for a pool without a size."""
+        from kubesim.autoscaler.checks import cloud_warnings
+        from kubesim.autoscaler.cloud import make_cloud
+
+        cloud = make_cloud(self.pools, objects, by_instance_type=self.name == KARPENTER)
+        warnings += (Problem("pools", text) for text in cloud_warnings(self.pools, self.options, cloud, list(objects("nodes"))))
+        return cloud
+
+    def make(
+        self,
+        cloud: "Cloud",
+        environment: "Environment",
+        warnings: list[Problem],
+        scheduler: SchedulerConfig | None = None,
+        plugins: Iterable[type[Plugin]] = (),
+    ) -> "Autoscaler":
+        """Start the autoscaler, with an empty view that has this scheduler's filters."""
+        from kubesim.autoscaler.ca.autoscaler import ClusterAutoscaler
+        from kubesim.autoscaler.karpenter.autoscaler import Karpenter
+        from kubesim.autoscaler.view import View
+
+        autoscaler: Autoscaler
+        if isinstance(self.options, KarpenterOptions):
+            autoscaler = Karpenter(View(scheduler, plugins, counts_nominated=False), cloud, environment, warnings, self.options)
+        else:
+            view = View(scheduler, plugins, self.options.expendable_pods_priority_cutoff)
+            autoscaler = ClusterAutoscaler(view, cloud, environment, warnings, self.options)
+        autoscaler.view.replaces_bare_pods = self.replaces_bare_pods
+        return autoscaler
+
+
+def configure_autoscaler(name: Any, options: Mapping[str, Any] | None, pools: Sequence[Pool]) -> AutoscalerSettings:
+    """Check an autoscaler's name and options. Raises ValueError, also for limits that contradict each other."""
+    if name not in NAMES:
+        raise ValueError(f"autoscaler is {name!r}; expected {choices(name, list(NAMES))}")
+    if not isinstance(options, Mapping | None):
+        raise ValueError(f'autoscaler_options is {options!r}; expected a mapping such as {{"scale-down-unneeded-time": "5m"}}')
+    settings = AutoscalerSettings(name, read_options(name, options or {}, _node_pools), tuple(pools))
+    for problem in _contradictions(settings):
+        raise ValueError(problem)
+    return settings
+
+
+def _node_pools(source: Any) -> tuple[Object, ...]:
+    """The NodePools among some manifests, checked."""
+    from kubesim.autoscaler.karpenter.node_pools import read_node_pool
+
+    objects = [item.object for item in load(source).items if item.object.get("kind") == "NodePool"]
+    if not objects:
+        raise ValueError("expected manifests with a NodePool")
+    for obj in objects:
+        read_node_pool(obj, [])
+    return tuple(objects)
+
+
+def _contradictions(settings: AutoscalerSettings) -> Iterator[str]:
+    options, pools = settings.options, settings.pools
+    for pool in pools:
+        if pool.count > pool.max:
+            yield f"pool {pool.name!r} has a count of {pool.count}, which is more than its max of {pool.max}"
+    if not isinstance(options, CaOptions):
+        return
+    if 0 < options.max_nodes_total < (least := sum(pool.min for pool in pools)):
+        yield f"max-nodes-total is {options.max_nodes_total}, but the pools' min add up to {least}"
+    for flag, resource, high in (
+        ("cores-total", "cpu", options.cores_total[1] * 1000),
+        ("memory-total", "memory", options.memory_total[1] * 2**30),
+    ):
+        if sum(pool.min * amount_of(resource, str(pool.allocatable.get(resource, 0))) for pool in pools) > high:
+            yield f"{flag} allows less than the pools have at their min"
+    if options.initial_node_group_backoff_duration_ns > options.max_node_group_backoff_duration_ns:
+        yield "initial-node-group-backoff-duration is longer than max-node-group-backoff-duration"

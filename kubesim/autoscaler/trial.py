@@ -1,0 +1,160 @@
+"""Changes to a view that are taken back: move Pods, add nodes, hide nodes, and ask where a Pod would fit then.
+
+A move first changes only the amounts of its row, which is all that plain Pods can see. The rest is done when a filter needs it.
+"""
+
+from collections import Counter
+from collections.abc import Callable, Iterable
+from functools import partial
+from types import TracebackType
+from typing import Any, Self
+
+from kubesim._core.scheduler.relocation import Mask, Search
+from kubesim.api.node_template import NodeTemplate
+from kubesim.autoscaler.records import Node, Pod
+from kubesim.autoscaler.view import View
+from kubesim.scheduler.scheduler import WATCHED
+from kubesim.types import Object
+
+PLACE, LIFT, HIDE, DONE = 1, -1, 0, 2  # the steps; DONE took effect at once
+
+
+class Trial:
+    """Use it in a ``with`` block, whose end takes everything back. The view must not be updated meanwhile."""
+
+    def __init__(self, view: View) -> None:
+        self.view = view
+        self._table, self._take = view.table, view.table.rows.add
+        self._steps: list[tuple[int, Any, int]] = []  # (step, its Pod, taint or undoing function, row)
+        self._undos: list[Callable[[], object]] = []  # of the first steps, which the table has in full
+        self._placed: dict[int, list[Pod]] = {}
+        self._added_count = 0
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+        self.undo(0)
+
+    def mark(self) -> int:
+        """The present state, for ``undo``."""
+        return len(self._steps)
+
+    def undo(self, mark: int) -> None:
+        """Take back what was done since ``mark``."""
+        steps, undos = self._steps, self._undos
+        while len(steps) > mark:
+            step, subject, row = steps.pop()
+            if step == PLACE:
+                self._placed[row].pop()
+            if len(undos) > len(steps):
+                undos.pop()()
+            elif step == DONE:
+                subject()
+            elif step != HIDE:
+                self._take(row, subject.demand, -step)
+
+    # ---- changes -------------------------------------------------------------------------------------------------------------
+
+    def place(self, pod: Pod, row: int) -> None:
+        """Put a Pod on a row."""
+        self._take(row, pod.demand, PLACE)
+        self._steps.append((PLACE, pod, row))
+        self._placed.setdefault(row, []).append(pod)
+        if pod.facts.has_pod_terms:  # they decide which other Pods are plain
+            self._complete()
+
+    def lift(self, pods: Iterable[Pod], row: int) -> None:
+        """Take Pods off their row."""
+        for pod in pods:
+            self._take(row, pod.demand, LIFT)
+            self._steps.append((LIFT, pod, row))
+
+    def hide(self, row: int, taint: Object | None = None) -> None:
+        """Take a node out of all topology domains, or only give it a taint. The caller keeps it out of searches."""
+        self._steps.append((HIDE, taint, row))
+
+    def add_node(self, template: NodeTemplate) -> int:
+        """Add a fresh node with its DaemonSet and static Pods; return its row."""
+        self._added_count += 1
+        name = f"trial/{self._added_count}"
+        engine, node = self.view.engine, template.named(name)
+        engine.add_node(node)
+        self.view.columns.grow(self._table.capacity)
+        row = self._table.find(name)
+        self._steps.append((DONE, partial(engine.remove_node, name), row))
+        for resource, obj in template.companions(node):
+            engine.set_object(WATCHED[resource], obj)
+            self._steps.append((DONE, partial(engine.remove_object, WATCHED[resource], obj), row))
+        for pod in self.view.daemons.on(template):
+            self.place(pod, row)
+        return row
+
+    def replace_node(self, row: int, template: NodeTemplate) -> None:
+        """Give a node of ``add_node`` the labels, taints and size of another template."""
+        self._complete()
+        self._steps.append((DONE, self._set_node(row, template.named(str(self._table.names[row]))), row))
+
+    def _set_node(self, row: int, node: Object) -> Callable[[], object]:
+        before = self._table.nodes[row]
+        assert before is not None
+        self._table.set_node(node)
+        return partial(self._table.set_node, before)
+
+    def _complete(self) -> None:
+        """Make the table show all steps in full."""
+        for step, subject, row in self._steps[len(self._undos) :]:
+            if step == DONE:
+                self._undos.append(subject)
+            elif step == HIDE:
+                self._undos.append(self._set_node(row, _hidden(self.view.at[row].obj, subject)))
+            else:
+                self._take(row, subject.demand, -step)
+                self._undos.append(self._move(step, subject, row))
+
+    def _move(self, step: int, pod: Pod, row: int) -> Callable[[], object]:
+        table, name = self._table, str(self._table.names[row])
+        if step == PLACE:
+            info = pod.elsewhere()
+            table.add_pod(info, name)
+            return partial(table.remove_pod, info)
+        info = table.pods[row][pod.uid]
+        table.remove_pod(info)
+        return partial(table.add_pod, info, name)
+
+    # ---- questions -----------------------------------------------------------------------------------------------------------
+
+    def movable(self, node: Node) -> list[Pod]:
+        """The Pods that would have to leave a node: its own, and those that this trial has put there."""
+        return [*node.movable.values(), *self._placed.get(node.row, ())]
+
+    def search(self, rows: Any, wraps: bool = False, cursor: int = 0) -> Search:
+        """A first-fit search over these rows (int64), for ``find``."""
+        return Search(self._table.rows, rows, wraps, cursor)
+
+    def find(self, pod: Pod, search: Search) -> int:
+        """The first row of a search where a Pod passes all filters, or -1."""
+        mask = self.view.filters.plain_mask(pod)
+        return search.find(pod, Mask(self.feasible_N(pod)), False) if mask is None else search.find(pod, mask)
+
+    def feasible_N(self, pod: Pod) -> Any:
+        """The rows where a Pod passes all filters: a bool array (row_count,)."""
+        self._complete()
+        return self.view.filters.feasible_N(pod)
+
+    def rejections(self, pod: Pod, rows: Iterable[int]) -> Counter[str]:
+        """The filters' reasons against a Pod, each with the number of these rows that it rejects."""
+        self._complete()
+        diagnosis = self.view.filters.diagnosis(pod)
+        return Counter(reason for row in rows if (found := diagnosis.rejection(row)) for reason in found[1].reasons)
+
+
+def _hidden(node: Object, taint: Object | None) -> Object:
+    if taint is None:
+        return {"metadata": {"name": node["metadata"]["name"]}, "spec": {"unschedulable": True}, "status": node.get("status")}
+    return {**node, "spec": {"taints": [*((node.get("spec") or {}).get("taints") or ()), taint]}}
+
+
+def summed(reasons: Counter[str]) -> str:
+    """Counted reasons as upstream lists them: ``2 Insufficient cpu, 1 node(s) had untolerated taint(s)``."""
+    return ", ".join(f"{count} {reason}" for reason, count in sorted(reasons.items()))

@@ -1,0 +1,246 @@
+"""An autoscaler's view of a cluster: its nodes and Pods in a scheduling engine of its own, updated with each change."""
+
+from collections.abc import Callable, Iterable
+from dataclasses import replace
+from typing import Any
+
+import numpy as np
+
+from kubesim.api import selectors
+from kubesim.api.conditions import get_condition
+from kubesim.api.meta import name_of, namespace_of
+from kubesim.api.node_template import NodeTemplate, ObjectsOf
+from kubesim.autoscaler.daemons import Daemons
+from kubesim.autoscaler.filters import Filters
+from kubesim.autoscaler.records import DELETING, PROBE, READY, UNREADY, UPCOMING, Columns, Node, Pod
+from kubesim.scheduler.contract import Plugin
+from kubesim.scheduler.engine import SchedulingEngine
+from kubesim.scheduler.pod_facts import is_terminal
+from kubesim.scheduler.profile import SchedulerConfig
+from kubesim.scheduler.scheduler import WATCHED
+from kubesim.types import Object
+
+BUDGETS, DAEMON_SETS = "poddisruptionbudgets.policy", "daemonsets.apps"
+RESOURCES = (*WATCHED, DAEMON_SETS)  # what ``set_object`` takes
+NOTHING: Object = {}
+
+
+def state_of(pod: Object) -> tuple[str, bool, str]:
+    """A Pod's node, whether the scheduler found it unschedulable, and the node that it is nominated to."""
+    if node_name := pod["spec"].get("nodeName"):
+        return node_name, False, ""
+    is_unschedulable = (get_condition(pod, "PodScheduled") or NOTHING).get("reason") == "Unschedulable"
+    return "", is_unschedulable, (pod.get("status") or NOTHING).get("nominatedNodeName") or ""
+
+
+class View:
+    """Nodes, Pods and the objects that the filters read. ``version`` moves with every change.
+
+    Args:
+        config: The scheduler's configuration. Its filters are used, its extenders are not.
+        plugins: The scheduler's custom plugins.
+        priority_min: Pods of a lower priority take no room and are never pending.
+        counts_nominated: A Pod that is nominated to a node takes room there.
+
+    Attributes:
+        pending: The Pods that the scheduler found unschedulable and has not nominated, by uid.
+        budgets: PodDisruptionBudgets by namespace and name, each as (selector, allowed disruptions).
+    """
+
+    def __init__(
+        self,
+        config: SchedulerConfig | None = None,
+        plugins: Iterable[type[Plugin]] = (),
+        priority_min: int = -(2**31),
+        counts_nominated: bool = True,
+    ) -> None:
+        self.engine = SchedulingEngine(config and replace(config, extenders=()), plugins=plugins, copies_input=False)
+        self.table = self.engine.table
+        self.filters = Filters(self.engine)
+        self.columns = Columns(self.table.capacity)
+        self.daemons = Daemons(self.make_pod)
+        self.nodes: dict[str, Node] = {}
+        self.at: dict[int, Node] = {}  # by row
+        self.pods: dict[str, Pod] = {}
+        self.pending: dict[str, Pod] = {}
+        self.budgets: dict[str, dict[str, tuple[selectors.Selector, int]]] = {}
+        self.has_controller: Callable[[str, str, str], bool] = lambda kind, namespace, name: True
+        self.replaces_bare_pods = False  # true in a replay, which submits an evicted Pod again
+        self.version = 0
+        self.priority_min, self._counts_nominated = priority_min, counts_nominated
+        self._homeless: dict[str, dict[str, Pod]] = {}  # bound to nodes that are not known, by node and uid
+        self._companions: dict[str, list[tuple[str, Object]]] = {}
+
+    def load(self, objects: ObjectsOf, now_ns: int = 0) -> "View":
+        """Read a whole cluster: ``objects(resource)`` lists the objects of a resource."""
+        for resource in RESOURCES:
+            for obj in objects(resource):
+                self.set_object(resource, obj)
+        for node in objects("nodes"):
+            self.set_node(node, now_ns)
+        for pod in objects("pods"):
+            self.set_pod(pod, now_ns)
+        return self
+
+    def rows(self, *phases: int) -> Any:
+        """The rows in these phases: ascending within a phase, and the phases in the order given."""
+        found = [(self.columns.phase_N == phase).nonzero()[0] for phase in phases]
+        return found[0] if len(found) == 1 else np.concatenate(found)
+
+    def phase(self, node: Node) -> int:
+        """The phase of a node."""
+        return int(self.columns.phase_N[node.row])
+
+    # ---- nodes ---------------------------------------------------------------------------------------------------------------
+
+    def set_node(self, obj: Object, now_ns: int) -> Node:
+        """Add a real node, or replace it by its new state. An upcoming node stops being one."""
+        node = self._enter_node(obj, now_ns)
+        self._drop_expected(node)
+        if self.phase(node) != DELETING:
+            self.columns.phase_N[node.row] = READY if node.is_ready else UNREADY
+        for pod in self._homeless.pop(node.name, NOTHING).values():
+            self._enter_pod(pod, node, now_ns)
+        return node
+
+    def expect_node(self, template: NodeTemplate, name: str, now_ns: int, phase: int = UPCOMING) -> Node:
+        """Add a node that does not exist yet, with the Pods that it will get by itself. ``phase`` is UPCOMING or PROBE."""
+        assert phase in (UPCOMING, PROBE), phase
+        node = self._enter_node(template.named(name), now_ns)
+        self.columns.phase_N[node.row] = phase
+        self._companions[name] = template.companions(node.obj)
+        for resource, obj in self._companions[name]:
+            self.engine.set_object(WATCHED[resource], obj)
+        node.expected = [pod.elsewhere() for pod in self.daemons.on(template)]
+        for info in node.expected:
+            self.table.add_pod(info, name)
+        return node
+
+    def _enter_node(self, obj: Object, now_ns: int) -> Node:
+        self.version += 1
+        self.engine.add_node(obj)
+        node = self.nodes.get(name_of(obj))
+        if node is None:
+            self.columns.grow(self.table.capacity)
+            node = Node(obj, self.table.find(name_of(obj)), now_ns)
+            self.nodes[node.name] = self.at[node.row] = node
+        node.obj = obj
+        return node
+
+    def _drop_expected(self, node: Node) -> None:
+        while node.expected:
+            self.table.remove_pod(node.expected.pop())
+
+    def remove_node(self, name: str) -> None:
+        """Forget a node. Its Pods take no room any more."""
+        node = self.nodes.pop(name)
+        self._drop_expected(node)
+        for pod in list(node.pods.values()):
+            self._leave(pod, 0)
+            self._homeless.setdefault(name, {})[pod.uid] = pod
+        for resource, obj in self._companions.pop(name, ()):
+            self.engine.remove_object(WATCHED[resource], obj)
+        self.engine.remove_node(name)
+        self.columns.clear(node.row)
+        del self.at[node.row]
+        self.version += 1
+
+    # ---- Pods ----------------------------------------------------------------------------------------------------------------
+
+    def make_pod(self, obj: Object, now_ns: int = 0) -> Pod:
+        """The record of a Pod, without adding it."""
+        facts = self.engine.memo.facts(obj["spec"])
+        return Pod.of(obj, facts, self.table.demand(facts), now_ns, self.version)
+
+    def set_pod(self, obj: Object, now_ns: int) -> None:
+        """Add a Pod, or replace it by its new state."""
+        if is_terminal(obj):
+            self.remove_pod(obj["metadata"].get("uid") or f"{namespace_of(obj)}/{name_of(obj)}", now_ns)
+            return
+        self.put_pod(self.make_pod(obj, now_ns), *state_of(obj), now_ns)
+
+    def put_pod(self, pod: Pod, node_name: str, is_unschedulable: bool, nominated: str, now_ns: int) -> None:
+        """Like ``set_pod``, with the Pod's state as arguments."""
+        old = self.pods.get(pod.uid)
+        if old is not None:
+            pod.hint, pod.order = old.hint, (*pod.order[:2], *old.order[2:])
+            self.remove_pod(pod.uid, now_ns)
+        self.pods[pod.uid] = pod
+        self.version += 1
+        if pod.is_daemon:
+            self.daemons.saw(pod)
+        if pod.facts.priority < self.priority_min:
+            return
+        name = node_name or (nominated if self._counts_nominated else "")
+        if name in self.nodes:
+            self._enter_pod(pod, self.nodes[name], now_ns)
+        elif name:
+            self._homeless.setdefault(name, {})[pod.uid] = pod
+        elif is_unschedulable and not nominated and pod.moves:
+            self.pending[pod.uid] = pod
+
+    def remove_pod(self, uid: str, now_ns: int) -> None:
+        """Forget a Pod; an unknown one is ignored."""
+        pod = self.pods.pop(uid, None)
+        if pod is None:
+            return
+        self.version += 1
+        if pod.node is not None:
+            self._leave(pod, now_ns)
+        elif self.pending.pop(uid, None) is None and self._homeless:
+            self._homeless = {name: pods for name, pods in self._homeless.items() if pods.pop(uid, None) is None or pods}
+
+    def _enter_pod(self, pod: Pod, node: Node, now_ns: int) -> None:
+        if not pod.moves and node.expected:  # it takes the place of its stand-in
+            for info in [each for each in node.expected if (each.namespace, each.owner()) == (pod.info.namespace, pod.owner)]:
+                node.expected.remove(info)
+                self.table.remove_pod(info)
+        pod.node, node.pods[pod.uid] = node, pod
+        self.table.add_pod(pod.info, node.name)
+        if pod.moves:
+            node.movable[pod.uid] = pod
+            self._count(node, pod.cost, now_ns)
+
+    def _leave(self, pod: Pod, now_ns: int) -> None:
+        node, pod.node = pod.node, None
+        assert node is not None
+        del node.pods[pod.uid]
+        self.table.remove_pod(pod.info)
+        if pod.moves:
+            del node.movable[pod.uid]
+            self._count(node, -pod.cost, now_ns)
+
+    def _count(self, node: Node, cost: float, now_ns: int) -> None:
+        columns, row = self.columns, node.row
+        columns.movable_count_N[row] = len(node.movable)
+        columns.cost_N[row] += cost  # exact: costs are multiples of 2^-27
+        columns.changed_ns_N[row] = now_ns
+
+    # ---- other objects -------------------------------------------------------------------------------------------------------
+
+    def set_object(self, resource: str, obj: Object) -> None:
+        """Add or replace an object of one of ``RESOURCES``."""
+        self.version += 1
+        if resource == DAEMON_SETS:
+            self.daemons.set(obj)
+        elif resource == BUDGETS:
+            allowed = (obj.get("status") or NOTHING).get("disruptionsAllowed", 0)
+            self.budgets.setdefault(namespace_of(obj), {})[name_of(obj)] = (selectors.from_object(obj["spec"].get("selector")), allowed)
+        else:
+            self.engine.set_object(WATCHED[resource], obj)
+
+    def remove_object(self, resource: str, obj: Object) -> None:
+        """Undo ``set_object``."""
+        self.version += 1
+        if resource == DAEMON_SETS:
+            self.daemons.remove(obj)
+        elif resource == BUDGETS:
+            del self.budgets[namespace_of(obj)][name_of(obj)]
+        else:
+            self.engine.remove_object(WATCHED[resource], obj)
+
+    def budgets_of(self, pod: Pod) -> dict[str, int]:
+        """The disruptions that each PodDisruptionBudget of a Pod allows, by ``namespace/name``."""
+        namespace, labels = pod.info.namespace, pod.info.labels
+        budgets = self.budgets.get(namespace, NOTHING).items()
+        return {f"{namespace}/{name}": allowed for name, (selector, allowed) in budgets if selector.matches(labels)}

@@ -1,0 +1,59 @@
+"""A cluster's node autoscaler: start it, and ask it for reasons."""
+
+from typing import TYPE_CHECKING
+
+from kubesim.api.crd.build import ANYTHING, definition
+from kubesim.api.meta import name_of, uid_of
+from kubesim.api.node_template import ObjectsOf
+from kubesim.api.problems import Problem
+from kubesim.apiserver.requests import create
+from kubesim.autoscaler.options import KARPENTER
+from kubesim.cluster.config import ClusterConfig
+from kubesim.cluster.control_plane import ControlPlane
+from kubesim.cluster.offered import DEFINITIONS, await_served
+from kubesim.types import Object
+
+if TYPE_CHECKING:
+    from kubesim.autoscaler.base import Autoscaler
+
+KARPENTER_KINDS = (
+    ("NodePool", "karpenter.sh", "v1"),
+    ("EC2NodeClass", "karpenter.k8s.aws", "v1"),
+    ("AKSNodeClass", "karpenter.azure.com", "v1beta1"),
+)
+
+
+def start_autoscaler(config: ClusterConfig, parts: ControlPlane, objects: ObjectsOf, warnings: list[Problem]) -> "Autoscaler | None":
+    """Start the autoscaler of a configuration, if it has one. Raises ValueError for a pool without a size."""
+    settings = config.autoscaler
+    if settings is None:
+        return None
+    from kubesim.autoscaler import component  # most clusters have none
+
+    if settings.name == KARPENTER:
+        _define_kinds(parts)
+    link = parts.link(settings.name)
+    return component.start_autoscaler(settings, link, parts.kubelets, objects, warnings, config.scheduler, config.scheduler_plugins)
+
+
+def _define_kinds(parts: ControlPlane) -> None:
+    """Serve Karpenter's kinds, as its installation does. Its real definitions may replace these."""
+    for kind, group, version in KARPENTER_KINDS:
+        own = definition(kind, group, version, {"spec": ANYTHING, "status": ANYTHING}, namespaced=False)
+        if parts.apiserver.peek(DEFINITIONS, "", name_of(own)) is None:
+            parts.apiserver.call(create(DEFINITIONS, "", own))
+            await_served(parts.apiserver, name_of(own), None)
+
+
+def why_stays(autoscaler: "Autoscaler | None", node: str) -> Object:
+    """Why a node is still there, or when and why it was removed. Raises ValueError for an unknown node, or without an autoscaler."""
+    if autoscaler is None:
+        raise ValueError(f"only an autoscaler removes nodes; give one (--autoscaler, or autoscaler= in Python) to ask why {node} stays")
+    stay = autoscaler.why_stays(node)
+    return {"node": node, "autoscaler": autoscaler.name, "reason": stay.reason, "message": stay.message}
+
+
+def why_no_node(autoscaler: "Autoscaler | None", pod: Object) -> Object:
+    """The key ``autoscaler`` of a Pod's explanation; nothing unless the Pod waits for a node."""
+    message = autoscaler.explain_pod(uid_of(pod)) if autoscaler else ""
+    return {"autoscaler": message} if message else {}

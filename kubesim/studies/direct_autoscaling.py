@@ -1,0 +1,113 @@
+"""A node autoscaler in a direct replay. It learns of each change after the watch latency, as it does in a cluster."""
+
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Any
+
+from kubesim._core.replay.infos import Infos
+from kubesim.api.gpus import DEVICES_ANNOTATION
+from kubesim.api.meta import annotations_of, name_of, with_annotations
+from kubesim.api.node_template import NodeTemplate
+from kubesim.api.problems import Problem
+from kubesim.autoscaler.environment import with_taints
+from kubesim.autoscaler.records import Node, Pod
+from kubesim.cluster.config import ClusterConfig
+from kubesim.kernel.time import SECOND
+from kubesim.scheduler.pod_facts import PodInfo
+from kubesim.types import Object
+
+if TYPE_CHECKING:
+    from kubesim.studies.player import Player
+
+AFTER_DELIVERY = 1  # a priority: the scheduler's watch of the same instant comes first
+
+
+class DirectEnvironment:
+    """The ``Environment`` of ``autoscaler`` on a player. Pods are records without objects, as the scheduler's are."""
+
+    records_events = False
+
+    def __init__(self, player: "Player", config: ClusterConfig, nodes: Sequence[Object]) -> None:
+        assert config.autoscaler is not None
+        self.kernel, self._player, self._latency_ns = player.kernel, player, config.watch_latency_ns
+        self._nodes = {name_of(node): node for node in nodes}
+        warnings: list[Problem] = []
+        cloud = config.autoscaler.cloud(lambda resource: nodes if resource == "nodes" else (), warnings)
+        self.autoscaler = config.autoscaler.make(cloud, self, warnings, config.scheduler, config.scheduler_plugins)
+        self._view = view = self.autoscaler.view
+        resources = player.trace.resources
+        columns = [(index, view.table.column(resources[index])) for index in range(len(resources))]
+        self._infos = Infos(player.trace, columns, lambda pod: view.engine.memo.info(player.pods.shown(pod, "")), player.pods)
+        self._records: dict[int, Pod] = {}  # by the Pod's index in the trace
+        self._count = 0
+        self._shows_devices = bool(config.scheduler_plugins)
+        for node in nodes:
+            self.autoscaler.node_changed(node)
+        player.on_bind.append(self._later(self._bound))
+        player.on_unschedulable.append(self._later(self._unschedulable))
+        player.on_end.append(self._later(self._ended))
+
+    def _later(self, function: Callable[..., object]) -> Callable[..., object]:
+        kernel, latency_ns = self.kernel, self._latency_ns
+        return lambda *arguments: kernel.schedule(kernel.now_ns + latency_ns, AFTER_DELIVERY, function, arguments)
+
+    # ---- changes -------------------------------------------------------------------------------------------------------------
+
+    def _record(self, pod: int) -> Pod:
+        record = self._records.get(pod)
+        if record is None:
+            self._count += 1
+            info: Any = self._infos.info(pod, str(self._count))
+            record = self._records[pod] = Pod(info, info.facts.demand, self.kernel.now_ns // SECOND * SECOND, self._view.version)
+        return record
+
+    def _bound(self, pod: int, node_name: str) -> None:
+        record = self._record(pod)
+        if self._shows_devices:
+            self._show_devices(record.info, node_name)
+        self.autoscaler.pod_changed(record, node_name)
+
+    def _show_devices(self, info: PodInfo, node_name: str) -> None:
+        """Copy the GPUs that the scheduler chose for a Pod."""
+        table = self._player.engine.table
+        row = table.find(node_name)
+        for other in table.pods[row].values() if row >= 0 else ():
+            if other.key == info.key and (devices := annotations_of(other.obj).get(DEVICES_ANNOTATION)):
+                info.obj = with_annotations(info.obj, {DEVICES_ANNOTATION: devices})
+
+    def _unschedulable(self, pod: int, nominated: str) -> None:
+        record = self._records.get(pod)
+        if record is None or nominated or record.uid not in self._view.pending:
+            self.autoscaler.pod_changed(self._record(pod), "", True, nominated)
+
+    def _ended(self, pod: int, state: int) -> None:
+        if (record := self._records.pop(pod, None)) is not None:
+            self.autoscaler.pod_removed(record.uid)
+
+    # ---- actions -------------------------------------------------------------------------------------------------------------
+
+    def register_node(self, node: Object, template: NodeTemplate | None = None) -> None:
+        """Add a node to the replay, or replace it."""
+        self._nodes[name_of(node)] = node
+        self._player.set_node(node)
+        self.kernel.after(self._latency_ns, self.autoscaler.node_changed, node)
+
+    def update_node(self, node: Node, add: Sequence[Object] = (), remove: Sequence[str] = (), cordoned: bool | None = None) -> None:
+        """Change a node's taints and cordon."""
+        if (stored := self._nodes.get(node.name)) is not None:
+            spec = stored.get("spec") or {}
+            is_cordoned = spec.get("unschedulable", False) if cordoned is None else cordoned
+            self.register_node({**stored, "spec": {**spec, "taints": with_taints(spec, add, remove), "unschedulable": is_cordoned}})
+
+    def delete_node(self, node: Node) -> None:
+        """Remove a node from the replay."""
+        del self._nodes[node.name]
+        self._player.remove_node(node.name)
+        self.kernel.after(self._latency_ns, self.autoscaler.node_removed, node.name)
+
+    def evict(self, pod: Pod, grace_seconds_max: int | None, done: Callable[[bool], object], forces: bool = False) -> None:
+        """End a Pod, which is then submitted again. A trace has no PodDisruptionBudgets."""
+        self._player.evict(pod.info.index)
+        done(True)
+
+    def event(self, subject: Pod | Node | None, type_: str, reason: str, message: str) -> None:
+        """A direct replay has no Events."""
