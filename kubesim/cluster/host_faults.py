@@ -75,13 +75,14 @@ class InjectingHosts(_Proxy, Hosts):
     def __getitem__(self, name: str) -> Host:
         return InjectingHost(self._cluster, self._plain[name])
 
-    def partition(self, *groups: Iterable[str]) -> None:
+    # Both were released with variadic signatures.
+    def partition(self, *groups: Iterable[str], **kwargs: Any) -> None:
         """Inject ``partition-hosts`` in place of an earlier one; without groups, end it."""
-        _partition(self._cluster, [list(group) for group in groups])
+        _partition(self._cluster, [list(group) for group in groups], **kwargs)
 
-    def heal(self) -> None:
+    def heal(self, *args: Any, **kwargs: Any) -> None:
         """End all faults of hosts."""
-        _heal(self._cluster)
+        _heal(self._cluster, *args, **kwargs)
 
 
 @recorded

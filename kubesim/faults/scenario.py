@@ -12,6 +12,7 @@
 
 from collections.abc import Callable, Mapping
 from functools import partial
+from numbers import Integral
 from pathlib import Path
 from typing import Any
 
@@ -67,7 +68,9 @@ class _Reader(Checker):
         elif not isinstance(value, Mapping):
             self.invalid(at, value, f"expected a fault, a list of faults or a {KIND}")
         elif "faults" in value or "apiVersion" in value or value.get("kind") == KIND:
-            if scenario := self.record(at, value, SCENARIO):
+            if value.get("kind") == KIND and value.get("faults") == []:
+                self.complain(join(at, "faults"), "is empty; expected at least one fault")
+            elif scenario := self.record(at, value, SCENARIO):
                 self.read(join(at, "faults"), scenario["faults"], scenario.get("seed", 0))
         elif "random" in value:
             if found := self.record(at, value, Record({"random": dict}, ("random",))):
@@ -92,6 +95,9 @@ class _Reader(Checker):
             return
         is_rule = key == "kind" and kind.name in api.KINDS and value.keys().isdisjoint(("at", "duration"))
         entry = self.record(at, self._with_released_delay(at, value) if is_rule else value, self._shape(key, kind))
+        for field in ("at", "duration") if self.document else ():
+            if value.get(field, 0) is None:  # it would start at once, or never end
+                self.invalid(join(at, field), None, 'expected a duration such as "30s"')
         if entry is None:
             return
         parameters = {each.name: entry.get(each.name, each.default) for each in kind.parameters}
@@ -151,7 +157,7 @@ def from_value(value: Any, target: Target, kinds: Kinds = None, warn: Warn = Non
 
 def make_fault(target: Target, kind: str, *, seed: int = 0, **fields: Any) -> Fault:
     """A fault from Python arguments, as ``make_fault(target, "fail-node", node="node-1", at="30s")``. Raises ScenarioError."""
-    in_ns = {name: fields[name] for name in NANOSECOND_ARGUMENTS if type(fields.get(name)) is int}
+    in_ns = {name: int(fields[name]) for name in NANOSECOND_ARGUMENTS if _is_integer(fields.get(name))}
     reader = _Reader(target)
     reader.entry("", {"fault": kind, **fields, **{name: format_duration(value) for name, value in in_ns.items()}}, seed)
     [fault] = reader.result()
@@ -159,6 +165,10 @@ def make_fault(target: Target, kind: str, *, seed: int = 0, **fields: Any) -> Fa
         if 0 < value < MILLISECOND:
             target.warn(Problem(name, f'{value} means {value}ns, since integers are nanoseconds; write "{value}s" for seconds'))
     for name in (each.name for each in fault.kind.parameters if each.read is span and each.name not in in_ns):
-        if type(fields.get(name)) is int and fields[name] >= MILLISECOND:
+        if _is_integer(fields.get(name)) and fields[name] >= MILLISECOND:
             target.warn(Problem(name, f'{fields[name]} means seconds here; write "{format_duration(fields[name])}" for nanoseconds'))
     return fault
+
+
+def _is_integer(value: Any) -> bool:
+    return isinstance(value, Integral) and hasattr(value, "__index__") and not isinstance(value, bool)

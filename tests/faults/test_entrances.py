@@ -1,5 +1,6 @@
 """A fault means the same, and is in the log, whichever way it comes in."""
 
+import numpy as np
 import pytest
 
 from kubesim import Cluster
@@ -38,7 +39,7 @@ def test_a_delay_in_nanoseconds_keeps_its_released_meaning_with_a_warning():
 
 def test_an_integer_argument_in_a_doubtful_unit_is_reported():
     cluster = Cluster(nodes=2)
-    cluster.inject("slow-link", **{"from": "node-1", "to": "node-2"}, latency=50_000_000, at=30, duration=30 * SECOND)
+    cluster.inject("slow-link", **{"from": "node-1", "to": "node-2"}, latency=50_000_000, at=np.int64(30), duration=30 * SECOND)
     assert [each.source for each in cluster.warnings] == ["at", "latency"]
 
 

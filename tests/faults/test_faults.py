@@ -237,6 +237,8 @@ WRONG = {
     "an unknown field at the top": (changed("seed: 3", "seeds: 3"), ['line 3: seeds: unknown field; expected "seed"']),
     "a wrong seed": (changed("seed: 3", "seed: -1"), ["line 3: seed: Invalid value: -1: expected a whole number from 0 to 1844674407"]),
     "no list": (SCENARIO.partition("- fault")[0] + "  7\n", ["faults: Invalid value: 7: expected a fault, a list of faults"]),
+    "no faults": (SCENARIO.partition("- fault")[0] + "  []\n", ["faults: is empty"]),
+    "an empty duration": (changed("duration: 3m", "duration:"), ["line 7: faults[0].duration: Invalid value: null"]),
     "not YAML": ("a: [1\n", ["not YAML"]),
     "empty": ("", ["holds no faults; expected a FaultScenario"]),
 }  # fmt: skip

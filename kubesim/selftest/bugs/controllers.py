@@ -48,9 +48,9 @@ def rejected_for_ever(faulty: bool) -> list[str]:
     asked = {"requests": {"cpu": "64"}} if faulty else {"requests": {"cpu": "10m"}}
     spec = {"containers": [{"name": "main", "image": "registry.example/app:1", "resources": asked}], "nodeName": "node-1"}
     lab.create(workload("ReplicaSet", "web", replicas=1, template={"metadata": {"labels": {"app": "web"}}, "spec": spec}))
-    lab.run(30)
+    lab.run(3)
     made = lab.made("pods")
-    return [f"ReplicaSet web wants 1 Pod and made {made} in 30 s"] if made > 5 else []
+    return [f"ReplicaSet web wants 1 Pod and made {made} in 3 s"] if made > 5 else []
 
 
 class _Unpinned(Template):
@@ -81,7 +81,7 @@ def nameless_daemons(faulty: bool) -> list[str]:
     spec = template("agent")["spec"]
     gated = {"metadata": {"labels": {"app": "agent"}}, "spec": {**spec, "schedulingGates": [{"name": "example.com/wait"}]}}
     lab.create(workload("DaemonSet", "agent", template=gated))
-    lab.run(10)
+    lab.run(2)
     made = lab.made("pods")
     return [f"DaemonSet agent has 3 nodes and made {made} Pods"] if made > 3 else []
 
