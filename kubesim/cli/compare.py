@@ -56,7 +56,7 @@ def compare(
       kubesim compare examples/trace --scheduler-config examples/packing.yaml --report report.html
       kubesim compare shop.yaml --nodes-file small.yaml --nodes-file large.yaml
       kubesim compare --from dump.json --scheduler-config examples/packing.yaml
-      kubesim compare openb/ --plugin mine.py:Mine --seeds 30 --dask tcp://127.0.0.1:8786 --output study
+      kubesim compare openb/ --plugin mine.py:Mine --dask tcp://127.0.0.1:8786 --output study
     """
     if workers is not None and dask is not None:
         raise BadInput("--workers and --dask are both given; expected one of them")

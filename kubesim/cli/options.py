@@ -57,6 +57,7 @@ def _check_until(context: click.Context, option: click.Parameter, text: str | No
 
 
 PLUGIN_HELP = "A custom scheduler plugin; repeatable."
+NODES_HELP = "N nodes of 8 CPUs and 32 GiB, or N of a trace's own.  [default: those of the trace or dump; 10 for manifests]"
 NODES_FILE_HELP = "Nodes from a YAML, JSON or CSV file: Node objects, groups, rows or node pools."
 json_option = click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 recursive_option = click.option("-R", "--recursive", is_flag=True, help="Also read the subfolders of a folder of manifests.")
@@ -90,7 +91,7 @@ run_options = option_group(
 )
 # A whole cluster: run, explain and replay.
 cluster_options = option_group(
-    cluster_option("--nodes", type=int, metavar="N", help="N nodes of 8 CPUs and 32 GiB, or N of a trace's own nodes.  [default: 10]"),
+    cluster_option("--nodes", type=int, metavar="N", help=NODES_HELP),
     cluster_option("--nodes-file", metavar="FILE", help=NODES_FILE_HELP),
     scheduler_options,
     run_options,

@@ -73,7 +73,7 @@ def _sample(series: "Table", steps: int) -> "Table":
 
 def _print(results: "Results") -> None:
     from kubesim.report import Section
-    from kubesim.report.units import duration, percent
+    from kubesim.report.units import percent, time_unit
     from kubesim.results import sections
     from kubesim.results.metrics import METRICS, RESOURCE_METRICS, resources_of, share
 
@@ -81,7 +81,9 @@ def _print(results: "Results") -> None:
     resources = resources_of(series)
     usage = [(name, *(percent(metrics[f"{name}_{kind}"]) for kind in RESOURCE_METRICS)) for name in resources]
     shares = [map(percent, share(series, name, "allocated")) for name in resources]
-    over_time = list(zip(map(duration, series["time"]), series["bound_pods"], series["pending_pods"], *shares))
+    unit, unit_seconds = time_unit(series["time"][-1])
+    times = [f"{seconds / unit_seconds:,.2f} {unit}" for seconds in series["time"]]
+    over_time = list(zip(times, series["bound_pods"], series["pending_pods"], *shares))
     causes = [(pods, cause) for cause, pods, *_ in sections.causes(results.pods, series["time"][-1]).rows[:CAUSES_MAX]]
     figures = [name for name in METRICS if name.startswith(("wait", "makespan", "nodes", "cost"))]
     has_jobs = metrics["jobs"] < metrics["pods"] or len(results.owners) or metrics["job_wait_max_seconds"] != metrics["wait_max_seconds"]

@@ -3,6 +3,7 @@
 Names from users' files pass through ``printable``, so that they cannot act on the terminal.
 """
 
+import re
 import shutil
 import sys
 from collections.abc import Iterable
@@ -19,6 +20,7 @@ if TYPE_CHECKING:
 
 WARNINGS_MAX = 30
 WIDTH_MIN = 60
+_UNESCAPED_CONTROL = re.compile("[\x80-\x9f\u202a-\u202e\u2066-\u2069]")  # JSON allows these as they are
 
 
 def _check_path(context: click.Context, option: click.Parameter, path: str | None) -> str | None:
@@ -71,7 +73,8 @@ def print_json(value: Any) -> None:
     """Print the result of ``--json``."""
     import orjson
 
-    click.echo(orjson.dumps(value, option=orjson.OPT_INDENT_2).decode())
+    text = orjson.dumps(value, option=orjson.OPT_INDENT_2).decode()
+    click.echo(text if text.isascii() else _UNESCAPED_CONTROL.sub(lambda match: f"\\u{ord(match[0]):04x}", text))
 
 
 def print_report(answer: str, sections: Iterable["Section"], headings: bool = False, rows_max: int | None = None) -> None:

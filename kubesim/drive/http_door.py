@@ -1,4 +1,4 @@
-"""The door to HTTP extenders of the scheduler: POST JSON, wait for JSON."""
+"""The HTTP transport to scheduler extenders."""
 
 import json
 from typing import Any
@@ -7,8 +7,8 @@ SECOND = 1_000_000_000
 
 
 def post_json(url: str, body: dict[str, Any], timeout_ns: int) -> Any:
-    """The answer of a server. Raises OSError when there is none, or when it is no JSON."""
-    from urllib.request import Request, urlopen  # with TLS and much else, which nobody needs to read who has no extender
+    """Return the decoded response. Raises OSError if there is none, or if it is not JSON."""
+    from urllib.request import Request, urlopen  # slow to import, and most runs have no extender
 
     request = Request(url, json.dumps(body).encode(), {"Content-Type": "application/json"})
     try:

@@ -45,6 +45,8 @@ def render(result: Object, form: str, steps: Sequence[Step] = ()) -> str:
 
 def _answer(result: Object) -> str:
     count, phases, nodes = result["pods"]["count"], result["pods"]["phases"], counted(result["nodes"]["count"], "node")
+    if down := result["nodes"]["count"] - result["nodes"]["ready"]:
+        nodes += f" ({down:,} not ready)"
     if not count:
         state = f"There are no Pods on the {nodes}."
     elif phases.keys() == {"Running"}:

@@ -22,7 +22,7 @@ def duration(seconds: float | None, like: float | None = None) -> str:
     if seconds is None:
         return MISSING
     name, length = time_unit(seconds if like is None else like)
-    return f"{number(seconds / length)} {name}"
+    return f"{number(round(seconds / length, 4))} {name}"
 
 
 def percent(fraction: float | None) -> str:

@@ -185,7 +185,9 @@ def causes(pods: Table, end: float) -> Section:
     is_unready = _is_unready(pods)
     for cause, members in _groups(pods.coded("reason"), is_unready):
         rows.append((f"On a node: {cause}", *_cause_figures(pods, members, unready, is_unready)))
-    return Section("Why Pods wait", CAUSE_COLUMNS, sorted(rows, key=lambda row: -row[1]), text="" if rows else "No Pod had to wait.")
+    longest = max((row[3] for row in rows), default=0)
+    shown = [(*row[:3], duration(row[3], longest), row[4]) for row in sorted(rows, key=lambda row: -row[1])]
+    return Section("Why Pods wait", CAUSE_COLUMNS, shown, text="" if rows else "No Pod had to wait.")
 
 
 def _groups(column: Coded, is_member: Any) -> list[tuple[str, Any]]:
@@ -196,7 +198,7 @@ def _groups(column: Coded, is_member: Any) -> list[tuple[str, Any]]:
     return sorted(groups, key=lambda group: group[1][0])
 
 
-def _cause_figures(pods: Table, members: Any, seconds: Any, is_waiting: Any) -> tuple[int, int, str, str]:
+def _cause_figures(pods: Table, members: Any, seconds: Any, is_waiting: Any) -> tuple[int, int, float, str]:
     names = Table({name: pods.stored(name) for name in ("namespace", "owner", "name")}).take(members[:EXAMPLES_MAX])
     workloads = Counter(f"{pod['namespace']}/{pod['owner'] or pod['name']}" for pod in names)
-    return len(members), int(is_waiting[members].sum()), duration(float(seconds[members].mean())), workloads.most_common(1)[0][0]
+    return len(members), int(is_waiting[members].sum()), float(seconds[members].mean()), workloads.most_common(1)[0][0]

@@ -2,12 +2,13 @@
 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import Any
 
 from kubesim.report import Cell, Section
 from kubesim.report.charts import thin, time_chart
 from kubesim.report.heat_map import heat_map
-from kubesim.report.units import counted
+from kubesim.report.units import counted, duration
 from kubesim.results import Results, Table, sections
 from kubesim.results.metrics import JOB_METRICS, describe
 
@@ -100,6 +101,8 @@ def owner_sections(owners: Table, variants: Sequence[str]) -> list[Section]:
 
 def _cell(row: Row) -> Cell:
     show = describe(row["metric"]).format
+    if show is duration:
+        show = partial(duration, like=row["mean"] or row["difference"])
     if row["difference"] is None or row["verdict"] == "same":
         return Cell(show(row["mean"]), "same" if row["verdict"] == "same" else "")
     margin = "" if row["high"] is None else f" ± {show(row['high'] - row['difference'])}"

@@ -1,5 +1,6 @@
 """The one reader of nodes: a number, Node objects, groups, rows or node pools, in memory or in a file."""
 
+import re
 import warnings
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
@@ -20,6 +21,7 @@ from kubesim.workload.traces import is_trace, read_node_csv
 
 Nodes = int | str | Path | Mapping[str, Any] | Sequence[Mapping[str, Any]]
 FORMS = 'Node objects, groups with a count, rows with cpu and memory, or "pools:"'
+TABLE_HEADER = re.compile(r'"?\w[\w ]*"?[,;\t][^:\n]*\n')
 OBJECT_FIELDS = frozenset(("kind", "apiVersion", "metadata", "spec", "status", "template"))
 
 
@@ -38,10 +40,12 @@ def make_nodes(nodes: Any, warn: Warn = warnings.warn) -> list[Object]:
 
 
 def read_nodes(path: str | Path, warn: Warn = warnings.warn) -> list[Object]:
-    """Return the Nodes of a YAML or JSON file."""
+    """Return the Nodes of a file."""
     text, source = files.read_text(path), files.source_name(path)
     if not text.strip():  # what a failed `kubectl get nodes > file` leaves
         raise refusal(source, "the file is empty; expected Node objects, or a count and a template")
+    if TABLE_HEADER.match(text) and Path(path).is_file():  # a table under another name
+        return read_node_csv(path, warn)
     return parse_nodes(text, source, warn)
 
 

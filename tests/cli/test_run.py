@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from kubesim.cli.main import main
+from kubesim.cli.reporting import print_json
 from kubesim.version import VERSION
 from kubesim.workload.generators import deployment
 
@@ -99,6 +100,11 @@ def test_an_internal_error_has_its_own_status(capsys, monkeypatch):
     monkeypatch.setattr("kubesim.cli.run._generate", lambda *_: {}["\x1b[2J"])
     assert main(["run", "--pods", "1"]) == 70
     assert "KeyError" in (err := capsys.readouterr().err) and "internal error" in err and "\x1b" not in err
+
+
+def test_json_cannot_act_on_a_terminal(capsys):
+    print_json({"name": "é\x9b\u202e"})
+    assert (out := capsys.readouterr().out).split() == ["{", '"name":', r'"é\u009b\u202e"', "}"] and json.loads(out)
 
 
 def test_a_shell_completes_commands_and_files(capsys, monkeypatch):

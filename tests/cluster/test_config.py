@@ -68,6 +68,7 @@ def test_options_beside_a_config_are_warned_of():
 
 NODE_FILES = {
     "nodes.csv": "count,cpu,memory\n2,16,64Gi\n",
+    "nodes.txt": "count;cpu;memory\n2;16;64Gi\n",
     "pools.yaml": "pools: [{name: main, price: 1, count: 2, allocatable: {cpu: 16, memory: 64Gi}}, {name: empty, price: 1}]",
     "bare-pools.yaml": "[{name: main, price: 1, count: 2, allocatable: {cpu: 16, memory: 64Gi}}]",
     "rows.json": '[{"count": 2, "cpu": 16, "memory": "64Gi"}]',
