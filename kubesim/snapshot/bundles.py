@@ -57,7 +57,7 @@ class BundleReader:
 
     def note(self, snapshot: Snapshot) -> None:
         """Name what was skipped."""
-        snapshot.warn("files without Kubernetes objects are skipped", self._foreign)
+        snapshot.warn("files without Kubernetes objects are skipped", (re.split("[/:]", name)[-1] for name in self._foreign), minor=True)
         snapshot.warn("files whose objects do not name their kind are skipped", self._untyped, general=True)
 
 

@@ -49,7 +49,7 @@ def add_warnings(answer: Answer, cluster: Cluster, pods: Collection[Object], gap
     answer.warnings = list(dict.fromkeys([*answer.warnings, *lacking, *specific, *general]))
     if answer.assumptions:
         others = counted(len(answer.assumptions), "other assumption")
-        answer.warnings.append(f"this answer does not depend on {others} about the dump; --json and --report list them")
+        answer.warnings.append(f"{others} about the dump should not affect this answer; --json and --report have them")
 
 
 def _involved(cluster: Cluster, pods: Collection[Object]) -> Iterator[str]:
