@@ -20,6 +20,7 @@ import numpy as np
 from kubesim.api.gpus import WHOLE
 
 SHAPES_MAX = 256
+STATES_AT_ONCE = 16_384  # so that the intermediate arrays stay in the cache
 
 
 class _Group(NamedTuple):
@@ -42,24 +43,36 @@ def stranded(
     """
     shapes_SR, count_S = _typical(requests_RA)
     edges = [np.unique(shapes_SR[:, column]) for column in (0, 1)]
-    free_RE = [np.maximum(size_V[size_E] - used_E, 0) for size_V, used_E in zip(size_VR.T, allocated_RE)]
-    rests_GE = [np.where(shared_E > 0, WHOLE - shared_E, 0) for shared_E in shared_GE]
-    cell_V, cell_E = _cell(edges, size_VR.T), _cell(edges, free_RE)
+    groups, cell_V = list(_groups(shapes_SR, count_S, edges)), _cell(edges, size_VR.T)
     pods_RV = np.zeros(size_VR.T.shape)
-    usable_RE = [np.zeros(len(size_E)) for _ in free_RE]  # summed over the Pods
-    for group in _groups(shapes_SR, count_S, edges):
+    for group in groups:
+        pods_RV[np.flatnonzero(group.least_R)] += _fitting(group, cell_V, size_VR.T)
+    lost_RE = [np.empty(len(size_E), np.int64) for _ in allocated_RE]
+    for start in range(0, len(size_E), STATES_AT_ONCE):
+        part = slice(start, start + STATES_AT_ONCE)
+        free_RE = [np.maximum(size_V[size_E[part]] - used_E[part], 0) for size_V, used_E in zip(size_VR.T, allocated_RE)]
+        rests_GE = [np.where(shared_E[part] > 0, WHOLE - shared_E[part], 0) for shared_E in shared_GE]
+        usable_RE = _usable(groups, _cell(edges, free_RE), free_RE, rests_GE, gpu)
+        for lost_E, free_E, usable_E, pods_V in zip(lost_RE, free_RE, usable_RE, pods_RV):
+            lost_E[part] = _lost(free_E, usable_E, pods_V[size_E[part]])
+    return lost_RE
+
+
+def _usable(groups: Sequence[_Group], cell_E: Any, free_RE: Sequence[Any], rests_GE: Sequence[Any], gpu: int | None) -> Any:
+    """What is free and of use to a Pod, summed over the Pods."""
+    usable_RE = np.zeros((len(free_RE), len(cell_E)))
+    for group in groups:
         left_RE = list(free_RE)
         if gpu is not None and group.least_R[gpu]:
             left_RE[gpu] = free_RE[gpu] - sum(rest_E * (rest_E < group.least_R[gpu]) for rest_E in rests_GE)
-        pods_V, fitting_E = _fitting(group, cell_V, size_VR.T), _fitting(group, cell_E, left_RE)
+        fitting_E = _fitting(group, cell_E, left_RE)
         for column in np.flatnonzero(group.least_R):
-            pods_RV[column] += pods_V
             usable_RE[column] += fitting_E * left_RE[column]
-    return [_lost(free_E, usable_E, pods_V[size_E]) for free_E, usable_E, pods_V in zip(free_RE, usable_RE, pods_RV)]
+    return usable_RE
 
 
 def _lost(free_E: Any, usable_E: Any, pods_E: Any) -> Any:
-    return np.rint((free_E * pods_E - usable_E) / np.maximum(pods_E, 1)).astype(np.int64)
+    return np.rint((free_E * pods_E - usable_E) / np.maximum(pods_E, 1))
 
 
 def _cell(edges: Sequence[Any], amounts: Sequence[Any]) -> Any:

@@ -113,7 +113,7 @@ class Table:
 
     def _exported(self) -> dict[str, Any]:
         """Lists as they are, so that the receiver infers their types, and everything else as arrays."""
-        return {name: column if isinstance(column := self.stored(name), list) else as_array(column) for name in self._data}
+        return {name: column if isinstance(column := self.stored(name), list) else _wide(as_array(column)) for name in self._data}
 
     def to_pandas(self) -> Any:
         """Return a ``pandas.DataFrame``. Needs the ``tables`` extra."""
@@ -161,3 +161,7 @@ def _arrow_array(arrow: Any, values: Any) -> Any:
 
 def _selected(column: Column, rows: Any) -> Column:
     return [column[row] for row in np.arange(len(column))[rows].tolist()] if isinstance(column, list) else part(column, rows)
+
+
+def _wide(array: Any) -> Any:
+    return array.astype(np.int64, copy=False) if array.dtype.kind == "i" else array

@@ -72,7 +72,8 @@ def _results(pods: PodColumns, states: Nodes, end_ns: int, faults: Table, warnin
     if trace is not None and trace.job_count:  # the time before the first arrival is no part of the workload
         begin_ns = int(pods.created_ns_A.min(initial=trace.arrival_ns_J[0]))
     history = NodeHistory(states, pods, begin_ns if begin_ns < end_ns else 0, end_ns)
-    nodes, series, notes = _nodes(states, pods, history), _series(pods, history), list(map(str, warnings))
+    objects = [each[-1].node or next(state.node for state in reversed(each) if state.node) for each in states.values()]
+    nodes, series, notes = _nodes(states, objects, pods, history), _series(pods, history), list(map(str, warnings))
     del history
     if 0 < (unpriced := nodes["price_per_hour"].count(None)) < len(nodes):
         notes.append(f"{unpriced:,} of {len(nodes):,} nodes have no price and count as free")
@@ -84,7 +85,7 @@ def _results(pods: PodColumns, states: Nodes, end_ns: int, faults: Table, warnin
     jobs = Jobs(trace, pods, end_ns)
     table, job_table = Table(_pod_columns(pods) | jobs.pod_table_columns()), jobs.table()
     metrics = compute_metrics(table, series)
-    notes += oversized(trace, job_table, _last_versions(states))
+    notes += oversized(trace, job_table, objects)
     return Results(table, nodes, series, faults, metrics | jobs.pod_counts(metrics) | job_metrics(job_table), notes, job_table)
 
 
@@ -108,18 +109,13 @@ def _pod_columns(pods: PodColumns) -> dict[str, Any]:
     }
 
 
-def _last_versions(states: Nodes) -> list[Object]:
-    return [next(state.node for state in reversed(each) if state.node) for each in states.values()]
-
-
-def _nodes(states: Nodes, pods: PodColumns, history: NodeHistory) -> Table:
-    nodes = _last_versions(states)
+def _nodes(states: Nodes, nodes: Sequence[Object], pods: PodColumns, history: NodeHistory) -> Table:
     prices = [price_of(node) for node in nodes]
     costs = history.integral(history.price_V[history.version_E]) / PRICE_SCALE / 3600
     columns: dict[str, Any] = {
         "name": list(states),
-        "zone": [(node["metadata"].get("labels") or {}).get(ZONE_LABEL, "") for node in nodes],
-        "pool": [pool_of(node) for node in nodes],
+        "zone": lambda: [(node["metadata"].get("labels") or {}).get(ZONE_LABEL, "") for node in nodes],
+        "pool": lambda: list(map(pool_of, nodes)),
         "added": [each[0].time_ns / 1e9 for each in states.values()],
         "removed": [None if each[-1].node else each[-1].time_ns / 1e9 for each in states.values()],
         "pods": np.bincount(pods.node.codes + 1, minlength=len(nodes) + 1)[1 : len(nodes) + 1],
@@ -141,25 +137,26 @@ def _fractions(parts: Any, wholes: Any) -> Any:
 
 def _series(pods: PodColumns, history: NodeHistory) -> Table:
     time_ns_T, resources = history.time_ns_T, list(pods.amounts)
+    lost_RE = _stranded(pods, history)[:-1]
     dequeued_ns_A = np.where(pods.bound_ns_A == NEVER, pods.ended_ns_A, pods.bound_ns_A)
     columns = {
         "time": time_ns_T / 1e9,
         "pending_pods": _until(pods.created_ns_A, time_ns_T) - _until(dequeued_ns_A[dequeued_ns_A != NEVER], time_ns_T),
-        "bound_pods": history.total(history.allocated_RE[-1]),
+        "bound_pods": history.total(history.allocated_RE[-1]).astype(np.int32),
         "nodes": history.total_of_nodes(history.present_V),
         "nodes_ready": history.total_of_nodes(history.ready_V),
-        "nodes_in_use": history.total(history.in_use_E),
+        "nodes_in_use": history.total(history.in_use_E).astype(np.int32),
     }
-    for name, size_V, used_E, lost_E in zip(resources[:-1], history.allocatable_VR.T, history.allocated_RE, _stranded(pods, history)):
+    for name, size_V, used_E in zip(resources[:-1], history.allocatable_VR.T, history.allocated_RE):
         columns[f"{name}_allocatable"] = in_units(name, history.total_of_nodes(size_V))
         columns[f"{name}_allocated"] = in_units(name, history.total(used_E))
-        columns[f"{name}_stranded"] = in_units(name, history.total(lost_E))
+        columns[f"{name}_stranded"] = in_units(name, history.total(lost_RE.pop(0)))
     return Table(columns | _costs(history))
 
 
 def _until(events_ns: Any, time_ns_T: Any) -> Any:
     """The number of events up to and including each of the times."""
-    return np.bincount(np.searchsorted(time_ns_T, np.sort(events_ns)), minlength=len(time_ns_T)).cumsum()
+    return np.bincount(np.searchsorted(time_ns_T, np.sort(events_ns)), minlength=len(time_ns_T)).cumsum(dtype=np.int32)
 
 
 def _stranded(pods: PodColumns, history: NodeHistory) -> list[Any]:

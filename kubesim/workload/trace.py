@@ -60,7 +60,7 @@ class Trace:
     template_J: Any
     owner_J: Any
     line_J: Any
-    name_J: Any  # strings, or the numbers of the default names
+    name_J: Any  # strings, ASCII bytes, or the numbers of the default names
     objects: list[Object] | None  # the Pods as they were given to the constructor
     is_pod_per_core: bool  # as in SWF; a node must then take as many Pods as it has cores
     gone_ns_P: Any  # when each Pod is deleted, or None if all are left to finish
@@ -126,12 +126,14 @@ class Trace:
     def job_name(self, job: int) -> str:
         """Return the name of a job."""
         name = self.name_J[job]
-        return name if isinstance(name, str) else f"pod-{name}"
+        return name if isinstance(name, str) else name.decode() if isinstance(name, bytes) else f"pod-{name}"
 
     def job_names(self) -> list[str]:
         """Return the name of every job."""
         names: list[Any] = self.name_J.tolist()
-        return names if self.name_J.dtype == object else [f"pod-{number}" for number in names]
+        if self.name_J.dtype.kind == "i":
+            return [f"pod-{number}" for number in names]
+        return names if self.name_J.dtype == object else list(map(bytes.decode, names))
 
     def pod_name(self, pod: int) -> str:
         """Return the name of a Pod: that of its job, with an index if the job has several."""

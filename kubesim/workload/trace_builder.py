@@ -166,7 +166,7 @@ def _names(frame: Frame, size_J: Any, namespaces: list[str], template_J: Any) ->
             job, _, index = name.rpartition(".")
             if index.isdecimal() and (other := rows.get((namespace, job))) is not None and size_J[other] > max(int(index), 1):
                 raise frame.row(row).error("name", f"a name that differs from those of the Pods of {frame.place(other)}")
-    return np.array(names, object)
+    return np.array(names, bytes)
 
 
 def window_bounds(window: tuple[int | None, int | None], arrival_J: Any, origin_ns: int, source: str) -> tuple[int, int]:
@@ -189,13 +189,13 @@ def _selected(frame: Frame, arrival_J: Any, origin_ns: int, size_J: Any, selecti
         jobs = jobs[size_J[jobs].cumsum() - size_J[jobs] < selection.limit]
     if (count := int(size_J[jobs].sum())) > PODS_MAX:
         raise ValueError(f"{frame.source}: there are {count:,} Pods; expected at most {PODS_MAX:,} (use --window or --limit)")
-    return jobs, from_ns
+    return slice(None) if np.array_equal(jobs, np.arange(len(frame))) else jobs, from_ns
 
 
 def _per_pod(resource: str, amount_J: Any, size_J: Any, is_total: bool) -> Any:
     """Each Pod's request. A total is split as evenly as it can be, and the first Pods take the rest."""
     if not is_total:
-        return np.repeat(amount_J, size_J)
+        return amount_J if size_J.max() == 1 else np.repeat(amount_J, size_J)
     quantum = WHOLE if resource == SHARE_RESOURCE else QUANTA.get(resource, 1)
     is_whole_J = (amount_J % quantum == 0) & ((amount_J >= quantum * size_J) | (resource == SHARE_RESOURCE))
     quantum_J = np.where(is_whole_J, quantum, 1)

@@ -58,9 +58,9 @@ class Cells:
         parts = (map(str.strip, chunk.split(JOINER)) if _BLANK.search(chunk) else chunk.split(JOINER) for chunk in self.joined())
         return chain.from_iterable(parts)
 
-    def has(self, pattern: str) -> bool:
-        """Whether a cell of text matches a regular expression somewhere."""
-        return any(map(re.compile(pattern).search, self.chunks))
+    def has(self, text: str) -> bool:
+        """Whether a cell of text contains this."""
+        return any(text in chunk for chunk in self.chunks)
 
     @cached_property
     def plain(self) -> Any:

@@ -6,7 +6,7 @@ import sys
 import zlib
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
-from functools import cached_property
+from functools import cached_property, lru_cache
 from importlib import import_module
 from itertools import islice
 from pathlib import Path
@@ -26,6 +26,7 @@ CODECS = {b"\x1f\x8b": "gzip", b"BZh": "bz2", b"\xfd7zXZ\0": "lzma"}
 ZSTANDARD, ZIP, PARQUET, SQLITE = b"\x28\xb5\x2f\xfd", b"PK\x03\x04", b"PAR1", b"SQLite format 3\0"
 
 
+@lru_cache(maxsize=1024)
 def key(header: str) -> str:
     """Return a header without its case and punctuation."""
     return re.sub(r"[\W_]+", "", header.lower())

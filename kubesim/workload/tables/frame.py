@@ -60,7 +60,7 @@ class Frame:
         """Return a column as floats, or None unless its cells can be read without regard to the file's conventions."""
         cells = self.cells[field]
         may_group = self.decimal_mark == "," or (not self.decimal_mark and self.point_may_group)
-        return None if may_group and cells.has(r"\.") else cells.plain
+        return None if may_group and cells.has(".") else cells.plain
 
     def numbers(self, field: str) -> Any:
         """Return a column as floats, with NaN for an empty cell or an absent column. Raises ValueError for other text."""

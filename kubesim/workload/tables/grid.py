@@ -1,6 +1,7 @@
 """Split CSV as people and spreadsheets save it: any usual separator, a title above the header, blank rows, repeated headers."""
 
 import csv
+import io
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import chain, islice
@@ -11,7 +12,7 @@ import numpy as np
 from kubesim.workload.csv_rows import ROWS_MAX
 from kubesim.workload.tables.cells import CHUNK_ROWS, JOINER, Cells
 
-BLOCK_CHARACTERS = 1 << 18
+BLOCK_CHARACTERS = 1 << 14
 _TOTALS = r"(?i:(grand |sub-?)?totals?|sum|summe|gesamt|average)"
 _TOTAL = re.compile(rf"{_TOTALS}(:.*| .*)?")
 Chunk = tuple[Any, list[list[str]]]  # the line of each row, and its cells
@@ -35,7 +36,7 @@ def text_lines(text: str) -> Iterator[str]:
         start = 0
         while start < len(text):
             end = text.find("\n", start + BLOCK_CHARACTERS) + 1 or len(text)
-            yield re.findall(r"[^\n]*\n|[^\n]+", text[start:end])
+            yield io.StringIO(text[start:end])
             start = end
 
     return chain.from_iterable(blocks())

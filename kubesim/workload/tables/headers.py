@@ -124,8 +124,14 @@ def _refuse_demand(title: str, cells: Cells, found: Mapping[str, Any], layout: L
 
 def _decimal_mark(cells: Mapping[str, Cells], separator: str) -> str:
     columns = [column for field, column in cells.items() if field != "name"]
-    is_open = separator == ";" or any(column.has(",") or (column.plain is None and column.has(r"\.\d{3}\.")) for column in columns)
-    return decimal_mark({text for column in columns if column.chunks for text in column.coded[1]}) if is_open else "."
+    is_open = separator == ";" or any(column.has(",") or _groups_with_points(column) for column in columns)
+    if not is_open:
+        return "."
+    return decimal_mark({text for column in columns if column.has(".") or column.has(",") for text in column.coded[1]})
+
+
+def _groups_with_points(column: Cells) -> bool:
+    return column.has(".") and column.plain is None and any(re.search(r"\.\d{3}\.", chunk) for chunk in column.chunks)
 
 
 def refuse_sums(frame: Frame) -> None:

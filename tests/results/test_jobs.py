@@ -1,0 +1,72 @@
+"""Jobs, their metrics and their owners, against cases worked out on paper."""
+
+import pytest
+from pytest import approx
+
+from kubesim import Comparison, Results, compare, replay
+
+NODE = [{"cpu": 4, "memory": "16Gi", "price": 36}]
+FIELDS = ("name", "owner", "arrival", "duration", "cpu", "instances", "priority", "time_limit")
+# low runs from 1000 and loses both Pods to high at 1030. They run again from 1050 to 1150, and slow is cut off at 1260.
+ROWS = [("low", "a", 1000, 100, 2, 2, 0, None), ("high", "b", 1030, 20, 4, 1, 9, None), ("slow", "a", 1200, 500, 1, 1, 0, 60)]
+TRACE = [dict(zip(FIELDS, row)) for row in ROWS]
+SLACK = 2.1  # seconds of back-off
+
+
+@pytest.fixture(scope="module", params=["direct", "cluster"])
+def results(request):
+    return replay(TRACE, NODE, mode=request.param)
+
+
+def test_a_job_has_one_row_however_often_it_was_preempted(results):
+    jobs = results.jobs
+    assert (jobs["name"], jobs["state"]) == (["low", "high", "slow"], ["Completed", "Completed", "TimedOut"])
+    assert (jobs["attempts"], jobs["preemptions"], jobs["cpu"]) == ([4, 1, 1], [2, 0, 0], [4, 4, 1])
+    assert jobs["wait"] == approx([0, 0, 0], abs=SLACK)
+    assert jobs["completion"] == approx([150, 20, 60], abs=2 * SLACK)
+    assert jobs["slowdown"] == approx([1.5, 1, 1], abs=0.11)
+    assert jobs["lost_cpu_seconds"] == approx([120, 0, 0], abs=0.1)
+    assert sorted(zip(results.pods["job"], results.pods["attempt"]))[1:5] == [("low", 1), ("low", 1), ("low", 2), ("low", 2)]
+
+
+def test_pods_and_attempts_are_counted_apart(results):
+    assert [results.metrics[name] for name in ("jobs", "pods", "attempts", "jobs_timed_out")] == [3, 4, 6, 1]
+    assert results.metrics["work_lost_pod_seconds"] == approx(60, abs=0.1)
+    assert results.answer().startswith("All 4 Pods scheduled in 6 attempts")
+
+
+def test_means_and_cost_count_from_the_first_arrival(results):
+    assert results.series["time"][0] == 1000
+    assert results.metrics["cost"] == approx(2.6, abs=0.001)
+    assert results.metrics["cpu_utilisation"] == approx((120 + 80 + 400 + 60) / (4 * 260), abs=0.001)
+
+
+def test_owners_have_their_own_metrics_also_in_the_report_and_the_folder(results, tmp_path):
+    assert (results.owners["owner"], results.owners["jobs"]) == (["a", "b"], [2, 1])
+    assert results.owners["job_completion_mean_seconds"] == approx([105, 20], abs=SLACK)
+    assert "Jobs by owner" in [section.heading for section in results.sections()]
+    results.save(tmp_path / "run")
+    assert Results.load(tmp_path / "run") == results
+    assert (tmp_path / "run" / "owners.csv").read_text().splitlines()[2].startswith("b,1,0,0,")
+
+
+def test_a_run_that_is_cut_short_counts_the_jobs_that_have_arrived():
+    results = replay(TRACE, NODE, until="1040s")
+    assert (results.jobs["state"], results.jobs["completion"]) == (["Pending", "Running"], [None, None])
+    assert [results.metrics[name] for name in ("jobs", "pods", "pods_unscheduled", "jobs_unscheduled")] == [2, 3, 2, 1]
+
+
+def test_a_gang_larger_than_the_cluster_is_named_and_blocks_nobody():
+    results = replay([{"arrival": 0, "duration": 9, "cpu": 2, "instances": count, "gang": True} for count in (3, 2)], NODE)
+    assert results.jobs["state"] == ["Pending", "Completed"]
+    (warning,) = results.warnings
+    assert warning == "<rows>:1: job pod-1 (a gang of 3 Pods with cpu 2) is too large for these nodes, and never runs (1 of 2 jobs)"
+
+
+def test_a_comparison_has_each_owners_metrics(tmp_path):
+    variants = {"one": {"nodes": NODE}, "two": {"nodes": [{**NODE[0], "count": 2}]}}
+    comparison = compare(variants, trace=TRACE, seeds=2, executor="serial", progress=False, output=tmp_path)
+    lost = [(row["owner"], row["verdict"]) for row in comparison.owners if row["metric"] == "work_lost_cpu_seconds"]
+    assert lost[1::2] == [("a", "better"), ("b", "same")]
+    assert Comparison.load(tmp_path).owners == comparison.owners
+    assert "Jobs by owner" in [section.heading for section in comparison.report().sections]
