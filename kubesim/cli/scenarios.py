@@ -49,8 +49,8 @@ def _print(rows: list[Row], as_json: bool, only_list: bool) -> None:
     if as_json:
         print_json(rows)
     elif only_list:
-        table = [(row["id"], row["rule_name"], row["how"], row["title"]) for row in rows]
-        print_report(f"{len(rows)} known bugs.", [Section("", ("scenario", "rule", "cause", "what happens"), table)])
+        listed = [(row["id"], row["rule_name"], row["how"], row["title"]) for row in rows]
+        print_report(f"{len(rows)} known bugs.", [Section("", ("scenario", "rule", "cause", "what happens"), listed)])
     else:
         passed = sum(row["passed"] for row in rows)
         table = [(row["id"], "passed" if row["passed"] else "FAILED", _outcome(row)) for row in rows]

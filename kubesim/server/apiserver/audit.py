@@ -94,7 +94,7 @@ def _rule(rule: Object, policy: Object) -> Rule:
         namespaces=rule.get("namespaces", []),
         paths=rule.get("nonResourceURLs", []),
         omitted_stages=frozenset((*policy.get("omitStages", ()), *rule.get("omitStages", ()))),
-        omits_managed_fields=rule.get("omitManagedFields", policy.get("omitManagedFields", False)),
+        omits_managed_fields=bool(rule.get("omitManagedFields", policy.get("omitManagedFields"))),
     )
 
 
