@@ -26,9 +26,13 @@ if TYPE_CHECKING:
     from kubesim.results import Results as Results
     from kubesim.results import Table as Table
     from kubesim.snapshot.model import SnapshotError as SnapshotError
+    from kubesim.studies.batch.waiting import Job as Job
     from kubesim.studies.compare import compare as compare
     from kubesim.studies.comparison import Comparison as Comparison
+    from kubesim.studies.decisions import Decision as Decision
+    from kubesim.studies.dispatch import BatchQueue as BatchQueue
     from kubesim.studies.replay import replay as replay
+    from kubesim.studies.stepping import SteppedReplay as SteppedReplay
     from kubesim.studies.sweep import load_sweep as load_sweep
     from kubesim.studies.sweep import sweep as sweep
     from kubesim.workload.manifests import ManifestError as ManifestError
@@ -47,6 +51,10 @@ _HOMES = {
     "SnapshotError": "kubesim.snapshot.model",
     "Results": "kubesim.results",
     "Table": "kubesim.results",
+    "BatchQueue": "kubesim.studies.dispatch",
+    "Decision": "kubesim.studies.decisions",
+    "Job": "kubesim.studies.batch.waiting",
+    "SteppedReplay": "kubesim.studies.stepping",
     "Comparison": "kubesim.studies.comparison",
     "compare": "kubesim.studies.compare",
     "replay": "kubesim.studies.replay",
@@ -56,15 +64,19 @@ _HOMES = {
 }
 __all__ = [
     "ApiError",
+    "BatchQueue",
     "Cluster",
     "ClusterConfig",
     "Comparison",
+    "Decision",
     "ForkError",
+    "Job",
     "ManifestError",
     "NotConverged",
     "Results",
     "ScenarioError",
     "SnapshotError",
+    "SteppedReplay",
     "Table",
     "__version__",
     "compare",

@@ -1,6 +1,7 @@
 """``kubesim compare``: one workload under several schedulers or on several sets of nodes."""
 
 from collections.abc import Sequence
+from itertools import product
 from pathlib import Path
 from typing import Any
 
@@ -24,6 +25,7 @@ Choices = list[tuple[str, dict[str, Any]]]  # names, with their arguments of Clu
 @click.option("--plugin", "plugins", multiple=True, metavar="FILE.py:CLASS", help=shared.PLUGIN_HELP)
 @click.option("--nodes", "counts", type=int, multiple=True, metavar="N", help="A number of nodes, as in replay; repeatable.")
 @click.option("--nodes-file", "--pools", "node_files", multiple=True, metavar="FILE", help="A file of nodes or node pools; repeatable.")
+@click.option("--queue", "queues", multiple=True, metavar="NAME", help=f"{shared.QUEUE_HELP} Repeatable.")
 @shared.queue_options
 @shared.run_options
 @shared.trace_options
@@ -39,6 +41,7 @@ def compare(
     plugins: tuple[str, ...],
     counts: tuple[int, ...],
     node_files: tuple[str, ...],
+    queues: tuple[str, ...],
     workers: int | None,
     dask: str | None,
     as_json: bool,
@@ -47,9 +50,9 @@ def compare(
 ) -> int:
     """Compare schedulers or node pools on one workload, over several seeds.
 
-    Each --scheduler-config is a variant, and so is each --plugin that no configuration names. Each runs on every set of nodes. The
-    first variant is the baseline; a lone one is compared with the default. With --output, the same command resumes an interrupted
-    study. The exit status is 1 if a run failed. See docs/guides/studies.md.
+    Each --scheduler-config is a variant, and so is each --plugin that no configuration names. Each runs with every --queue, on every
+    set of nodes. The first variant is the baseline; a lone one is compared with the default. With --output, the same command resumes an
+    interrupted study. The exit status is 1 if a run failed. See docs/guides/studies.md.
 
     \b
     Examples:
@@ -64,7 +67,7 @@ def compare(
 
     try:
         with shared.bad_input():
-            variants = _variants(_schedulers(configs, plugins), _node_sets(counts, node_files))
+            variants = _variants(_schedulers(configs, plugins), _queues(queues), _node_sets(counts, node_files))
             comparison = run_comparison(variants, executor=workers or dask, **_sources(workload), **shared.cluster_arguments(), **options)
     except KeyboardInterrupt:
         hint = "the same command resumes the study" if options["output"] else "with --output DIR, finished runs would have been kept"
@@ -116,17 +119,23 @@ def _node_sets(counts: Sequence[int], files: Sequence[str]) -> Choices:
     return [(name, {"nodes": nodes}) for name, nodes in zip(names, [*counts, *files])]
 
 
-def _variants(schedulers: Choices, node_sets: Choices) -> dict[str, dict[str, Any]]:
-    """Every scheduler on every set of nodes, named by what differs."""
-    if not schedulers and not node_sets:
-        raise ValueError("there is nothing to compare; expected --scheduler-config, --plugin, --nodes or --nodes-file")
-    if len(schedulers) <= 1 and len(node_sets) <= 1:
-        (schedulers or node_sets).insert(0, (DEFAULT, {}))
+def _queues(specs: Sequence[str]) -> Choices:
+    from kubesim.studies.plugins import load_queue
+
+    return [(spec.rpartition(":")[2], {"queue": load_queue(spec)}) for spec in specs]
+
+
+def _variants(*axes: Choices) -> dict[str, dict[str, Any]]:
+    """Every combination of the axes' choices, named by what differs."""
+    given = [choices for choices in axes if choices]
+    if not given:
+        raise ValueError("there is nothing to compare; expected --scheduler-config, --plugin, --queue, --nodes or --nodes-file")
+    if all(len(choices) == 1 for choices in given):
+        given[0].insert(0, (DEFAULT, {}))
     variants = {}
-    for scheduler, options in schedulers or [("", {})]:
-        for node_set, nodes in node_sets or [("", {})]:
-            name = " on ".join(part for part, choices in ((scheduler, schedulers), (node_set, node_sets)) if len(choices) > 1)
-            if name in variants:
-                raise ValueError(f"two variants are called {name}; expected different ones")
-            variants[name] = {**options, **nodes}
+    for combination in product(*given):
+        name = " on ".join(part for (part, _), choices in zip(combination, given) if len(choices) > 1)
+        if name in variants:
+            raise ValueError(f"two variants are called {name}; expected different ones")
+        variants[name] = {key: value for _, options in combination for key, value in options.items()}
     return variants

@@ -58,6 +58,7 @@ def _check_until(context: click.Context, option: click.Parameter, text: str | No
 
 PLUGIN_HELP = "A custom scheduler plugin; repeatable."
 NODES_HELP = "N nodes of 8 CPUs and 32 GiB, or N of a trace's own.  [default: those of the trace or dump; 10 for manifests]"
+QUEUE_HELP = "A batch queue: kubernetes (none, the default), fifo, backfill, or an order as FILE.py:FUNCTION."
 NODES_FILE_HELP = "Nodes from a YAML, JSON or CSV file: Node objects, groups, rows or node pools."
 json_option = click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 recursive_option = click.option("-R", "--recursive", is_flag=True, help="Also read the subfolders of a folder of manifests.")
@@ -111,6 +112,8 @@ trace_options = option_group(
     click.option("--machine", multiple=True, metavar="cpu=N,memory=SIZE", help="The machine that the trace's amounts are fractions of."),
     click.option("--window", metavar="FROM..TO", help="Use only the jobs that arrive in this time, such as 2d..3d."),
     click.option("--load", type=float, default=1, metavar="F", help="Divide the trace's arrival times by F."),
+    cluster_option("--quotas", metavar="FILE", help="A nominal quota per owner; jobs above it wait."),
+    cluster_option("--borrowing", is_flag=True, default=None, help="Let an owner exceed its quota by what the others leave idle."),
     click.option("--limit", type=click.IntRange(1), metavar="N", help="Use only the first N Pods of the trace."),
     click.option("--saturate", type=float, metavar="PERCENT", help="Fill this share of the cluster with random, endless trace Pods."),
     click.option(
@@ -124,7 +127,7 @@ trace_options = option_group(
 
 def cluster_arguments() -> dict[str, Any]:
     """Return the arguments of ``Cluster`` that this command line gives. Raises ValueError."""
-    from kubesim.studies.plugins import load_plugin
+    from kubesim.studies.plugins import load_plugin, load_queue
 
     given = dict(click.get_current_context().meta.get("cluster", {}))
     if given.get("nodes", 0) < 0:
@@ -133,6 +136,8 @@ def cluster_arguments() -> dict[str, Any]:
         if "nodes" in given:
             raise ValueError("--nodes and --nodes-file are both given; expected one of them")
         given["nodes"] = given.pop("nodes_file")
+    if "queue" in given:
+        given["queue"] = load_queue(given["queue"])
     source, plugins = given.pop("scheduler_config", None), list(map(load_plugin, given.pop("plugins", ())))
     return given | scheduler_arguments(source, plugins)
 

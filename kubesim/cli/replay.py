@@ -20,6 +20,7 @@ JSON_SAMPLES, TEXT_SAMPLES, CAUSES_MAX, OWNERS_MAX = 200, 10, 5, 10
 @click.argument("trace")
 @shared.cluster_options
 @shared.trace_options
+@shared.cluster_option("--queue", metavar="NAME", help=shared.QUEUE_HELP)
 @shared.json_option
 @shared.output_options
 @report_option

@@ -18,6 +18,9 @@ from kubesim.workload.trace import NEVER, Trace
 
 TIMES = ("created_ns", "bound_ns", "ready_ns", "ended_ns")
 
+HELD = "held by a batch queue or a quota"
+HELD_NS_MIN = 10**9  # shorter waits come from the queue releasing one job at a time
+
 
 class Resizes(NamedTuple):
     """Until ``time_ns_X``, a Pod requested ``extra_XR`` more than afterwards."""
@@ -141,3 +144,18 @@ def from_attempts(trace: Trace, attempts: Attempts, node_names: Sequence[str]) -
         amounts={**trace_amounts(trace, pod_A), PODS: constant(1)},
         trace_pod_A=pod_A,
     )
+
+
+def since_arrival(pods: PodColumns, trace: Trace) -> PodColumns:
+    """Return the columns with each Pod's first attempt dated at its arrival, so that the time in a batch queue counts as waiting."""
+    pod_A = pods.trace_pod_A
+    is_late_A = (pod_A >= 0) & (pods.created_ns_A > trace.arrival_ns_P[pod_A])
+    if not is_late_A.any():
+        return pods
+    first_P = np.full(trace.pod_count + 1, len(pod_A))
+    np.minimum.at(first_P, pod_A, np.arange(len(pod_A)))
+    is_late_A &= first_P[pod_A] == np.arange(len(pod_A))
+    created_ns_A = np.where(is_late_A, trace.arrival_ns_P[pod_A], pods.created_ns_A)
+    is_held_A = (pods.created_ns_A - created_ns_A >= HELD_NS_MIN) & pods.wait_reason.where(lambda text: not text)
+    reasons = Coded(np.where(is_held_A, len(pods.wait_reason.values), pods.wait_reason.codes), [*pods.wait_reason.values, HELD])
+    return pods._replace(created_ns_A=created_ns_A, wait_reason=reasons if is_held_A.any() else pods.wait_reason)

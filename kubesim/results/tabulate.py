@@ -16,7 +16,7 @@ from kubesim.results.jobs import Jobs, job_metrics
 from kubesim.results.metrics import compute_metrics
 from kubesim.results.node_history import PRICE_SCALE, NodeHistory
 from kubesim.results.oversized import oversized
-from kubesim.results.pod_columns import PodColumns, from_attempts, from_records
+from kubesim.results.pod_columns import PodColumns, from_attempts, from_records, since_arrival
 from kubesim.results.results import Results
 from kubesim.results.stranded import stranded
 from kubesim.results.table import Table
@@ -70,6 +70,7 @@ def tabulate_replay(trace: Trace, attempts: Attempts, nodes: Sequence[Object] | 
 def _results(pods: PodColumns, states: Nodes, end_ns: int, faults: Table, warnings: Iterable[object], trace: Trace | None) -> Results:
     begin_ns = 0
     if trace is not None and trace.job_count:  # the time before the first arrival is no part of the workload
+        pods = since_arrival(pods, trace)
         begin_ns = int(pods.created_ns_A.min(initial=trace.arrival_ns_J[0]))
     history = NodeHistory(states, pods, begin_ns if begin_ns < end_ns else 0, end_ns)
     objects = [each[-1].node or next(state.node for state in reversed(each) if state.node) for each in states.values()]

@@ -51,7 +51,8 @@ def compare(
     """Run a workload on each variant with each seed, and compare the others with the first variant.
 
     Args:
-        variants: Name to arguments of ``Cluster``, usually ``scheduler_config``, ``scheduler_plugins`` or ``nodes`` (as in ``replay``).
+        variants: Name to arguments of ``Cluster``, usually ``scheduler_config``, ``scheduler_plugins`` or ``nodes``; with a trace also
+            ``queue``, ``quotas``, ``borrowing`` and ``policy``, as in ``replay``.
         trace: A trace, as in ``replay``.
         manifests: What ``Cluster.apply`` takes.
         snapshot: A dump, as ``Cluster.from_snapshot`` takes it. A variant's nodes are added to its own.

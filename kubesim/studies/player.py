@@ -98,20 +98,24 @@ class Player(Feed):
 
     # ---- stepping ------------------------------------------------------------------------------------------------------------
 
-    def next_decision(self) -> int | None:
-        """Run until the scheduler has taken a Pod from its queue, and return it; None at the end. Gangs are not offered."""
-        scheduler = self.scheduler
-        scheduler.pauses = self.stops_when_done = True
+    def next_decision(self, until_ns: int | None = None) -> int | None:
+        """Run until the scheduler has taken a Pod from its queue, and return it; None at the end or at a time. Gangs are not offered."""
+        scheduler, end_ns = self.scheduler, self.origin_ns + (TIMEOUT_NS if until_ns is None else until_ns)
+        scheduler.pauses, self.stops_when_done = True, True
         while True:
             if scheduler.held is not None:
                 if (pod := self._pod_of(scheduler.held.info)) is not None:
                     return pod
                 self.decide()
-            elif self.done or (self.kernel.quiet and self.kernel.next_time() != self.kernel.now_ns):
+            elif self.done or self._is_over(end_ns):
                 return None
             else:
-                self.kernel.drain(until_quiet=True)
+                self.kernel.drain(end_ns, until_quiet=True)
                 self.kernel.stopped()
+
+    def _is_over(self, end_ns: int) -> bool:
+        next_ns = self.kernel.next_time()
+        return (self.kernel.quiet and next_ns != self.kernel.now_ns) or (next_ns or 0) > end_ns
 
     def feasible(self) -> Any:
         """Return whether each row of the node table can take the Pod of ``next_decision``: a bool array."""
@@ -121,10 +125,13 @@ class Player(Feed):
         except CycleError:
             return np.zeros(self.engine.table.row_count, bool)
 
-    def decide(self, row: int | None = None) -> None:
-        """Bind the Pod of ``next_decision`` to a feasible row, or leave it to the scheduler. Raises ValueError for another row."""
+    def decide(self, row: int | None = None, feasible: Any = None) -> None:
+        """Bind the Pod of ``next_decision`` to a feasible row, or leave it to the scheduler. Raises ValueError for another row.
+
+        ``feasible`` is the answer of ``feasible()``, if the caller has it.
+        """
         info, table = self._held(), self.engine.table
-        if row is not None and not (0 <= row < table.row_count and self.feasible()[row]):
+        if row is not None and not (0 <= row < table.row_count and (self.feasible() if feasible is None else feasible)[row]):
             raise ValueError(f"row {row} cannot take the Pod {info.key}; expected a row for which feasible() is true, or None")
         self.scheduler.resume(None if row is None else table.names[row])
         self.kernel.stopped()

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from functools import reduce
 from pathlib import Path
 from types import ModuleType
+from typing import Any
 
 from kubesim.scheduler import Plugin, SchedulerConfig
 from kubesim.scheduler.settings import SchedulerSource, configure_scheduler, with_plugin
@@ -26,6 +27,17 @@ def load_plugin(spec: str) -> type[Plugin]:
         raise ValueError(f"{spec} implements no extension point; expected filter_node or score_node in a ScalarPlugin, or `extends`")
     plugins[name].name = vars(plugins[name]).get("name") or name
     return plugins[name]
+
+
+def load_queue(spec: str) -> Any:
+    """Return the name of a queue as it is, and for ``"file.py:name"`` that order function or ``BatchQueue``. Raises ValueError."""
+    file, _, name = spec.rpartition(":")
+    if not file:
+        return spec
+    found = getattr(_execute(Path(file).expanduser()), name, None)
+    if found is None:
+        raise ValueError(f"{file} has no {name}; expected a function from a job to its sort key")
+    return found
 
 
 def _execute(path: Path) -> ModuleType:

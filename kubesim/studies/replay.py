@@ -8,6 +8,10 @@ from typing import Any
 from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.config import Duration
 from kubesim.results import Results
+from kubesim.studies.batch.quotas import QuotaSource
+from kubesim.studies.batch.waiting import Order
+from kubesim.studies.decisions import Policy
+from kubesim.studies.dispatch import BatchQueue
 from kubesim.studies.workload import read_workload
 from kubesim.workload.csv_rows import Source
 from kubesim.workload.trace_options import Pairs
@@ -29,6 +33,10 @@ def replay(
     faults: str | Path | None = None,
     until: Duration | None = None,
     mode: str = "auto",
+    queue: str | Order | BatchQueue = "kubernetes",
+    quotas: QuotaSource | None = None,
+    borrowing: bool = False,
+    policy: Policy | None = None,
     progress: Callable[[Cluster], object] | None = None,
     **options: Any,
 ) -> Results:
@@ -49,6 +57,11 @@ def replay(
         until: Stop after this virtual time instead of when nothing more happens.
         mode: ``"direct"`` runs only the scheduler, its queue and a clock, and ``"cluster"`` a whole cluster, with equal results.
             ``"auto"`` is direct unless something needs a cluster. ``Results.mode`` and ``mode_reason`` say which ran, and why.
+        queue: ``"kubernetes"`` gives each job to the scheduler on arrival. ``"fifo"`` and ``"backfill"`` hold jobs in a batch queue; so
+            does a function from a ``Job`` to its sort key, or a ``BatchQueue``.
+        quotas: A file or dict from owner to nominal quota: ``{"team-a": {"cpu": 64, "gpu": 8}}``. ``"*"`` is each other owner.
+        borrowing: Let an owner exceed its quota by what the others leave idle.
+        policy: A function from a ``Decision`` to the row of a feasible node, or None to leave that Pod to the scheduler.
         progress: Called with the cluster from time to time, so it needs one.
         options: Other arguments of ``Cluster``, such as ``scheduler_config``, ``scheduler_plugins`` and ``tie_break``.
 
@@ -62,5 +75,6 @@ def replay(
     """
     reading: dict[str, Any] = {"trace_format": trace_format, "columns": columns, "machine": machine, "window": window, "load": load}
     workload = read_workload(trace, limit=limit, saturate=saturate, faults=faults, until=until, mode=mode, nodes=nodes, **reading)
+    options |= {"queue": queue, "quotas": quotas, "borrowing": borrowing, "policy": policy}
     run = workload.start(workload.configure({"nodes": nodes, **options}), seed, need="progress=" if progress else "")
     return run.finish(None if progress is None or run.cluster is None else partial(progress, run.cluster))

@@ -16,8 +16,10 @@ from kubesim.faults.scenario import parse_scenario
 from kubesim.kubelet.config import KubeletConfig
 from kubesim.results import Results
 from kubesim.snapshot import Snapshot, read_snapshot
-from kubesim.studies import rescheduling, variant
+from kubesim.studies import dispatch, rescheduling, variant
+from kubesim.studies.decisions import Decisions, Policy
 from kubesim.studies.direct_player import DirectPlayer
+from kubesim.studies.dispatch import ReplayConfig
 from kubesim.studies.modes import AUTO, DIRECT, choose_mode, cluster_needs
 from kubesim.studies.player import Player
 from kubesim.studies.saturation import saturating
@@ -41,6 +43,7 @@ class Run(NamedTuple):
     warnings: Sequence[str]
     mode: str
     mode_reason: str
+    policy: Policy | None = None
 
     @property
     def digest(self) -> str:
@@ -49,18 +52,24 @@ class Run(NamedTuple):
 
     def finish(self, progress: Callable[[], object] | None = None) -> Results:
         """Run to the end and return the results."""
-        warnings = list(self.warnings)
+        warnings = []
         try:
             self._run(progress)
         except NotConverged as error:
             warnings.append(f"{str(error).splitlines()[0]}; set the length of the run with --until")
+        return self.results(warnings)
+
+    def results(self, warnings: Sequence[str] = ()) -> Results:
+        """Return the run so far."""
         source = self.player or self.cluster
         assert source is not None
         results = source.results()
-        return replace(results, warnings=[*warnings, *results.warnings], mode=self.mode, mode_reason=self.mode_reason)
+        return replace(results, warnings=[*self.warnings, *warnings, *results.warnings], mode=self.mode, mode_reason=self.mode_reason)
 
     def _run(self, progress: Callable[[], object] | None) -> None:
         if self.player is not None:
+            if self.policy is not None:
+                Decisions(self.player, self.until_ns).follow(self.policy, progress)
             self.player.run(self.until_ns, progress)
         elif self.cluster is not None and self.until_ns is not None:
             self.cluster.run_for(self.until_ns, progress)
@@ -90,7 +99,11 @@ class Workload:
 
     def configure(self, options: Mapping[str, Any]) -> ClusterConfig:
         """Return the configuration that these arguments of ``Cluster`` mean for this workload. Raises ValueError."""
-        arguments = {"timeline_entries_max": 0, **(self.snapshot.options if self.snapshot else {}), **options}
+        own = {name: options[name] for name in dispatch.OPTIONS if name in options}
+        if own and self.trace is None:
+            raise ValueError(f"{' and '.join(own)} can only be used with a trace, and there is none")
+        arguments = {"timeline_entries_max": 0, **(self.snapshot.options if self.snapshot else {})}
+        arguments |= {name: value for name, value in options.items() if name not in own}
         arguments |= self._machines(options.get("nodes"), options.get("pools") is not None)
         arguments |= variant.scheduler_arguments(options, self.trace, self.warnings.append)
         try:
@@ -99,7 +112,8 @@ class Workload:
             raise ValueError(f"expected arguments of Cluster: {error}") from error
         for node in config.all_nodes:
             price_of(node)
-        return variant.for_trace(config, self.trace) if self.trace else config
+        config = variant.for_trace(config, self.trace) if self.trace else config
+        return ReplayConfig.of(config, own) if own else config
 
     def _machines(self, nodes: Any, has_pools: bool) -> dict[str, Any]:
         """The arguments of ``Cluster`` that decide its nodes."""
@@ -130,6 +144,13 @@ class Workload:
         A generated workload is sized for ``reference_nodes``, if given, so that it is the same on different nodes. ``mode`` replaces the
         workload's, and ``need`` is what the caller needs a cluster for.
         """
+        run = self._start(config, seed, reference_nodes, mode, need)
+        if run.player is None or not isinstance(config, ReplayConfig):
+            return run
+        nodes_change = self.faults is not None or self.manifest is not None or config.autoscaler is not None
+        return run._replace(warnings=[*run.warnings, *config.attach_queues(run.player, nodes_change)], policy=config.policy)
+
+    def _start(self, config: ClusterConfig, seed: int, reference_nodes: Sequence[Object], mode: str, need: str) -> Run:
         mode, reason = choose_mode(mode or self.mode, need or self.cluster_need(config))
         config, nodes, trace = replace(config, seed=seed), reference_nodes or config.all_nodes, self.trace
         if trace is not None and self.saturate is not None:

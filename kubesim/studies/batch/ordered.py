@@ -1,0 +1,151 @@
+"""A queue that releases jobs to the scheduler in order, each when it fits, and optionally backfills.
+
+A released job whose Pods are not all bound blocks those behind it. It stops blocking once no running job will ever make room for it.
+"""
+
+from dataclasses import dataclass, field
+
+from kubesim.kernel.loop import PRIORITY_LATE
+from kubesim.kernel.time import MINUTE
+from kubesim.results.attempts import State
+from kubesim.studies.batch.backfill import Backfill
+from kubesim.studies.batch.capacity import Capacity
+from kubesim.studies.batch.waiting import Jobs, Waiting
+from kubesim.studies.player import Player
+from kubesim.workload.trace import NEVER
+
+PATIENCE_NS = 15 * MINUTE  # for nodes that may still come, before a job that does not fit an idle cluster is passed over
+
+
+@dataclass(slots=True)
+class Progress:
+    """A released job. ``rows`` has the node of each bound Pod."""
+
+    unbound: int
+    blocks: bool
+    rows: dict[int, int] = field(default_factory=dict)
+
+
+class OrderedQueue:
+    """``latency_ns`` is how long the scheduler takes to see a change; with ``nodes_change``, it is shown a first job that does not fit."""
+
+    def __init__(self, player: Player, jobs: Jobs, backfills: bool, latency_ns: int, nodes_change: bool) -> None:
+        self._player, self._trace, self._jobs = player, player.trace, jobs
+        self._latency_ns, self._nodes_change = latency_ns, nodes_change
+        self._capacity = Capacity(player, jobs)
+        self._backfill = Backfill(self._trace, self._capacity) if backfills else None
+        self._waiting = Waiting()
+        self._released: dict[int, Progress] = {}
+        self._pending: dict[int, None] = {}  # released jobs that block, oldest first
+        self._rows_of: dict[int, dict[int, int]] = {}  # of the jobs with bound Pods
+        self._ends_J = ((player.pods.duration_ns_J != NEVER) | (self._trace.gone_ns_P is not None)).tolist()
+        self._ending_count = 0  # jobs with bound Pods that will end
+        self._due_ns = self._stuck_ns = -1
+        self._job_P = self._trace.job_P
+        player.on_bind.append(self._bound)
+        player.on_end.append(self._attempt_ended)
+        player.on_job_end.append(self._job_ended)
+
+    def add(self, job: int) -> None:
+        """Queue a job. One that the nodes can never hold goes to the scheduler at once, which says why."""
+        if not self._nodes_change and self._capacity.empty_count(job) < self._need(job, int(self._trace.size_J[job])):
+            self._release(job, blocks=False)
+            return
+        self._waiting.add(job, self._jobs.key(job))
+        self._wake(0)
+
+    def _need(self, job: int, unbound: int) -> int:
+        return unbound if self._trace.gang_J[job] else 1
+
+    # ---- deciding ------------------------------------------------------------------------------------------------------------
+
+    def _wake(self, delay_ns: int) -> None:
+        """Decide once the scheduler has seen all changes so far."""
+        kernel = self._player.kernel
+        if self._due_ns < kernel.now_ns + delay_ns:
+            self._due_ns = kernel.now_ns + delay_ns
+            kernel.at(self._due_ns, self._decide, priority=PRIORITY_LATE)
+
+    def _decide(self) -> None:
+        now_ns = self._player.kernel.now_ns
+        if now_ns < self._due_ns:
+            return
+        self._due_ns = -1
+        if not self._waiting:
+            return
+        if self._pending and not self._ending_count:
+            self._pass_over_pending(now_ns)
+        if not self._pending and self._may_start(self._waiting.jobs[0]):
+            self._release(self._waiting.pop(0))
+        elif self._backfill is not None:
+            self._fill_gap(self._backfill)
+
+    def _may_start(self, job: int) -> bool:
+        """Whether the first job fits, or the scheduler must see it: to preempt for it, to ask for a node, or to say why it never will."""
+        if self._nodes_change or not self._ending_count or self._player.engine.table.has_pods_below(int(self._jobs.priority_J[job])):
+            return True
+        return bool(self._capacity.copies_N(job, self._capacity.free_NR()).sum() >= self._need(job, int(self._trace.size_J[job])))
+
+    def _pass_over_pending(self, now_ns: int) -> None:
+        if self._stuck_ns < 0:
+            self._stuck_ns = now_ns + (PATIENCE_NS if self._nodes_change else self._player.scheduler.config.backoff_max_ns)
+            self._player.kernel.at(self._stuck_ns, self._wake, 0)
+        elif now_ns >= self._stuck_ns:
+            for job in self._pending:
+                self._released[job].blocks = False
+            self._pending.clear()
+            self._stuck_ns = -1
+
+    def _fill_gap(self, backfill: Backfill) -> None:
+        first, skipped = (next(iter(self._pending)), 0) if self._pending else (self._waiting.jobs[0], 1)
+        if len(self._waiting) > skipped and self._player.engine.table.row_count:
+            need = self._need(first, self._released[first].unbound if self._pending else int(self._trace.size_J[first]))
+            place = backfill.choose(first, need, self._waiting.array_Q()[skipped:], self._rows_of, self._player.now_ns)
+            if place is not None:
+                self._release(self._waiting.pop(skipped + place))
+
+    def _release(self, job: int, blocks: bool = True) -> None:
+        self._released[job] = Progress(int(self._trace.size_J[job]), blocks)
+        if blocks:
+            self._pending[job] = None
+        self._player.submit(job)
+        self._wake(self._latency_ns)
+
+    # ---- what the player reports ---------------------------------------------------------------------------------------------
+
+    def _bound(self, pod: int, node_name: str) -> None:
+        job = int(self._job_P[pod])
+        progress = self._released[job]
+        if not progress.rows:
+            self._rows_of[job] = progress.rows
+            self._ending_count += self._ends_J[job]
+        progress.rows[pod] = self._player.engine.table.find(node_name)
+        progress.unbound -= 1
+        if self._backfill is not None and (len(progress.rows) == 1 or not self._trace.gang_J[job]):
+            self._backfill.started(job, self._player.now_ns)
+        if not progress.unbound:
+            self._pending.pop(job, None)
+            self._stuck_ns = -1
+            self._wake(0)
+
+    def _attempt_ended(self, pod: int, state: int) -> None:
+        job = int(self._job_P[pod])
+        progress = self._released[job]
+        if progress.rows.pop(pod, None) is None:
+            return
+        if state not in (State.COMPLETED, State.TIMED_OUT, State.DELETED):  # it is created again, and has its place before the others
+            progress.unbound = int(self._trace.size_J[job]) if self._trace.gang_J[job] else progress.unbound + 1
+            if progress.blocks:
+                self._pending[job] = None
+        if not progress.rows:
+            del self._rows_of[job]
+            self._ending_count -= self._ends_J[job]
+            if self._backfill is not None:
+                self._backfill.ended(job)
+        if not progress.rows or not self._trace.gang_J[job]:
+            self._wake(self._latency_ns)
+
+    def _job_ended(self, job: int) -> None:
+        del self._released[job]
+        self._pending.pop(job, None)
+        self._wake(self._latency_ns)

@@ -1,0 +1,77 @@
+"""Stepped replays, policies and the Gymnasium environment."""
+
+import warnings
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+import kubesim
+from tests.studies.modes import assert_equal_results
+
+TRACE = kubesim.read_trace(Path(__file__).parents[2] / "examples/trace").head(60)
+
+
+def last(decision):
+    return decision.feasible.nonzero()[0][-1]
+
+
+def finished(stepped, policy, seed=None):
+    decision = stepped.reset(seed)
+    while decision is not None:
+        decision = stepped.step(policy(decision))
+    return stepped.results()
+
+
+def test_leaving_every_decision_to_the_scheduler_is_a_plain_replay():
+    stepped = kubesim.SteppedReplay(TRACE, 4)
+    for seed in (1, 2, 1):
+        assert finished(stepped, lambda decision: None, seed) == kubesim.replay(TRACE, 4, seed)
+    assert stepped.wait_seconds == pytest.approx(np.nansum(stepped.results().pods.array("wait")))
+
+
+def test_a_policy_gives_the_same_in_a_loop_in_replay_and_in_a_cluster():
+    direct = kubesim.replay(TRACE, 4, policy=last)
+    assert direct == finished(kubesim.SteppedReplay(TRACE, 4), last) != kubesim.replay(TRACE, 4)
+    assert_equal_results(direct, kubesim.replay(TRACE, 4, policy=last, mode="cluster"))
+
+
+def test_a_policy_stops_at_until():
+    assert kubesim.replay(TRACE, 4, policy=lambda decision: None, until="10m") == kubesim.replay(TRACE, 4, until="10m")
+
+
+def test_a_decision_shows_the_pod_and_the_nodes():
+    stepped = kubesim.SteppedReplay([{"arrival": 5, "duration": 9, "cpu": 6}] * 2, 2)
+    stepped.reset()
+    decision = stepped.step(0)
+    assert (decision.pod["metadata"]["name"], decision.request("cpu"), round(decision.time)) == (stepped.trace.pod_name(1), 6000, 5)
+    assert [decision.feasible.tolist(), decision.free("cpu").tolist(), decision.pod_count.tolist()] == [[False, True], [2000, 8000], [1, 0]]
+    for wrong in (0, 2, -1, True, 1.0):
+        with pytest.raises(ValueError, match="no feasible row"):
+            stepped.step(wrong)
+    with pytest.raises(ValueError, match="read-only"):
+        decision.used("cpu")[0] = 0
+    assert stepped.step(1) is None
+
+
+def test_the_environment_passes_gymnasiums_checker():
+    checker = pytest.importorskip("gymnasium.utils.env_checker")
+    from kubesim.studies.environment import SchedulingEnv
+
+    with warnings.catch_warnings():
+        warnings.filterwarnings("ignore", ".*not having a spec")  # only about render modes
+        checker.check_env(SchedulingEnv(TRACE, 4))
+
+
+def test_the_rewards_add_up_to_the_wait_and_can_be_replaced():
+    pytest.importorskip("gymnasium")
+    from kubesim.studies.environment import SchedulingEnv
+
+    for options, scale in (({}, -3600), ({"reward": lambda replay, waited: waited}, 1)):
+        environment, total, done = SchedulingEnv(TRACE, 2, **options), 0, False
+        observation, _ = environment.reset(seed=0)
+        while not done:
+            observation, reward, done, _, info = environment.step(observation["action_mask"].argmax())
+            assert observation in environment.observation_space and not info["invalid_action"]
+            total += reward
+        assert total * scale == pytest.approx(np.nansum(environment.replay.results().pods.array("wait"))) and total
