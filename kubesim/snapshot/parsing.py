@@ -11,6 +11,7 @@ from typing import Any
 import orjson
 
 from kubesim.api.files import decode, parse_documents
+from kubesim.api.plain import DEPTH_MAX
 from kubesim.api.problems import ManifestError
 from kubesim.snapshot.model import SnapshotError
 
@@ -40,7 +41,7 @@ def documents(content: bytes, source: str) -> Iterator[Any]:
     for part in _split(content, b"\n}\n{", 3) if is_json else _split(content, b"\n---\n", 1):
         rest = yield from (_json_batches(part) if is_json else _yaml_batches(part))
         try:
-            yield from _whole(rest, source)
+            yield from (shallow(each, source) for each in _whole(rest, source))
         except ManifestError as error:
             problem = error.problems[0]
             is_after_batches = problem.line > rest.count(b"\n", 0, rest.find(b"items")) + 1
@@ -48,6 +49,16 @@ def documents(content: bytes, source: str) -> Iterator[Any]:
             what = "the JSON is truncated or malformed" if is_json else problem.message
             raise SnapshotError(f"{source}: {f'line {line}: ' if problem.line else ''}{what}") from None
         lines += 0 if part is content else part.count(b"\n")
+
+
+def shallow(document: Any, source: str, depth: int = 0) -> Any:
+    """Return a document whose lists of objects are not nested too deeply. The interner bounds the objects themselves."""
+    if depth > DEPTH_MAX:
+        raise SnapshotError(f"{source}: lists are nested too deeply; expected at most {DEPTH_MAX} levels")
+    items = document.get("items") if isinstance(document, dict) else document
+    for item in items if isinstance(items, list) else ():
+        shallow(item, source, depth + 1)
+    return document
 
 
 def _whole(content: bytes, source: str) -> list[Any]:

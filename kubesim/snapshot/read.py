@@ -6,14 +6,13 @@ from pathlib import Path
 from typing import Any
 
 from kubesim.api.files import source_name
-from kubesim.api.plain import DEPTH_MAX
 from kubesim.snapshot import saved
 from kubesim.snapshot.archives import BYTES_MAX, DumpFiles
 from kubesim.snapshot.assumptions import complete
 from kubesim.snapshot.bundles import BundleReader
 from kubesim.snapshot.collecting import Collector
 from kubesim.snapshot.model import Snapshot, SnapshotError
-from kubesim.snapshot.parsing import documents
+from kubesim.snapshot.parsing import documents, shallow
 
 DumpSource = str | Path | Mapping[str, Any] | Sequence[Mapping[str, Any]]
 
@@ -43,29 +42,19 @@ def read_snapshot(
     with malformed_as_error(snapshot):
         for source in sources:
             if not isinstance(source, str | Path):
-                collector.add(_shallow(dict(source) if isinstance(source, Mapping) else list(source), "<objects>"), "<objects>")
+                collector.add(shallow(dict(source) if isinstance(source, Mapping) else list(source), "<objects>"), "<objects>")
                 continue
             for name, content in files.read(source):
                 if not content:  # what a redirection leaves when kubectl fails
                     snapshot.warnings.append(f"{name} is empty")
                 for document in documents(content, name) if name == source_name(source) else bundles.documents(content, name):
-                    collector.add(_shallow(document, name), name)
+                    collector.add(document, name)
                     show(f"reading {name}: {collector.count:,} objects")
         bundles.note(snapshot)
         collector.finish()
         if not saved.read_headers(snapshot, collector.headers, collector.kinds):
             complete(snapshot, hold, replace_pods)
     return snapshot
-
-
-def _shallow(document: Any, source: str, depth: int = 0) -> Any:
-    """Return a document whose lists of objects are not nested too deeply. The interner bounds the objects themselves."""
-    if depth > DEPTH_MAX:
-        raise SnapshotError(f"{source}: lists are nested too deeply; expected at most {DEPTH_MAX} levels")
-    items = document.get("items") if isinstance(document, dict) else document
-    for item in items if isinstance(items, list) else ():
-        _shallow(item, source, depth + 1)
-    return document
 
 
 @contextmanager

@@ -56,6 +56,7 @@ def _involved(cluster: Cluster, pods: Collection[Object]) -> Iterator[str]:
     """The keys of Pods and their siblings, of their owners and autoscalers, and of their claims, volumes and classes."""
     samples = {(controller_of(pod) or pod["metadata"]).get("uid"): pod for pod in pods}
     workloads = {workload_of(cluster, pod) for pod in samples.values()}
+    yield from map(key_of, pods)
     yield from (key(*name.split("/")[::2]) for name in workloads)
     yield from (key(namespace_of(pod), owner["name"]) for pod in samples.values() if (owner := controller_of(pod)))
     yield from (key_of(pod) for pod in cluster.objects("pods") if (controller_of(pod) or pod["metadata"])["uid"] in samples)

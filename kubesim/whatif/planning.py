@@ -25,12 +25,12 @@ from kubesim.whatif.search import Search
 from kubesim.whatif.self_check import unexplained
 from kubesim.whatif.shapes import add_namespaces, read_manifest
 from kubesim.whatif.shrinking import Shrinkage
-from kubesim.whatif.spare import LOSSES_MAX, Spare, read_spare
+from kubesim.whatif.spare import Spare, read_spare
 from kubesim.workload.manifests import Manifest
 from kubesim.workload.pools import Pool, PoolSource, read_pools
 
 SIMULATIONS = 100
-SIMULATED_PODS_MAX = 500  # in a larger cluster, simulations only verify
+SIMULATED_PODS_MAX = 500  # in a larger cluster, or with spare capacity, simulations only verify
 SEARCH_PODS = 10_000  # the Pods of all simulations that a search for a cheaper plan may make
 DIGITS = 6
 
@@ -162,9 +162,8 @@ class _Planner:
         return answer
 
     def _budget(self, pod_count: int) -> int:
-        if pod_count > SIMULATED_PODS_MAX:
-            return 0
-        return min(self._simulations, SEARCH_PODS // max(pod_count, 1) // (1 + LOSSES_MAX if self._spare.survive else 1))
+        is_cheap = pod_count <= SIMULATED_PODS_MAX and self._spare == Spare()
+        return min(self._simulations, SEARCH_PODS // max(pod_count, 1)) if is_cheap else 0
 
     def _add(self, demand: Demand) -> list[Object]:
         """Add the nodes and apply the manifests; return the new Pods."""

@@ -1,0 +1,84 @@
+"""A plan accounts for all demand, destroys nothing, and keeps spare capacity."""
+
+import pytest
+
+from kubesim import whatif
+from tests.whatif.dumps import HOST, POOLS, ZONE, added, app, budget, definition, load, local_volume, manifest, node, obj, pod, spec, warns
+
+JOB = {"suspend": True, "parallelism": 6, "completions": 6, "template": {"spec": spec("3", restartPolicy="Never")}}
+TARGET = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "big"}
+RULE = {"scaleTargetRef": TARGET, "minReplicas": 6, "maxReplicas": 9}
+SCALER = obj("autoscaling/v2", "HorizontalPodAutoscaler", "big", "shop", spec=RULE)
+HIDDEN = {
+    "custom": [manifest("big", 6, spec("3"), "Rollout", "example.com/v1")],
+    "suspended": [{"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "big", "namespace": "shop"}, "spec": JOB}],
+    "gated": [manifest("big", 6, spec("3", schedulingGates=[{"name": "example.com/queue"}]))],
+    "other scheduler": [manifest("big", 6, spec("3", schedulerName="volcano"))],
+    "autoscaled": [manifest("big", 1, spec("3")), SCALER],
+}
+
+
+def removed(plan):
+    return [each["node"] for each in plan.remove]
+
+
+@pytest.mark.parametrize("form", HIDDEN)
+def test_demand_that_would_make_no_pods_is_counted(form):
+    cluster = load(definition("Rollout"), *map(node, "abc"), *app("web", ["a"], spec()))
+    plan, room = whatif.plan(cluster, *HIDDEN[form], pools=POOLS), whatif.capacity(cluster, *HIDDEN[form])
+    assert (added(plan), room.fits, room.required) == (3, 3, 6) and "big" in plan.warnings[0]
+
+
+def test_demand_that_cannot_be_counted_is_named_and_keeps_the_nodes():
+    kafka = obj("example.com/v1", "Kafka", "bus", "shop", spec={"brokers": {"replicas": 9}})
+    plan = whatif.plan(load(node("a"), node("b"), *app("web", ["a"], spec())), kafka, pools=POOLS)
+    assert (list(plan.uncounted), plan.remove) == (["shop/Kafka/bus"], []) and "1 uncounted workload" in str(plan)
+
+
+def test_a_queued_job_of_the_dump_is_named():
+    job = obj("batch/v1", "Job", "train", "shop", spec=JOB, status={"ready": 0})
+    assert list(whatif.plan(load(node("a"), job, *app("web", ["a"], spec())), pools=POOLS).uncounted) == ["shop/Job/train"]
+
+
+@pytest.mark.parametrize("most", [1, 2])
+def test_no_pod_is_destroyed_to_make_room(most):
+    cluster = load(obj("scheduling.k8s.io/v1", "PriorityClass", "high", value=1000), node("a"), pod("notebook", "a", spec("3")))
+    plan = whatif.plan(cluster, manifest("new", 3, spec("1", priorityClassName="high")), pools=[{"name": "main", "price": 1, "max": most}])
+    assert (added(plan), list(plan.unplaceable)) == ((1, []) if most == 2 else (0, ["shop/Pod/notebook"]))
+
+
+def test_each_kept_node_has_its_reason():
+    job = obj("batch/v1", "Job", "train", "shop", spec={"template": {"spec": spec(restartPolicy="Never")}}, status={"active": 1})
+    job["spec"]["selector"] = {"matchLabels": {"job": "train"}}
+    pods = pod("notebook", "bare", spec()), pod("train-1", "job", spec(restartPolicy="Never"), {"job": "train"}, job)
+    nodes = [node("etcd", {"node-role.kubernetes.io/etcd": "true"}), node("other", {"pool": "x"}), node("gpu", {"gpu": "yes"})]
+    apps = *app("db", ["budget"], spec()), budget("db", minAvailable=1), *app("ml", ["gpu"], spec(nodeSelector={"gpu": "yes"}))
+    scratch = app("web", ["spare"], spec(volumes=[{"name": "cache", "emptyDir": {}}]))
+    cluster = load(*nodes, *map(node, ["bare", "job", "budget", "disk", "spare"]), *local_volume(HOST, "disk"), job, *pods, *apps, *scratch)
+    plan = whatif.plan(cluster, pools=POOLS)
+    words = {"bare": "no controller", "budget": "shop/db", "disk": "shop/ledger", "etcd": "control plane", "gpu": "affinity/selector"}
+    words |= {"job": "lose its work", "other": "no pool"}
+    assert plan.kept.keys() == words.keys() and all(words[name] in why for name, why in plan.kept.items())
+    assert (removed(plan), plan.lost_data) == (["spare"], ["shop/web-5d8f7c-p0"]) and warns(plan, "emptyDir")
+
+
+@pytest.mark.parametrize("existing", [3, 8])
+@pytest.mark.parametrize(("options", "needed"), [({}, 3), ({"headroom": "40%"}, 5), ({"survive": "node"}, 4), ({"survive": "zone"}, 5)])
+def test_spare_capacity_takes_the_fewest_nodes_from_either_side(existing, options, needed):
+    """Twelve Pods fill three nodes. Two zones of three have three nodes only if there are five in all."""
+    nodes = [node(f"n{index}", {ZONE: "xyz"[index % 3]}) for index in range(existing)]
+    plan = whatif.plan(load(*nodes, *app("web", [f"n{index % existing}" for index in range(12)], spec())), pools=POOLS, **options)
+    assert (plan.cost, plan.harmful) == (needed, False)
+
+
+def test_spare_capacity_that_cannot_be_had_is_named():
+    cluster = load(node("a"), node("b", {ZONE: "west"}), *app("web", "aaab", spec()), *app("db", "b", spec(nodeSelector={ZONE: "west"})))
+    full, enough = (whatif.plan(cluster, pools=[{"name": "main", "price": 1, "max": most}], survive="zone") for most in (2, 9))
+    assert (full.harmful, list(full.spare_lacking)) == (True, ["shop/Deployment/web"])
+    assert (enough.harmful, list(enough.tied), added(enough)) == (False, ["shop/Deployment/db"], 1)
+
+
+@pytest.mark.parametrize("options", [{"headroom": "100%"}, {"headroom": "lots"}, {"headroom": -0.1}, {"survive": "rack"}])
+def test_bad_spare_capacity_is_refused(options):
+    with pytest.raises(ValueError, match=next(iter(options))):
+        whatif.plan(load(node("a")), pools=POOLS, **options)
