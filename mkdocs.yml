@@ -34,6 +34,8 @@ nav:
   - guides/what-if.md
   - guides/benchmark.md
   - guides/replay.md
+  - guides/batch-queues.md
+  - guides/policies.md
   - guides/studies.md
   - guides/gpu-study.md
   - guides/scheduler-plugins.md

@@ -15,3 +15,7 @@ class PicklableError(Exception):
 
 def _blank(cls: type[Exception]) -> Exception:
     return cls.__new__(cls)
+
+
+class PluginError(ValueError):
+    """A user's scheduler plugin, policy or queue order returned something that has no meaning. The message names it."""

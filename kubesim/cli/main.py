@@ -15,6 +15,7 @@ from typing import NoReturn
 import click
 
 from kubesim.cli.reporting import print_error
+from kubesim.errors import PluginError
 from kubesim.version import VERSION
 
 EXIT_FAILED = 1
@@ -131,6 +132,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
         # The reader of our output went away (``| head``): nothing to say, and nothing more to flush at exit.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         return EXIT_FAILED
+    except PluginError as error:
+        return _complain(str(error), EXIT_BAD_INPUT)
     except Exception:
         return _complain(f"{traceback.format_exc()}internal error in kubesim {VERSION} or in a plugin; there is no result", EXIT_INTERNAL)
     return result if isinstance(result, int) else 0

@@ -216,6 +216,8 @@ class Plugin:
     may_fail: ClassVar[bool] = False  # a rejection of its Filter may be an ERROR, which ends the cycle, whatever other nodes say
     post_filter_is_shared: ClassVar[bool] = False  # Pods of one kind get one answer, as long as nothing changes
 
+    checks: Any = None  # the ``PluginChecks`` of a custom plugin
+
     def __init__(self, arguments: Mapping[str, Any], handle: Handle) -> None:
         self.arguments = arguments
         self.table = handle.table

@@ -13,6 +13,7 @@ from kubesim.kernel.time import MINUTE
 from kubesim.scheduler.contract import UNSIGNABLE, ClusterEvent, Handle, Hint, Plugin, Prepared, Rejection, Scope, Skip, Steps, Wait
 from kubesim.scheduler.extender import ExtenderPlugin
 from kubesim.scheduler.missing_state import FILTER_ERRORS, SCORE_ERRORS, with_stand_ins
+from kubesim.scheduler.plugin_checks import PluginChecks
 from kubesim.scheduler.plugins import registry
 from kubesim.scheduler.pod_facts import IMAGES, NODE_NAME, POD_TERMS, SPREAD, PodInfo
 from kubesim.scheduler.profile import Profile
@@ -53,6 +54,9 @@ class Framework:
                 raise ValueError(f"profile {profile.scheduler_name!r}: weight {config.weight} of plugin {config.name!r} is out of range")
             self.weights[config.name] = config.weight or 1
             self.plugins.append(known[config.name](config.arguments, handle))
+        for plugin in self.plugins:
+            if not type(plugin).__module__.startswith("kubesim."):
+                plugin.checks = PluginChecks(plugin)
         self.answers = SharedAnswers(handle.table)
         self.pre_enqueue = self._of("preEnqueue")
         self.pre_filter = self._of("preFilter")

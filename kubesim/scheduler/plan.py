@@ -173,7 +173,9 @@ class Planner:
         if isinstance(state, Skip):
             return
         raw_N, weight = self._framework.answers.scores(plugin, pod, state).values_N, self._framework.weights[plugin.name]
-        if type(plugin) not in BY_RULES or raw_N.any():
+        if plugin.checks is not None and plugin.checks.left_range:
+            plan.late += (plugin,)
+        elif type(plugin) not in BY_RULES or raw_N.any():
             plan.scores += (Score(raw_N, -weight if kind is Normalization.REVERSED else weight, kind is not Normalization.NONE),)
 
 

@@ -163,10 +163,14 @@ class ScalarPlugin(Plugin):
         return self._observed(pod)
 
     def score(self, state: Object, rows: Any) -> Any:
-        return np.array([self.score_row(state, row) for row in self.table.index(rows).tolist()], np.int64)
+        return np.array([self._raw_score(state, row) for row in self.table.index(rows).tolist()])
 
     def score_row(self, state: Object, row: int) -> int:
-        return 0 if self.table.nodes[row] is None else int(self.score_node(state, NodeView(self.table, row)))
+        return int(self._raw_score(state, row))
+
+    def _raw_score(self, state: Object, row: int) -> float:
+        score = 0 if self.table.nodes[row] is None else self.score_node(state, NodeView(self.table, row))
+        return score if isinstance(score, int) else float(score)
 
     def events(self) -> Mapping[ClusterEvent, Hint]:
         return dict.fromkeys(EVENTS, always)

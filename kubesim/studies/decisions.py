@@ -8,6 +8,7 @@ from functools import cached_property
 from numbers import Integral
 from typing import Any
 
+from kubesim.errors import PluginError
 from kubesim.kernel.time import SECOND
 from kubesim.studies.player import Player
 from kubesim.types import Object
@@ -111,7 +112,7 @@ class Decisions:
             try:
                 self.decide(row)
             except ValueError as error:
-                raise ValueError(f"the policy {getattr(policy, '__name__', policy)}: {error}") from None
+                raise PluginError(f"the policy {getattr(policy, '__name__', policy)}: {error}") from None
             if progress is not None:
                 progress()
 

@@ -64,6 +64,9 @@ class Run(NamedTuple):
         source = self.player or self.cluster
         assert source is not None
         results = source.results()
+        engine = self.player.engine if self.player else cast("Cluster", self.cluster).parts.scheduler.engine
+        plugins = [plugin for framework in engine.frameworks.values() for plugin in framework.plugins]
+        warnings = [*warnings, *dict.fromkeys(plugin.checks.warning for plugin in plugins if plugin.checks and plugin.checks.warning)]
         return replace(results, warnings=[*self.warnings, *warnings, *results.warnings], mode=self.mode, mode_reason=self.mode_reason)
 
     def _run(self, progress: Callable[[], object] | None) -> None:

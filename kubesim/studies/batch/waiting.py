@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
+from kubesim.errors import PluginError
 from kubesim.kernel.time import SECOND
 from kubesim.workload.trace import NEVER, Trace
 
@@ -66,7 +67,7 @@ class Jobs:
                 raise TypeError(f"{key!r} cannot be sorted")
         except Exception as error:
             name = getattr(self._order, "__name__", "function")
-            raise ValueError(f"the queue's order {name} fails for the job at {self.trace.place(job)}: {error!r}") from error
+            raise PluginError(f"the queue's order {name} fails for the job at {self.trace.place(job)}: {error!r}") from error
         return key
 
     def _view(self, job: int) -> Job:

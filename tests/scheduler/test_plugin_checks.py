@@ -1,0 +1,52 @@
+"""What a custom plugin returns is checked, and a mistake names the plugin."""
+
+import numpy as np
+import pytest
+
+import kubesim
+from kubesim.errors import PluginError
+from kubesim.scheduler import Normalization, Plugin, ScalarPlugin
+
+PODS = [{"arrival": second, "duration": 100, "cpu": 3} for second in range(3)]
+NODES = [{"count": 3, "cpu": 8, "memory": "16Gi"}, {"name": "tiny", "cpu": 1, "memory": "1Gi"}]
+SCORES = {"extends": frozenset({"score"})}
+
+
+def run(base, mode="direct", **members):
+    return kubesim.replay(PODS, NODES, mode=mode, scheduler_plugins=[type("Mine", (base,), {"name": "Mine", "weight": 100, **members})])
+
+
+@pytest.mark.parametrize("mode", ["direct", "cluster"])
+@pytest.mark.parametrize(
+    ("base", "members", "message"),
+    [
+        (ScalarPlugin, {"filter_node": lambda self, pod, node: True}, "filter_node returned True"),
+        (ScalarPlugin, {"score_node": lambda self, pod, node: None}, "score_node returned None"),
+        (ScalarPlugin, {"score_node": lambda self, pod, node: node.free("cpu")}, "8000 for a feasible node"),
+        (ScalarPlugin, {"score_node": lambda self, pod, node: float("nan")}, "for a feasible node"),
+        (ScalarPlugin, {"score_node": lambda self, pod, node: -5, "normalization": Normalization.BY_MAX}, "0 or more"),
+        (ScalarPlugin, {"permit": lambda self, pod, row: False}, "permit returned False"),
+        (Plugin, {**SCORES, "score": lambda self, state, rows: self.table.pod_count_N}, "an array of shape"),
+        (Plugin, {"extends": frozenset({"preFilter"}), "pre_filter": lambda self, pod: None}, "pre_filter returned None"),
+    ],
+)
+def test_a_wrong_result_names_the_plugin(base, members, message, mode):
+    with pytest.raises(PluginError, match=f"the plugin Mine.*{message}"):
+        run(base, mode, **members)
+
+
+def test_a_wrong_normalization_names_the_plugin():
+    methods = {"score": lambda self, state, rows: self.table.index(rows), "normalize": lambda self, state, scores: scores * 1000}
+    with pytest.raises(PluginError, match="Mine: normalize returned 1000"):
+        run(Plugin, **SCORES, **methods, normalization=Normalization.CUSTOM)
+
+
+def test_fractions_are_a_warning():
+    with pytest.warns(RuntimeWarning, match="Mine scores between 0 and 1"):
+        results = run(ScalarPlugin, score_node=lambda self, pod, node: 1 - node.free("cpu") / node.allocatable("cpu"))
+    assert "Mine scores between 0 and 1" in results.warnings[0]
+
+
+def test_floats_in_range_count_whatever_infeasible_nodes_get():
+    results = run(ScalarPlugin, score_node=lambda self, pod, node: np.float32(100 - 100 * (node.free("cpu") - 3000) / 8000))
+    assert len(set(results.pods["node"][:2])) == 1 and not results.warnings
