@@ -87,7 +87,7 @@ MOVED_NAMES = (
     ("scheduler.plugin_arguments", "types", "Object"),
     ("scheduler.plugins.inter_pod_affinity", "types", "Object"),
     ("scheduler.plugins.node_affinity", "scheduler.node_rules", "PREFERRED"),
-    ("scheduler.queue", "scheduler.queueing_hints", "EVENTS_KEPT Group"),
+    ("scheduler.queue", "scheduler.queueing_hints", "Group"),
     ("server.apiserver.discovery.custom_routes", "server.apiserver.discovery.custom_schemas", "DESCRIBED"),
     ("server.apiserver.encoding.bodies", "api.limits", "BODY_BYTES_MAX"),
     ("server.apiserver.faults", "faults.api", "CONFLICT CUT_WATCH DELAY_EVENT DROP_EVENT GONE INTERNAL LISTS LOST_ANSWER"),

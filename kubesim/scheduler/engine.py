@@ -37,6 +37,7 @@ from kubesim.scheduler.objects import Objects
 from kubesim.scheduler.placer import Placer
 from kubesim.scheduler.pod_facts import HOST_PORTS, STORAGE, FactsMemo, PodInfo
 from kubesim.scheduler.profile import SEEDED
+from kubesim.scheduler.rejections import Rejections
 from kubesim.scheduler.runs import is_alike
 from kubesim.scheduler.sampling import ALL, Sampler
 from kubesim.scheduler.settings import SchedulerSource, Transport, configure_scheduler, scheduler_warnings
@@ -101,6 +102,7 @@ class SchedulingEngine:
         self.table.logs_every_update = bool(plugins)
         self._states = States()
         self._nominations = Nominations(self.table, self.nominator)
+        self._rejections = {name: Rejections(framework, self._nominations) for name, framework in self.frameworks.items()}
         self._sampler = Sampler(self.table)
         percentages = {p.scheduler_name: self.config.percentage if p.percentage is None else p.percentage for p in self.config.profiles}
         self._samples = any(percentage != ALL for percentage in percentages.values())
@@ -238,9 +240,9 @@ class SchedulingEngine:
         count = self.place_run(run)
         return [Decision(info, SCHEDULED, info.node_name) for info in run[:count]] if count else self.decide_first(run)
 
-    def decide_first(self, run: list[PodInfo]) -> list[Decision]:
+    def decide_first(self, run: list[PodInfo], *, brief: bool = False) -> list[Decision]:
         """Decide about the first Pod of a run, and about all where they share its rejection."""
-        decision = self.decide(run[0])
+        decision = self.decide(run[0], brief=brief)
         if not decision.node_name and len(run) > 1 and self._is_shared(decision, run):
             return [decision, *(decision.of(info) for info in run[1:])]
         return [decision]
@@ -284,8 +286,8 @@ class SchedulingEngine:
             self.cache.assume_all(run[: len(rows)], rows)
         return len(rows)
 
-    def decide(self, info: PodInfo) -> Decision:
-        """Decide without changing anything; the Pod's profile must exist."""
+    def decide(self, info: PodInfo, *, brief: bool = False) -> Decision:
+        """Decide without changing anything; the Pod's profile must exist. With ``brief``, a rejection may lack its diagnosis."""
         node_name = info.nominated_node
         if node_name and self._nominations.fits(self._state(info), info, node_name):
             decision = Decision(info, SCHEDULED, node_name)
@@ -297,8 +299,15 @@ class SchedulingEngine:
             return Decision(info, FAILED, message=str(error))
         if row >= 0:
             return Decision(info, SCHEDULED, self.table.names[row] or "")
+        rejections = self._rejections[info.facts.scheduler_name]
+        key = rejections.key(info) if brief else None
+        if key is not None and (known := rejections.get(key, info)) is not None:
+            return known
         state = self._state(info)
-        return unschedulable(info, state, self._nominations.diagnosis(state, info))
+        decision = unschedulable(info, state, self._nominations.diagnosis(state, info))
+        if key is not None:
+            rejections.keep(key, decision)
+        return decision
 
     # ---- explanations --------------------------------------------------------------------------------------------------------
 

@@ -1,20 +1,18 @@
 """The Pods of lower priority on each node, packed for ``Reprieve``. One cache serves all preemptors of a priority.
 
-Dimension key: N rows of the node table (its capacity), W resources (see room.py).
+Dimension key: N rows of the node table (its capacity), W resources (see room.pyx).
 """
 
-from array import array
 from typing import Any, NamedTuple
 
 import numpy as np
 
+from kubesim._core.scheduler.room import Room, RowChanges
 from kubesim.api.memo import make_room
 from kubesim.scheduler.node_table import NodeTable
 from kubesim.scheduler.nominator import Nominator
 from kubesim.scheduler.objects import Objects
-from kubesim.scheduler.pod_facts import PodInfo
 from kubesim.scheduler.preemption import BUDGETS, reprieve_order
-from kubesim.scheduler.room import AFTER_PREEMPTION, Room, RowChanges
 
 PRIORITIES_MAX = 16
 
@@ -44,9 +42,9 @@ class Evictable:
         stale = rows[level.packed_at_N[rows] < self._changes.changed_at_N[rows]]
         if len(stale):
             level.packed_at_N[stale] = self._changes.clock
-            for row, room in zip(stale.tolist(), level.room.of(stale)[stale, AFTER_PREEMPTION].tolist()):
+            for row in stale.tolist():
                 pods, violating_count = reprieve_order(self.table.pods[row].values(), priority, self.objects)
-                level.packed_N[row], level.pods_N[row] = self._packed(room, pods, violating_count), (self.table.names[row], pods)
+                level.packed_N[row], level.pods_N[row] = level.room.packed(row, pods, violating_count), (self.table.names[row], pods)
         return level
 
     def _level(self, priority: int) -> Level:
@@ -60,12 +58,3 @@ class Evictable:
             room = Room(self.table, self.nominator, self._changes, priority)
             self._levels[priority] = Level(room, np.empty(size, object), np.empty(size, object), np.zeros(size, np.int64))
         return self._levels[priority]
-
-    def _packed(self, room: list[int], pods: list[PodInfo], violating_count: int) -> bytes:
-        numbers = array("q", room)
-        for position, pod in enumerate(pods):
-            requests = [0] * (len(room) - 1)
-            for column, amount in self.table.demand(pod.facts).items():
-                requests[column] = amount
-            numbers.extend((pod.facts.priority, pod.start_number(), position < violating_count, *requests, 1))
-        return numbers.tobytes()

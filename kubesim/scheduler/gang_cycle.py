@@ -71,7 +71,7 @@ class GangTrial:
 
     def _try(self, queued: QueuedPod, undo: ExitStack) -> None:
         table, pod = self._engine.table, queued.info
-        decision = self._engine.decide(pod)
+        decision = self._engine.decide(pod, brief=True)
         if decision.node_name:
             place = Candidate(table.find(decision.node_name), decision.node_name, (), 0)
         else:

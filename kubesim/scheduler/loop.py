@@ -6,12 +6,12 @@ takes the assumption back and the Pod waits for its back-off. A subclass feeds t
 Upstream: pkg/scheduler (schedule_one.go, eventhandlers.go).
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from typing import Any
 
+from kubesim._core.scheduler.batches import Batches
 from kubesim.client.link import Sender
-from kubesim.kernel.loop import PRIORITY_NORMAL, PRIORITY_STANDING, Kernel
-from kubesim.kernel.wake import Wakeup
+from kubesim.kernel.loop import Kernel
 from kubesim.scheduler.backlog import Screen
 from kubesim.scheduler.binding_cycle import BindingCycles
 from kubesim.scheduler.changes import node_changes
@@ -19,6 +19,7 @@ from kubesim.scheduler.contract import ASSIGNED_POD_DELETE, NODE_ADD, NODE_DELET
 from kubesim.scheduler.engine import FAILED, SCHEDULED, Decision, SchedulingEngine
 from kubesim.scheduler.extender import Door, nobody
 from kubesim.scheduler.gang_cycle import GangTrial, missing_count
+from kubesim.scheduler.plugins.priority_sort import PrioritySort
 from kubesim.scheduler.pod_facts import PodInfo
 from kubesim.scheduler.preemption import Candidate
 from kubesim.scheduler.profile import SCREENED, SchedulerConfig
@@ -29,12 +30,11 @@ from kubesim.types import Object
 REASON_UNSCHEDULABLE, REASON_ERROR = "Unschedulable", "SchedulerError"
 
 
-class SchedulingLoop:
+class SchedulingLoop(Batches):
     """The engine, its queue and its timers.
 
     Attributes:
         pauses: Stop the kernel whenever a Pod has left the queue. It is then ``held`` until ``resume``.
-        shortcut: Called first with each popped Pod; returns how many Pods it has bound, 0 to leave this one to the loop.
     """
 
     def __init__(
@@ -47,7 +47,6 @@ class SchedulingLoop:
         door: Door = nobody,
         name: str = "kube-scheduler",
     ) -> None:
-        self.kernel = kernel
         self.link = link
         self.engine = SchedulingEngine(config, stream=kernel.rng(f"{name}/ties"), plugins=plugins, door=door, copies_input=False)
         self.config = self.engine.config
@@ -56,23 +55,18 @@ class SchedulingLoop:
         sort = next(iter(frameworks.values())).queue_sort  # all profiles have the same
         # When a cycle takes time, futile attempts delay other Pods, so none can be skipped.
         self.screen = Screen(self.engine) if self.config.backlog == SCREENED and not self.config.cycle_ns else None
-        self.queue = SchedulingQueue(self.config, self._gate, hints, kernel.now_ns, None if sort is None else sort.sort_key, self.screen)
+        sort_key = None if sort is None or type(sort) is PrioritySort else sort.sort_key
+        queue = SchedulingQueue(self.config, self._gate, hints, kernel.now_ns, sort_key, self.screen)
+        super().__init__(kernel, queue, self.engine.table, self.config.batch_max)
         self.engine.gangs.activate = self.queue.activate
         self.bindings = BindingCycles(kernel, link, self.engine, self._bound, self._unbound)
         self.scheduled_count = 0
         self.failed_count = 0
-        self.wakeup = Wakeup(kernel, self._run)
-        self.pauses = False
         self.held: QueuedPod | None = None
-        self.shortcut: Callable[[QueuedPod], int] | None = None
-        self._timer = 0  # the kernel's handle of the next flush of the queue
-        self._timer_ns = -1
-        self._timer_priority = PRIORITY_NORMAL
-        self._is_busy = True  # it has not begun, a cycle that takes time is under way, or a Pod is held
 
     def begin(self) -> None:
         """Start scheduling."""
-        self._is_busy = False
+        self.is_busy = False
         self.wakeup.set()
 
     def _gate(self, info: PodInfo) -> tuple[str, str] | None:
@@ -90,6 +84,8 @@ class SchedulingLoop:
         self.engine.add_node(new)
         for event in (NODE_ADD,) if old is None else node_changes(old, new):
             self.happened(event, old, new)
+        if old is None and self.engine.table.node_count == 1:  # the back-off without nodes was a background timer
+            self.set_timer()
 
     def adopt_nomination(self, info: PodInfo) -> None:
         """Honour the node that a pending Pod's status names, unless the Pod has a nomination or a node already."""
@@ -116,26 +112,15 @@ class SchedulingLoop:
 
     # ---- cycles --------------------------------------------------------------------------------------------------------------
 
-    def _run(self) -> None:
-        """Try a batch of Pods; the rest of the queue comes after whatever else happens at this instant."""
-        now_ns, left = self.kernel.now_ns, self.config.batch_max
-        while left > 0 and not self._is_busy and (queued := self.queue.pop(now_ns)) is not None:
-            left -= (self.shortcut is not None and not self.pauses and self.shortcut(queued)) or self._attempt(queued, left)
-        if self._is_busy:
-            return
-        if left <= 0 and self.queue.has_ready(now_ns):
-            self.wakeup.set()
-        self._set_timer()
-
     def _attempt(self, queued: QueuedPod, count_max: int) -> int:
         """Decide about a popped Pod, and about those that go with it; how many."""
         if queued.info.facts.group and not queued.info.is_terminating and (missing := self._missing_count(queued.info)) > 1:
             return self._attempt_gang(queued, missing)
         if self.pauses:
-            self.held, self._is_busy = queued, True
+            self.held, self.is_busy = queued, True
             self.kernel.stop()
         elif self.config.cycle_ns:
-            self._is_busy = True
+            self.is_busy = True
             self.kernel.after(self.config.cycle_ns, self._end_cycle, queued, self._decide(queued))
         elif alike := self.queue.pop_alike(self.engine.alike(queued.info), count_max - 1):
             self._decide_run([queued, *alike])
@@ -152,9 +137,9 @@ class SchedulingLoop:
         if self.config.cycle_ns:
             self.kernel.after(self.config.cycle_ns, self._end_cycle, queued, decision)
             return
-        self._is_busy = False
+        self.is_busy = False
         self._apply(queued, decision)
-        self._run()
+        self.run_batch()
 
     def _decide_run(self, run: list[QueuedPod]) -> None:
         """Decide about Pods that nothing in a cycle can tell apart, many at once where the engine can."""
@@ -164,7 +149,7 @@ class SchedulingLoop:
             if count:
                 self.bindings.bind_run(run[:count])
             else:
-                decisions = self.engine.decide_first(infos)
+                decisions = self.engine.decide_first(infos, brief=True)
                 count = len(decisions)
                 for queued, decision in zip(run, decisions):
                     self._apply(queued, decision)
@@ -174,10 +159,10 @@ class SchedulingLoop:
         """The engine's decision; None for a Pod that is being deleted."""
         if queued.info.is_terminating:
             return None
-        return self.engine.decide(queued.info)
+        return self.engine.decide(queued.info, brief=True)
 
     def _end_cycle(self, queued: QueuedPod, decision: Decision | None) -> None:
-        self._is_busy = False
+        self.is_busy = False
         self._apply(queued, decision)
         self.wakeup.set()
 
@@ -240,33 +225,13 @@ class SchedulingLoop:
         self._fail(queued, message, REASON_ERROR if is_error else REASON_UNSCHEDULABLE, plugins, "")
         if self.queue.event(ASSIGNED_POD_DELETE, queued.info.obj, None, self.kernel.now_ns, but=queued.info.uid):
             self.wakeup.set()
-        self._set_timer()
+        self.set_timer()
 
     def _fail(self, queued: QueuedPod, message: str, reason: str, plugins: tuple[str, ...], nominated: str | None = None) -> None:
         """Requeue and report. ``nominated``: a new nominated node, "" for none any more, None for no change."""
         self.failed_count += 1
         self.queue.fail(queued, plugins, self.kernel.now_ns)
         self._report_failure(queued, message, reason, nominated)
-
-    def _set_timer(self) -> None:
-        """Wake up when the queue has something to flush."""
-        deadline_ns = self.queue.next_deadline_ns()
-        # The flush of what has been unschedulable for long stands: it is a safety net, and nothing is expected of it. Nor is anything
-        # of the back-off of Pods that no plugin has rejected because there is not one node.
-        waits = self.queue.backs_off and self.engine.table.node_count > 0
-        priority = PRIORITY_NORMAL if waits else PRIORITY_STANDING
-        if (deadline_ns, priority) == (self._timer_ns, self._timer_priority) or (deadline_ns is None and self._timer_ns < 0):
-            return
-        if self._timer_ns >= 0:
-            self.kernel.cancel(self._timer)
-            self._timer_ns = -1
-        if deadline_ns is not None:
-            self._timer_ns, self._timer_priority = deadline_ns, priority
-            self._timer = self.kernel.at(max(deadline_ns, self.kernel.now_ns), self._on_timer, priority=priority)
-
-    def _on_timer(self) -> None:
-        self._timer_ns = -1
-        self._run()
 
     # ---- gangs ---------------------------------------------------------------------------------------------------------------
 

@@ -16,6 +16,7 @@ from typing import Any
 import numpy as np
 
 from kubesim._core.scheduler.placement import Demand, Rows
+from kubesim._core.scheduler.residents import Residents
 from kubesim._core.scheduler.resources import ROWS_PER_BLOCK
 from kubesim.api.resources import node_amounts
 from kubesim.scheduler.affinity_terms import NO_TERMS
@@ -74,6 +75,7 @@ class NodeTable:
         self.start_log = ChangeLog()  # rows where a Pod's start became known: only preemption looks at it
         self.rows = Rows(self.allocatable_NR, self.used_NR, self.nominal_used_N2, self.pod_count_N, self.pod_count_max_N, self.alive_N)
         self.rows.column_count = len(self.columns)
+        self.residents = Residents(self)
         self.logs_every_update = False  # for custom plugins, which may read any field of a Node
         self._row_of: dict[str, int] = {}
         self._free: list[int] = []
@@ -86,7 +88,7 @@ class NodeTable:
 
     def has_pods_below(self, priority: int) -> bool:
         """Whether any Pod has a lower priority; O(different priorities)."""
-        return any(other < priority for other in self.priorities)
+        return min(self.priorities, default=priority) < priority
 
     def find(self, name: str) -> int:
         """The row of a node that exists, or -1."""
@@ -251,21 +253,16 @@ class NodeTable:
         row = self._row_of.get(node_name, -1)
         if row < 0:
             row = self._row(node_name)
-        demand = info.facts.demand
-        self.rows.add(row, self.demand(info.facts) if demand is None else demand)
-        self.pods[row][info.uid] = info
-        info.row = row
         facts = info.facts
-        key = info.counted_as = info.group_key()
-        self.index_of_pods.add(row, key, facts.terms(info.namespace) if facts.has_pod_terms else NO_TERMS)
-        self.priorities[facts.priority] = self.priorities.get(facts.priority, 0) + 1
+        if facts.demand is None:
+            self.demand(facts)
+        self.residents.enter(info, row)
         if facts.host_ports:
             self.ports.add(row, facts.host_ports)
         if facts.volume_count:
             self.volume_count_N[row] += facts.volume_count
         if facts.claims:
             self.claims.add(info.namespace, facts.claims)
-        self.pod_log.append(row)
         return row
 
     def enter_pods(self, infos: list[PodInfo], rows: list[int], key: GroupKey) -> None:
@@ -293,22 +290,13 @@ class NodeTable:
     def remove_pod(self, info: PodInfo) -> None:
         """Take a Pod from its node. Raises KeyError if it is not there."""
         row = info.row
-        del self.pods[row][info.uid]
-        self.rows.add(row, self.demand(info.facts), -1)
-        assert info.counted_as is not None
-        self.index_of_pods.add(row, info.counted_as, info.facts.terms(info.namespace), -1)
-        info.row = -1
-        priority = info.facts.priority
-        self.priorities[priority] -= 1
-        if not self.priorities[priority]:
-            del self.priorities[priority]
+        self.residents.leave(info)
         if info.facts.host_ports:
             self.ports.add(row, info.facts.host_ports, -1)
         if info.facts.volume_count:
             self.volume_count_N[row] -= info.facts.volume_count
         if info.facts.claims:
             self.claims.add(info.namespace, info.facts.claims, -1)
-        self.pod_log.append(row)
         self._release(row)
 
     @contextmanager

@@ -63,6 +63,13 @@ class Nominations:
             rows = self._entangled(state, pod, np.flatnonzero(load.count_N))
             return in_amounts.changed(self._tried(state, pod, rows[in_amounts.filter_N[rows] != OUTSIDE]))
 
+    def load(self, pod: PodInfo) -> Rows | None:
+        """What nominated Pods take from a Pod that is not nominated itself; None without any."""
+        if not self.nominator:
+            return None
+        with self._load_of_others(pod) as load:
+            return load.rows
+
     def _entangled(self, state: SignatureState, pod: PodInfo, rows: Any) -> Any:
         """Those of the rows that need a trial."""
         found = entangled_rows(state, pod, self.nominator)

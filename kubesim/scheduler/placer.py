@@ -58,6 +58,17 @@ class Placer:
             self._score(pod, plan)
         return self.scan.select()
 
+    def fixed_steps(self, pod: PodInfo) -> tuple[Scan, tuple[Step, ...], tuple[Step, ...]] | None:
+        """The scan, the filters and the later steps of ``choose`` for all Pods with this one's node rules, until a node changes.
+
+        None if they depend on more, or if not all requests must fit. Only for a profile without custom plugins, and without nominations.
+        """
+        self._demands(pod)
+        fit, plan = self._planner.fit, self._planner.plan(pod)
+        if self._framework.features(pod) or fit is None or fit.ignores_resources or plan is None or plan.late or plan.node_names:
+            return None
+        return self.scan, plan.filters, self._sampling(plan) + plan.scores
+
     def feasible(self, pod: PodInfo) -> Any:
         """Whether each row can take the Pod now: bool (row_count,). Raises CycleError."""
         self._filter(pod)

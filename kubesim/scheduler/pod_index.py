@@ -85,7 +85,7 @@ class PodIndex:
         self.generation = 0  # moves when counters and carriers were dropped: a cache must look its own up again
         self._sweep_at = SWEEP_MIN
         self.carriers: dict[AffinityTerm, Carrier] = {}
-        self._groups: dict[GroupKey, PodGroup] = {}
+        self.groups: dict[GroupKey, PodGroup] = {}
         self._groups_by_label: dict[str, dict[str, dict[GroupKey, PodGroup]]] = {}  # key -> value, for the keys that questions name
         self._counters: dict[Question, Counter] = {}
         self._asking: SelectorIndex[Counter] = SelectorIndex()  # by the first selector of their question
@@ -93,7 +93,7 @@ class PodIndex:
 
     def add(self, row: int, key: GroupKey, terms: tuple[AffinityTerm, ...], sign: int = 1) -> None:
         """A Pod came to a row, or left it with ``sign=-1``. O(counters it feeds + its terms)."""
-        group = self._groups.get(key) or self._new_group(key)
+        group = self.groups.get(key) or self._new_group(key)
         group.add(row, sign)
         for counter in group.counters:
             counter.add(row, sign)
@@ -104,11 +104,11 @@ class PodIndex:
 
     def counted_by(self, key: GroupKey, terms: tuple[AffinityTerm, ...]) -> list[Counts]:
         """Everything that counts a Pod of this group with these terms. The caller adds Pods to all, then calls ``drop_if_empty``."""
-        group = self._groups.get(key) or self._new_group(key)
+        group = self.groups.get(key) or self._new_group(key)
         return [group, *group.counters, *map(self.carrier, terms)]
 
     def _new_group(self, key: GroupKey) -> PodGroup:
-        group = self._groups[key] = PodGroup()
+        group = self.groups[key] = PodGroup()
         if self._counters:
             for counter in self._asking.selecting(key[0], dict(key[1])):
                 if (len(counter.question.selectors) == 1 and not key[2]) or counter.question.matches(key):  # the first selector matches
@@ -120,8 +120,8 @@ class PodIndex:
 
     def drop_if_empty(self, key: GroupKey) -> None:
         """Forget a group without Pods."""
-        if not self._groups[key].size:
-            del self._groups[key]
+        if not self.groups[key].size:
+            del self.groups[key]
             for label, value in key[1]:
                 if (by_value := self._groups_by_label.get(label)) is not None:
                     del by_value[value][key]
@@ -132,7 +132,7 @@ class PodIndex:
         by_value = self._groups_by_label.get(label)
         if by_value is None:
             by_value = self._groups_by_label[label] = {}
-            for key, group in self._groups.items():
+            for key, group in self.groups.items():
                 if (its := dict(key[1]).get(label)) is not None:
                     by_value.setdefault(its, {})[key] = group
         return by_value.get(value, {})
@@ -162,7 +162,7 @@ class PodIndex:
             namespaces, requirements = question.selectors[0]
             selector = selector_of(requirements)
             self._asking.set(counter, selector, namespaces)
-            for key, group in min([self._groups, *[self._groups_with(*pair) for pair in selector.pairs]], key=len).items():
+            for key, group in min([self.groups, *[self._groups_with(*pair) for pair in selector.pairs]], key=len).items():
                 if question.matches(key):
                     group.counters += (counter,)
                     counter.add_all(group)
@@ -186,7 +186,7 @@ class PodIndex:
 
     def check(self, pods_by_row: list[Any]) -> None:
         """Compare every count with one made anew from ``pods_by_row``: (group key, terms) of each Pod. Raises AssertionError."""
-        assert self._groups.keys() == {key for pods in pods_by_row for key, _ in pods}
+        assert self.groups.keys() == {key for pods in pods_by_row for key, _ in pods}
         for question, counter in self._counters.items():
             counts = [sum(question.matches(key) for key, _ in pods) for pods in pods_by_row]
             assert counter.dense(len(counts)).tolist() == counts, question

@@ -6,6 +6,7 @@ Upstream: pkg/scheduler/framework/preemption/preemption.go, plugins/defaultpreem
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from kubesim._core.scheduler.room import by_importance
 from kubesim.scheduler.contract import Rejection
 from kubesim.scheduler.objects import Objects
 from kubesim.scheduler.pod_facts import PodInfo
@@ -40,8 +41,10 @@ def importance(info: PodInfo) -> tuple[int, int]:
 
 def reprieve_order(on_node: Iterable[PodInfo], priority: int, objects: Objects) -> tuple[list[PodInfo], int]:
     """The Pods below a priority in the order in which they are spared, and how many of the first would violate a disruption budget."""
-    pods = sorted((info for info in on_node if info.facts.priority < priority), key=importance)
+    pods = by_importance(on_node, priority)
     budgets = objects.selectors[BUDGETS]
+    if not budgets.selectors:
+        return pods, 0
     left: dict[str, int] = {}  # by budget
     violating: list[PodInfo] = []
     others: list[PodInfo] = []

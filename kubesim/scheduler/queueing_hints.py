@@ -1,6 +1,6 @@
-"""Which unschedulable Pods an event may help: the plugins' queueing hints, and the events that Pods in flight would otherwise miss.
+"""Which unschedulable Pods an event may help: the plugins' queueing hints.
 
-Upstream: pkg/scheduler/backend/queue (isPodWorthRequeuing, inFlightEvents).
+Upstream: pkg/scheduler/backend/queue (isPodWorthRequeuing).
 """
 
 from collections.abc import Iterable, Mapping
@@ -8,12 +8,10 @@ from typing import Any
 
 from kubesim.scheduler.contract import ClusterEvent, Hint
 from kubesim.scheduler.objects import key_of
-from kubesim.scheduler.pod_facts import PodFacts, PodInfo
+from kubesim.scheduler.pod_facts import DEVICES, PodFacts, PodInfo
 from kubesim.scheduler.pod_index import GroupKey
 from kubesim.scheduler.queued_pod import QueuedPod
 from kubesim.scheduler.volumes import OWN_CLAIM_HINTS, claim_keys
-
-EVENTS_KEPT = 1024  # recorded events that no Pod in flight needs are dropped when there are so many
 
 Hints = Mapping[str, Mapping[ClusterEvent, list[tuple[str, Hint]]]]  # scheduler name -> event -> (plugin, hint)
 Group = tuple[PodFacts, tuple[str, ...], GroupKey, str]
@@ -76,38 +74,9 @@ class HintGroups:
 
 def _topics_of(info: PodInfo, plugins: tuple[str, ...]) -> Iterable[str]:
     """What a waiting Pod is found by: the plugins that rejected it, and the keys of its claims."""
-    return dict.fromkeys((*plugins, *claim_keys(info)))
+    return dict.fromkeys((*plugins, *(claim_keys(info) if info.facts.has_claims else ())))
 
 
 def _group_of(info: PodInfo, plugins: tuple[str, ...]) -> Group:
     """Claims that are made for a Pod bear its name: such a Pod is a group of its own."""
-    return info.facts, plugins, info.group_key(), info.uid if info.facts.has_claims or info.facts.spec.get("resourceClaims") else ""
-
-
-class InFlight(dict[str, int]):
-    """The Pods between pop and result, by uid, each with its position in the events recorded meanwhile."""
-
-    def __init__(self) -> None:
-        self._events: list[tuple[str, Event]] = []  # (uid, or "" for all Pods; event)
-        self._start = 0
-
-    def begin(self, uid: str) -> None:
-        """Record events for a Pod from now on."""
-        self[uid] = self._start + len(self._events)
-
-    def record(self, event: Event, uid: str = "") -> None:
-        """Keep an event for one Pod in flight, or for all."""
-        if self:
-            self._events.append((uid, event))
-
-    def events(self, uid: str) -> list[Event]:
-        """What was recorded for a Pod."""
-        return [event for about, event in self._events[self[uid] - self._start :] if about in ("", uid)]
-
-    def end(self, uid: str) -> None:
-        """Stop recording for a Pod; unknown ones are ignored."""
-        self.pop(uid, None)
-        if self._events and (not self or len(self._events) > EVENTS_KEPT):
-            first = next(iter(self.values()), self._start + len(self._events))
-            del self._events[: first - self._start]
-            self._start = first
+    return info.facts, plugins, info.group_key(), info.uid if info.facts.has_claims or info.facts.features & DEVICES else ""

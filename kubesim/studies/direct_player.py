@@ -36,7 +36,8 @@ class DirectPlayer(DirectPods, Player):
         kernel = Kernel(config.seed, config.start_ns)
         origin_ns = config.start_ns + (BOOT_NS if config.nodes else BOOT_NS - LATENCY_NS)
         self.pods = TracePods(trace, origin_ns)
-        self._scheduler = self.watcher = DirectScheduler(kernel, config, self, trace, self.pods)
+        self._scheduler = DirectScheduler(kernel, config, self, trace, self.pods)
+        self.watcher = self._scheduler.watcher
         kernel.run_due(origin_ns)
         DirectPods.__init__(self, kernel, trace, self.pods.duration_ns_J, self.pods.deadline_ns_J, LATENCY_NS)
         self._nodes: dict[str, list[NodeState]] = {name: [] for name in sorted(map(name_of, config.nodes))}  # as a cluster lists them

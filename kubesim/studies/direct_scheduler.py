@@ -6,7 +6,9 @@ from functools import lru_cache
 from typing import Any
 
 from kubesim._core.replay.attempts import Attempt, DirectPods
+from kubesim._core.replay.cycle import DirectCycle
 from kubesim._core.replay.infos import Infos
+from kubesim._core.replay.watcher import Watcher
 from kubesim.api.errors import ApiError, not_found
 from kubesim.api.gpus import devices_of, share_of
 from kubesim.apiserver.requests import Request, create
@@ -18,7 +20,7 @@ from kubesim.scheduler import SchedulerConfig
 from kubesim.scheduler.contract import ASSIGNED_POD_ADD, ASSIGNED_POD_DELETE, POD_ADD
 from kubesim.scheduler.loop import REASON_UNSCHEDULABLE, SchedulingLoop
 from kubesim.scheduler.plugins.gang_scheduling import GangScheduling
-from kubesim.scheduler.pod_facts import PodInfo
+from kubesim.scheduler.pod_facts import DEFAULT_SCHEDULER_NAME, PodInfo
 from kubesim.scheduler.queued_pod import QueuedPod
 from kubesim.studies.trace_pods import TracePods, prerequisites, status_of
 from kubesim.types import Object
@@ -34,31 +36,26 @@ class DirectScheduler(SchedulingLoop):
         assert config.scheduler is not None
         super().__init__(kernel, self, _without_gang_plugin(config.scheduler), plugins=config.scheduler_plugins)
         self._store, self._trace, self._pods = store, trace, pods
-        self._shows_objects = bool(config.scheduler_plugins) or trace.objects is not None
+        shows_objects = bool(config.scheduler_plugins) or trace.objects is not None
         self.wait_reasons: dict[str, int] = {"": 0}
         self._wait_reason = lru_cache(MESSAGES_CACHED)(lambda text: self.wait_reasons.setdefault(cause(text), len(self.wait_reasons)))
-        self._specs = None if trace.objects is None else _admitted_specs(trace)
+        self._specs = [] if trace.objects is None else _admitted_specs(trace)
         extended = sorted(range(2, len(trace.resources)), key=trace.resources.__getitem__)
         columns = [(index, self.engine.table.column(trace.resources[index])) for index in (0, 1, *extended)]
-        self._infos = Infos(trace, columns, lambda pod: self.engine.memo.info(pods.shown(pod, "")), pods)
-        for obj in prerequisites(trace) if self._shows_objects else ():
-            if obj["kind"] == "Namespace":
-                name = obj["metadata"]["name"]
-                self.engine.set_object("namespaces", {**obj, "metadata": {"name": name, "labels": {"kubernetes.io/metadata.name": name}}})
+        infos = None if trace.objects is not None else Infos(trace, columns, lambda pod: self.engine.memo.info(pods.shown(pod, "")), pods)
+        self.watcher = Watcher(self, infos, (POD_ADD, ASSIGNED_POD_ADD, ASSIGNED_POD_DELETE), shows_objects)
+        if not any("preEnqueue" in plugin.extends for plugin in config.scheduler_plugins):
+            self.queue.gate = None  # no Pod has scheduling gates
+        if not shows_objects and not self.config.cycle_ns:
+            self.shortcut = DirectCycle(store, self.queue, self.engine, self.engine.placers[DEFAULT_SCHEDULER_NAME])
+        for name in dict.fromkeys(template.namespace for template in trace.templates) if self._specs else ():  # for namespaceSelector
+            self.engine.set_object("namespaces", {"metadata": {"name": name, "labels": {"kubernetes.io/metadata.name": name}}})
 
-    # ---- what the watch delivers ---------------------------------------------------------------------------------------------
+    # ---- what the watcher leaves to this class -------------------------------------------------------------------------------
 
-    def created(self, pod: int, uid: str) -> PodInfo:
-        """A Pod was created."""
-        if self._specs is None:
-            info = self._infos.info(pod, uid)
-        else:
-            info = self.engine.memo.info({**self._pods.shown(pod, uid), "spec": self._specs[pod]})
-        self.engine.gangs.saw(info)
-        self.queue.add(info, self.kernel.now_ns)
-        self._event(POD_ADD, None, info)
-        self.wakeup.set()
-        return info
+    def info_of_object(self, pod: int, uid: str) -> PodInfo:
+        """Return the record of a new Pod that was given as an object."""
+        return self.engine.memo.info({**self._pods.shown(pod, uid), "spec": self._specs[pod]})
 
     def updated(self, attempt: Attempt, nominated: str) -> None:
         """The status of a pending Pod changed."""
@@ -69,37 +66,16 @@ class DirectScheduler(SchedulingLoop):
             self.queue.update(info, [], None, self.kernel.now_ns)
         elif nominated:
             self.adopt_nomination(info)
-        self.wakeup.set()
 
-    def bound(self, info: PodInfo, annotations: Mapping[str, str] | None) -> None:
-        """A Pod was bound."""
-        if self._shows_objects:
-            obj = info.obj
-            metadata = {**obj["metadata"], "annotations": {**obj["metadata"].get("annotations", {}), **(annotations or {})}}
-            info.obj = {**obj, "metadata": metadata, "spec": {**obj["spec"], "nodeName": info.node_name}}
-        self._event(ASSIGNED_POD_ADD, None, info)
+    def show_bound(self, info: PodInfo, annotations: Mapping[str, str] | None) -> None:
+        """Put a Pod's node, and the annotations of its binding, into its object."""
+        obj = info.obj
+        metadata = {**obj["metadata"], "annotations": {**obj["metadata"].get("annotations", {}), **(annotations or {})}}
+        info.obj = {**obj, "metadata": metadata, "spec": {**obj["spec"], "nodeName": info.node_name}}
 
-    def started(self, info: PodInfo, seconds: int) -> None:
-        """A Pod runs since so many seconds after 1970."""
-        info.started = seconds
-        self.engine.table.start_log.append(info.row)
-        if self._shows_objects:
-            info.obj = {**info.obj, "status": status_of(seconds)}
-
-    def ended(self, info: PodInfo, is_bound: bool) -> None:
-        """A Pod finished or was deleted."""
-        if not is_bound:
-            self.pending_removed(info)
-            return
-        self.engine.gangs.lost(info)
-        self.engine.cache.remove(info.uid)
-        self._event(ASSIGNED_POD_DELETE, info, None)
-
-    def _event(self, event: Any, old: PodInfo | None, new: PodInfo | None) -> None:
-        if self._shows_objects:
-            self.happened(event, old and old.obj, new and new.obj)
-        else:
-            self.happened(event, None, None)
+    def show_started(self, info: PodInfo) -> None:
+        """Put a Pod's start into its object."""
+        info.obj = {**info.obj, "status": status_of(info.started)}
 
     # ---- what the loop publishes ---------------------------------------------------------------------------------------------
 

@@ -3,11 +3,13 @@
 Dimension key: N rows of the node table, K requested rows, G GPUs of the largest node.
 """
 
-from collections.abc import Hashable, Mapping
+from collections.abc import Hashable, Mapping, Sequence
 from typing import Any
 
 import numpy as np
 
+from kubesim._core.scheduler.scan import Step
+from kubesim._core.scheduler.steps import Reject
 from kubesim.api.gpus import DEVICES_ANNOTATION, GPU, WHOLE, devices_of, share_of
 from kubesim.apiserver.requests import Request, bind
 from kubesim.scheduler import Plugin, contract
@@ -37,7 +39,6 @@ class GpuDevices(Plugin):
         self._free_NG = np.zeros((0, 1), np.int64)
         self._largest_N = np.zeros(0, np.int64)
         self._positions = (-1, -1)  # in the node table's two change logs
-        self._reserved: dict[str, tuple[int, ...]] = {}  # by uid, until the annotation is seen
 
     def free(self, rows: Any) -> Any:
         """Return the free thousandths (K, G) of each GPU of these rows; 0 where a node has fewer GPUs."""
@@ -50,21 +51,17 @@ class GpuDevices(Plugin):
         free = [WHOLE] * int(self.table.allocatable_NR[row, column])
         unassigned = []  # nominated, or bound without this plugin
         for pod in self.table.pods[row].values():
-            whole, milli = demand(pod)
-            if devices := self._devices(pod) if whole or milli else ():
-                for device in devices:
-                    free[device] -= WHOLE if whole else milli
-            elif pod.uid != without:
-                unassigned += [WHOLE] * whole or [milli]
-        for amount in filter(None, unassigned if free else ()):
+            if pod.uid == without:
+                continue
+            devices, amount = pod.gpus or _written(pod)
+            for device in devices:
+                free[device] -= amount
+            if amount and not devices:
+                unassigned += [amount] * (demand(pod)[0] or 1)
+        for amount in unassigned if free else ():
             device = free.index(min((left for left in free if left >= amount), default=max(free)))
             free[device] = max(free[device] - amount, 0)
         return free
-
-    def _devices(self, pod: PodInfo) -> tuple[int, ...]:
-        if written := devices_of(pod.obj):
-            self._reserved.pop(pod.uid, None)
-        return written or self._reserved.get(pod.uid, ())
 
     def _refresh(self) -> None:
         table = self.table
@@ -72,7 +69,7 @@ class GpuDevices(Plugin):
         if positions == self._positions:
             return
         changed: Any = table.changed_rows(*self._positions)
-        if changed is None or len(self._free_NG) < table.row_count:
+        if changed is None or len(self._free_NG) < table.capacity:
             self._free_NG, self._largest_N = np.zeros((table.capacity, 1), np.int64), np.zeros(table.capacity, np.int64)
             changed = range(table.row_count)
         for row in changed:
@@ -93,6 +90,13 @@ class GpuDevices(Plugin):
         self._refresh()
         return (self.table.take(self._largest_N, rows) < (state[0] * WHOLE or state[1])).astype(np.int64)
 
+    def group_filters(self, pod: PodInfo, domains: Any) -> Sequence[Step] | None:
+        whole, milli = demand(pod)
+        if not (whole or milli):
+            return ()
+        self._refresh()
+        return (Reject(self._largest_N < (whole * WHOLE or milli)),)
+
     def filter_row(self, state: tuple[int, int], row: int) -> int:
         return int(_largest(self.free_row(row)) < (state[0] * WHOLE or state[1]))
 
@@ -111,23 +115,29 @@ class GpuDevices(Plugin):
         if _largest(free) < (whole * WHOLE or milli):
             return NO_ROOM
         if whole:
-            self._reserved[pod.uid] = tuple(device for device, left in enumerate(free) if left == WHOLE)[:whole]
+            pod.gpus = tuple(device for device, left in enumerate(free) if left == WHOLE)[:whole], WHOLE
         elif milli:
-            self._reserved[pod.uid] = (self.choose_shared(pod, row, free),)
+            pod.gpus = (self.choose_shared(pod, row, free),), milli
         return None
 
     def unreserve(self, pod: PodInfo, row: int) -> None:
-        self._reserved.pop(pod.uid, None)
+        pod.gpus = None
 
     def bind(self, pod: PodInfo, row: int) -> Request | None:
-        if pod.uid not in self._reserved:
+        if pod.gpus is None:
             return None
-        request = bind(pod.namespace, pod.obj["metadata"]["name"], pod.uid, self.table.names[row] or "")
-        request.obj["metadata"]["annotations"] = {DEVICES_ANNOTATION: ",".join(map(str, self._reserved[pod.uid]))}
+        request = bind(pod.namespace, pod.name, pod.uid, self.table.names[row] or "")
+        request.obj["metadata"]["annotations"] = {DEVICES_ANNOTATION: ",".join(map(str, pod.gpus[0]))}
         return request
 
     def events(self) -> Mapping[ClusterEvent, Hint]:
         return dict.fromkeys((contract.ASSIGNED_POD_DELETE, contract.NODE_ADD, contract.NODE_ALLOCATABLE), contract.always)
+
+
+def _written(pod: PodInfo) -> tuple[tuple[int, ...], int]:
+    """The devices in the annotation of a Pod that this scheduler did not bind, and the thousandths that it takes of each."""
+    whole, milli = demand(pod)
+    return devices_of(pod.obj) if whole or milli else (), WHOLE if whole else milli
 
 
 def _largest(free: list[int]) -> int:

@@ -1,5 +1,6 @@
 """The Pods of a trace as objects: with the deadline and the group that a player adds, and as a scheduler sees them."""
 
+from collections.abc import Mapping
 from functools import cached_property
 from typing import Any
 
@@ -67,13 +68,19 @@ class TracePods:
 
     # What ``PodInfo`` and ``PodFacts`` ask for when a plugin reads it.
 
-    def shown(self, pod: int, uid: str, node_name: str = "", started: int = -1) -> Object:
+    def shown(self, pod: int, uid: str, node_name: str = "", annotations: Mapping[str, str] | None = None, started: int = -1) -> Object:
         """Return a Pod as the scheduler sees it. ``started`` is in seconds since 1970, -1 before."""
         obj = self.submitted(pod)
         arrival = format_time(self._origin_ns + int(self._trace.arrival_ns_P[pod]))
         metadata = {**obj["metadata"], "uid": uid, "creationTimestamp": arrival}
+        if annotations:
+            metadata["annotations"] = {**metadata.get("annotations", {}), **annotations}
         spec = {**SPEC_DEFAULTS, **obj["spec"], **({"nodeName": node_name} if node_name else {})}
         return {**obj, "metadata": metadata, "spec": spec, "status": status_of(started)}
+
+    def name(self, pod: int) -> str:
+        """Return the name of a Pod."""
+        return self._trace.pod_name(pod)
 
     def spec(self, pod: int) -> Object:
         """Return the spec of a pending Pod."""

@@ -52,20 +52,21 @@ def disturb(cluster, rng, step):
 
 @pytest.mark.parametrize("seed", range(4))
 def test_every_skipped_attempt_would_have_failed(seed, monkeypatch):
-    rng, first, skipped = Random(seed), Screen.first, []
+    rng, cut, skipped = Random(seed), Screen.cut, []
     cluster = Cluster(shapes.nodes(5, rng), scheduler_plugins=[TwoPerTeam] * (seed % 2))
     scheduler = cluster.parts.scheduler
 
-    def checked(screen, slots, priority, since):
-        index = first(screen, slots, priority, since)
+    def checked(screen, sequence, priority, since):
+        parts = cut(screen, sequence, priority, since)
+        before = screen.slots(parts[0])
         for queued in scheduler.queue:
-            if queued.slot in slots[:index]:
+            if queued.slot in before:
                 decision = scheduler.engine.decide(queued.info)
                 assert not decision.node_name and not decision.post_filter.node_name, decision
                 skipped.append(queued)
-        return index
+        return parts
 
-    monkeypatch.setattr(Screen, "first", checked)
+    monkeypatch.setattr(Screen, "cut", checked)
     monkeypatch.setattr("kubesim.scheduler.backlog.screen.REPORTED_PODS_MAX", 0)
     cluster.apply([*shapes.priority_classes(), *(random_pod(f"pod-{number}", rng) for number in range(35))])
     for step in range(30):

@@ -2,7 +2,8 @@ from libc.stdint cimport int64_t
 
 from kubesim._core.kernel.agenda cimport Wakeup
 from kubesim._core.replay.feed cimport Feed
-from kubesim._core.scheduler.pods cimport Facts, PodInfo
+from kubesim._core.replay.watcher cimport Watcher
+from kubesim._core.scheduler.pods cimport PodInfo
 
 
 cdef class Attempt:
@@ -25,11 +26,12 @@ cdef class DirectPods(Feed):
     cdef Wakeup drain, flush
     cdef object deliver_call, exit_call, settle_call
     cdef public dict node_numbers
-    cdef public object watcher
+    cdef public Watcher watcher
 
     cdef int write(self, int change, Attempt attempt, detail) except -1
     cdef int grow(self) except -1
     cpdef bint bind(self, PodInfo info, node_name, annotations) except -1
+    cdef bint exists(self, uid) except -1
     cdef int end(self, Attempt attempt, int state) except -1
     cdef int start(self, Attempt attempt) except -1
     cdef int report(self, Attempt attempt, int outcome) except -1

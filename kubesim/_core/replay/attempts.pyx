@@ -34,7 +34,7 @@ cdef class Attempt:
 
 
 cdef class DirectPods(Feed):
-    """The base of ``DirectPlayer``. ``watcher`` is the scheduler, which gets each write; a Pod is known to it by ``attempt.info``."""
+    """The base of ``DirectPlayer``. ``watcher`` passes each write to the scheduler, which knows a Pod as ``attempt.info``."""
 
     def __init__(self, kernel, trace, duration_ns_J, deadline_ns_J, int64_t latency_ns):
         Feed.__init__(self, kernel, trace)
@@ -98,6 +98,10 @@ cdef class DirectPods(Feed):
             callback(attempt.pod, node_name)
         return True
 
+    cdef bint exists(self, uid) except -1:
+        """Whether an attempt that the scheduler knows has not ended."""
+        return self.log_FA[ENDED_NS, (<Attempt?> self.attempts[uid]).number] == NEVER
+
     def set_shared_gpu(self, uid, int64_t device):
         """Record the GPU that a Pod has a share of."""
         self.log_FA[SHARED_GPU, (<Attempt?> self.attempts[uid]).number] = device
@@ -146,7 +150,9 @@ cdef class DirectPods(Feed):
                 self.attempts[attempt.info.uid] = attempt
             elif change == FAILED:
                 attempt.seen_failure = detail[0]
-                self.watcher.updated(attempt, detail[1])
+                if detail[1] or attempt.info._obj is not None:  # it may be or have been nominated
+                    self.watcher.loop.updated(attempt, detail[1])
+                self.watcher.loop.wakeup.set()
             elif change == BOUND:
                 attempt.is_seen_bound = True
                 self.watcher.bound(attempt.info, detail)

@@ -20,6 +20,10 @@ cdef class Counts:
     cdef int expect_rows(self, Py_ssize_t capacity) except -1
 
 
+cdef class PodGroup(Counts):
+    cdef public tuple counters
+
+
 cdef class Topology:
     cdef const int32_t[::1] ids_N
     cdef const uint8_t[::1] counted_N

@@ -109,8 +109,6 @@ cdef class Carrier(Counts):
 cdef class PodGroup(Counts):
     """The Pods per row that no selector can tell apart, and the counters that count them."""
 
-    cdef public tuple counters
-
     def __cinit__(self):
         self.counters = ()
 

@@ -5,7 +5,8 @@ The reference implementation of ``FitKernel`` is ``NodeResourcesFit.filter_row``
 """
 
 from cpython.mem cimport PyMem_Free, PyMem_Malloc
-from libc.stdint cimport int32_t, int64_t
+from libc.stdint cimport int32_t, int64_t, uint8_t
+from libc.string cimport memset
 
 import numpy as np
 
@@ -149,6 +150,21 @@ cdef class FitKernel:
         for index in range(rows.shape[0]):
             out[index] = fit_code(table, extra, demand, rows[index])
         return array
+
+    def counts(self, const uint8_t[::1] open_N, Rows extra=None):
+        """How many open rows lack a Pod slot, how many could never take the demand, then each column with how many rows lack it."""
+        cdef int64_t counts[NEVER_BIT + 1]
+        cdef int64_t code
+        cdef Py_ssize_t row, bit
+        memset(counts, 0, sizeof(counts))
+        for row in range(open_N.shape[0]):
+            if open_N[row]:
+                code = fit_code(self.rows, extra, self.demand, row)
+                counts[NEVER_BIT] += code >> NEVER_BIT
+                for bit in range(SHORTAGE_BIT + self.demand.size):
+                    counts[bit] += code >> bit & 1
+        lacking = [(self.demand.columns[bit], counts[SHORTAGE_BIT + bit]) for bit in range(self.demand.size) if counts[SHORTAGE_BIT + bit]]
+        return (counts[NO_PLACE_BIT], counts[NEVER_BIT], *lacking)
 
 
 cdef inline int64_t fit_code(Rows rows, Rows extra, Demand demand, Py_ssize_t row) except -1:

@@ -21,7 +21,9 @@ cdef class PodInfo:
     cdef public object namespace, uid, node_name, counted_as
     cdef public Py_ssize_t row
     cdef public int64_t started  # orders start times; -1: read it from the object
+    cdef public object gpus      # the devices that GpuDevices has reserved, and the thousandths of each; else None
     cdef object _obj, _key
+    cdef object annotations      # of its binding, while there is no object
     cdef object source           # builds the object when it is first read; else None
     cdef readonly Py_ssize_t index
     cdef PodInfo template        # while there is no object: a Pod with the same labels

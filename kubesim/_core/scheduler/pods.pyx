@@ -94,7 +94,7 @@ cdef class PodInfo:
     def obj(self):
         """The Pod."""
         if self._obj is None:
-            self._obj = self.source.shown(self.index, self.uid, self.node_name, self.started)
+            self._obj = self.source.shown(self.index, self.uid, self.node_name, self.annotations, self.started)
         return self._obj
 
     @obj.setter
@@ -102,10 +102,15 @@ cdef class PodInfo:
         self._obj = obj
 
     @property
+    def name(self):
+        """The Pod's name."""
+        return self.source.name(self.index) if self._obj is None else self._obj["metadata"]["name"]
+
+    @property
     def key(self):
         """``namespace/name``."""
         if self._key is None:
-            self._key = f"{self.namespace}/{self.obj['metadata']['name']}"
+            self._key = f"{self.namespace}/{self.name}"
         return self._key
 
     @property

@@ -11,17 +11,18 @@ from typing import Any
 
 import numpy as np
 
+from kubesim._core.scheduler.backlog import RETRY, Backlog
+from kubesim._core.scheduler.room import AFTER_PREEMPTION, FREE
 from kubesim.api.selector_index import SelectorIndex
 from kubesim.scheduler.arrays import grown
-from kubesim.scheduler.backlog.filters import Filters, passes
 from kubesim.scheduler.backlog.topology import Topology
 from kubesim.scheduler.contract import Plugin, Scope
 from kubesim.scheduler.node_table import NodeTable
 from kubesim.scheduler.pod_facts import PodInfo
 from kubesim.scheduler.pod_index import AffinityTerm
-from kubesim.scheduler.room import AFTER_PREEMPTION, FREE, RowChanges
+from kubesim.scheduler.profile_filters import Filters, passes
 
-RETRY = 0  # the number of a class without a mask, whose Pods always pass the screen
+IDLE_CLASSES_MAX = 16
 
 
 @dataclass(slots=True, eq=False)
@@ -35,28 +36,26 @@ class PodClass:
     topology: Topology | None = None
     key: Hashable = None
     number: int = RETRY
-    pod_count: int = 0
     static: tuple[object, Any] = (None, None)  # a version of the nodes, and the rows that passed the static filters then
     computed_at: int = -1  # the clock of ``RowChanges`` when the mask was made
 
 
 class PodClasses:
-    """The classes that have Pods, by number. ``masks_C`` and ``plane_C`` are the inputs of ``first_fit``, current after ``refresh``."""
+    """The classes that have Pods, by number. They keep the backlog's columns per class, which are current after ``refresh``."""
 
-    def __init__(self, table: NodeTable, changes: RowChanges) -> None:
-        self._table, self._changes = table, changes
+    def __init__(self, table: NodeTable, backlog: Backlog) -> None:
+        self._table, self._backlog, self._changes = table, backlog, backlog.changes
         self.by_number: dict[int, PodClass] = {}
-        self.masks_C: list[bytes | None] = [None]
-        self.plane_C = bytearray(1)
+        self.masks_C = backlog.masks_C
         self._by_key: dict[Hashable, PodClass] = {}
         self._free: list[int] = []
-        self._stale: dict[PodClass, None] = {}
+        self._stale: dict[PodClass, None] = backlog.stale
         self._selecting: SelectorIndex[tuple[PodClass, int]] = SelectorIndex()
         self._repelled: dict[AffinityTerm, dict[PodClass, None]] = {}
         self._nodes_version = (-1, -1)
 
     def join(self, wanted: PodClass) -> PodClass:
-        """Add a Pod to the class that equals ``wanted``, which becomes that class if there is none."""
+        """Return the class that equals ``wanted``, which becomes that class if there is none."""
         signatures = [(plugin, plugin.signature(wanted.pod)) for plugin in (*wanted.filters.static, *wanted.local)]
         wanted.key = (wanted.filters, wanted.preempts, wanted.topology and wanted.topology.key, *signatures)
         found = self._by_key.setdefault(wanted.key, wanted)
@@ -64,40 +63,42 @@ class PodClasses:
             self._register(found)
         if found is wanted or found.topology is not None:
             self._stale[found] = None
-        found.pod_count += 1
         return found
 
     def _register(self, new: PodClass) -> None:
         if not self._free:
             self._free.append(len(self.masks_C))
             self.masks_C.append(None)
-            self.plane_C.append(FREE)
+            for column_C in (self._backlog.counts_C, self._backlog.plane_C, self._backlog.is_local_C):
+                column_C.append(0)
         new.number = self._free.pop()
         self.by_number[new.number] = new
-        self.plane_C[new.number] = AFTER_PREEMPTION if new.preempts else FREE
+        self._backlog.plane_C[new.number] = AFTER_PREEMPTION if new.preempts else FREE
+        self._backlog.is_local_C[new.number] = bool(new.local)
         if new.topology is not None:
             for index, selector in enumerate(new.topology.selectors):
                 self._selecting.set((new, index), selector, None)
             for term in new.topology.repelling:
                 self._repelled.setdefault(term, {})[new] = None
+        self._backlog.follows_pods = bool(self._selecting.selectors or self._repelled)
 
-    def leave(self, number: int) -> None:
-        """Take a Pod out of its class."""
-        if number != RETRY:
-            found = self.by_number[number]
-            found.pod_count -= 1
-            if not found.pod_count:
-                self.dissolve(found)
-                del self.by_number[number]
-                self._free.append(number)
+    def drop(self, number: int) -> None:
+        """The last Pod of a class has left. A few cheap classes are kept for the next one."""
+        found = self.by_number[number]
+        if found.topology is not None or self.masks_C[number] is None or len(self.by_number) > IDLE_CLASSES_MAX:
+            self.dissolve(found)
 
     def dissolve(self, old: PodClass) -> None:
         """Let all Pods of a class pass the screen. Those that fail again join a new class."""
+        if not self._backlog.counts_C[old.number]:
+            del self.by_number[old.number]
+            self._free.append(old.number)
         if self._by_key.get(old.key) is not old:
             return
         del self._by_key[old.key]
         self._stale.pop(old, None)
         self.masks_C[old.number] = None
+        self._backlog.shortcuts.clear()
         if old.topology is not None:
             for index in range(len(old.topology.selectors)):
                 self._selecting.remove((old, index))
@@ -105,11 +106,7 @@ class PodClasses:
                 del self._repelled[term][old]
                 if not self._repelled[term]:
                     del self._repelled[term]
-
-    @property
-    def follows_pods(self) -> bool:
-        """Whether any mask depends on other Pods."""
-        return bool(self._selecting.selectors or self._repelled)
+        self._backlog.follows_pods = bool(self._selecting.selectors or self._repelled)
 
     def pod_changed(self, pod: PodInfo) -> None:
         """A Pod came to a node, left it or changed there: the masks that count it are stale."""
@@ -124,7 +121,7 @@ class PodClasses:
         version = (self._table.node_log.end, self._table.row_count)
         if version != self._nodes_version:
             self._nodes_version = version
-            self._stale = dict.fromkeys(self._by_key.values())
+            self._stale.update(dict.fromkeys(self._by_key.values()))
         has_opened = False
         verdicts: dict[Hashable, Any] = {}
         while self._stale:

@@ -8,14 +8,14 @@ from typing import Any
 
 import numpy as np
 
+from kubesim._core.scheduler.room import RowChanges
 from kubesim.api.selectors import Selector
 from kubesim.scheduler.affinity_terms import REQUIRED_ANTI, own_required
 from kubesim.scheduler.arrays import grown
-from kubesim.scheduler.backlog.filters import POD_AFFINITY, SPREAD, Filters, passes
 from kubesim.scheduler.contract import Handle, Plugin
 from kubesim.scheduler.pod_facts import PodInfo
 from kubesim.scheduler.pod_index import AffinityTerm
-from kubesim.scheduler.room import RowChanges
+from kubesim.scheduler.profile_filters import POD_AFFINITY, SPREAD, Filters, passes
 from kubesim.scheduler.spread_constraints import HARD, compiled
 
 

@@ -15,8 +15,7 @@ class DefaultBinder(Plugin):
     extends = frozenset({"bind"})
 
     def bind(self, pod: PodInfo, row: int) -> Request | None:
-        metadata = pod.obj["metadata"]
-        return bind(metadata["namespace"], metadata["name"], pod.uid, self.table.names[row] or "")
+        return bind(pod.namespace, pod.name, pod.uid, self.table.names[row] or "")
 
 
 PLUGIN = DefaultBinder

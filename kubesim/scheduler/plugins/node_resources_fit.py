@@ -73,6 +73,11 @@ class NodeResourcesFit(Plugin):
     def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
         return Prepared(self.without_ignored(self.table.demand(pod.facts)))
 
+    @property
+    def ignores_resources(self) -> bool:
+        """Whether some extended resources need not fit."""
+        return bool(self._ignored or self._ignored_groups)
+
     def without_ignored(self, demand: Demand) -> Demand:
         """The part of a demand that must fit."""
         if not self._ignored and not self._ignored_groups:

@@ -1,13 +1,15 @@
-"""The filter plugins of a profile, sorted by how the backlog screen can follow their verdicts."""
+"""The filter plugins of a profile, sorted by what their verdicts depend on."""
 
 from collections.abc import Iterable
 from typing import Any
 
 import numpy as np
 
+from kubesim._core.scheduler.placement import Demand
 from kubesim.scheduler.contract import UNSIGNABLE, Plugin, Prepared, Rejection, Scope
 from kubesim.scheduler.framework import Framework
 from kubesim.scheduler.plugins import registry
+from kubesim.scheduler.plugins.node_resources_fit import NodeResourcesFit
 from kubesim.scheduler.pod_facts import PodInfo
 
 FIT, PREEMPTION = "NodeResourcesFit", "DefaultPreemption"
@@ -29,7 +31,7 @@ class Filters:
     def __init__(self, framework: Framework) -> None:
         usable = [plugin for plugin in framework.filter if "preFilter" not in plugin.extends or plugin in framework.pre_filter]
         built_in = {plugin.name: plugin for plugin in usable if _is_built_in(plugin)}
-        self.fit = built_in.get(FIT)
+        self.fit = next((plugin for plugin in built_in.values() if isinstance(plugin, NodeResourcesFit)), None)
         self.static = [built_in[name] for name in STATIC if name in built_in]
         self.topology = {name: built_in[name] for name in (SPREAD, POD_AFFINITY) if name in built_in}
         self.preempts = any(plugin.name == PREEMPTION for plugin in framework.post_filter)
@@ -44,10 +46,9 @@ class Filters:
             return None
         return tuple(self._local[name] for name in names)
 
-    def requests(self, pod: PodInfo) -> list[tuple[int, int]]:
-        """(column, amount) of what the Pod must find on a node; column -1 is the number of Pods."""
-        prepared = None if self.fit is None else self.fit.pre_filter(pod)
-        return [*prepared.state.items(), (-1, 1)] if isinstance(prepared, Prepared) else []
+    def fitted(self, pod: PodInfo) -> Demand | None:
+        """What the Pod must find on a node; None without NodeResourcesFit."""
+        return None if self.fit is None else self.fit.without_ignored(self.fit.table.demand(pod.facts))
 
 
 def passes(plugins: Iterable[Plugin], pod: PodInfo, rows: Any) -> Any:

@@ -1,0 +1,112 @@
+"""The whole scheduling cycle of a Pod that only built-in plugins decide about, and that fits: from the queue to its binding.
+
+It runs the steps that ``Placer.choose`` would run, and leaves every other Pod to the loop.
+"""
+
+from libc.math cimport INFINITY
+from libc.stdint cimport int64_t
+
+from kubesim._core.replay.attempts cimport DirectPods
+from kubesim._core.scheduler.batches cimport Shortcut
+from kubesim._core.scheduler.placement cimport Demand, Rows
+from kubesim._core.scheduler.pods cimport PodInfo
+from kubesim._core.scheduler.queue cimport Queue
+from kubesim._core.scheduler.residents cimport Residents
+from kubesim._core.scheduler.room cimport ChangeLog
+from kubesim._core.scheduler.scan cimport Scan
+from kubesim._core.scheduler.waiting cimport QueuedPod
+
+
+cdef class DirectCycle(Shortcut):
+    """For Pods from ``Infos``, in a profile without custom plugins."""
+
+    cdef DirectPods store
+    cdef Queue queue
+    cdef Residents residents
+    cdef ChangeLog node_log
+    cdef object placer, gangs, nominator
+    cdef list names
+    cdef dict cached
+    cdef dict plans  # ``Placer.fixed_steps`` by the address of the node rules, which the templates keep alive
+    cdef int64_t planned_at
+
+    def __init__(self, DirectPods store not None, Queue queue not None, engine, placer):
+        self.store, self.queue, self.placer, self.gangs, self.nominator = store, queue, placer, engine.gangs, engine.nominator
+        self.residents, self.node_log, self.names = engine.table.residents, engine.table.node_log, engine.table.names
+        self.cached, self.plans = engine.cache.pods, {}
+
+    cdef Py_ssize_t bind(self, QueuedPod queued) except -1:
+        cdef PodInfo info = queued.info
+        cdef tuple plan
+        if len(self.nominator) or not self.is_ordinary(info):
+            return 0
+        plan = self.plan_of(info)
+        if plan is None:
+            return 0
+        return self.bind_gang(info, plan) if info.facts.group else self.place(info, plan)
+
+    cdef bint is_ordinary(self, PodInfo info) except -1:
+        """Whether it was never nominated, which makes a new record, and has not been deleted meanwhile."""
+        return info.template is not None and self.store.exists(info.uid)
+
+    cdef tuple plan_of(self, PodInfo info):
+        if self.planned_at != self.node_log.end:
+            self.planned_at = self.node_log.end
+            self.plans.clear()
+        key = <size_t> <void *> info.facts.node_rules
+        if key not in self.plans:
+            self.plans[key] = self.placer.fixed_steps(info)
+        return self.plans[key]
+
+    cdef bint place(self, PodInfo info, tuple plan) except -1:
+        cdef Scan scan = plan[0]
+        cdef Py_ssize_t row
+        if not scan.start(info.facts.demand, info.facts.demand):
+            return False
+        scan.apply(plan[1])
+        scan.apply(plan[2])
+        row = scan.select()
+        if row < 0:
+            return False
+        info.node_name = self.names[row]
+        self.cached[info.uid] = info
+        self.residents.enter(info, row)
+        self.store.bind(info, info.node_name, None)
+        self.queue.done(info.uid)
+        return True
+
+    cdef Py_ssize_t bind_gang(self, PodInfo first, tuple plan) except -1:
+        """Equal Pods that are sure to fit need no trial."""
+        cdef Scan scan = plan[0]
+        cdef list uids = self.gangs.members(first.namespace, first.facts.group)
+        cdef list infos = [(<QueuedPod?> self.queue.pods[uid]).info for uid in uids]
+        cdef PodInfo info
+        for info in infos:
+            if info.facts is not first.facts or not self.is_ordinary(info):
+                return 0
+        if not scan.start(first.facts.demand, first.facts.demand):
+            return 0
+        scan.apply(plan[1])
+        if not has_room(scan, self.residents.rows, first.facts.demand, len(infos)):
+            return 0
+        for info in infos:
+            self.queue.take(info.uid)
+            if not self.place(info, plan):
+                raise AssertionError(f"{info} does not fit, though its gang does")
+        return len(infos)
+
+
+cdef bint has_room(Scan scan, Rows rows, Demand demand, int64_t wanted) noexcept:
+    """Whether so many copies of a demand fit on the feasible rows."""
+    cdef Py_ssize_t row, index, column
+    cdef int64_t count
+    for row in range(scan.size):
+        if scan.totals.values[row] > -INFINITY:
+            count = rows.count_max_N[row] - rows.count_N[row]
+            for index in range(demand.size):
+                column = demand.columns[index]
+                count = min(count, (rows.allocatable_NR[row, column] - rows.used_NR[row, column]) // demand.amounts[index])
+            wanted -= count
+            if wanted <= 0:
+                return True
+    return False

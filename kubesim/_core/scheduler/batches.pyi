@@ -1,0 +1,18 @@
+from typing import Any
+
+from kubesim.kernel.loop import Kernel
+from kubesim.kernel.wake import Wakeup
+from kubesim.scheduler.queue import SchedulingQueue
+
+class Shortcut: ...
+
+class Batches:
+    kernel: Kernel
+    queue: SchedulingQueue
+    wakeup: Wakeup
+    shortcut: Shortcut | None
+    is_busy: bool
+    pauses: bool
+    def __init__(self, kernel: Kernel, queue: SchedulingQueue, table: Any, batch_max: int) -> None: ...
+    def run_batch(self) -> None: ...
+    def set_timer(self) -> int: ...

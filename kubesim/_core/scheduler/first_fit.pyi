@@ -1,3 +1,0 @@
-from typing import Any
-
-def first_fit(slots: Any, start: int, records_SW: Any, masks_C: list[bytes | None], plane_C: Any, room_N2W: Any, rows_K: Any) -> int: ...

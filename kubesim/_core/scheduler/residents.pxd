@@ -1,0 +1,15 @@
+from kubesim._core.scheduler.placement cimport Rows
+from kubesim._core.scheduler.pods cimport PodInfo
+from kubesim._core.scheduler.room cimport ChangeLog
+
+
+cdef class Residents:
+    cdef Rows rows
+    cdef list pods
+    cdef dict priorities, groups
+    cdef object index
+    cdef ChangeLog log
+
+    cpdef int enter(self, PodInfo info, Py_ssize_t row) except -1
+    cpdef int leave(self, PodInfo info) except -1
+    cdef int count(self, PodInfo info, int sign) except -1

@@ -1,0 +1,43 @@
+"""What the node table records of every Pod that comes to a row or leaves it. ``NodeTable.check`` rebuilds the same from the objects."""
+
+from kubesim._core.scheduler.counts cimport Counts, PodGroup
+from kubesim._core.scheduler.placement cimport Demand
+from kubesim._core.scheduler.pods cimport PodInfo
+
+
+cdef class Residents:
+    """Updates a table's amounts, Pods, priorities, Pod index and log. Ports and volumes are left to the table."""
+
+    def __init__(self, table):
+        self.rows, self.pods, self.priorities, self.log = table.rows, table.pods, table.priorities, table.pod_log
+        self.index, self.groups = table.index_of_pods, table.index_of_pods.groups
+
+    cpdef int enter(self, PodInfo info, Py_ssize_t row) except -1:
+        """Put a Pod, whose facts have their demand, on a row."""
+        info.row, info.counted_as = row, info.group_key()
+        self.pods[row][info.uid] = info
+        return self.count(info, 1)
+
+    cpdef int leave(self, PodInfo info) except -1:
+        """Take a Pod from its row. Raises KeyError if it is not there."""
+        if info.row < 0:
+            raise KeyError(info.uid)
+        del self.pods[info.row][info.uid]
+        self.count(info, -1)
+        info.row = -1
+        return 0
+
+    cdef int count(self, PodInfo info, int sign) except -1:
+        cdef PodGroup group = self.groups.get(info.counted_as)
+        priority = info.facts.priority
+        self.rows.take(info.row, <Demand?> info.facts.demand, sign)
+        if group is None or info.facts.has_pod_terms or (sign < 0 and group.size == 1):  # the index may gain or lose an entry
+            self.index.add(info.row, info.counted_as, info.facts.terms(info.namespace), sign)
+        else:
+            group.add(info.row, sign)
+            for counter in group.counters:
+                (<Counts> counter).add(info.row, sign)
+        self.priorities[priority] = remaining = self.priorities.get(priority, 0) + sign
+        if not remaining:
+            del self.priorities[priority]
+        return self.log.append(info.row)

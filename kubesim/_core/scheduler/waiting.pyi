@@ -1,0 +1,31 @@
+from kubesim._core.scheduler.pods import PodInfo
+
+GONE: str
+ACTIVE: str
+BACKOFF: str
+ERROR_BACKOFF: str
+WAITING: str
+GATED: str
+IN_FLIGHT: str
+PARKED: str
+
+class QueuedPod:
+    info: PodInfo
+    place: str
+    timestamp_ns: int
+    ticket: int
+    attempts: int
+    failure_count: int
+    error_count: int
+    plugins: tuple[str, ...]
+    gate: tuple[str, str] | None
+    slot: int
+
+class Cohort(QueuedPod):
+    sequence: int
+    since: int
+
+class Unschedulable:
+    entries: dict[QueuedPod, None]
+    cohorts: dict[Cohort, None]
+    members: dict[int, QueuedPod]

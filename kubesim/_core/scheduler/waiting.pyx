@@ -1,0 +1,169 @@
+"""The entries of the scheduling queue, and the unschedulable ones in the order of their last failures.
+
+Upstream retries every Pod that lacks resources whenever any Pod ends. Here such Pods are merged into cohorts, and a cohort takes their
+way through the active and back-off queues as one entry. At the head of the queue it gives up only the Pods that pass the screen. The
+others are treated as if they had failed at that moment, so timestamps, back-off and order develop as they do upstream.
+Single Pods are woken by their queueing hints.
+"""
+
+cimport cython
+from libc.stdint cimport int64_t
+
+from kubesim._core.scheduler.backlog cimport EMPTY, Backlog
+from kubesim._core.scheduler.pods cimport PodInfo
+
+from collections import OrderedDict
+from operator import attrgetter
+
+cdef enum:  # While few Pods wait, their first retries are made and reported as upstream's are: tests look at those Events.
+    FEW_PODS = 8
+    FIRST_ATTEMPTS = 3
+
+cdef enum:
+    RETRY_CLASS = 0
+
+GONE, ACTIVE, BACKOFF, ERROR_BACKOFF = "gone", "active", "backoff", "error-backoff"
+WAITING, GATED, IN_FLIGHT, PARKED = "waiting", "gated", "in-flight", "parked"
+cdef object ticket_of = attrgetter("ticket")
+
+
+@cython.no_gc
+cdef class QueuedPod:
+    """A Pod in the queue, or in flight."""
+
+    def __repr__(self):
+        return f"<{type(self).__name__} {self.info.key} {self.place}>"
+
+
+@cython.no_gc
+cdef class Cohort(QueuedPod):
+    """Consecutive screened Pods with one sort key and back-off. ``info`` is any of them, and serves only to sort the cohort."""
+
+
+cdef QueuedPod new_entry(type kind, PodInfo info, int64_t now_ns):
+    cdef QueuedPod entry = Cohort.__new__(Cohort) if kind is Cohort else QueuedPod.__new__(QueuedPod)
+    entry.info, entry.place, entry.timestamp_ns, entry.plugins, entry.slot = info, GONE, now_ns, (), EMPTY
+    return entry
+
+
+cdef class Ordering:
+    """Sort keys and back-offs. ``sort_key(info, timestamp_ns)`` replaces PrioritySort's."""
+
+    def __init__(self, sort_key, int64_t initial_ns, int64_t max_ns):
+        self.sort_key, self.initial_ns, self.max_ns = sort_key, initial_ns, max_ns
+
+    cdef object key(self, QueuedPod entry):
+        if self.sort_key is None:
+            return -entry.info.facts.priority, entry.timestamp_ns
+        return self.sort_key(entry.info, entry.timestamp_ns)
+
+    cdef int64_t backoff_ns(self, QueuedPod entry) noexcept:
+        """initial * 2^(n - 1) after n failures, at most the maximum."""
+        cdef int64_t count = entry.error_count or entry.failure_count
+        if not count:
+            return 0
+        count = min(count - 1, 40)
+        return self.max_ns if self.initial_ns > self.max_ns >> count else self.initial_ns << count
+
+    cdef bint ranks_equal(self, QueuedPod one, QueuedPod other) except -1:
+        """Whether two entries go to the same place when they are requeued."""
+        if one.timestamp_ns != other.timestamp_ns or one.info.facts.priority != other.info.facts.priority:
+            return False
+        return self.backoff_ns(one) == self.backoff_ns(other) and (self.sort_key is None or self.key(one) == self.key(other))
+
+
+cdef class Unschedulable:
+    """Without a ``screen`` there are no cohorts. ``members`` are their Pods by slot; the slot of a removed Pod stays until it is screened."""
+
+    def __init__(self, groups, Backlog screen, Ordering ordering not None):
+        self.groups, self.screen, self.ordering = groups, screen, ordering
+        self.entries, self.cohorts, self.members = OrderedDict(), {}, {}
+
+    cdef Py_ssize_t single_count(self) except -1:
+        return len(self.entries) - len(self.cohorts)
+
+    cdef int add(self, QueuedPod queued, int64_t copies) except -1:
+        """A Pod has just failed. It is worth another attempt when ``copies`` of it fit; 0: when a hint says so."""
+        if self.screen is not None and copies and (queued.attempts > FIRST_ATTEMPTS or len(self.entries) + len(self.members) >= FEW_PODS):
+            queued.slot = self.screen.admit(queued.info, queued.plugins, copies)
+        if queued.slot == EMPTY:
+            self.groups.add(queued)
+            return self.append(queued)
+        queued.place = WAITING
+        self.members[queued.slot] = queued
+        return self.add_cohort(queued.info, queued.timestamp_ns, queued.failure_count, queued.slot)
+
+    cdef int add_cohort(self, PodInfo info, int64_t now_ns, int64_t failure_count, int64_t sequence) except -1:
+        cdef Cohort cohort = <Cohort> new_entry(Cohort, info, now_ns)
+        cohort.failure_count, cohort.sequence, cohort.since = failure_count, sequence, self.screen.changes.clock
+        last = next(reversed(self.entries), None)
+        if type(last) is Cohort and self.ordering.ranks_equal(<Cohort> last, cohort):
+            (<Cohort> last).sequence = self.screen.joined((<Cohort> last).sequence, sequence)
+            return 0
+        self.cohorts[cohort] = None
+        return self.append(cohort)
+
+    cdef int append(self, QueuedPod entry) except -1:
+        self.ticket -= 1  # counts down, so that it matches no entry of a heap
+        entry.place, entry.ticket = WAITING, self.ticket
+        self.entries[entry] = None
+        return 0
+
+    cdef int remove(self, QueuedPod entry) except -1:
+        """Take out a Pod, a cohort, or a member of a cohort."""
+        if entry.slot != EMPTY:
+            self.screen.assign(entry.slot, RETRY_CLASS)
+            del self.members[entry.slot]
+            entry.slot = EMPTY
+            return 0
+        del self.entries[entry]
+        if type(entry) is Cohort:
+            del self.cohorts[entry]
+        else:
+            self.groups.remove(entry)
+        return 0
+
+    cdef int update(self, QueuedPod queued, PodInfo info) except -1:
+        """Replace the object of a waiting Pod; it keeps its position."""
+        if queued.slot == EMPTY:
+            self.groups.remove(queued)
+            queued.info = info
+            self.groups.add(queued)
+            return 0
+        if screened_parts(queued.info) != screened_parts(info):
+            self.screen.assign(queued.slot, RETRY_CLASS)
+        queued.info = info
+        return 0
+
+    cdef list helped_by(self, event, old, new, but):
+        """The entries to requeue after an event, in order, without the single Pod whose uid is ``but``."""
+        cdef list found = []
+        if self.single_count():
+            found = [queued for queued in self.groups.helped_by((event, old, new)) if (<QueuedPod> queued).info.uid != but]
+        cdef bint has_singles = len(found) > 0
+        if self.members and self.screen.wakes(event, old, new):
+            found.extend(self.cohorts)
+        if has_singles:
+            found.sort(key=ticket_of, reverse=True)
+        return found
+
+    cdef QueuedPod take_from(self, Cohort cohort, int64_t now_ns):
+        """Take out a cohort's first Pod that passes the screen; those before it fail without an attempt. None leaves it empty."""
+        cdef int64_t before, slot
+        cdef QueuedPod queued
+        while cohort.sequence != EMPTY:
+            before, slot, cohort.sequence = self.screen.cut(cohort.sequence, cohort.info.facts.priority, cohort.since)
+            if before != EMPTY:
+                self.add_cohort(cohort.info, now_ns, cohort.failure_count + 1, before)
+            if slot != EMPTY:
+                self.screen.release(slot)
+                queued = self.members.pop(slot, None)
+                if queued is not None:
+                    queued.slot, queued.timestamp_ns, queued.failure_count = EMPTY, cohort.timestamp_ns, cohort.failure_count
+                    return queued
+        return None
+
+
+cdef tuple screened_parts(PodInfo info):
+    """What the screen's verdict on a Pod may depend on. A custom filter may read annotations."""
+    return info.obj["spec"], info.labels, info.obj["metadata"].get("annotations"), info.is_terminating, info.nominated_node

@@ -1,0 +1,122 @@
+"""The compiled parts of the backlog against plain ones: the room of a node, the search of a sequence, and shared rejections."""
+
+from random import Random
+
+import numpy as np
+import pytest
+
+from kubesim._core.scheduler.backlog import NO_SLOT, RETRY, Backlog
+from kubesim._core.scheduler.placement import Demand
+from kubesim._core.scheduler.room import AFTER_PREEMPTION, FREE, Room, RowChanges
+from kubesim.scheduler import SchedulingEngine
+from tests.scheduler.builders import node, pod
+
+NODES = 6
+
+
+class FixedClasses(Backlog):
+    def _refresh(self):
+        pass
+
+    def _drop_class(self, number):
+        pass
+
+
+def new_engine():
+    engine = SchedulingEngine()
+    for number in range(NODES):
+        engine.add_node(node(f"n{number}", cpu=str(4 + number), memory="8Gi", labels={"odd": str(number % 2)}))
+    return engine
+
+
+def random_pod(rng, name, **spec):
+    return pod(name, str(rng.randrange(1, 10)), f"{rng.randrange(1, 6)}Gi", **spec)
+
+
+def disturb(engine, rng, name):
+    new = random_pod(rng, name, priority=rng.choice([0, 5, 9]))
+    if engine.cache.pods and rng.random() < 0.35:
+        engine.cache.remove(rng.choice(list(engine.cache.pods)))
+    elif not engine.schedule(new).node_name and rng.random() < 0.3:
+        engine.nominator.remove(next(iter(engine.nominator), ""))
+        engine.nominate(new, f"n{rng.randrange(NODES)}")
+
+
+def plain_room(engine, row, priority):
+    table = engine.table
+
+    def total(pods):
+        return sum((np.array([*(each.facts.requests.real.get(name, 0) for name in table.columns), 1]) for each in pods), np.array(0))
+
+    free = np.array([*table.allocatable_NR[row, : len(table.columns)], table.pod_count_max_N[row]]) - total(table.pods[row].values())
+    free = free - total(each for each in engine.nominator.on(table.names[row]) if each.facts.priority >= priority)
+    return np.maximum([free, free + total(each for each in table.pods[row].values() if each.facts.priority < priority)], 0)
+
+
+def test_the_room_follows_pods_and_nominations():
+    rng, engine = Random(1), new_engine()
+    room = Room(engine.table, engine.nominator, RowChanges(engine.table, engine.nominator), 5)
+    for step in range(200):
+        disturb(engine, rng, f"p{step}")
+        row = rng.randrange(NODES)
+        assert room.of([row])[row].tolist() == plain_room(engine, row, 5).tolist()
+    with pytest.raises(IndexError, match="row 99"):
+        room.of([99])
+
+
+def plain_passes(backlog, rooms, since, record):
+    number, nominated, copies, requests = record
+    mask, changed = backlog.masks_C[number], [row for row in range(NODES) if backlog.changes.changed_at_N[row] > since]
+    if mask is None or nominated in changed:
+        return True
+    planes = [room[backlog.plane_C[number]] for room in rooms]
+    counts = [is_open * min(have // need for have, need in zip(room, requests) if need) for is_open, room in zip(mask, planes)]
+    return any(counts[row] for row in changed) and sum(counts) >= copies
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_a_sequence_is_cut_where_a_plain_search_stops(seed):
+    rng, engine = Random(seed), new_engine()
+    backlog = FixedClasses(engine.table, engine.nominator)
+    for plane in (FREE, FREE, AFTER_PREEMPTION):
+        backlog.masks_C.append(bytes(rng.random() < 0.7 for _ in range(NODES)))
+        backlog.counts_C.append(0)
+        backlog.plane_C.append(plane)
+        backlog.is_local_C.append(False)
+    sequence, records = NO_SLOT, {}
+    for step in range(300):
+        for _ in range(2):
+            requests = [1000 * rng.randrange(2, 12), 2**30 * rng.randrange(9), 0, 1]
+            number, nominated = rng.choice([1, 2, 3] * 20 + [RETRY]), rng.choice([-1] * 60 + list(range(NODES)))
+            slot = backlog.new_slot(Demand([0, 1], requests[:2]), copies := rng.choice([1, 1, 2]))
+            backlog.assign(slot, number)
+            backlog.nominate(slot, nominated)
+            sequence, records[slot] = backlog.joined(sequence, slot), (number, nominated, copies, requests)
+        since = backlog.clock
+        disturb(engine, rng, f"p{step}")
+        before, slot, after = backlog.cut(sequence, 5, since)
+        rooms = [plain_room(engine, row, 5).tolist() for row in range(NODES)]
+        assert slot == next((each for each, record in records.items() if plain_passes(backlog, rooms, since, record)), NO_SLOT)
+        assert [*backlog.slots(before), *backlog.slots(slot), *backlog.slots(after)] == list(records)
+        sequence = backlog.joined(before, after)
+        if slot != NO_SLOT:
+            backlog.release(slot)
+            del records[slot]
+    assert len(backlog) == len(records) > 100
+
+
+def test_a_shared_rejection_says_what_a_diagnosis_says():
+    rng, engine, shared = Random(2), new_engine(), 0
+    for step in range(600):
+        if step % 5 == 0:
+            disturb(engine, rng, f"p{step}")
+        if step % 200 == 199:
+            engine.add_node({**node("n0", cpu="4", memory="8Gi"), "spec": {"unschedulable": step < 300}})
+        spec = rng.choice([{}, {}, {"nodeSelector": {"odd": "1"}}, {"priority": 5}, {"priority": 5, "preemptionPolicy": "Never"}])
+        info = engine.memo.info(random_pod(rng, "asked", **spec))
+        brief, full = engine.decide(info, brief=True), engine.decide(info)
+        if not full.node_name:
+            assert (brief.message, brief.unschedulable_plugins) == (full.message, full.unschedulable_plugins)
+            assert brief.post_filter[:4] == full.post_filter[:4]
+            shared += brief.diagnosis is None
+    assert shared > 100
