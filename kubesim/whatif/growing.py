@@ -117,7 +117,7 @@ class Growth:
         start = Greedy(self.offers, self.supplies, self._sizes, outcome).grow(self.nothing)
         needs = self._needs([pod for pod in pods if names[uid_of(pod)] not in outcome(start).reasons])
         size = sum(map(len, forecast.pods.values())) + len(pods) if self._spare.survive else len(pods)
-        best = self._improve(start, outcome, needs, forecast_budget(size)).best
+        best = self._improve(start, outcome, needs, forecast_budget(size, len(self._spare.losses(forecast)))).best
         return best, outcome(best)
 
     def _forecast(self, forecast: Forecast, pods: list[Object], names: dict[str, str], counts: Counts) -> Outcome:

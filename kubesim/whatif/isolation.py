@@ -15,6 +15,8 @@ from kubesim.cluster.journal import ForkError
 from kubesim.drive.child_process import Progress, Result, in_child
 
 LEAD_IN = "1m"
+ENDPOINT_CONTROLLERS = ("endpoints-controller", "endpointslice-controller")
+WEBHOOKS = ("mutatingwebhookconfigurations.admissionregistration.k8s.io", "validatingwebhookconfigurations.admissionregistration.k8s.io")
 
 
 def on_copy(cluster: Cluster, experiment: Callable[[Progress], Result], progress: Progress | None) -> Result:
@@ -28,10 +30,19 @@ def on_copy(cluster: Cluster, experiment: Callable[[Progress], Result], progress
         for cron_job in cluster.objects("cronjobs.batch"):  # their Pods would be taken for effects of the experiment
             with suppress(ApiError):  # it is not valid in v1.36
                 cluster.patch("CronJob", name_of(cron_job), {"spec": {"suspend": True}}, namespace_of(cron_job))
+        _stop_endpoint_controllers(cluster)
         settle(cluster, LEAD_IN)
         return experiment(show)
 
     return in_child(prepared, progress)
+
+
+def _stop_endpoint_controllers(cluster: Cluster) -> None:
+    """Answers judge Services by their Pods. Unless the user's code may read endpoints, writing them would only double the cost."""
+    if cluster.parts.hosts is None and not cluster.supervisor.controllers and not any(any(cluster.objects(each)) for each in WEBHOOKS):
+        for worker in cluster.parts.controllers.workers:
+            if worker.controller.name in ENDPOINT_CONTROLLERS:
+                worker.stop()
 
 
 class Trials:

@@ -18,6 +18,7 @@ VISITS_MAX = 50_000
 EXCHANGES_MAX = 2000
 OPTIONS_MAX = 40  # with more, there are so many choices that few are visited
 FORECAST_PODS = 20_000  # placements that a search may spend on predictions
+LOSS_PODS = 50  # a loss costs about as much as so many placements
 FORECASTS = range(6, 401)
 EPSILON = 1e-9
 Counts = tuple[int, ...]
@@ -30,9 +31,10 @@ class Need(NamedTuple):
     supplies: tuple[float, ...]
 
 
-def forecast_budget(pod_count: int) -> int:
-    """How many predictions of so many Pods a search may make."""
-    return min(max(FORECAST_PODS // max(pod_count, 1), FORECASTS[0]), FORECASTS[-1])
+def forecast_budget(pod_count: int, loss_count: int) -> int:
+    """How many predictions a search may make of so many Pods, each with so many losses of nodes."""
+    work = pod_count + (pod_count + LOSS_PODS * loss_count if loss_count else 0)
+    return min(max(FORECAST_PODS // max(work, 1), FORECASTS[0]), FORECASTS[-1])
 
 
 class Search:

@@ -73,7 +73,8 @@ class Shrinkage:
     def search(self, budget: int) -> Search:
         """Look for the cheapest nodes to keep, with at most ``budget`` simulations after the first that succeeds."""
         self._trials.show("searching for nodes to remove")
-        predicted = self._search(self._fits, forecast_budget(sum(map(len, self.movable.values()))))
+        pod_count, losses = sum(map(len, self.movable.values())), self._spare.losses(self._forecast)
+        predicted = self._search(self._fits, forecast_budget(pod_count, len(losses)))
         predicted.run(self._keeping(self._sweep(predicted)))
         search = self._search(lambda names: self._simulate(names) is None, budget)
         search.run(self._keeping(self._verified(self.removed(predicted.best))))
