@@ -1,7 +1,6 @@
 """``kubesim capacity``, ``drain``, ``outage`` and ``plan``: the questions of ``kubesim.whatif``, asked of a dump."""
 
 from collections.abc import Callable, Sequence
-from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -13,7 +12,6 @@ from kubesim.cli.progress import StatusLine
 from kubesim.cli.reporting import print_json, print_report, print_warnings, report_option, write_report
 
 if TYPE_CHECKING:
-    from kubesim.report import Section
     from kubesim.whatif import Answer
 
 ROWS_MAX = 40
@@ -144,12 +142,7 @@ def _ask(
         print_json(answer.as_dict())
     else:
         print_warnings(answer.warnings)
-        print_report(str(answer), map(_shortened, answer.sections()), headings=True)
+        print_report(str(answer), answer.sections(), headings=True, rows_max=ROWS_MAX)
     if report is not None:
         write_report(report, answer.report())
     return int(answer.harmful)
-
-
-def _shortened(section: "Section") -> "Section":
-    more = len(section.rows) - ROWS_MAX
-    return replace(section, rows=section.rows[:ROWS_MAX], text=f"and {more:,} more; --json has all") if more > 0 else section

@@ -57,6 +57,9 @@ class Snapshot:
     unsaved_options: list[str] = field(default_factory=list)
     subjects: dict[str, tuple[str, list[str]]] = field(default_factory=dict)
 
+    def __repr__(self) -> str:
+        return f"<Snapshot {self.source}: {len(self.all('nodes')):,} nodes, {len(self.all('pods')):,} Pods>"
+
     def all(self, *resources: str) -> list[Object]:
         """The objects of some resources."""
         return [obj for resource in resources for obj in self.objects.get(resource, {}).values()]

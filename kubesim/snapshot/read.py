@@ -3,9 +3,12 @@
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
+from traceback import walk_tb
 from typing import Any
 
+from kubesim.api.documents import value_at
 from kubesim.api.files import source_name
+from kubesim.api.meta import key_of
 from kubesim.snapshot import saved
 from kubesim.snapshot.archives import BYTES_MAX, DumpFiles
 from kubesim.snapshot.assumptions import complete
@@ -66,4 +69,11 @@ def malformed_as_error(snapshot: Snapshot) -> Iterator[None]:
         raise
     except (LookupError, TypeError, AttributeError, ValueError, RecursionError) as error:
         what = f"it lacks the field {error}" if isinstance(error, KeyError) else str(error)
-        raise SnapshotError(f"{snapshot.source}: an object cannot be restored: {what}") from error
+        raise SnapshotError(f"{snapshot.source}: {_culprit(error)} cannot be restored: {what}") from error
+
+
+def _culprit(error: BaseException) -> str:
+    """The object that the innermost function was working on."""
+    values = [value for frame, _ in walk_tb(error.__traceback__) for value in reversed(frame.f_locals.values())]
+    found = [each for each in values if isinstance(each, dict) and "kind" in each and value_at(each, "metadata.name")]
+    return f"{found[-1]['kind']} {key_of(found[-1])}" if found else "an object"

@@ -48,8 +48,3 @@ class Answer(ABC):
 
     def _repr_html_(self) -> str:
         return self.report()._repr_html_()
-
-
-def counted(count: int, noun: str) -> str:
-    """``1 node``, ``2 nodes``."""
-    return f"{count:,} {noun}{'' if count == 1 else 's'}"

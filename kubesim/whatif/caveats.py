@@ -6,10 +6,11 @@ from kubesim.api.documents import value_at
 from kubesim.api.meta import annotations_of, controller_of, key, key_of, labels_of, name_of, namespace_of
 from kubesim.cluster.cluster import Cluster
 from kubesim.controllers.volume import CLAIMS, claims_of_pod
+from kubesim.report.units import counted
 from kubesim.snapshot.assumptions import AUTOSCALERS
 from kubesim.snapshot.model import Snapshot, some
 from kubesim.types import Object
-from kubesim.whatif.answer import Answer, counted
+from kubesim.whatif.answer import Answer
 from kubesim.whatif.pods import has_scheduler, is_active, node_of, workload_of
 
 # What goes wrong if the cluster has objects of a kind and the dump does not.

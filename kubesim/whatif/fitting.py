@@ -14,8 +14,9 @@ from kubesim.cluster.cluster import Cluster, Source
 from kubesim.controllers.volume import CLAIMS, claims_of_pod
 from kubesim.kernel.time import MINUTE
 from kubesim.report import Section
+from kubesim.report.units import counted
 from kubesim.types import Object
-from kubesim.whatif.answer import Answer, counted
+from kubesim.whatif.answer import Answer
 from kubesim.whatif.caveats import add_warnings, autoscaler_caveat, competing
 from kubesim.whatif.demand import as_simulated
 from kubesim.whatif.isolation import LEAD_IN, Progress, on_copy, settle

@@ -12,8 +12,9 @@ from kubesim.cluster.selecting import select_nodes
 from kubesim.drive.child_process import in_child
 from kubesim.kernel.time import format_duration
 from kubesim.report import Section
+from kubesim.report.units import counted
 from kubesim.snapshot.model import some
-from kubesim.whatif.answer import Answer, counted
+from kubesim.whatif.answer import Answer
 from kubesim.whatif.caveats import add_warnings, autoscaler_caveat, competing
 from kubesim.whatif.impact import Impact, Observer, downtime
 from kubesim.whatif.isolation import Progress, on_copy, settle

@@ -9,9 +9,10 @@ from kubesim.api.meta import key_of, name_of, namespace_of
 from kubesim.api.resources import node_amounts
 from kubesim.cluster.cluster import Cluster, Source
 from kubesim.report import Section
+from kubesim.report.units import counted
 from kubesim.snapshot.model import some
 from kubesim.types import Object
-from kubesim.whatif.answer import Answer, counted
+from kubesim.whatif.answer import Answer
 from kubesim.whatif.caveats import add_warnings, competing
 from kubesim.whatif.demand import Demand, as_simulated, waiting_demand
 from kubesim.whatif.drains import drain_patiently
