@@ -49,6 +49,8 @@ class Simulation:
         if "nodes" not in arguments and not self.dumps and has_nodes:
             text = f"the manifests' Nodes are added to {len(cluster.config.nodes)} generated ones; pass --nodes 0 to use only yours"
             cluster.warnings.append(Problem("--nodes", text))
+        for flag, is_given in (("--recursive", self.recursive), ("--create-namespaces", self.create_namespaces)):
+            cluster.warnings += [Problem(flag, "has no effect without a MANIFEST")] if is_given and not paths else []
         namespaces = missing_namespaces(manifest, cluster.objects("namespaces")) if self.create_namespaces else []
         try:
             if faults is not None and not has_nodes:

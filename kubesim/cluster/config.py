@@ -14,8 +14,8 @@ from kubesim.api.problems import Problem
 from kubesim.autoscaler.settings import AutoscalerSettings, configure_autoscaler
 from kubesim.client.leader_election import ElectionSettings
 from kubesim.cloud.balancing import ALGORITHMS, ROUND_ROBIN
-from kubesim.cluster.durations import Duration, duration_ns
-from kubesim.kernel.time import EPOCH_NS, MILLISECOND, SECOND, format_duration, parse_time
+from kubesim.cluster.durations import Duration, duration_ns, unit_warning
+from kubesim.kernel.time import EPOCH_NS, MICROSECOND, MILLISECOND, SECOND, format_duration, parse_time
 from kubesim.kubelet.config import KubeletConfig
 from kubesim.kubelet.models.contract import Model
 from kubesim.proxy.modes import all_modes
@@ -106,6 +106,8 @@ class ClusterConfig:
         yield from not_ready_warnings(self.nodes)
         scheduler = configure_scheduler(self.scheduler, self.scheduler_plugins)
         yield from scheduler_warnings(scheduler, self.scheduler_plugins, self.scheduler_door)
+        if self.model and self.kubelet and self.kubelet.model not in (None, self.model):
+            yield Problem("kubelet", "its model has no effect beside model")
         for name, is_given in (("balancing", self.balancing != ROUND_ROBIN), ("election", self.election)):
             if is_given and not self.is_spread:
                 yield Problem(name, "has no effect without control_planes or etcd_members")
@@ -147,6 +149,8 @@ def configure(
     """
     _check_names(rest)
     warnings: list[Problem] = []
+    if isinstance(watch_latency, int) and watch_latency < MICROSECOND:  # a fraction of a millisecond may be meant
+        warnings += filter(None, [unit_warning("watch_latency", watch_latency)])
     rest = {name: _plain(value) for name, value in rest.items()}
     if start_time is not None:
         if "start_ns" in rest and not rest.get("snapshot"):

@@ -159,7 +159,8 @@ class Workload:
         if trace is not None and self.saturate is not None:
             trace = saturating(trace, nodes, self.saturate, seed)
         if trace is not None and mode == DIRECT:
-            return Run(None, self.until_ns, DirectPlayer(config, trace), self.warnings, mode, reason)
+            warnings = [*self.warnings, *map(str, config.all_warnings())]
+            return Run(None, self.until_ns, DirectPlayer(config, trace), warnings, mode, reason)
         if not self.cluster_need(config):  # a report of the trace's one image could only prolong the run
             config = replace(config, kubelet=KubeletConfig(report_images=False))
         cluster = self._cluster(config, nodes)

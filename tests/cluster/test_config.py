@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from kubesim import Cluster, ClusterConfig
+from kubesim import Cluster, ClusterConfig, replay
 from kubesim.cluster.config import configure, duration_ns
 from kubesim.scheduler import ScalarPlugin, SchedulerConfig, SchedulingEngine
 from kubesim.testing.builders import node
@@ -103,6 +103,7 @@ class Nowhere(ScalarPlugin):
         ({"scheduler_config": SchedulerConfig(), "scheduler_plugins": [Nowhere]}, "plugin Nowhere"),
         ({"extender_transport": print}, "extender_transport"),
         ({"scheduler_door": print}, "extender_transport"),
+        ({"watch_latency": 30}, "watch_latency"),
         ({"balancing": "source-hash"}, "balancing"),
         ({"nodes": 0, "zones": 2}, "zones"),
         ({"start_time": "2026-03-01", "start_ns": 1}, "start_ns"),
@@ -138,3 +139,9 @@ def test_public_objects_describe_themselves():
     assert repr(cluster).startswith("<Cluster: 2 nodes, 0 Pods") and "There are no Pods on the 2 nodes" in cluster._repr_html_()
     assert repr(cluster.config) == "<ClusterConfig: 2 nodes, control_planes=3>"
     assert " at 0x" not in repr([cluster.follow(), SchedulingEngine()])
+
+
+@pytest.mark.parametrize("mode", ["direct", "cluster"])
+def test_a_replay_reports_an_argument_without_effect(mode):
+    results = replay([{"arrival": 0, "duration": 1, "cpu": 1}], nodes=1, extender_transport=print, mode=mode)
+    assert results.warnings == ["extender_transport: has no effect, because there is no extender"]
