@@ -3,6 +3,7 @@
 In process such fields are simply absent. Whoever encodes for a client that compares with a real server calls ``complete`` first, which
 adds them: ``""``, 0, false, null or ``{}``. Which fields these are follows from the published schema (what is required is always
 written) and from ``BY_VALUE``, facts of the Go types (k8s.io/api/*/types.go) that no schema tells.
+It also sorts the keys of maps, as Go does.
 """
 
 from functools import cache
@@ -118,7 +119,7 @@ class Step(NamedTuple):
     field: str
     has_zero: bool
     zero: Any
-    code: str  # "@", "a" or "m": where ``ref`` is; "y": bytes, left out when empty; "" when there is nothing to do inside
+    code: str  # "@", "a" or "m": where ``ref`` is; "k": a map of plain values; "y": bytes, left out when empty; "": nothing to do
     ref: str
 
 
@@ -170,7 +171,7 @@ def _needs_work(name: str, above: frozenset[str]) -> bool:
     known = definition(name)
     if known is None or not known.fields or name in above:
         return False
-    if (set(known.required) | by_value(name)) & set(known.fields) or any(at.code == "y" for at in known.fields.values()):
+    if (set(known.required) | by_value(name)) & set(known.fields) or any(at.code in "ym" for at in known.fields.values()):
         return True
     return any(_needs_work(_inner(at)[1], above | {name}) for at in known.fields.values() if _inner(at)[1])
 
@@ -187,6 +188,8 @@ def plan(name: str) -> tuple[Step, ...]:
         code, ref = _inner(at)
         if ref and not _needs_work(ref, frozenset()):
             code = ""
+        if at.code == "m" and not code:
+            code = "k"
         has_zero = field_name in wanted
         if at.code == "y" and not has_zero:
             code = "y"
@@ -241,5 +244,8 @@ def _inside(item: Any, code: str, ref: str) -> Any:
         return items if any(new is not old for new, old in zip(items, item)) else item
     if not isinstance(item, dict):
         return item
-    values = {key: complete(each, ref) if isinstance(each, dict) else each for key, each in item.items()}
-    return values if any(values[key] is not item[key] for key in item) else item
+    keys = sorted(item)
+    if code == "k":
+        return item if keys == [*item] else {key: item[key] for key in keys}
+    values = {key: complete(item[key], ref) if isinstance(item[key], dict) else item[key] for key in keys}
+    return values if keys != [*item] or any(values[key] is not item[key] for key in item) else item

@@ -148,6 +148,9 @@ def test_a_custom_resource_is_validated_in_the_version_of_the_request(kubesim):
         kubesim.cluster.apply(route("b", "new"))
     token, path = token_of(kubesim), "/apis/example.com/v1beta1/routes"
     assert [get_with(kubesim, token, "POST", path, json.dumps(route(field, field)))[0] for field in ("old", "new")] == [201, 422]
+    for version_name in ("v1", "v1beta1"):
+        stored = json.loads(get_with(kubesim, token, path=f"/apis/example.com/{version_name}/routes/a")[1])
+        assert list(stored["metadata"]) == sorted(stored["metadata"])
 
 
 def test_a_cluster_converges_before_the_ttl_of_a_job():

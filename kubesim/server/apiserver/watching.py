@@ -21,7 +21,7 @@ from kubesim.kernel.loop import PRIORITY_STANDING
 from kubesim.kernel.time import SECOND
 from kubesim.server.apiserver.discovery.custom_routes import Converted
 from kubesim.server.apiserver.encoding import protobuf, representations
-from kubesim.server.apiserver.encoding.encoder import Encoder, to_json
+from kubesim.server.apiserver.encoding.encoder import Encoder
 from kubesim.server.apiserver.encoding.media import JSON, PARTIAL_LIST, PROTOBUF, TABLE, Form
 from kubesim.server.apiserver.faults import WatchFaults
 from kubesim.server.apiserver.faulty_watch import Cut, FaultyWatch
@@ -98,7 +98,7 @@ class EventEncoder:
         else:
             obj = self._encoder.completed(obj) if type_ != "BOOKMARK" else obj
         if form.media == JSON:
-            return b'{"type":"%s","object":%s}\n' % (type_.encode(), to_json(obj))
+            return b'{"type":"%s","object":%s}\n' % (type_.encode(), self._encoder.json(obj))
         if form.media == PROTOBUF:
             return protobuf.watch_frame(type_, obj)
         raise ValueError(f"form: {form.media}: expected JSON or protobuf")

@@ -20,13 +20,7 @@ from kubesim.types import Object
 
 REMEMBERED_MAX = 200_000
 OPTIONS = orjson.OPT_NON_STR_KEYS
-SORTED = OPTIONS | orjson.OPT_SORT_KEYS  # Go sorts the keys of maps, and a custom resource is maps throughout
-
-
-def to_json(obj: Object) -> bytes:
-    """The JSON of an object or a list, with sorted keys. A Status and a discovery document have no maps, and keep Go's order."""
-    is_resource = obj.get("metadata") and obj.get("kind") != "Status"
-    return orjson.dumps(obj, option=SORTED if is_resource else OPTIONS)
+SORTED = OPTIONS | orjson.OPT_SORT_KEYS  # for a custom resource, which is maps throughout
 
 
 class Encoder:
@@ -64,9 +58,9 @@ class Encoder:
 
     def _text(self, obj: Object, schema: str) -> bytes:
         full = complete(obj, schema) if schema else obj
-        if not schema.startswith(CUSTOM):  # a custom resource keeps its type, in lists too
-            full = {key: value for key, value in full.items() if key not in ("kind", "apiVersion")}
-        return orjson.dumps(full, option=SORTED)
+        if schema.startswith(CUSTOM):  # it keeps its type, in lists too
+            return orjson.dumps(full, option=SORTED)
+        return orjson.dumps({key: value for key, value in full.items() if key not in ("kind", "apiVersion")}, option=OPTIONS)
 
     def forget(self, now_ns: int, request: Request, obj: Object, revision: int) -> None:
         """Forget an object that was written: a follower of all writes of a server."""
@@ -104,10 +98,18 @@ class Encoder:
         else:
             obj = self.completed(obj)
         if media == JSON:
-            return to_json(obj)
+            return self.json(obj)
         if media == YAML:
             return yaml_text.dump(obj)
         return protobuf.encode(obj)
+
+    def json(self, obj: Object) -> bytes:
+        """The JSON of a completed object or list. A custom resource, in any version, gets its keys sorted here."""
+        name = obj.get("apiVersion", "").rpartition("/")[0], obj.get("kind", "").removesuffix("List")
+        is_custom = "." in name[0] and any(
+            each.kind.is_custom and (each.kind.group, each.kind.kind) == name for each in self._kinds.values()
+        )
+        return orjson.dumps(obj, option=SORTED if is_custom else OPTIONS)
 
     def _items(self, answer: Object) -> Iterable[Object]:
         kind, version = answer["kind"].removesuffix("List"), answer["apiVersion"]
