@@ -59,6 +59,7 @@ nav:
   - reference/faults.md
   - reference/rules.md
   - reference/file-formats.md
+  - reference/trace-formats.md
   - reference/snapshots.md
   - reference/results.md
   - reference/limits.md

@@ -50,13 +50,14 @@ def thin(times: Any, values: Any) -> Line:
 def time_chart(title: str, lines: Mapping[str, Line], suffix: str = "", spans: Sequence[Span] = ()) -> Chart:
     """Step lines over virtual time, with ``spans`` shaded."""
     end = max((times[-1] for times, _ in lines.values()), default=0)
+    begin = min((times[0] for times, _ in lines.values()), default=0)
     unit, length = time_unit(end)
     data = [
         {"name": label(name), "x": [round(time / length, 5) for time in times], "y": values, "mode": "lines", "line": STEPS}
         for name, (times, values) in lines.items()
     ]
     layout = {
-        "xaxis": {"ticksuffix": f" {unit}", "hoverformat": ",.4~r", "range": [-0.01 * end / length, end / length or 1]},
+        "xaxis": {"ticksuffix": f" {unit}", "hoverformat": ",.4~r", "range": [(1.01 * begin - 0.01 * end) / length, end / length or 1]},
         "yaxis": {"ticksuffix": suffix, "rangemode": "tozero"},
         "hovermode": "x unified",
         **_marks([(name, start / length, stop / length) for name, start, stop in spans[:SPANS_MAX]], end / length),

@@ -48,7 +48,7 @@ def objects(values: Sequence[Any]) -> Any:
 def as_list(column: Column) -> list[Any]:
     """Return plain values, with None for a missing one."""
     if isinstance(column, Coded):
-        column = column.decoded()
+        return as_list(column.decoded())
     if not isinstance(column, np.ndarray):
         return column
     if column.dtype.kind == "f" and (is_missing := np.isnan(column)).any():

@@ -140,7 +140,7 @@ def _over_time(series: Table) -> dict[str, float | None]:
     steps, span = np.diff(time, append=time[-1]), round(float(time[-1] - time[0]), 9)
 
     def mean(column: str) -> float:
-        return total(steps * series.array(column)) / span if span else series.array(column)[-1].item()  # type: ignore[no-any-return]
+        return total(steps * series.array(column)) / span if span else series.array(column)[-1].item()
 
     metrics: dict[str, float | None] = {"duration_seconds": span, "nodes_in_use": mean("nodes_in_use")}
     metrics["node_hours"] = mean("nodes") * span / 3600

@@ -64,7 +64,7 @@ def from_records(records: Sequence[PodRecord], node_names: Sequence[str], start_
     texts = {name: Coded.of(getattr(pod, name) for pod in pods) for name in ("namespace", "owner", "phase", "reason", "wait_reason")}
     times = {f"{name}_A": _times((getattr(each, name) for each in records), start_ns) for name in TIMES}
     return PodColumns(
-        **texts,  # type: ignore[arg-type]
+        **texts,
         **times,
         name=[pod.name for pod in pods],
         priority_A=np.array([pod.priority for pod in pods], np.int64),

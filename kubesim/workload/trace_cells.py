@@ -33,7 +33,7 @@ def name(row: Row, field: str, default: str) -> str:
 def integer(row: Row, field: str, low: int, high: int, default: int = 0) -> int:
     """Return a whole number."""
     value = row.number(field) if field in row.cells else default
-    if value is None or not low <= value <= high or abs(value - round(value)) > 1e-9:
+    if value is None or not low <= value <= high or abs(float(value) - round(value)) > 1e-9:
         raise row.error(field, f"a whole number from {low:,} to {high:,}")
     return round(value)
 

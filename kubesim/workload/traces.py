@@ -159,7 +159,7 @@ def read_node_csv(source: Source, warn: Warn = warnings.warn) -> list[Object]:
     content = Content(source)
     for module, header in ((alibaba_spot_2026, "gpu_capacity_num"), (philly, "number of GPUs")):
         if content.has_columns(header):
-            return module.read_nodes(content, Reading(warn))  # type: ignore[no-any-return]
+            return module.read_nodes(content, Reading(warn))
     frame = to_frame(content.grid(trace_rows.NODES.headers()), trace_rows.NODES, warn)
     refuse_sums(frame)
     return frame_nodes(frame)

@@ -60,7 +60,7 @@ def read(content: Content, reading: Reading) -> Jobs:
     tasks = list(frame.cells["task"].texts())
     frame.note(np.array([bool(re.match(r"[A-Z]\d+_\d", task)) for task in tasks]), "the task's dependencies are not modelled", reading.warn)
     if "name" not in frame:
-        names = (f"{job}-{task}".lower() for job, task in zip(frame.texts("job"), tasks))
+        names = (f"{job.removesuffix('.0')}-{task.removesuffix('.0')}".lower() for job, task in zip(frame.texts("job"), tasks))
         frame.set("name", [re.sub(r"[^a-z0-9]+", "-", name)[:63].strip("-") for name in names])
     number_repeats(frame)
     return Jobs(frame)

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import numpy as np
 
 from kubesim.types import Object
-from kubesim.workload.csv_rows import Column
+from kubesim.workload.csv_rows import Column, Warn
 from kubesim.workload.formats.common import Jobs, Size, extend_limits, make_nodes, number_repeats, set_labels
 from kubesim.workload.tables.content import Content
 from kubesim.workload.tables.frame import Frame
@@ -48,17 +48,21 @@ def matches(content: Content) -> bool:
     return has_numbers or any(re.match(r";\s*(MaxProcs|MaxNodes|MaxJobs):", line) for line in content.head)
 
 
-def _rows(content: Content) -> Iterator[tuple[int, list[str]]]:
+def _rows(content: Content, warn: Warn) -> Iterator[tuple[int, list[str]]]:
+    width = 0  # of the first line
     for number, line in enumerate(text_lines(content.text), 1):
         if cells := line.partition(";")[0].split():
-            if len(cells) != len(FIELDS):
-                raise ValueError(f"{content.name}:{number}: the line has {len(cells)} fields; expected 18 (is the file cut off?)")
-            yield number, ["" if cell in ("-1", "-1.0", "-1.00") else cell for cell in cells]
+            if not width and (width := max(len(cells), len(FIELDS))) > len(FIELDS):
+                warn(f"{content.name}:{number}: ignoring what follows the 18th field")
+            if len(cells) != width:
+                raise ValueError(f"{content.name}:{number}: the line has {len(cells)} fields; expected {width} (is the file cut off?)")
+            yield number, ["" if cell in ("-1", "-1.0", "-1.00") else cell for cell in cells[: len(FIELDS)]]
 
 
 def read(content: Content, reading: Reading) -> Jobs:
     """Read the log, and its machine from the header."""
-    frame = to_frame(from_chunks(chunked(_rows(content)), content.name, " ", list(FIELDS)), LAYOUT, reading.warn, reading.mapped)
+    grid = from_chunks(chunked(_rows(content, reading.warn)), content.name, " ", list(FIELDS))
+    frame = to_frame(grid, LAYOUT, reading.warn, reading.mapped)
     given = frame.numbers("instances")
     frame.set("instances", np.where(given > 0, given, frame.numbers("asked")))
     frame.skip(np.isin(frame.numbers("status"), PARTIAL_RUNS), "partial runs of jobs that have a line of their own", reading.warn)

@@ -16,6 +16,7 @@ import orjson
 
 from kubesim.api.files import CHUNK_BYTES, STDIN, decode, source_name
 from kubesim.workload.csv_rows import ROWS_MAX, Source
+from kubesim.workload.tables.cells import JOINER
 from kubesim.workload.tables.grid import Grid, from_memory, split_csv, text_lines
 
 BYTES_MAX = 2 << 30
@@ -49,9 +50,7 @@ class Content:
         """The text, with LF line ends; empty for what is not text."""
         if not self.is_text:
             return ""
-        text, self.raw = decode(self.raw, self.name), b""
-        if "\0" in text:
-            raise ValueError(f"{self.name}:{text.count(chr(10), 0, text.index(chr(0))) + 1}: there is a zero byte; expected a text file")
+        text, self.raw = decode(self.raw, self.name).replace(JOINER, "\ufffd"), b""
         if len(text) > ROWS_MAX and text.count("\n") > ROWS_MAX + ROWS_MAX // 10:
             raise ValueError(f"{self.name}: the file is too long; expected at most {ROWS_MAX:,} rows")
         return text
