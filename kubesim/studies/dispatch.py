@@ -44,7 +44,7 @@ class ReplayConfig(ClusterConfig):
             raise ValueError(f"borrowing is {borrowing!r}; expected True or False, and quotas to borrow from")
         if policy is not None and not callable(policy):
             raise ValueError(f"policy is {policy!r}; expected a function from a Decision to a row or None")
-        own = {"queue": _queue(options.get("queue", KUBERNETES)), "quotas": None if quotas is None else read_quotas(quotas)}
+        own: dict[str, Any] = {"queue": _queue(options.get("queue", KUBERNETES)), "quotas": None if quotas is None else read_quotas(quotas)}
         return cls(**{each.name: getattr(config, each.name) for each in fields(config)}, **own, borrowing=borrowing, policy=policy)
 
     def attach_queues(self, player: Player, nodes_change: bool) -> list[str]:
