@@ -1,11 +1,13 @@
 """A hypothesis state machine over a cluster: faults and time in any order, then healing, then checks."""
 
 import sys
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from functools import cached_property
 from typing import Any
 
 from hypothesis import strategies as st
+from hypothesis.control import current_build_context
+from hypothesis.internal.conjecture.data import Status
 from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule
 
 from kubesim.api import meta
@@ -14,17 +16,22 @@ from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.config import Nodes
 from kubesim.faults.registry import all_kinds
 from kubesim.testing import invariants, strategies
+from kubesim.testing.generate.requests import RequestFault, RequestFaults, request_faults
 from kubesim.testing.watchdog import Watchdog
 from kubesim.types import Object
 
 ADDED_NODES_MAX = 3
+FIRST_FAULTS_MAX = 3
+LENGTHS = (2, 3, 5, 8, 12, 20, 32, None, None, None, None)  # in steps; None leaves it to stateful_step_count
+_REQUEST_FAULTS = st.runner().flatmap(lambda machine: request_faults(machine.fault_kinds))
+_FIRST_FAULTS = st.runner().flatmap(lambda machine: st.lists(request_faults(machine.fault_kinds), max_size=machine._first_faults_max))
 
 
 class ClusterMachine(RuleBasedStateMachine):
     """Subclass it, add rules that change ``self.cluster``, and run ``YourMachine.TestCase``.
 
-    The inherited rules let time pass, inject faults (quorum loss included), and add and remove nodes. Each example ends with ``heal``
-    and ``check_converged``.
+    The inherited rules let time pass, inject faults (quorum loss included), make requests of the controllers fail, and add and remove
+    nodes. Each example ends with ``heal`` and ``check_converged``.
 
     Attributes:
         nodes: As for ``Cluster``.
@@ -47,6 +54,9 @@ class ClusterMachine(RuleBasedStateMachine):
         self._drawn: dict[str, Any] = {}
         self._added: list[str] = []
         self._added_count = 0
+        self._first_faults_max = 0 if request_faults(self.fault_kinds).is_empty else FIRST_FAULTS_MAX
+        self._steps_left: int | None = None
+        self._is_begun = False
         self._outer_error = sys.exception()
 
     @cached_property
@@ -58,6 +68,10 @@ class ClusterMachine(RuleBasedStateMachine):
             cluster.apiserver.audit.append(Watchdog(cluster.apiserver))
         self.setup()
         return cluster
+
+    @cached_property
+    def _request_faults(self) -> RequestFaults:
+        return RequestFaults(self.cluster.supervisor)
 
     def setup(self) -> None:
         """Override it to apply CRDs and add controllers."""
@@ -72,10 +86,12 @@ class ClusterMachine(RuleBasedStateMachine):
         if problems:
             raise AssertionError("\n".join(problems))
 
-    @initialize(seed=st.integers(0, 2**32), shuffle_ties=st.booleans())
-    def choose_seed(self, seed: int, shuffle_ties: bool) -> None:
-        """Build the cluster with this seed, unless it is in use already."""
+    @initialize(seed=st.integers(0, 2**32), shuffle_ties=st.booleans(), faults=_FIRST_FAULTS)
+    def choose_seed(self, seed: int, shuffle_ties: bool, faults: Sequence[RequestFault] = ()) -> None:
+        """Build the cluster with this seed, unless it is in use already, and let ``faults`` wait for the controllers' first requests."""
         self._drawn = {"seed": seed, "shuffle_ties": shuffle_ties}
+        for fault in faults:
+            self.fail_request(fault)
         self.cluster.run_for(0)
 
     @rule(duration=st.sampled_from(strategies.PAUSES))
@@ -90,38 +106,65 @@ class ClusterMachine(RuleBasedStateMachine):
         self.cluster.inject(**fault)
         self.cluster.run_for(0)
 
+    @precondition(lambda self: self._first_faults_max > 0 and bool(self.cluster.supervisor.controllers))
+    @rule(fault=_REQUEST_FAULTS)
+    def fail_request(self, fault: RequestFault) -> None:
+        """Let a fault wait for one of the next requests or watch events of the controllers."""
+        self._request_faults.arm(fault)
+
     @precondition(lambda self: self.cluster.config.is_spread and (self.fault_kinds is None or "lose-quorum" in self.fault_kinds))
     @rule(seconds=st.integers(1, 40), seed=st.integers(0, 9))
     def lose_quorum(self, seconds: int, seed: int) -> None:
         """Crash a majority of etcd for a while."""
         self.inject({"kind": "lose-quorum", "duration": f"{seconds}s", "seed": seed})
 
-    @precondition(lambda self: self.changes_nodes and len(self._added) < ADDED_NODES_MAX)
+    @precondition(lambda self: self.changes_nodes)
     @rule(node=strategies.nodes(st.just("added")))
     def add_node(self, node: Object) -> None:
-        """Add a node."""
-        self._added_count += 1
-        self._added += self.cluster.add_nodes([meta.with_metadata(node, name=f"added-{self._added_count}")])
+        """Add a node, unless three were added and are still there."""
+        if len(self._added) < ADDED_NODES_MAX:
+            self._added_count += 1
+            self._added += self.cluster.add_nodes([meta.with_metadata(node, name=f"added-{self._added_count}")])
 
-    @precondition(lambda self: bool(self._added))
     @rule()
     def remove_node(self) -> None:
-        """End the faults, which may refer to it, and remove the oldest of the added nodes."""
-        self.cluster.faults.end_all()
-        self.cluster.run_for("15s").remove_node(self._added.pop(0))  # a registration still in flight would bring it back
+        """End the faults, which may refer to it, and remove the oldest of the added nodes, if there is one."""
+        if self._added:
+            self.cluster.faults.end_all()
+            self.cluster.run_for("15s").remove_node(self._added.pop(0))  # a registration still in flight would bring it back
 
     def heal(self) -> None:
         """End all faults, suspend CronJobs, and run until the cluster has converged."""
         cluster = self.cluster
         cluster.faults.end_all()
+        if cluster.supervisor.controllers and self._request_faults.is_waiting:
+            cluster.run_for("10s")  # the work that the last rules gave meets them
+        self._request_faults.disarm()
         for name in list(cluster.parts.kubelets.nodes):
             cluster.parts.kubelets.restore(name)
         for each in list(cluster.objects("cronjobs.batch")):
             cluster.patch("CronJob", meta.name_of(each), {"spec": {"suspend": True}}, meta.namespace_of(each))
         cluster.run_until_converged("2h")
 
+    def check_invariants(self, *arguments: Any, **options: Any) -> None:
+        """Run the invariants; hypothesis calls this before the first step and after each. It also ends an example that has its length.
+
+        hypothesis makes every example as long as it may, and tries each choice of a failing one before it drops steps, which takes
+        minutes on a cluster. The length is the first choice here, so a failure is cut to its first steps in a few runs.
+        """
+        super().check_invariants(*arguments, **options)
+        data = current_build_context().data
+        if not self._is_begun:
+            self._is_begun, self._steps_left = True, data.draw(st.sampled_from(LENGTHS))
+        elif self._steps_left is not None:
+            self._steps_left -= 1
+            if not self._steps_left:
+                self.heal()
+                self.check_converged()
+                data.conclude_test(Status.VALID)
+
     def teardown(self) -> None:
-        """Heal and check, unless the example has failed or was abandoned already; then close the cluster."""
+        """Heal and check, unless the example has failed or ended already; then close the cluster."""
         with self.cluster:
             if sys.exception() is self._outer_error:
                 self.heal()

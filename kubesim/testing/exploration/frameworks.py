@@ -6,6 +6,7 @@ from kubesim.cluster.custom.progress import BOOKKEEPING
 from kubesim.faults.interceptor import Attempt
 from kubesim.types import Object
 
+KOPF_AGENT = "kopf/"
 LOST_FINALIZER = "kopf-lost-finalizer-patch"
 SPLIT_STATUS = "kopf-split-status-patch"
 EXPLANATIONS = {
@@ -16,7 +17,7 @@ EXPLANATIONS = {
 
 def is_kopf(attempt: Attempt) -> bool:
     """Whether kopf itself sent a request, and not a handler's client."""
-    return attempt.agent.startswith("kopf/")
+    return attempt.agent.startswith(KOPF_AGENT)
 
 
 def adds_finalizer(before: Object, after: Object) -> bool:

@@ -1,0 +1,92 @@
+"""Faults that wait for the controllers' own requests, as those of ``explore`` do, instead of lasting for a span of time."""
+
+from collections.abc import Collection
+from typing import NamedTuple
+
+from hypothesis import strategies as st
+
+from kubesim.cluster.custom.progress import NOISE
+from kubesim.cluster.custom.supervisor import Supervisor
+from kubesim.faults import api
+from kubesim.faults.interceptor import Attempt
+from kubesim.kernel.time import SECOND
+from kubesim.testing.exploration.candidates import LONG_SECONDS, SHORT_SECONDS
+from kubesim.testing.exploration.frameworks import KOPF_AGENT
+
+VERBS = {"write": api.WRITES, "update": ("update",), "get": ("get",), "event": ("watch",)}
+SKIPPED = (0, 0, 0, 1, 1, 2, 3, 4, 6, 9)  # most examples have few requests
+
+
+class RequestFault(NamedTuple):
+    """A fault at the next write, update, get or watch event of the controllers, ``after`` so many others.
+
+    With ``stale_cache``, the controller retries or restarts with a cache that lacks the write.
+    """
+
+    kind: str
+    at: str = "write"
+    after: int = 0
+    stale_cache: bool = False
+
+
+SHAPES = (
+    RequestFault(api.INTERNAL), RequestFault(api.LOST_ANSWER), RequestFault(api.LOST_ANSWER, stale_cache=True),
+    RequestFault(api.CRASH_BEFORE), RequestFault(api.CRASH_AFTER), RequestFault(api.CRASH_AFTER, stale_cache=True),
+    RequestFault(api.CONCURRENT, "update"), RequestFault(api.INTERNAL, "get"),
+    RequestFault(api.DELAY_EVENT, "event"), RequestFault(api.COALESCE, "event"),
+)  # fmt: skip
+
+
+def request_faults(kinds: Collection[str] | None = None) -> st.SearchStrategy[RequestFault]:
+    """Faults of these kinds; the strategy is empty if none of them applies to requests."""
+    shapes = [each for each in SHAPES if kinds is None or (each.kind in kinds and (not each.stale_cache or api.DELAY_EVENT in kinds))]
+    if not shapes:
+        return st.nothing()
+    return st.builds(lambda shape, after: shape._replace(after=after), st.sampled_from(shapes), st.sampled_from(SKIPPED))
+
+
+class _OwnRequest(api.Fault):
+    """Spares Events, Leases and kopf's own requests, where it would find faults of the framework."""
+
+    __slots__ = ()
+
+    def matches(self, verb: str, resource: str, user: str, agent: str) -> bool:
+        is_spared = resource in NOISE or (verb != "watch" and agent.startswith(KOPF_AGENT) and self.kind != api.INTERNAL)
+        return not is_spared and super().matches(verb, resource, user, agent)
+
+
+class RequestFaults:
+    """The faults that wait for requests in one cluster."""
+
+    def __init__(self, supervisor: Supervisor) -> None:
+        self._faults = supervisor.faults
+        self._armed: list[api.Fault] = []
+        self._hiding: list[api.Fault] = []  # those that also hold the cache when they hit
+
+    def arm(self, wanted: RequestFault) -> None:
+        """Let a fault wait for its request."""
+        seconds = LONG_SECONDS if wanted.kind == api.COALESCE else SHORT_SECONDS
+        fault = _OwnRequest(wanted.kind, VERBS[wanted.at], after=wanted.after, times=1, delay_ns=seconds * SECOND)
+        if wanted.stale_cache and wanted.kind == api.CRASH_AFTER:
+            fault.lag, fault.delay_ns = 1, 0
+        elif wanted.stale_cache:
+            self._hiding.append(fault)
+            if self._on_attempt not in self._faults.observers:
+                self._faults.observers.append(self._on_attempt)
+        self._armed += self._faults.add([fault])
+
+    def _on_attempt(self, attempt: Attempt, kind: str) -> None:
+        for fault in [each for each in self._hiding if each.hits]:
+            self._hiding.remove(fault)
+            place = ("watch",), (attempt.resource,)
+            self._armed += self._faults.add([api.Fault(api.DELAY_EVENT, *place, users=(attempt.user,), times=1, delay_ns=fault.delay_ns)])
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether a fault has not hit yet."""
+        return any(not fault.hits for fault in self._armed)
+
+    def disarm(self) -> None:
+        """Remove them all."""
+        while self._armed:
+            self._faults.remove(self._armed.pop().id)
