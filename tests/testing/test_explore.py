@@ -7,16 +7,10 @@ import sys
 
 import pytest
 
-from kubesim.testing import Violation, explore
+from kubesim.testing import explore
 from kubesim.testing.exploration.fields import Ignore
 from tests.testing.controllers import classic, styles
-from tests.testing.controllers.kit import CASES, SAMPLE, ensure, for_site, make, set_status, site, story
-
-
-def violation(*arguments, **options):
-    with pytest.raises(Violation) as caught:
-        explore(*arguments, **options)
-    return caught.value
+from tests.testing.controllers.kit import CASES, SAMPLE, ensure, for_site, make, set_status, site, story, violation
 
 
 @pytest.mark.parametrize("name", CASES)

@@ -9,6 +9,7 @@ from kubesim.testing.exploration.difference import Difference
 from kubesim.testing.exploration.generated import Generated
 from kubesim.testing.exploration.run import Run, Setup
 from kubesim.testing.exploration.state import State
+from kubesim.testing.exploration.trace import Trace
 
 VARIATIONS = 4
 ORDERS = 24
@@ -79,4 +80,13 @@ def _was_never_due(run: Run, reference: State, difference: Difference) -> bool:
     births = filter(None, (reference.trace.births.get(meta.uid_of(obj)) for obj in difference.expected))
     actions = zip(reference.trace.actions, run.trace.actions)
     unfinalized = [ours.step for ours, theirs in actions if meta.is_terminating(ours.obj) and not meta.is_terminating(theirs.obj)]
-    return 0 < missing <= sum(birth.step in run.unseen_steps or birth.step <= max(unfinalized, default=-1) for birth in births)
+    unseen = [step for step in run.unseen_steps if not _is_set_up(reference.trace, step, run.unseen_steps.stop, difference)]
+    return 0 < missing <= sum(birth.step in unseen or birth.step <= max(unfinalized, default=-1) for birth in births)
+
+
+def _is_set_up(trace: Trace, step: int, following: int, difference: Difference) -> bool:
+    """Whether objects are made once, for an object that ``step`` creates and ``following`` only edits, and not one for each version."""
+    created = {each.uid for each in trace.actions if (each.step, each.verb) == (step, "create")}
+    is_edited = any(each.uid in created and each.step == following and each.verb != "delete" for each in trace.actions)
+    kinds = {each.obj["kind"] for each in trace.births.values() if each.step == following}
+    return is_edited and not any(obj["kind"] in kinds for obj in difference.expected)

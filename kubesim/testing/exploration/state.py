@@ -3,8 +3,11 @@
 import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from functools import cached_property
 from typing import Any, NamedTuple
+
+import orjson
 
 from kubesim.api import meta
 from kubesim.cluster.custom.progress import TIME
@@ -127,7 +130,7 @@ class State:
             return "<current>" if value == meta.generation_of(obj) else "<outdated>"
         if path == "spec.nodeName" and meta.uid_of(obj) in self.trace.scheduled:
             return "<node>"
-        return repr(self._text(value) if isinstance(value, str) else value)
+        return repr(self._text(_sorted_if_json(value)) if isinstance(value, str) else value)
 
     def _group(self, resource: str) -> dict[str, list[tuple[Fields, Object]]]:
         if resource not in self._groups:
@@ -155,6 +158,14 @@ class State:
                     changed = _changed(old - new, new - old) if old.total() == new.total() else []
                     result.append(Difference(name, [obj for _, obj in sides[0]], [obj for _, obj in sides[1]], changed))
         return result
+
+
+def _sorted_if_json(text: str) -> str:
+    """The order of keys in an embedded copy of an object, such as kopf's last handled configuration, means nothing."""
+    if text.startswith('{"'):
+        with suppress(ValueError):
+            return orjson.dumps(orjson.loads(text), option=orjson.OPT_SORT_KEYS).decode()
+    return text
 
 
 def _masked(name: str, fields: Fields, mask: Mask) -> Fields:

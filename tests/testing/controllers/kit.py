@@ -3,7 +3,10 @@
 import os
 from contextlib import contextmanager
 
+import pytest
+
 from kubesim import ApiError
+from kubesim.testing import Violation, explore
 
 FINALIZER = "example.com/cleanup"
 CASES = {}
@@ -19,6 +22,12 @@ def case(oracle, *faults, **options):
         return function
 
     return register
+
+
+def violation(*arguments, **options):
+    with pytest.raises(Violation) as caught:
+        explore(*arguments, **options)
+    return caught.value
 
 
 def definition(kind="Site", scope="Namespaced"):
