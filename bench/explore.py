@@ -1,4 +1,4 @@
-"""What exploring costs: overhead per run, the kopf examples, and memory.
+"""What exploring costs: overhead per run, two workers against one, the kopf examples, and memory.
 
 The baseline interpreter runs this file too, so what a release may lack is imported where it is used.
 """
@@ -24,6 +24,8 @@ SITE = {"apiVersion": "example.com/v1", "kind": "Site", "metadata": {"name": "bl
 def reconcile(client: Any, namespace: str, name: str) -> None:
     """Build each Site with one Job, and report the result."""
     site, job = client.get("Site", name, namespace), client.get("Job", name, namespace)
+    if site is None:
+        return
     if job is None:
         owner = {"apiVersion": "example.com/v1", "kind": "Site", "name": name, "uid": site["metadata"]["uid"], "controller": True}
         spec = {"template": {"spec": {"restartPolicy": "Never", "containers": [{"name": "build", "image": site["spec"]["image"]}]}}}
@@ -33,11 +35,14 @@ def reconcile(client: Any, namespace: str, name: str) -> None:
 
 
 def scenario(cluster: Cluster) -> None:
-    """Two Sites are built."""
+    """Two Sites are built, then a third, and one is deleted."""
     cluster.apply(EXAMPLE / "site.yaml")
     cluster.add_controller("Site", reconcile, owns=["Job"])
     cluster.apply(SITE, {**SITE, "metadata": {"name": "shop"}})
     assert [site["status"] for site in cluster.run_until_converged().list("Site")] == [{"built": True}] * 2
+    cluster.apply({**SITE, "metadata": {"name": "wiki"}})
+    cluster.run_until_converged().delete("Site", "blog")
+    assert len(cluster.run_until_converged().list("Job")) == 2
 
 
 def timed(function: Callable[[], object], count: int) -> dict[str, float]:
@@ -58,6 +63,20 @@ def overhead(runs: int) -> dict[str, float]:
     explored_ms = (time.process_time() - start) * 1000 / covered.runs
     assert not covered.unreached
     return {"runs": covered.runs, "plain_ms": plain_ms, "explored_ms": explored_ms, "ratio": explored_ms / plain_ms}
+
+
+def workers(runs: int) -> dict[str, float]:
+    """The wall time of one exploration in this process and on two workers, their start included. It needs two idle CPUs."""
+    from kubesim.testing import explore
+
+    seconds, reports = [], set()
+    for count in (1, 2):
+        start = time.perf_counter()
+        covered = explore(scenario, max_runs=runs // 2, budget=runs // 2, workers=count)
+        seconds.append(time.perf_counter() - start)
+        reports.add(str(covered))
+    assert len(reports) == 1
+    return {"runs": covered.runs, "one_s": seconds[0], "two_s": seconds[1], "speed_up": seconds[0] / seconds[1]}
 
 
 def memory(runs: int) -> dict[str, float]:
@@ -98,7 +117,7 @@ def kopf(runs: int) -> dict[str, float]:
     return quickest | {f"fixture_{name}": value for name, value in fixture.items()}
 
 
-BENCHMARKS = {"memory": (memory, 5000), "overhead": (overhead, 150), "kopf": (kopf, 20)}
+BENCHMARKS = {"memory": (memory, 5000), "overhead": (overhead, 150), "workers": (workers, 1000), "kopf": (kopf, 20)}
 
 
 @click.command()

@@ -8,9 +8,9 @@ from operator import methodcaller
 from typing import Any
 
 import click
-import orjson
 
 from kubesim.cli.errors import BadInput
+from kubesim.cli.reporting import print_json, print_text
 from kubesim.kernel.time import HOUR, SECOND, read_duration
 
 COUNT = click.IntRange(min=0)
@@ -67,9 +67,9 @@ def explore(scenario: str, command: tuple[str, ...], timeout: float, patience: f
             raise BadInput(f"{scenario}: the scenario fails without faults: {violation.__cause__}") from None
         findings = [each.as_dict() for each in violation.findings]
         result = {"passed": False, "violation": findings[0], "findings": findings, "coverage": violation.coverage}
-        click.echo(orjson.dumps(result) if as_json else str(violation))
+        print_json(result) if as_json else print_text(str(violation))
         return 1
-    click.echo(orjson.dumps({"passed": True, "coverage": covered}) if as_json else str(covered))
+    print_json({"passed": True, "coverage": covered}) if as_json else print_text(str(covered))
     return 0
 
 

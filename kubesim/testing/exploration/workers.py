@@ -1,11 +1,10 @@
 """Try plans in this process, or on the executors of ``sweep``. Outcomes come in the order of their plans."""
 
-import threading
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import BrokenExecutor, Executor, Future, wait
 from contextlib import contextmanager
-from functools import partial
+from functools import lru_cache, partial
 from typing import TYPE_CHECKING
 
 from kubesim.cluster.custom.contract import OperatorError
@@ -21,7 +20,6 @@ IN_FLIGHT_MAX = 256
 CHUNKS_MIN = 32  # of a batch, before a task takes more than one plan
 CHUNK_PLANS_MAX = 4
 Runner = Callable[[Sequence[Plan]], Iterator[Outcome]]
-_worker = threading.local()  # the packed setup that this worker saw last, and its Trials
 
 
 @contextmanager
@@ -56,10 +54,14 @@ def _outcomes(executor: Executor, packed: bytes, running: deque[Future[list[Outc
 
 
 def _try_plans(version: str, packed: bytes, plans: Sequence[Plan]) -> list[Outcome]:
-    from kubesim.studies.packing import unpack
-
     if version != VERSION:
         raise ValueError(f"a worker has kubesim {VERSION}; expected {version}, since results differ between versions")
-    if getattr(_worker, "packed", None) != packed:
-        _worker.trials, _worker.packed = Trials(Judge(unpack(packed))), packed
-    return [_worker.trials(plan) for plan in plans]
+    return [*map(_trials(packed), plans)]
+
+
+@lru_cache(maxsize=1)
+def _trials(packed: bytes) -> Trials:
+    """A worker makes the runs without faults once for each exploration."""
+    from kubesim.studies.packing import unpack
+
+    return Trials(Judge(unpack(packed)))

@@ -100,7 +100,8 @@ def _values(schema: Object, samples: list[Any]) -> st.SearchStrategy[Any]:
     if schema.get("type") == "array":
         keys, is_set = schema.get("x-kubernetes-list-map-keys"), schema.get("x-kubernetes-list-type") == "set"
         identity = (lambda item: repr([item.get(key) for key in keys])) if keys else repr if is_set else None
-        return st.lists(_lazily(schema["items"], [item for each in samples for item in each]), unique_by=identity, **_sizes(schema, "Items"))
+        items = _lazily(schema["items"], [item for each in samples for item in each])
+        return st.lists(items, unique_by=identity, **_sizes(schema, "Items"))
     if schema.get("type") != "object":
         return _scalars(schema)
     if schema.get("x-kubernetes-embedded-resource") and not schema.get("properties"):
