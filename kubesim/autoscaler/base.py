@@ -24,9 +24,12 @@ class Autoscaler(ABC):
     Attributes:
         history: Its launches and removals.
         warnings: Input that has no effect or cannot work, and endless loops.
+        adds_nodes: While False, nothing is launched.
+        removes_healthy_nodes: While False, only nodes that are down are removed.
     """
 
     name: str
+    adds_nodes = removes_healthy_nodes = True
 
     def __init__(self, view: View, cloud: Cloud, environment: Environment, warnings: list[Problem]) -> None:
         self.view, self.cloud, self.environment, self.kernel = view, cloud, environment, environment.kernel
@@ -39,6 +42,10 @@ class Autoscaler(ABC):
         self._owed_count = 0  # Pods that we displaced and whose replacements have not come
         self._checked_version, self._has_told_too_large = -1, False
         cloud.on_change.append(self._cloud_changed)
+
+    def __repr__(self) -> str:
+        metrics = self.history.metrics()
+        return f"<Autoscaler {self.name}: {metrics['nodes_launched']:,} nodes launched, {metrics['nodes_removed']:,} removed>"
 
     # ---- what each autoscaler decides ----------------------------------------------------------------------------------------
 

@@ -12,6 +12,7 @@ from kubesim.autoscaler.options import CaOptions, KarpenterOptions
 from kubesim.autoscaler.records import Pod
 from kubesim.autoscaler.view import View
 from kubesim.kernel.time import format_duration
+from kubesim.snapshot.model import some
 from kubesim.types import Object
 from kubesim.workload.pools import Pool
 
@@ -22,7 +23,7 @@ def cloud_warnings(pools: Sequence[Pool], options: CaOptions | KarpenterOptions,
     sizes = Counter(each.pool.name for each in offerings.values() if each)
     if not pools:
         assumed = "any size from 0 and a provision_time of 2m" + ("" if cloud.has_prices else "; no cost is known without prices")
-        yield f"none are given, so those of the nodes are used ({', '.join(sizes)}), with {assumed}"
+        yield f"none are given, so those of the nodes are used ({some(list(sizes))}), with {assumed}"
     if outside := [name for name, offering in offerings.items() if offering is None]:
         yield f"{len(outside):,} of {len(offerings):,} worker nodes belong to no pool, such as {outside[0]}"
     for pool in pools:

@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 
+from kubesim.api.gpus import GPU, MODEL_LABEL
 from kubesim.api.meta import labels_of, without_field
 from kubesim.api.node_labels import INSTANCE_TYPE, is_control_plane, zone_of
 from kubesim.api.node_template import NodeTemplate, NodeTemplates, ObjectsOf
@@ -92,21 +93,21 @@ def _pool_with(pools: Sequence[Pool], node: Object, pool_name: Callable[[Object]
     if is_control_plane(node):
         return None
     labels, by_name = labels_of(node), {pool.name: pool for pool in pools}
-    if pool_name is not None and POOL_LABEL not in labels:
-        return by_name.get(pool_name(node))
+    if pool_name is not None:
+        return by_name.get(pool_name(node)) or by_name.get(labels.get(POOL_LABEL, ""))
     typed = by_name.get(labels.get(INSTANCE_TYPE, ""))
     by_type = typed if typed and not typed.selector else None
     return by_name.get(labels.get(POOL_LABEL, "")) or by_type or next((pool for pool in pools if pool.has(node)), None)
 
 
-def make_cloud(pools: Sequence[Pool], objects: ObjectsOf, by_instance_type: bool) -> Cloud:
+def make_cloud(pools: Sequence[Pool], objects: ObjectsOf) -> Cloud:
     """The cloud of these pools; a pool's new nodes are like its existing ones. Raises ValueError for a pool without a size.
 
-    Without pools, the existing nodes are grouped by their pool label or, with ``by_instance_type``, by their instance type.
+    Without pools, the existing nodes are grouped by their pool label and their size.
     """
     nodes, cloud = list(objects("nodes")), Cloud([])
     if not pools:
-        cloud.pool_name = lambda node: (labels_of(node).get(INSTANCE_TYPE) if by_instance_type else pool_of(node)) or _shape(node)
+        cloud.pool_name = _pool_namer(nodes)
         pools, cloud.has_prices = _inferred_pools([node for node in nodes if not is_control_plane(node)], cloud.pool_name)
     members: dict[str, list[Object]] = {pool.name: [] for pool in pools}
     for node in nodes:
@@ -124,8 +125,20 @@ def _zones(nodes: Iterable[Object]) -> list[str]:
 
 
 def _shape(node: Object) -> str:
-    capacity = capacity_of(node)
-    return f"{capacity.get('cpu', 0) / 1000:g}cpu-{round(capacity.get('memory', 0) / 2**30)}gi"
+    capacity, labels = capacity_of(node), labels_of(node)
+    size = f"{-(-capacity.get('cpu', 0) // 1000)}cpu-{round(capacity.get('memory', 0) / 2**30)}gi"
+    return labels.get(INSTANCE_TYPE) or size + f"-{capacity.get(GPU)}{labels.get(MODEL_LABEL, 'gpu')}" * bool(capacity.get(GPU))
+
+
+def _pool_namer(nodes: Sequence[Object]) -> Callable[[Object], str]:
+    """A pool of one size keeps its name. Karpenter's nodes go by their instance type, since a NodePool is no kind of machine."""
+    shape_counts = Counter(pool for pool, _ in {(pool_of(node), _shape(node)) for node in nodes})
+
+    def name(node: Object) -> str:
+        pool = "" if "karpenter.sh/nodepool" in labels_of(node) else pool_of(node)
+        return pool if pool and shape_counts[pool] == 1 else f"{pool}-{_shape(node)}".lstrip("-")[:63].rstrip("-._")
+
+    return name
 
 
 def _inferred_pools(nodes: Sequence[Object], pool_name: Callable[[Object], str]) -> tuple[list[Pool], bool]:
@@ -139,7 +152,7 @@ def _inferred_pools(nodes: Sequence[Object], pool_name: Callable[[Object], str])
     pools = []
     for name, alike in members.items():
         capacity = capacity_of(alike[0])
-        by_size = capacity.get("cpu", 0) * 25e-6 + capacity.get("memory", 0) * 1e-12 + capacity.get("nvidia.com/gpu", 0)
+        by_size = capacity.get("cpu", 0) * 25e-6 + capacity.get("memory", 0) * 1e-12 + capacity.get(GPU, 0)
         capacity_type = Counter(map(capacity_type_of, alike)).most_common(1)[0][0]
         pools.append(Pool(name, (price_of(alike[0]) or 0) if has_prices else by_size, capacity_type=capacity_type))
     return pools, has_prices

@@ -6,11 +6,11 @@ needs nothing else. All others go through every filter. Dimension key: N rows of
 
 from collections.abc import Hashable
 from typing import Any
+from weakref import WeakValueDictionary
 
 import numpy as np
 
 from kubesim._core.scheduler.relocation import Mask
-from kubesim.api.memo import make_room
 from kubesim.autoscaler.records import Pod
 from kubesim.scheduler.affinity_terms import REQUIRED_ANTI
 from kubesim.scheduler.contract import Scope
@@ -19,7 +19,6 @@ from kubesim.scheduler.diagnosis import FITS, Diagnosis
 from kubesim.scheduler.engine import SchedulingEngine
 from kubesim.scheduler.framework import Framework
 
-MASKS_MAX = 4096
 CHANGED_ROWS_MAX = 16  # beyond this, one vector pass is cheaper than asking row by row
 UNUSUAL_ARGUMENTS = frozenset(("ignoredResources", "ignoredResourceGroups", "defaultConstraints"))
 
@@ -56,7 +55,7 @@ class Filters:
         self._engine, self._table = engine, engine.table
         self._default = next(iter(engine.frameworks.values()))
         self._states = States()
-        self._masks: dict[Hashable, RuleMask] = {}
+        self._masks: WeakValueDictionary[Hashable, RuleMask] = WeakValueDictionary()
         self.has_plain_pods = all(map(_is_usual, engine.frameworks.values()))
 
     def _framework(self, pod: Pod) -> Framework:
@@ -64,24 +63,30 @@ class Filters:
 
     def plain_mask(self, pod: Pod) -> RuleMask | None:
         """The current mask of a plain Pod; None for any other."""
-        mask: RuleMask | None = pod.mask or self._first_mask(pod)
+        mask: RuleMask | None = pod.mask or self.give_mask(pod)
         if mask is None or (self._table.index_of_pods.carriers and self._is_repelled(pod)):
             return None
         if mask.position != self._table.node_log.end:
             mask.refresh()
         return mask
 
-    def _first_mask(self, pod: Pod) -> RuleMask | None:
+    def give_mask(self, pod: Pod) -> RuleMask | None:
+        """Give a Pod its mask, unless its spec needs all filters."""
         facts = pod.facts
         if facts.features or facts.node_rules.names_nodes or not self.has_plain_pods:
             return None
-        key = (facts.scheduler_name, facts.node_rules)
-        mask = self._masks.get(key)
+        rules = facts.node_rules
+        mask = self._masks.get(key := (facts.scheduler_name, rules))
         if mask is None:
-            make_room(self._masks, MASKS_MAX)
             mask = self._masks[key] = RuleMask(self._framework(pod), pod)
-        pod.mask = mask
+        pod.mask, pod.is_simple = mask, not rules.preferred and len(rules.required.terms or ()) <= 1
         return mask
+
+    def refresh_masks(self) -> None:
+        """Make the masks of all Pods current."""
+        for mask in self._masks.values():
+            if mask.position != self._table.node_log.end:
+                mask.refresh()
 
     def _is_repelled(self, pod: Pod) -> bool:
         info = pod.info

@@ -14,7 +14,7 @@ from kubesim.autoscaler.records import DELETING, READY, UNREADY, Node
 from kubesim.autoscaler.view import View
 from kubesim.types import Object
 from kubesim.workload.node_pool import price_of
-from kubesim.workload.pools import name_prefix
+from kubesim.workload.pools import SPOT, name_prefix
 
 # A new node registers cordoned and opens this much later, so that its DaemonSets' Pods come first, as on a real node.
 JOIN_NS = 5 * TICK_NS
@@ -50,6 +50,7 @@ class Fleet:
         self.version += 1
         self.sizes[offering.pool.name if offering else ""] += 1
         self.view.columns.price_N[node.row] = offering.price if offering and (price is None or not self.cloud.has_prices) else price or 0
+        self.view.columns.is_spot_N[node.row] = offering is not None and offering.capacity_type == SPOT
         self._lifetimes[node.name] = Lifetime(self.kernel.now_ns, price)
 
     def forget(self, node: Node) -> None:
@@ -64,11 +65,6 @@ class Fleet:
         if drain := self.drains.pop(node.name, None):
             drain.cancel()
         self.view.remove_node(node.name)
-
-    def price_per_hour(self) -> float | None:
-        """What the nodes cost now; None unless all have a price."""
-        prices = [each.price for each in self._lifetimes.values() if each.end_ns is None]
-        return None if None in prices else sum(filter(None, prices))
 
     def _change(self, action: str, name: str, offering: Offering | None, reason: str, pod_count: int) -> Change:
         place = (offering.pool.name, offering.zone, offering.capacity_type) if offering else ("", "", "")

@@ -1,9 +1,9 @@
 """The autoscalers' options, with the names and defaults of upstream's flags: ``scan_interval_ns`` is ``scan-interval``."""
 
 import json
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, fields
+from dataclasses import Field, dataclass, fields
 from typing import Any
 
 from kubesim.api.checker import Checker, Reader, Record, choices, number, whole
@@ -76,6 +76,9 @@ class KarpenterOptions:
     preference_policy: str = "Respect"
     feature_gates: frozenset[str] = frozenset()
     node_pools: tuple[Object, ...] = ()
+
+
+KINDS: dict[str, type[CaOptions] | type[KarpenterOptions]] = {CLUSTER_AUTOSCALER: CaOptions, KARPENTER: KarpenterOptions}
 
 
 def _typed(shape: Any) -> Reader:
@@ -152,17 +155,29 @@ BY_NAME: dict[str, Any] = {
 }
 
 
+def _by_flag(name: str) -> dict[str, Field[Any]]:
+    return {each.name.removesuffix("_ns").replace("_", "-"): each for each in fields(KINDS[name])}
+
+
+def _flag(name: object) -> str:
+    return str(name).lstrip("-").replace("_", "-")
+
+
+def share_out(given: Mapping[str, Any], names: Sequence[str]) -> dict[str, dict[str, Any]]:
+    """Give each of these autoscalers the flags that it knows. A flag that none knows goes to all, which refuse it."""
+    known = {flag for name in names for flag in _by_flag(name)}
+    return {name: {flag: given[flag] for flag in given if _flag(flag) in _by_flag(name) or _flag(flag) not in known} for name in names}
+
+
 def read_options(name: str, given: Mapping[str, Any], read_objects: Callable[[Any], tuple[Object, ...]]) -> CaOptions | KarpenterOptions:
     """The options of an autoscaler from flag names and values. Raises ManifestError with every unknown name and wrong value."""
-    kind = CaOptions if name == CLUSTER_AUTOSCALER else KarpenterOptions
-    by_flag = {each.name.removesuffix("_ns").replace("_", "-"): each for each in fields(kind)}
-    by_name = {**BY_NAME, "node_pools": read_objects}
+    by_flag, by_name = _by_flag(name), {**BY_NAME, "node_pools": read_objects}
     shapes = {
         flag: by_name.get(each.name) or (read_duration if each.name.endswith("_ns") else BY_TYPE[each.type])
         for flag, each in by_flag.items()
     }
     checker = Checker(f"the options of {name}")
-    flags = {str(flag).lstrip("-").replace("_", "-"): value for flag, value in given.items()}
+    flags = {_flag(flag): value for flag, value in given.items()}
     found = checker.value("", flags, Record(shapes))
     checker.finish()
-    return kind(**{by_flag[flag].name: value for flag, value in found.items()})
+    return KINDS[name](**{by_flag[flag].name: value for flag, value in found.items()})

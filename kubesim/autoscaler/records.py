@@ -1,6 +1,7 @@
 """What an autoscaler keeps about a Pod and a node. Dimension key: N rows of the node table."""
 
 from collections.abc import Mapping
+from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 
 import numpy as np
@@ -35,13 +36,14 @@ class Pod(Movable):
         owner: The (kind, name) of its controller.
         moves: Whether it would have to run elsewhere without its node.
         is_unguarded: No drain rule can apply to it, apart from PodDisruptionBudgets.
+        is_simple: It has a mask (see ``filters``), and no preferences or alternatives among nodes.
         order: Sorts the largest Pods first, and then the oldest.
     """
 
     node: "Node | None" = None
     owner = ("", "")
     annotations: Mapping[str, str] = {}
-    is_daemon = is_mirror = is_checked = False
+    is_daemon = is_mirror = is_checked = is_simple = False
     moves = is_unguarded = True
     _unbound: Object | None = None
 
@@ -96,7 +98,7 @@ class Node:
         expected: Stand-ins for the DaemonSet and static Pods that an upcoming node will get.
     """
 
-    __slots__ = ("created_ns", "expected", "movable", "name", "obj", "offering", "pods", "row")
+    __slots__ = ("by_size", "created_ns", "expected", "movable", "name", "obj", "offering", "pods", "row")
 
     def __init__(self, obj: Object, row: int, now_ns: int) -> None:
         self.name: str = obj["metadata"]["name"]
@@ -107,6 +109,13 @@ class Node:
         self.pods: dict[str, Pod] = {}
         self.movable: dict[str, Pod] = {}
         self.expected: list[PodInfo] = []
+        self.by_size: list[Pod] | None = None
+
+    def largest_first(self) -> list[Pod]:
+        """Its movable Pods by their ``order``; cached in ``by_size``."""
+        if self.by_size is None:
+            self.by_size = sorted(self.movable.values(), key=attrgetter("order"))
+        return self.by_size
 
     @property
     def is_ready(self) -> bool:
@@ -123,7 +132,9 @@ class Columns:
     phase_N: Any
     group_N: Any  # the index of its node group or NodePool, or -1
     price_N: Any
+    is_spot_N: Any
     movable_count_N: Any
+    intricate_count_N: Any  # its movable Pods that are not simple
     cost_N: Any  # the sum of its movable Pods' costs
     changed_ns_N: Any  # when a movable Pod last came or went
     since_ns_N: Any  # Cluster Autoscaler: since when it is unneeded
@@ -131,6 +142,7 @@ class Columns:
     held_ns_N: Any  # until when it is no candidate: after a failed trial (Cluster Autoscaler), or a nomination (Karpenter)
     BLANK = (
         ("phase_N", ABSENT), ("group_N", -1), ("price_N", 0.0), ("movable_count_N", 0), ("cost_N", 0.0),
+        ("is_spot_N", False), ("intricate_count_N", 0),
         ("changed_ns_N", LONG_AGO_NS), ("since_ns_N", LONG_AGO_NS), ("is_marked_N", False), ("held_ns_N", LONG_AGO_NS),
     )  # fmt: skip
 

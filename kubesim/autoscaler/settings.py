@@ -39,7 +39,7 @@ class AutoscalerSettings:
         from kubesim.autoscaler.checks import cloud_warnings
         from kubesim.autoscaler.cloud import make_cloud
 
-        cloud = make_cloud(self.pools, objects, by_instance_type=self.name == KARPENTER)
+        cloud = make_cloud(self.pools, objects)
         warnings += (Problem("pools", text) for text in cloud_warnings(self.pools, self.options, cloud, list(objects("nodes"))))
         return cloud
 

@@ -12,7 +12,7 @@ from kubesim.api.meta import name_of, namespace_of
 from kubesim.api.node_template import NodeTemplate, ObjectsOf
 from kubesim.autoscaler.daemons import Daemons
 from kubesim.autoscaler.filters import Filters
-from kubesim.autoscaler.records import DELETING, PROBE, READY, UNREADY, UPCOMING, Columns, Node, Pod
+from kubesim.autoscaler.records import DELETING, DO_NOT_DISRUPT, PROBE, READY, UNREADY, UPCOMING, Columns, Node, Pod
 from kubesim.scheduler.contract import Plugin
 from kubesim.scheduler.engine import SchedulingEngine
 from kubesim.scheduler.pod_facts import is_terminal
@@ -66,6 +66,7 @@ class View:
         self.budgets: dict[str, dict[str, tuple[selectors.Selector, int]]] = {}
         self.has_controller: Callable[[str, str, str], bool] = lambda kind, namespace, name: True
         self.replaces_bare_pods = False  # true in a replay, which submits an evicted Pod again
+        self.undisruptable: set[str] = set()  # the uids of the Pods with Karpenter's annotation
         self.version = 0
         self.priority_min, self._counts_nominated = priority_min, counts_nominated
         self._homeless: dict[str, dict[str, Pod]] = {}  # bound to nodes that are not known, by node and uid
@@ -169,6 +170,10 @@ class View:
         self.version += 1
         if pod.is_daemon:
             self.daemons.saw(pod)
+        elif pod.mask is None:
+            self.filters.give_mask(pod)
+        if DO_NOT_DISRUPT in pod.annotations:
+            self.undisruptable.add(pod.uid)
         if pod.facts.priority < self.priority_min:
             return
         name = node_name or (nominated if self._counts_nominated else "")
@@ -185,6 +190,7 @@ class View:
         if pod is None:
             return
         self.version += 1
+        self.undisruptable.discard(uid)
         if pod.node is not None:
             self._leave(pod, now_ns)
         elif self.pending.pop(uid, None) is None and self._homeless:
@@ -199,7 +205,7 @@ class View:
         self.table.add_pod(pod.info, node.name)
         if pod.moves:
             node.movable[pod.uid] = pod
-            self._count(node, pod.cost, now_ns)
+            self._count(node, pod, 1, now_ns)
 
     def _leave(self, pod: Pod, now_ns: int) -> None:
         node, pod.node = pod.node, None
@@ -208,13 +214,15 @@ class View:
         self.table.remove_pod(pod.info)
         if pod.moves:
             del node.movable[pod.uid]
-            self._count(node, -pod.cost, now_ns)
+            self._count(node, pod, -1, now_ns)
 
-    def _count(self, node: Node, cost: float, now_ns: int) -> None:
+    def _count(self, node: Node, pod: Pod, sign: int, now_ns: int) -> None:
         columns, row = self.columns, node.row
         columns.movable_count_N[row] = len(node.movable)
-        columns.cost_N[row] += cost  # exact: costs are multiples of 2^-27
-        columns.changed_ns_N[row] = now_ns
+        columns.cost_N[row] += sign * pod.cost  # exact: costs are multiples of 2^-27
+        columns.changed_ns_N[row], node.by_size = now_ns, None
+        if not pod.is_simple:
+            columns.intricate_count_N[row] += sign
 
     # ---- other objects -------------------------------------------------------------------------------------------------------
 

@@ -25,6 +25,8 @@ Choices = list[tuple[str, dict[str, Any]]]  # names, with their arguments of Clu
 @click.option("--plugin", "plugins", multiple=True, metavar="FILE.py:CLASS", help=shared.PLUGIN_HELP)
 @click.option("--nodes", "counts", type=int, multiple=True, metavar="N", help="A number of nodes, as in replay; repeatable.")
 @click.option("--nodes-file", "--pools", "node_files", multiple=True, metavar="FILE", help="A file of nodes or node pools; repeatable.")
+@click.option("--autoscaler", "autoscalers", multiple=True, type=click.Choice(shared.AUTOSCALERS), help="A node autoscaler; repeatable.")
+@click.option("--autoscaler-option", "flags", multiple=True, metavar="FLAG=VALUE", help=shared.AUTOSCALER_OPTION_HELP)
 @click.option("--queue", "queues", multiple=True, metavar="NAME", help=f"{shared.QUEUE_HELP} Repeatable.")
 @shared.queue_options
 @shared.run_options
@@ -41,6 +43,8 @@ def compare(
     plugins: tuple[str, ...],
     counts: tuple[int, ...],
     node_files: tuple[str, ...],
+    autoscalers: tuple[str, ...],
+    flags: tuple[str, ...],
     queues: tuple[str, ...],
     workers: int | None,
     dask: str | None,
@@ -54,11 +58,15 @@ def compare(
     set of nodes. The first variant is the baseline; a lone one is compared with the default. With --output, the same command resumes an
     interrupted study. The exit status is 1 if a run failed. See docs/guides/studies.md.
 
+    Each --autoscaler runs with each file of --pools. The baseline is fixed nodes: the other sets of nodes, or the pools' counts, or the
+    workload's own.
+
     \b
     Examples:
       kubesim compare examples/trace --scheduler-config examples/packing.yaml --report report.html
       kubesim compare shop.yaml --nodes-file small.yaml --nodes-file large.yaml
       kubesim compare --from dump.json --scheduler-config examples/packing.yaml
+      kubesim compare examples/trace --autoscaler cluster-autoscaler --autoscaler karpenter
       kubesim compare openb/ --plugin mine.py:Mine --dask tcp://127.0.0.1:8786 --output study
     """
     if workers is not None and dask is not None:
@@ -67,7 +75,8 @@ def compare(
 
     try:
         with shared.bad_input():
-            variants = _variants(_schedulers(configs, plugins), _queues(queues), _node_sets(counts, node_files))
+            node_sets = _autoscaled(_node_sets(counts, node_files), autoscalers, shared.flag_values(flags))
+            variants = _variants(_schedulers(configs, plugins), _queues(queues), node_sets)
             comparison = run_comparison(variants, executor=workers or dask, **_sources(workload), **shared.cluster_arguments(), **options)
     except KeyboardInterrupt:
         hint = "the same command resumes the study" if options["output"] else "with --output DIR, finished runs would have been kept"
@@ -119,6 +128,26 @@ def _node_sets(counts: Sequence[int], files: Sequence[str]) -> Choices:
     return [(name, {"nodes": nodes}) for name, nodes in zip(names, [*counts, *files])]
 
 
+def _autoscaled(node_sets: Choices, names: Sequence[str], flags: dict[str, str]) -> Choices:
+    """The fixed sets of nodes, then each autoscaler with each file of pools. Without pools, it starts with the first set."""
+    from kubesim.autoscaler.options import share_out
+    from kubesim.workload.pools import holds_pools, read_pools
+
+    if flags and not names:
+        raise ValueError("--autoscaler-option has no effect without --autoscaler")
+    if not names:
+        return node_sets
+    pools = [(name, {"pools": each["nodes"]}) for name, each in node_sets if holds_pools(each["nodes"])]
+    counted = [(name, {"nodes": each["pools"]}) for name, each in pools if any(pool.count for pool in read_pools(each["pools"]))]
+    fixed = [choice for choice in node_sets if not holds_pools(choice[1]["nodes"])] or counted or [("", {})]
+    scaled = [
+        (f"{name} with {source}" if len(pools) > 1 else name, {**given, "autoscaler": name, "autoscaler_options": own})
+        for name, own in share_out(flags, names).items()
+        for source, given in pools or fixed[:1]
+    ]
+    return [*(fixed if len(fixed) > 1 else [("fixed nodes", fixed[0][1])]), *scaled]
+
+
 def _queues(specs: Sequence[str]) -> Choices:
     from kubesim.studies.plugins import load_queue
 
@@ -129,7 +158,8 @@ def _variants(*axes: Choices) -> dict[str, dict[str, Any]]:
     """Every combination of the axes' choices, named by what differs."""
     given = [choices for choices in axes if choices]
     if not given:
-        raise ValueError("there is nothing to compare; expected --scheduler-config, --plugin, --queue, --nodes or --nodes-file")
+        expected = "--scheduler-config, --plugin, --queue, --autoscaler, --nodes or --nodes-file"
+        raise ValueError(f"there is nothing to compare; expected {expected}")
     if all(len(choices) == 1 for choices in given):
         given[0].insert(0, (DEFAULT, {}))
     variants = {}

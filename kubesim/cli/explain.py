@@ -1,6 +1,7 @@
 """``kubesim explain POD``: why a Pod is where it is, or nowhere: reasons and points of every node, in a cluster made for it."""
 
 import time
+from dataclasses import replace
 from typing import Any
 
 import click
@@ -11,7 +12,7 @@ from kubesim.cli.simulation import Simulation, simulation_options
 
 
 @click.command()
-@click.argument("pod", metavar="POD")
+@click.argument("pod", metavar="POD|node/NAME")
 @click.argument("manifests", nargs=-1, metavar="[MANIFEST]...")
 @simulation_options
 @click.option("--top", type=int, default=5, show_default=True, metavar="N", help="Show the N best nodes; 0 shows all, rejected ones too.")
@@ -29,17 +30,20 @@ def explain(
     report: str | None,
     **common: Any,
 ) -> None:
-    """Show why the scheduler puts POD on its node, or on none.
+    """Show why the scheduler puts POD on its node, or on none; or why an autoscaler keeps a node.
 
     The MANIFESTs are applied and run as with "kubesim run". POD is "name", "namespace/name", or the start of a name up to a dash:
     "web" is the first Pod of the Deployment web, a pending one if there is any. A bound Pod is explained as if it were scheduled again.
+    With --autoscaler, a pending Pod's answer says why no node comes for it.
 
     \b
     Examples:
       kubesim explain web shop.yaml --nodes 5000
       kubesim explain shop/web shop.yaml --nodes-file nodes.yaml --node node-3 --versus node-7
       kubesim explain shop/postgres-0 --from examples/whatif/cluster.json
+      kubesim explain node/data-a-1 --from examples/whatif/cluster.json --autoscaler karpenter
     """
+    from kubesim.cluster.autoscaling import why_no_node
     from kubesim.drive.session import steady_collector
 
     simulation = Simulation(**common)
@@ -50,7 +54,10 @@ def explain(
     try:
         cluster, _ = simulation.start(manifests, record=False)
         simulation.run(cluster)
+        if pod.startswith(("node/", "nodes/")) and cluster.apiserver.peek("namespaces", "", pod.partition("/")[0]) is None:
+            return _explain_node(cluster.explain(pod), as_json, report)
         namespace, name = _find(cluster, pod)
+        scaling = why_no_node(cluster.autoscaler, cluster.get("Pod", name, namespace))
         with steady_collector():  # no scan of the whole cluster in the middle of an answer
             started = time.perf_counter()
             found = cluster.explanation(name, namespace)
@@ -59,10 +66,25 @@ def explain(
         document = found.report(top, node, versus)
     except ValueError as error:
         raise BadInput(str(error)) from error
+    if scaling:
+        document = replace(document, answer=f"{document.answer}\nAutoscaler: {scaling['autoscaler']}.")
     if answer is not None:
-        _print_json(found, answer, found.comparison(node, versus), seconds)
+        _print_json(found, answer | scaling, found.comparison(node, versus), seconds)
     else:
         print_report(document.answer, document.sections, headings=True)
+    if report is not None:
+        write_report(report, document)
+
+
+def _explain_node(answer: dict[str, Any], as_json: bool, report: str | None) -> None:
+    from kubesim.report import Report
+
+    state = "is gone" if answer["reason"] == "Removed" else f"stays ({answer['reason']})"
+    document = Report(f"kubesim explain node/{answer['node']}", f"Node {answer['node']} {state}: {answer['message']}.")
+    if as_json:
+        print_json(answer)
+    else:
+        print_report(document.answer, [])
     if report is not None:
         write_report(report, document)
 

@@ -77,6 +77,13 @@ scheduler_options = option_group(
     cluster_option("--plugin", "plugins", multiple=True, metavar="FILE.py:CLASS", help=PLUGIN_HELP),
     queue_options,
 )
+AUTOSCALERS = ("cluster-autoscaler", "karpenter")
+AUTOSCALER_OPTION_HELP = "A flag of the autoscaler, such as expander=price; repeatable."
+autoscaler_options = option_group(
+    cluster_option("--autoscaler", type=click.Choice(AUTOSCALERS), help="Let it add and remove nodes.  [default: none]"),
+    cluster_option("--pools", metavar="FILE", help="The node pools that it can launch, with prices.  [default: like the nodes]"),
+    cluster_option("--autoscaler-option", "autoscaler_options", multiple=True, metavar="FLAG=VALUE", help=AUTOSCALER_OPTION_HELP),
+)
 # What run, explain and replay share with all variants of compare.
 run_options = option_group(
     cluster_option("--zones", type=int, metavar="N", help="Spread the nodes that have no zone label over N zones."),
@@ -94,6 +101,7 @@ run_options = option_group(
 cluster_options = option_group(
     cluster_option("--nodes", type=int, metavar="N", help=NODES_HELP),
     cluster_option("--nodes-file", metavar="FILE", help=NODES_FILE_HELP),
+    autoscaler_options,
     scheduler_options,
     run_options,
     seed_option,
@@ -138,8 +146,15 @@ def cluster_arguments() -> dict[str, Any]:
         given["nodes"] = given.pop("nodes_file")
     if "queue" in given:
         given["queue"] = load_queue(given["queue"])
+    if "autoscaler_options" in given:
+        given["autoscaler_options"] = flag_values(given["autoscaler_options"])
     source, plugins = given.pop("scheduler_config", None), list(map(load_plugin, given.pop("plugins", ())))
     return given | scheduler_arguments(source, plugins)
+
+
+def flag_values(flags: Sequence[str]) -> dict[str, str]:
+    """Return ``FLAG=VALUE`` texts as a mapping. As in Go, a flag alone means true."""
+    return {name: value if equals else "true" for name, equals, value in (flag.partition("=") for flag in flags)}
 
 
 def scheduler_arguments(source: Any, plugins: Sequence[Any]) -> dict[str, Any]:

@@ -76,7 +76,7 @@ def _print(results: "Results") -> None:
     from kubesim.report import Section
     from kubesim.report.units import percent, time_unit
     from kubesim.results import sections
-    from kubesim.results.metrics import METRICS, RESOURCE_METRICS, resources_of, share
+    from kubesim.results.metrics import METRICS, RESOURCE_METRICS, SCALING_METRICS, resources_of, share
 
     metrics, series = results.metrics, _sample(results.series, TEXT_SAMPLES)
     resources = resources_of(series)
@@ -86,7 +86,8 @@ def _print(results: "Results") -> None:
     times = [f"{seconds / unit_seconds:,.2f} {unit}" for seconds in series["time"]]
     over_time = list(zip(times, series["bound_pods"], series["pending_pods"], *shares))
     causes = [(pods, cause) for cause, pods, *_ in sections.causes(results.pods, series["time"][-1]).rows[:CAUSES_MAX]]
-    figures = [name for name in METRICS if name.startswith(("wait", "makespan", "nodes", "cost"))]
+    figures = [name for name in METRICS if name.startswith(("wait", "makespan", "nodes_in", "cost"))]
+    figures += ["node_hours", *SCALING_METRICS] if "nodes_launched" in metrics else []
     has_jobs = metrics["jobs"] < metrics["pods"] or len(results.owners) or metrics["job_wait_max_seconds"] != metrics["wait_max_seconds"]
     jobs = [replace(each, rows=each.rows[:OWNERS_MAX]) for each in sections.jobs(metrics, results.owners)] if has_jobs else []
     tables = [

@@ -50,6 +50,7 @@ def run(
       kubesim run --nodes 1000 --pods 10000 --report report.html
       kubesim run shop.yaml --nodes-file nodes.yaml --until 90s
       kubesim run shop.yaml --faults examples/faults.yaml
+      kubesim run --from dump.json --autoscaler karpenter --pools pools.yaml
     """
     started = time.perf_counter()
     simulation = Simulation(**common)
@@ -69,6 +70,10 @@ def run(
     simulation.run(cluster)
     result = _result(cluster, time.perf_counter() - started)
     document = summary_report(result, follower, " ".join(["kubesim run", *manifests]))
+    if "autoscaler" in result:
+        from kubesim.autoscaler.summary import with_autoscaler
+
+        document = with_autoscaler(document, result["autoscaler"])
     if as_json:
         print_json(result if follower is None else {**result, "flow": [step.as_dict() for step in follower.steps]})
     else:

@@ -53,6 +53,7 @@ def capacity(manifests: tuple[str, ...], **options: Any) -> int:
 @click.option("--each", type=click.Choice(["node"]), help="Drain each one separately, among the selected nodes or all.")
 @click.option("--timeout", default="10m", show_default=True, metavar="DURATION", help="Report a node that takes longer as slow.")
 @click.option("--strict", is_flag=True, help="Also exit with 1 for any lost Pod, interruption, unready workload or slow node.")
+@shared.autoscaler_options
 @common_options
 def drain(nodes: tuple[str, ...], **options: Any) -> int:
     """Show what draining nodes would break.
@@ -76,6 +77,7 @@ def drain(nodes: tuple[str, ...], **options: Any) -> int:
 @node_options
 @click.option("--each", type=click.Choice(["node", "zone"]), help="Lose each one separately, among the selected nodes or all.")
 @click.option("--horizon", default="6h", show_default=True, metavar="DURATION", help="How much virtual time a recovery may take.")
+@shared.autoscaler_options
 @common_options
 def outage(nodes: tuple[str, ...], **options: Any) -> int:
     """Show what the sudden loss of nodes would break.

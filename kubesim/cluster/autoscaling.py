@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING
 
 from kubesim.api.crd.build import ANYTHING, definition
-from kubesim.api.meta import name_of, uid_of
+from kubesim.api.meta import annotations_of, labels_of, name_of, uid_of
 from kubesim.api.node_template import ObjectsOf
 from kubesim.api.problems import Problem
 from kubesim.apiserver.requests import create
@@ -16,6 +16,11 @@ from kubesim.types import Object
 if TYPE_CHECKING:
     from kubesim.autoscaler.base import Autoscaler
 
+SUGGESTION = "autoscaler"  # the source of the warning
+AUTOSCALER_SIGNS = {  # in the keys of a node's labels, annotations and taints, or in the name of a Pod or ConfigMap
+    "karpenter": ("karpenter",),
+    "cluster-autoscaler": ("cluster-autoscaler", "ClusterAutoscaler", "k8s.io/autoscaler"),
+}
 KARPENTER_KINDS = (
     ("NodePool", "karpenter.sh", "v1"),
     ("EC2NodeClass", "karpenter.k8s.aws", "v1"),
@@ -43,6 +48,25 @@ def _define_kinds(parts: ControlPlane) -> None:
         if parts.apiserver.peek(DEFINITIONS, "", name_of(own)) is None:
             parts.apiserver.call(create(DEFINITIONS, "", own))
             await_served(parts.apiserver, name_of(own), None)
+
+
+def suggestions(objects: ObjectsOf) -> list[str]:
+    """A sentence for each node autoscaler that a cluster's objects show."""
+    words = {name_of(obj) for resource in ("pods", "configmaps") for obj in objects(resource)}
+    for node in objects("nodes"):
+        words.update(labels_of(node), annotations_of(node), (taint["key"] for taint in node["spec"].get("taints", ())))
+    text = " ".join(words)
+    found = [name for name, signs in AUTOSCALER_SIGNS.items() if any(sign in text for sign in signs)]
+    return [f"the cluster seems to run {name}, which may add and remove nodes; simulate it with --autoscaler {name}" for name in found]
+
+
+def autoscaler_summary(autoscaler: "Autoscaler | None") -> Object:
+    """The key ``autoscaler`` of a cluster's summary, if it has one."""
+    if autoscaler is None:
+        return {}
+    from kubesim.autoscaler.summary import summarize
+
+    return {"autoscaler": summarize(autoscaler)}
 
 
 def why_stays(autoscaler: "Autoscaler | None", node: str) -> Object:

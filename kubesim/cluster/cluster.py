@@ -23,7 +23,7 @@ from kubesim.client.leader_election import ElectionSettings
 from kubesim.cluster import polling
 from kubesim.cluster.apply import Applier
 from kubesim.cluster.assemble import assemble
-from kubesim.cluster.autoscaling import start_autoscaler, why_no_node, why_stays
+from kubesim.cluster.autoscaling import autoscaler_summary, start_autoscaler, why_no_node, why_stays
 from kubesim.cluster.callbacks import Callbacks
 from kubesim.cluster.conditions import holds, parse_condition, state_hint
 from kubesim.cluster.config import ClusterConfig, Duration, Nodes, configure, duration_ns, given_options
@@ -556,6 +556,7 @@ class Cluster(Operations, Copies, Hosting, Failing):
             "revision": self.parts.store.revision,
             "events": self.kernel.dispatched_count,
             **summarize(objects, self.metrics, self._waits(objects)),
+            **autoscaler_summary(self.autoscaler),
         }
 
 

@@ -9,6 +9,7 @@ from typing import Any, Self
 from kubesim.api.meta import key_of, uid_of
 from kubesim.api.problems import Problem
 from kubesim.cluster import metrics_api
+from kubesim.cluster.autoscaling import SUGGESTION, suggestions
 from kubesim.cluster.callbacks import Callbacks
 from kubesim.cluster.config import ClusterConfig, configure
 from kubesim.cluster.control_plane import ControlPlane
@@ -79,6 +80,8 @@ class Copies:
             cluster = cls._of(config)
         defaulted = [f"the cluster was saved with its own {name}, and now has the default" for name in _missing(snapshot, options)]
         cluster.warnings += [Problem(snapshot.source, text) for text in (*snapshot.warnings, *defaulted)]
+        if config.autoscaler is None:
+            cluster.warnings += [Problem(SUGGESTION, text) for text in suggestions(cluster.parts.apiserver.peek_all)]
         return cluster
 
     @property

@@ -93,6 +93,7 @@ class Results:
         """Return the report's charts and tables, for use in another ``Report``."""
         return [
             sections.over_time(self.series, self.faults),
+            *sections.autoscaling(self.metrics),
             *sections.waits(self.pods),
             *sections.jobs(self.metrics, self.owners),
             *sections.node_map(self.nodes, self.series),

@@ -11,7 +11,7 @@ from kubesim.report.charts import Line, Span, bar_chart, thin, time_chart
 from kubesim.report.heat_map import heat_map
 from kubesim.report.units import counted, duration
 from kubesim.results.columns import Coded
-from kubesim.results.metrics import STATISTICS, describe, resources_of, share
+from kubesim.results.metrics import SCALING_METRICS, STATISTICS, describe, resources_of, share
 from kubesim.results.table import Table
 
 WAIT_EDGES = (0.1, 1, 3, 10, 30, 120, 600, 3600, 6 * 3600, 86400)
@@ -113,6 +113,12 @@ def over_time(series: Table, faults: Table) -> Section:
         counts("Nodes", {"in use": "nodes_in_use", "ready": "nodes_ready"}),
     ]
     return Section("Allocation and queue over time", text="Faults are marked in red." if spans else "", charts=charts)
+
+
+def autoscaling(metrics: Mapping[str, Any]) -> list[Section]:
+    """Return the figures of a node autoscaler, if one ran."""
+    rows = figures(metrics, ("cost", "node_hours", *SCALING_METRICS))
+    return [Section("Node autoscaling", ("metric", "value"), rows)] if "nodes_launched" in metrics else []
 
 
 def wait_counts(pods: Table, until: str = "bound") -> list[int]:

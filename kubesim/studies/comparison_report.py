@@ -14,10 +14,10 @@ from kubesim.results.metrics import JOB_METRICS, describe
 
 Row = Mapping[str, Any]
 MAPS_MAX, CAUSES_MAX = 4, 8
-NOT_SHOWN = ("pods", "attempts", "duration_seconds", "wait_p90_seconds")
+NOT_SHOWN = ("pods", "attempts", "duration_seconds", "wait_p90_seconds", "nodes_removed", "autoscaler_evictions")
 JOBS_SHOWN = ("job_completion_mean_seconds", "job_completion_p99_seconds", "job_slowdown_mean", "job_slowdown_p99")
 LIKE_PODS = {"jobs_unscheduled": "pods_unscheduled", **{f"job_wait_{each}_seconds": f"wait_{each}_seconds" for each in ("mean", "p99")}}
-ZERO_NOT_SHOWN = ("pods_failed", "evictions", "jobs_timed_out", "work_lost_cpu_seconds", "work_lost_gpu_seconds")
+ZERO_NOT_SHOWN = ("pods_failed", "evictions", "launches_failed", "jobs_timed_out", "work_lost_cpu_seconds", "work_lost_gpu_seconds")
 OWNERS_SHOWN = ("job_wait_mean_seconds", "job_slowdown_mean")
 FIRST_IN_ANSWER = (
     *("pods_unscheduled", "pods_failed", "job_wait_mean_seconds", "wait_mean_seconds"),
@@ -49,6 +49,7 @@ def _shown(table: Table) -> dict[str, list[Row]]:
     means = defaultdict(list, {metric: [row["mean"] for row in each] for metric, each in rows.items()})
     absent = [metric for metric in ZERO_NOT_SHOWN if not any(means[metric])]
     absent += [metric for metric, of_pods in LIKE_PODS.items() if means[metric] == means[of_pods]]
+    absent += [] if means["nodes_launched"] else ["node_hours"]
     absent += [metric for metric in JOB_METRICS if metric not in (*JOBS_SHOWN, *LIKE_PODS, *ZERO_NOT_SHOWN)]
     return {metric: each for metric, each in rows.items() if metric not in (*NOT_SHOWN, *costs, *absent)}
 

@@ -3,7 +3,8 @@
 from collections.abc import Collection, Iterable, Iterator
 
 from kubesim.api.documents import value_at
-from kubesim.api.meta import annotations_of, controller_of, key, key_of, labels_of, name_of, namespace_of
+from kubesim.api.meta import controller_of, key, key_of, namespace_of
+from kubesim.cluster.autoscaling import SUGGESTION, suggestions
 from kubesim.cluster.cluster import Cluster
 from kubesim.controllers.volume import CLAIMS, claims_of_pod
 from kubesim.report.units import counted
@@ -22,10 +23,6 @@ GAPS = {
     "ResourceQuota": "only the nodes limit what fits",
     "LimitRange": "new Pods get no default requests",
 }
-AUTOSCALER_SIGNS = {  # in the keys of a node's labels, annotations and taints, or in the name of a Pod or ConfigMap
-    "karpenter": ("karpenter",),
-    "cluster-autoscaler": ("cluster-autoscaler", "ClusterAutoscaler", "k8s.io/autoscaler"),
-}
 
 
 def add_warnings(answer: Answer, cluster: Cluster, pods: Collection[Object], gaps: Iterable[str], names: Iterable[str] = ()) -> None:
@@ -34,7 +31,7 @@ def add_warnings(answer: Answer, cluster: Cluster, pods: Collection[Object], gap
     kinds = [*gaps, *(["CSINode"] if any(map(claims_of_pod, pods)) else [])]
     involved = {*names, *_involved(cluster, pods)}
     specific, general = [], []
-    for problem in cluster.warnings:
+    for problem in (each for each in cluster.warnings if each.source != SUGGESTION):
         text = problem.message if problem.source == snapshot.source else str(problem)
         if text not in snapshot.subjects:
             general.append(text)
@@ -78,11 +75,4 @@ def competing(cluster: Cluster) -> list[str]:
 
 def autoscaler_caveat(cluster: Cluster) -> list[str]:
     """A warning for an answer with pending Pods, if the cluster shows a node autoscaler that is not simulated."""
-    if getattr(cluster.config, "autoscaler", None):
-        return []
-    words = {name_of(obj) for resource in ("pods", "configmaps") for obj in cluster.objects(resource)}
-    for node in cluster.objects("nodes"):
-        words.update(labels_of(node), annotations_of(node), (taint["key"] for taint in node["spec"].get("taints", ())))
-    text = " ".join(words)
-    found = [name for name, signs in AUTOSCALER_SIGNS.items() if any(sign in text for sign in signs)]
-    return [f"the cluster seems to run {name}, which may add nodes; drain and outage take --autoscaler {name}" for name in found]
+    return [] if cluster.autoscaler else suggestions(cluster.objects)

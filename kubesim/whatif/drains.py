@@ -70,7 +70,7 @@ class Drain(Impact, Answer):
             (len(self.slow), "node", "slower than the timeout"),
         ]
         parts = [f"{counted(len(self.moved), 'Pod')} moved", *(f"{counted(count, noun)} {how}" for count, noun, how in effects if count)]
-        return f"{what} {end}: {', '.join(parts)}."
+        return f"{what} {end}: {', '.join(parts)}.{self.scaling_sentence()}"
 
     def sections(self) -> Sequence[Section]:
         """What blocks, what breaks, and what moves."""
@@ -177,7 +177,7 @@ def drain(
         add_warnings(answer, cluster, pods, ("PodDisruptionBudget", "PersistentVolume"), [*names, *(others if is_short else ())])
         return answer
 
-    return on_copy(cluster, experiment, progress)
+    return on_copy(cluster, experiment, progress, autoscales=True)
 
 
 def drain_patiently(cluster: Cluster, names: Sequence[str]) -> Drained:

@@ -11,11 +11,14 @@ from dataclasses import dataclass, field
 from kubesim.api.conditions import is_true
 from kubesim.api.meta import controller_of, is_terminating, key_of, namespace_of, uid_of
 from kubesim.apiserver.requests import Request
+from kubesim.autoscaler.history import LAUNCHED
+from kubesim.autoscaler.summary import as_dict, changes_section
 from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.draining import stays_with_node
 from kubesim.kernel.time import SECOND, format_duration
 from kubesim.observe.recorder import is_removal
 from kubesim.report import Section
+from kubesim.report.units import counted
 from kubesim.types import Object
 from kubesim.whatif import availability
 from kubesim.whatif.pods import is_active, node_of, why_pending, workload_of
@@ -35,6 +38,7 @@ class Impact:
         moved: The Pods that were replaced on a node: ``workload``, ``pod``, ``from``, ``replacement`` and ``to``.
         lost: Pods without a controller, which nothing creates again.
         lost_data: Pods that went with an emptyDir volume.
+        node_changes: What a node autoscaler did: ``seconds``, ``action``, ``node``, ``pool``, ``price``, ``reason`` and more.
     """
 
     services: dict[str, float | None] = field(default_factory=dict)
@@ -46,6 +50,12 @@ class Impact:
     moved: list[dict[str, str]] = field(default_factory=list)
     lost: list[str] = field(default_factory=list)
     lost_data: list[str] = field(default_factory=list)
+    node_changes: list[Object] = field(default_factory=list)
+
+    def scaling_sentence(self) -> str:
+        """What the autoscaler adds, as one more sentence; "" if nothing."""
+        count = sum(each["action"] == LAUNCHED for each in self.node_changes)
+        return f" The autoscaler adds {counted(count, 'node')}." if count else ""
 
     def harm_sections(self) -> Sequence[Section]:
         """The tables of what went wrong."""
@@ -55,6 +65,7 @@ class Impact:
             Section("Below their PodDisruptionBudget", ("Budget", "For"), [(k, downtime(v)) for k, v in self.budgets.items()]),
             Section("Workloads that do not recover", ("Workload", "Pending", "Fewer ready", "Why"), workloads),
             Section("Lost for good: Pods without a controller", ("Pod",), [(pod,) for pod in self.lost]),
+            changes_section(self.node_changes),
         ]
 
 
@@ -67,7 +78,7 @@ class Observer:
     """Compares a cluster with its state at the time of construction."""
 
     def __init__(self, cluster: Cluster) -> None:
-        self._cluster = cluster
+        self._cluster, self._start_ns = cluster, cluster.kernel.now_ns
         self.services, self._budgets = availability.of_services(cluster), availability.of_budgets(cluster)
         self._down_nodes = {name for name, agent in cluster.parts.kubelets.nodes.items() if not agent.alive}
         self._before = {uid_of(pod): pod for pod in cluster.objects("pods") if is_active(pod)}
@@ -118,6 +129,8 @@ class Observer:
     def impact(self) -> Impact:
         """What has happened so far; the longest interruptions first."""
         impact = Impact(services=self.services.shortages(), budgets=self._budgets.shortages())
+        changed = self._cluster.autoscaler.history.changes if self._cluster.autoscaler else ()
+        impact.node_changes = [as_dict(change, self._start_ns) for change in changed if change.time_ns >= self._start_ns]
         self._read_events()
         changes: defaultdict[str, tuple[list[Object], list[Object]]] = defaultdict(lambda: ([], []))  # gone, new
         for uid, pod in self._changed.items():

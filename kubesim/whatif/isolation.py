@@ -19,14 +19,21 @@ ENDPOINT_CONTROLLERS = ("endpoints-controller", "endpointslice-controller")
 WEBHOOKS = ("mutatingwebhookconfigurations.admissionregistration.k8s.io", "validatingwebhookconfigurations.admissionregistration.k8s.io")
 
 
-def on_copy(cluster: Cluster, experiment: Callable[[Progress], Result], progress: Progress | None) -> Result:
-    """Run a question's experiment, without the user's callbacks and CronJobs, after work in progress has had a minute to finish."""
+def on_copy(cluster: Cluster, experiment: Callable[[Progress], Result], progress: Progress | None, autoscales: bool = False) -> Result:
+    """Run a question's experiment, without the user's callbacks and CronJobs, after work in progress has had a minute to finish.
+
+    A node autoscaler removes no healthy node meanwhile, and adds nodes only with ``autoscales``.
+    """
     if cluster.copy_obstacle:
         raise ForkError(f"the cluster cannot be copied: {cluster.copy_obstacle}. Use save() and ask the loaded cluster")
 
     def prepared(show: Progress) -> Result:
         cluster.__enter__()  # a closed cluster can be asked too
         cluster.callbacks.clear()
+        if cluster.autoscaler is not None:
+            cluster.autoscaler.adds_nodes, cluster.autoscaler.removes_healthy_nodes = autoscales, False
+            if not autoscales:
+                cluster.autoscaler.warn("it is paused for this question, which is about the nodes as they are")
         for cron_job in cluster.objects("cronjobs.batch"):  # their Pods would be taken for effects of the experiment
             with suppress(ApiError):  # it is not valid in v1.36
                 cluster.patch("CronJob", name_of(cron_job), {"spec": {"suspend": True}}, namespace_of(cron_job))

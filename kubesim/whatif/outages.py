@@ -60,6 +60,7 @@ class Outage(Answer):
         never, interrupted, pods = map(int, worst.severity[:3])
         effect = f"interrupts {counted(interrupted, 'Service')} ({never} for good) and leaves {counted(pods, 'Pod')} unrecovered."
         effect += f" It takes {counted(len(worst.budgets), 'workload')} below a PodDisruptionBudget." if worst.budgets else ""
+        effect += worst.scaling_sentence()
         if len(self.scenarios) == 1:
             return f"Losing {worst.name} ({counted(len(worst.nodes), 'node')}) {effect}"
         points = f"{counted(len(self.single_points_of_failure), 'single point')} of failure in {len(self.scenarios):,} outages."
@@ -83,7 +84,7 @@ class Outage(Answer):
 def outage(
     cluster: Cluster, *nodes: str, selector: str = "", each: str | None = None, horizon: Duration = "6h", progress: Progress | None = None
 ) -> Outage:
-    """Cut the power of nodes on a copy of the cluster, and let the controllers react. Nothing replaces or deletes the nodes.
+    """Cut the power of nodes on a copy of the cluster, and let the controllers react. Only an autoscaler replaces or deletes them.
 
     Args:
         cluster: It stays unchanged.
@@ -120,7 +121,7 @@ def outage(
         add_warnings(answer, cluster, pods, ("Service", "PersistentVolume", "PodDisruptionBudget"), names)
         return answer
 
-    return on_copy(cluster, experiment, progress)
+    return on_copy(cluster, experiment, progress, autoscales=True)
 
 
 def _groups(cluster: Cluster, nodes: Sequence[str], selector: str, each: str | None) -> dict[str, list[str]]:

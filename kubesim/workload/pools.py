@@ -77,10 +77,12 @@ def unfilled(pools: Sequence[Pool], nodes: Sequence[Object]) -> list[Pool]:
 
 
 def holds_pools(source: Any) -> bool:
-    """Whether a value of ``nodes`` is ``{"pools": [...]}``, or a file of that."""
+    """Whether a value of ``nodes`` is what ``read_pools`` takes, and no other form of nodes."""
     if isinstance(source, str | Path) and Path(source).suffix in (".yaml", ".yml", ".json"):
         with suppress(ValueError):
             source = files.load_document(source).value
+    if isinstance(source, list) and source:
+        return all(isinstance(each, Mapping) and {"name", "price"} <= each.keys() <= POOL.fields.keys() for each in source)
     return isinstance(source, Mapping) and source.keys() == {"pools"}
 
 

@@ -1,6 +1,7 @@
 """The node autoscalers' search for room: the first of some rows that can take a Pod, by amounts and a mask of allowed rows.
 
-The reference implementation is in tests/autoscaler/test_search.py. Dimension key: N rows of the node table, K rows to search.
+The reference implementation is in tests/autoscaler/test_search.py. Dimension key: N rows of the node table, K rows to search,
+C choices of a new node, R resources.
 """
 
 from libc.stdint cimport int64_t, uint8_t
@@ -27,11 +28,12 @@ cdef class Mask:
 
 
 cdef class Movable:
-    """What a search reads of a Pod. ``hint`` is the row where it last found room, or -1."""
+    """What a search reads of a Pod. ``hint`` is the row where it last found room, or -1; ``order`` sorts the largest Pods first."""
 
     cdef public Demand demand
     cdef public Mask mask
     cdef public Py_ssize_t hint
+    cdef public object order
 
     def negated_size(self):
         """(-cpu, -memory), which sorts the largest Pods first."""
@@ -98,3 +100,105 @@ cdef class Search:
             if self.rows.count_N[row] >= self.rows.count_max_N[row]:
                 return False
         return self.open_N[row] and mask.allows(row)
+
+
+cdef class Vacancy:
+    """Rules out removals that Karpenter's trial would refuse, for Pods whose masks are current. Every call leaves the rows as they were.
+
+    It places Pods as a batch does, the largest first. What is left over of the removed nodes' Pods must fit one cheaper choice.
+
+    Args:
+        search: The rows for the removed nodes' Pods.
+        others: The Pods that take part in every trial, the largest first. They use ``everywhere``, which has all rows of ``search``.
+        upcoming: The rows that the removed nodes' Pods must not end up on.
+        room_CR: What each choice of a new node has free, by column of the table.
+        price_C: Their prices, ascending.
+    """
+
+    cdef Search search, everywhere
+    cdef list others
+    cdef Mask upcoming
+    cdef const int64_t[:, ::1] room_CR
+    cdef const double[::1] price_C
+    cdef int64_t[::1] left_R, largest_R
+
+    def __init__(self, Search search not None, Search everywhere not None, list others not None, Mask upcoming not None, room_CR, price_C):
+        cdef Rows rows = search.rows
+        cdef Py_ssize_t index, row, column, width = rows.column_count
+        self.search, self.everywhere, self.others, self.room_CR, self.price_C = search, everywhere, others, room_CR, price_C
+        self.upcoming = upcoming
+        if self.room_CR.shape[0] != self.price_C.shape[0] or self.room_CR.shape[1] != width:
+            raise ValueError("room_CR: expected a row for each price and a column for each resource")
+        self.left_R, self.largest_R = np.zeros((2, width), np.int64)
+        for index in range(everywhere.order_K.shape[0]):
+            row = everywhere.order_K[index]
+            for column in range(width):
+                self.largest_R[column] = max(self.largest_R[column], rows.allocatable_NR[row, column] - rows.used_NR[row, column])
+
+    def first_possible(self, list nodes not None, const double[::1] price_K not None, Py_ssize_t start):
+        """The index from ``start`` on of the first node that may be removable alone, or their number. A negative price rules nothing out."""
+        cdef Py_ssize_t index
+        for index in range(start, min(len(nodes), price_K.shape[0])):
+            if price_K[index] < 0 or self.is_possible([nodes[index].row], nodes[index].largest_first(), price_K[index]):
+                return index
+        return len(nodes)
+
+    cpdef bint is_possible(self, list rows, list pods, double price) except -1:
+        """Whether these rows, with these Pods (the largest first), may be removable for a replacement below this price, or for none."""
+        cdef list taken = [], was_open = []
+        cdef Py_ssize_t row
+        for row in rows:
+            self.search.checked(row)
+            was_open.append(self.search.open_N[row] + 2 * self.everywhere.open_N[row])
+            self.search.open_N[row] = self.everywhere.open_N[row] = 0
+        try:
+            return self.place(pods, price, taken)
+        finally:
+            for demand, row in taken:
+                self.search.rows.take(row, demand, -1)
+            for row, flags in zip(rows, was_open):
+                self.search.open_N[row], self.everywhere.open_N[row] = flags & 1, flags >> 1
+
+    cdef bint place(self, list pods, double price, list taken) except -1:
+        cdef Movable pod
+        cdef Py_ssize_t index, row, other = 0
+        for index in range(self.left_R.shape[0]):
+            self.left_R[index] = 0
+        for pod in pods:
+            while other < len(self.others) and (<Movable?> self.others[other]).order < pod.order:
+                self.take(self.everywhere, self.others[other], taken)
+                other += 1
+            row = self.take(self.search, pod, taken)
+            if row >= 0 and self.upcoming.allows(row):
+                return False
+            if row < 0:
+                for index in range(pod.demand.size):
+                    self.left_R[pod.demand.columns[index]] += pod.demand.amounts[index]
+                if not self.has_choice(price):
+                    return False
+        return True
+
+    cdef Py_ssize_t take(self, Search search, Movable pod, list taken) except -2:
+        cdef Py_ssize_t index, row
+        if pod.demand is None or pod.mask is None:
+            raise ValueError("pods: each needs a demand and a mask")
+        for index in range(pod.demand.size):
+            if pod.demand.amounts[index] > self.largest_R[pod.demand.columns[index]]:
+                return -1
+        row = search.first(pod, pod.mask, pod.demand)
+        if row >= 0:
+            search.rows.take(row, pod.demand, 1)
+            taken.append((pod.demand, row))
+        return row
+
+    cdef bint has_choice(self, double price) noexcept:
+        cdef Py_ssize_t choice, column
+        for choice in range(self.price_C.shape[0]):
+            if self.price_C[choice] >= price:
+                break
+            for column in range(self.left_R.shape[0]):
+                if self.left_R[column] > max(self.room_CR[choice, column], 0):
+                    break
+            else:
+                return True
+        return False

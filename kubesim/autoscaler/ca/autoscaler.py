@@ -72,7 +72,8 @@ class ClusterAutoscaler(Autoscaler):
             return
         self.check_pools(())
         with Trial(self.view) as trial:
-            chosen = self._choose(trial, unhelped_pods(trial)) or self._below_min()
+            pods = unhelped_pods(trial)
+            chosen = (self._choose(trial, pods) or self._below_min()) if self.adds_nodes else None
             if chosen is None:
                 self.shrinking.plan(trial)
         if chosen is not None:

@@ -66,6 +66,8 @@ class Shrinking:
 
     def _eligible_N(self) -> Any:
         found_N = eligible_N(self._view, self._options)
+        if not self._autoscaler.removes_healthy_nodes:
+            found_N &= self._columns.phase_N == UNREADY
         if any(group.offering.pool.min for group in self._groups):
             spare = self._spare()
             found_N &= np.array([spare[group.offering.pool.name] > 0 for group in self._groups])[self._columns.group_N]

@@ -89,6 +89,8 @@ class Karpenter(Autoscaler):
         """Decide about one batch, and launch its claims."""
         state, now_ns = self.state, self.kernel.now_ns
         self._batch_ns, self._window = now_ns, None
+        if not self.adds_nodes:
+            return
         state.refresh(now_ns)
         with Trial(self.view) as trial:
             batch = self._solve(trial)

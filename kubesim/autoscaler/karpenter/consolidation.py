@@ -3,17 +3,20 @@
 Dimension key: N rows of the node table, C choices of a catalogue. Upstream: pkg/controllers/disruption.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
+from functools import cached_property
 from itertools import chain, islice, zip_longest
 from typing import Any, NamedTuple
 
 import numpy as np
 
+from kubesim._core.scheduler.relocation import Search
 from kubesim.api.meta import annotations_of
 from kubesim.autoscaler.drain_rules import Stay, disruption_blocker
 from kubesim.autoscaler.karpenter.batch import Batch
 from kubesim.autoscaler.karpenter.claims import Claim
 from kubesim.autoscaler.karpenter.node_pools import BALANCED, EMPTY, NEVER, UNDERUTILIZED, WHEN_EMPTY
+from kubesim.autoscaler.karpenter.screen import Screen
 from kubesim.autoscaler.karpenter.state import State
 from kubesim.autoscaler.options import SPOT_TO_SPOT
 from kubesim.autoscaler.records import DELETING, DO_NOT_DISRUPT, READY, UNREADY, UPCOMING, Node
@@ -35,18 +38,39 @@ class Command(NamedTuple):
 
 
 class Consolidation:
-    """The decisions at one moment. ``tell`` gets each single node that must stay, with the reason."""
+    """The decisions at one moment. ``tell`` gets each single node that must stay, with the reason.
 
-    def __init__(self, state: State, now_ns: int, tell: Callable[[Node, Stay], object] = lambda node, stay: None) -> None:
-        self._state, self._view, self._now_ns, self._tell = state, state.view, now_ns, tell
+    ``explained`` names the nodes that need no reason any more; None means all.
+    """
+
+    def __init__(
+        self, state: State, now_ns: int, tell: Callable[[Node, Stay], object] = lambda *_: None, explained: Container[str] | None = None
+    ) -> None:
+        self._state, self._view, self._now_ns, self._tell, self._explained = state, state.view, now_ns, tell, explained
         self._columns = columns = state.view.columns
         after_ns = np.array([*(each.pool.consolidate_after_ns for each in state.catalogues), 0])[columns.group_N]
         self.settled_ns_N = columns.changed_ns_N + after_ns
-        self._is_ready_N = columns.phase_N == READY
         self._is_waiting_N = (self.settled_ns_N > now_ns) & (after_ns != NEVER)
         self.free_ns_N = np.where(after_ns == NEVER, NEVER, np.maximum(self.settled_ns_N, columns.held_ns_N))
         self.free_ns_N[state.planned_rows()] = NEVER
-        self.is_managed_N = (self._is_ready_N | (columns.phase_N == UNREADY)) & (columns.group_N >= 0)
+        self.is_managed_N = ((columns.phase_N == READY) | (columns.phase_N == UNREADY)) & (columns.group_N >= 0)
+
+    @cached_property
+    def _destinations(self) -> tuple[Any, Any]:
+        """The rows for the candidates' Pods, and those for other Pods. A node within its consolidateAfter takes only the others."""
+        rows = self._state.destination_rows()
+        return rows[~self._is_waiting_N[rows]], rows
+
+    def _searches(self) -> list[Search]:
+        return [Search(self._view.table.rows, rows) for rows in self._destinations]
+
+    @cached_property
+    def _screen(self) -> Screen:
+        return Screen(self._state, *self._searches())
+
+    @cached_property
+    def _underused(self) -> Any:
+        return self.candidate_rows(UNDERUTILIZED)
 
     # ---- candidates ----------------------------------------------------------------------------------------------------------
 
@@ -72,7 +96,7 @@ class Consolidation:
         """What on a node forbids its disruption."""
         if annotations_of(node.obj).get(DO_NOT_DISRUPT) == "true":
             return Stay("DoNotDisrupt", f'it has {DO_NOT_DISRUPT}: "true"')
-        for pod in node.pods.values():
+        for pod in node.pods.values() if self._view.undisruptable or self._view.budgets else ():
             if stay := disruption_blocker(self._view, pod, self._now_ns):
                 return stay
         if node.offering is None and reason != EMPTY:
@@ -101,12 +125,12 @@ class Consolidation:
 
     def multi_node(self) -> Command | None:
         """The longest prefix of the candidates, by binary search, that can go or become one cheaper node."""
-        rows = self.candidate_rows(UNDERUTILIZED).tolist()
+        rows = self._underused.tolist()
         nodes = list(islice(self._unblocked(rows, UNDERUTILIZED, self.budgets(UNDERUTILIZED), spends=True), SET_SIZE_MAX))
         low, high, best = 1, len(nodes) - 1, None
         while low <= high:
             middle = (low + high) // 2
-            outcome = self.consolidate(nodes[: middle + 1])
+            outcome = self.consolidate(nodes[: middle + 1]) if self._screen.allows(nodes[: middle + 1]) else None
             if isinstance(outcome, Command):
                 low, best = middle + 1, outcome
             else:
@@ -115,10 +139,13 @@ class Consolidation:
 
     def single_node(self) -> Command | None:
         """The first candidate that can go or become a cheaper node, taking the NodePools in turn."""
-        rows = self.candidate_rows(UNDERUTILIZED)
-        by_pool = [rows[self._columns.group_N[rows] == each.index].tolist() for each in self._state.catalogues]
-        in_turn = (row for row in chain.from_iterable(zip_longest(*by_pool)) if row is not None)
-        for node in self._unblocked(in_turn, UNDERUTILIZED, self.budgets(UNDERUTILIZED), spends=False):
+        rows, budgets = self._underused, self.budgets(UNDERUTILIZED)
+        if not len(rows) or not any(budgets):
+            return None
+        if len(budgets) > 1:
+            by_pool = [rows[self._columns.group_N[rows] == each.index].tolist() for each in self._state.catalogues]
+            rows = np.array([row for row in chain.from_iterable(zip_longest(*by_pool)) if row is not None])
+        for node in self._unblocked(self._screen.singles(rows, self._explained), UNDERUTILIZED, budgets, spends=False):
             outcome = self.consolidate([node])
             if isinstance(outcome, Command):
                 return outcome
@@ -155,9 +182,7 @@ class Consolidation:
         state, leaving = self._state, {node.row for node in nodes}
         with Trial(self._view) as trial:
             pods = state.displaced_pods(trial, nodes) + state.hopeful_pods()
-            rows = state.destination_rows()
-            everywhere = trial.search(rows)
-            settled = trial.search(rows[~self._is_waiting_N[rows]]) if self._is_waiting_N.any() else everywhere
+            settled, everywhere = self._searches()
             for row in leaving:
                 everywhere.set_open(row, False)
                 settled.set_open(row, False)

@@ -55,7 +55,11 @@ class Disruption:
 
     def _decisions(self) -> Consolidation:
         self._state.refresh(self._kernel.now_ns)
-        return Consolidation(self._state, self._kernel.now_ns, self._tell)
+        explained = self._autoscaler.told if self._autoscaler.environment.records_events else None
+        decisions = Consolidation(self._state, self._kernel.now_ns, self._tell, explained)
+        if not self._autoscaler.removes_healthy_nodes:
+            decisions.is_managed_N &= self._view.columns.phase_N == UNREADY
+        return decisions
 
     def _pool(self, node: Node) -> NodePool:
         return self._state.catalogues[self._view.columns.group_N[node.row]].pool
@@ -155,7 +159,8 @@ class Disruption:
                 self._expiries[node] = self._kernel.at(due_ns, partial(self._expire, node), priority=PRIORITY_STANDING)
 
     def _expire(self, node: Node) -> None:
-        if self._view.at.get(node.row) is node and self._view.phase(node) in (READY, UNREADY) and self._view.columns.group_N[node.row] >= 0:
+        is_managed = self._view.at.get(node.row) is node and self._view.columns.group_N[node.row] >= 0
+        if is_managed and self._view.phase(node) in (READY, UNREADY) and self._autoscaler.removes_healthy_nodes:
             self.force(node, "expired")
 
     # ---- explaining ----------------------------------------------------------------------------------------------------------

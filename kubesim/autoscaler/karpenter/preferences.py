@@ -3,14 +3,14 @@
 Upstream: pkg/controllers/provisioning/scheduling/preferences.go.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from kubesim.api.memo import make_room
 from kubesim.api.node_labels import HOSTNAME
 from kubesim.autoscaler.records import Pod
 from kubesim.autoscaler.view import View
 from kubesim.scheduler.node_rules import PREFERRED, REQUIRED
-from kubesim.scheduler.pod_facts import FACTS_MAX, POD_TERMS, SPREAD, PodFacts
+from kubesim.scheduler.pod_facts import FACTS_MAX, PodFacts
 from kubesim.scheduler.spread_constraints import HARD, SOFT
 from kubesim.types import Object
 
@@ -25,21 +25,14 @@ class Relaxations:
         self._specs: dict[PodFacts, list[Object]] = {}
         self._apart: dict[PodFacts, Object] = {}
 
-    def has_versions(self, pod: Pod) -> bool:
-        """Whether a Pod may have anything to relax."""
-        rules = pod.facts.node_rules
-        return bool(pod.facts.features & (SPREAD | POD_TERMS) or rules.preferred or len(rules.required.terms or ()) > 1)
-
-    def of(self, pod: Pod) -> Iterator[Pod]:
+    def of(self, pod: Pod) -> Iterable[Pod]:
         """The Pod's versions, the strictest first."""
-        if not self.has_versions(pod):
-            yield pod
-            return
+        if pod.is_simple:
+            return (pod,)
         if pod.facts not in self._specs:
             make_room(self._specs, FACTS_MAX)
             self._specs[pod.facts] = list(_specs(pod.elsewhere().obj["spec"], self._respects))
-        for spec in self._specs[pod.facts]:
-            yield self._view.make_pod({**pod.obj, "spec": spec})
+        return (self._view.make_pod({**pod.obj, "spec": spec}) for spec in self._specs[pod.facts])
 
     def apart(self, pod: Pod) -> Pod:
         """A version without its need for certain Pods on its own host, which no fresh node can meet."""

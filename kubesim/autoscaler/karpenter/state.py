@@ -13,9 +13,17 @@ from kubesim.autoscaler.karpenter.batch import Batch
 from kubesim.autoscaler.karpenter.catalogue import Catalogue, choices_of, open_keys
 from kubesim.autoscaler.karpenter.node_pools import DEFAULT_NODE_POOL, NODE_POOL_LABEL, NodePool
 from kubesim.autoscaler.karpenter.preferences import Relaxations
-from kubesim.autoscaler.options import KarpenterOptions
+from kubesim.autoscaler.options import SPOT_TO_SPOT, KarpenterOptions
 from kubesim.autoscaler.records import DELETING, PROBE, READY, UPCOMING, Node, Pod
 from kubesim.autoscaler.trial import Trial
+from kubesim.workload.pools import ON_DEMAND, SPOT
+
+
+def _is_all_spot_too(catalogue: Catalogue) -> bool:
+    """Whether whatever is available on demand is also available as spot."""
+    offerings = (each.offering for each, is_available in zip(catalogue.choices, catalogue.available_C.tolist()) if is_available)
+    places = {(each.pool.name, each.zone, each.capacity_type) for each in offerings}
+    return all((pool, zone, SPOT) in places for pool, zone, capacity_type in places if capacity_type == ON_DEMAND)
 
 
 class State:
@@ -42,6 +50,8 @@ class State:
         self._limits: dict[str, Counter[str]] = {}
         self._ordered: tuple[int, Any] = (-1, None)
         self._fleet_version = -1
+        self._rooms: tuple[Any, Any] | None = None
+        self.keeps_spot_nodes = False  # no spot node can be replaced
 
     def set_node_pool(self, name: str, pool: NodePool | None) -> None:
         """Add, replace or remove a NodePool."""
@@ -60,7 +70,7 @@ class State:
         pools = list(self.node_pools.values()) if self.has_own_pools else [DEFAULT_NODE_POOL]
         self._note_wanted(open_keys(pools))
         if self._built_for != (version := (self.view.daemons.version, sum(map(len, self._wanted.values())))):
-            self._built_for, self._fleet_version = version, -1
+            self._built_for, self._fleet_version, self._rooms, self._ordered = version, -1, None, (-1, None)
             self._build(sorted(pools, key=lambda pool: (pool.weight, pool.name), reverse=True), now_ns)
         if self._fleet_version != self._fleet.version or self.hidden_ns:
             self._fleet_version = self._fleet.version
@@ -68,6 +78,17 @@ class State:
             self._limits = {each.pool.name: self._left(each) for each in self.catalogues if each.pool.limits}
             for catalogue in self.catalogues:
                 catalogue.available_C = np.array([self.is_available(each.offering) for each in catalogue.choices], bool)
+            self.keeps_spot_nodes = SPOT_TO_SPOT not in self.options.feature_gates and all(map(_is_all_spot_too, self.catalogues))
+
+    def rooms(self) -> tuple[Any, Any]:
+        """The free amounts (C, R) and the prices (C,) of all NodePools' choices, the cheapest first."""
+        width = len(self.view.table.columns)
+        if self._rooms is None or self._rooms[0].shape[1] != width:
+            rows = np.concatenate([np.zeros(0, np.int64), *(each.rows_C for each in self.catalogues)])
+            price_C = np.concatenate([np.zeros(0), *(each.price_C for each in self.catalogues)])
+            rows, table = rows[price_C.argsort(kind="stable")], self.view.table
+            self._rooms = (table.allocatable_NR[rows, :width] - table.used_NR[rows, :width], np.sort(price_C))
+        return self._rooms
 
     def is_available(self, offering: Offering) -> bool:
         """Whether Karpenter believes that it can launch an offering."""

@@ -105,9 +105,12 @@ class TaintToleration(Plugin):
         return state.intolerable_count(taints_of(node)) if node is not None else 0
 
     def _by_set(self, judge: Callable[[tuple[Taint, ...]], int], rows: Any) -> Any:
-        sets = self.table.taint_sets
-        judged = np.fromiter((judge(taints) for taints in sets), np.int64, len(sets))
-        return judged[self.table.take(self.table.taint_set_N, rows)]
+        """Only the sets in use are judged: taints with times in their values leave many others behind."""
+        sets, ids = self.table.taint_sets, self.table.take(self.table.taint_set_N, rows)
+        judged = np.bincount(ids, minlength=1)
+        for number in judged.nonzero()[0].tolist():
+            judged[number] = judge(sets[number])
+        return judged[ids]
 
     def events(self) -> Mapping[ClusterEvent, Hint]:
         return {NODE_ADD: _is_tolerated, NODE_TAINT: _is_tolerated, POD_TOLERATION: always}

@@ -1,0 +1,92 @@
+"""What an autoscaler did, as data and as parts of a report: the answer of a dry run."""
+
+from collections import Counter
+from collections.abc import Iterable
+from dataclasses import replace
+
+from kubesim.autoscaler.base import Autoscaler
+from kubesim.autoscaler.history import FAILED, LAUNCHED, REMOVED, Change, Lifetime
+from kubesim.kernel.time import SECOND
+from kubesim.report import Report, Section
+from kubesim.report.units import counted, duration, number, percent
+from kubesim.types import Object
+
+TITLES = {"cluster-autoscaler": "Cluster Autoscaler", "karpenter": "Karpenter"}
+
+
+def summarize(autoscaler: Autoscaler) -> Object:
+    """The nodes and their hourly cost at the start and now, each change, and why each node stays. Costs are None without prices."""
+    history = autoscaler.history
+    before = [each for each in history.lifetimes.values() if each.start_ns <= autoscaler.start_ns and each.starting is None]
+    after = {name: each for name, each in history.lifetimes.items() if each.end_ns is None}
+    costs = _cost_per_hour(before), _cost_per_hour(after.values())
+    stays = {name: autoscaler.why_stays(name) for name in sorted(after)}
+    return {
+        "name": autoscaler.name,
+        "nodes_before": len(before),
+        "nodes_after": len(after),
+        "cost_per_hour_before": costs[0],
+        "cost_per_hour_after": costs[1],
+        "saving_per_hour": None if costs[0] is None or costs[1] is None else round(costs[0] - costs[1], 9),
+        **history.metrics(),
+        "changes": [as_dict(change, autoscaler.start_ns) for change in history.changes],
+        "stays": {name: {"reason": stay.reason, "message": stay.message} for name, stay in stays.items()},
+    }
+
+
+def as_dict(change: Change, start_ns: int) -> Object:
+    """A change, with its time in seconds since ``start_ns``."""
+    fields = change._asdict()
+    return {"seconds": (fields.pop("time_ns") - start_ns) / SECOND, **fields}
+
+
+def _cost_per_hour(lifetimes: Iterable[Lifetime]) -> float | None:
+    """Nodes without a price are left out, unless none has one."""
+    prices = [each.price for each in lifetimes]
+    return None if prices and set(prices) == {None} else round(sum(filter(None, prices)), 9)
+
+
+def with_autoscaler(report: Report, summary: Object) -> Report:
+    """A run's report, with the autoscaler's answer in front."""
+    sections = [changes_section(summary["changes"]), _stays(summary["stays"])]
+    return replace(
+        report, answer=f"{_answer(summary)}\n{report.answer}", sections=[*(each for each in sections if each.rows), *report.sections]
+    )
+
+
+def _answer(summary: Object) -> str:
+    launched, removed = summary["nodes_launched"], summary["nodes_removed"]
+    text = f"{TITLES[summary['name']]} launched {counted(launched, 'node')} and removed {removed:,}"
+    text += f", evicting {counted(summary['autoscaler_evictions'], 'Pod')}." if summary["autoscaler_evictions"] else "."
+    if summary["pods_waited_for_node"]:
+        text += f" {counted(summary['pods_waited_for_node'], 'Pod')} waited up to {duration(summary['node_wait_max_seconds'])} for a node."
+    before, after, saving = summary["cost_per_hour_before"], summary["cost_per_hour_after"], summary["saving_per_hour"]
+    if saving is None:
+        return f"{text} The cost is unknown without the prices of a pools file."
+    if not saving:
+        return f"{text} The nodes still cost {number(after)} an hour."
+    text += f" The hourly cost went from {number(before)} to {number(after)}"
+    return f"{text}, a saving of {number(saving)} ({percent(saving / before)})." if saving > 0 else f"{text}."
+
+
+def changes_section(changes: Iterable[Object], heading: str = "Nodes launched and removed") -> Section:
+    """The table of changes, as ``as_dict`` gives them."""
+    changes = list(changes)
+    last, words = max((each["seconds"] for each in changes), default=0), {LAUNCHED: "launched", REMOVED: "removed", FAILED: "no launch in"}
+    rows = [
+        (
+            duration(each["seconds"], like=last),
+            f"{words[each['action']]} {each['node'] or each['pool']}",
+            number(each["price"]),
+            each["reason"],
+        )
+        for each in changes
+    ]
+    return Section(heading, ("after", "change", "price", "why"), rows)
+
+
+def _stays(stays: Object) -> Section:
+    counts = Counter(each["reason"] for each in stays.values())
+    examples = {each["reason"]: f"{name}: {each['message']}" for name, each in reversed(stays.items())}
+    rows = [(count, reason, examples[reason]) for reason, count in counts.most_common()]
+    return Section("Why nodes stay", ("nodes", "reason", "for example"), rows, "kubesim explain node/NAME gives the reason of any node.")
