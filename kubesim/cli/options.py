@@ -159,7 +159,7 @@ def flag_values(flags: Sequence[str]) -> dict[str, str]:
 
 def scheduler_arguments(source: Any, plugins: Sequence[Any]) -> dict[str, Any]:
     """Return the arguments of ``Cluster`` for a scheduler configuration and plugin classes, which all run. Raises ValueError."""
-    from kubesim.drive.http_door import post_json
+    from kubesim.drive.extender_http import post_json
     from kubesim.studies.plugins import with_plugins
 
     if source is None:

@@ -1,7 +1,7 @@
 """HTTP extenders: another process that filters nodes, gives them points, has a word in preemption, or binds; a plugin after all others.
 
 The call itself goes through a door, ``(url, body, timeout in ns) -> answer``: a function in a simulation, HTTP on floor 7
-(drive/http_door.py). One that binds does so itself, at the apiserver; preemption asks through extender_preemption.py.
+(drive/extender_http.py). One that binds does so itself, at the apiserver; preemption asks through extender_preemption.py.
 
 Upstream: pkg/scheduler/extender.go, k8s.io/kube-scheduler/extender/v1.
 """

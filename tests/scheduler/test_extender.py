@@ -9,7 +9,7 @@ import pytest
 
 from kubesim import Cluster
 from kubesim.apiserver.requests import bind
-from kubesim.drive.http_door import post_json
+from kubesim.drive.extender_http import post_json
 from kubesim.scheduler import SchedulingEngine
 from kubesim.scheduler.configuration import ConfigurationError, read_configuration
 from tests.scheduler.builders import node, pod

@@ -1,4 +1,4 @@
-"""The HTTP transport to scheduler extenders."""
+"""The HTTP transport to scheduler extenders: POST JSON, wait for JSON."""
 
 import json
 from typing import Any
