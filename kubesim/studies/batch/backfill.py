@@ -16,6 +16,7 @@ from kubesim.studies.batch.capacity import Capacity
 from kubesim.workload.trace import NEVER, Trace
 
 ENDLESS_NS = 2**62
+Placements = Mapping[int, Mapping[int, str]]  # job -> bound Pod -> node
 
 
 class Reservation(NamedTuple):
@@ -31,6 +32,7 @@ class Backfill:
 
     def __init__(self, trace: Trace, capacity: Capacity) -> None:
         self._capacity, self._size_J = capacity, trace.size_J
+        self._total_JR = capacity.least_JR * trace.size_J[:, None]
         estimate_ns_J = np.where(trace.time_limit_ns_J != NEVER, trace.time_limit_ns_J, trace.duration_ns_J)
         self._estimate_ns_J = np.where(estimate_ns_J == NEVER, ENDLESS_NS, estimate_ns_J)
         self._ends: list[tuple[int, int]] = []  # (time, job), sorted
@@ -47,36 +49,35 @@ class Backfill:
         if job in self._end_ns:
             del self._ends[bisect_left(self._ends, (self._end_ns.pop(job), job))]
 
-    def choose(self, first: int, need: int, later_Q: Any, rows_of: Mapping[int, Mapping[int, int]], now_ns: int) -> int | None:
-        """Return the place of the earliest later job that may start now.
-
-        ``first`` needs room for ``need`` Pods. ``rows_of`` has the row of each bound Pod, by job.
-        """
-        capacity, free_NR = self._capacity, self._capacity.free_NR()
-        least_QR, size_Q = capacity.least_JR[later_Q], self._size_J[later_Q]
-        may_fit_Q = ((least_QR * size_Q[:, None] <= np.maximum(free_NR, 0).sum(axis=0)) & (least_QR <= free_NR.max(axis=0))).all(axis=1)
-        if not may_fit_Q.any():
-            return None
-        reservation = self._reserve(first, need, free_NR.copy(), rows_of, now_ns)
-        is_short_Q = self._estimate_ns_J[later_Q] <= reservation.time_ns - now_ns
-        for place in np.flatnonzero(may_fit_Q).tolist():
-            job = int(later_Q[place])
-            copies_N = capacity.copies_N(job, free_NR)
-            if copies_N.sum() >= size_Q[place] and (
-                is_short_Q[place] or self._loss(job, copies_N, first, reservation) <= reservation.spare
+    def choose(self, first: int, need: int, later_Q: Any, nodes_of: Placements, now_ns: int) -> int | None:
+        """Return the place of the earliest later job that may start now. ``first`` needs room for ``need`` Pods."""
+        capacity, free_RN = self._capacity, self._capacity.free_RN()
+        places = (self._total_JR[later_Q] <= np.add.reduce(free_RN, axis=1)).all(axis=1).nonzero()[0]
+        reservation = None
+        for place, job in zip(places.tolist(), later_Q[places].tolist()):
+            copies_N = capacity.copies_N(job, free_RN)
+            if np.add.reduce(copies_N) < self._size_J[job]:
+                continue
+            reservation = reservation or self._reserve(first, need, free_RN.copy(), nodes_of, now_ns)
+            if (
+                self._estimate_ns_J[job] <= reservation.time_ns - now_ns
+                or self._loss(job, copies_N, first, reservation) <= reservation.spare
             ):
                 return int(place)
         return None
 
-    def _reserve(self, job: int, need: int, free_NR: Any, rows_of: Mapping[int, Mapping[int, int]], now_ns: int) -> Reservation:
-        copies_N, time_ns = self._capacity.copies_N(job, free_NR), now_ns
+    def _reserve(self, job: int, need: int, free_RN: Any, nodes_of: Placements, now_ns: int) -> Reservation:
+        capacity, time_ns = self._capacity, now_ns
+        least_R, total_R = capacity.least_JR[job] * need, np.add.reduce(free_RN, axis=1)
         for end_ns, running in self._ends:
-            if end_ns > time_ns and copies_N.sum() >= need:
+            if end_ns > time_ns and (total_R >= least_R).all() and capacity.count(job, free_RN) >= need:
                 break
-            rows = np.fromiter(rows_of[running].values(), np.int64)
-            np.add.at(free_NR, rows, self._capacity.most_JR[running])
-            copies_N[rows], time_ns = self._capacity.copies_N(job, free_NR[rows], rows), max(time_ns, end_ns)
-        spare = int(copies_N.sum()) - need
+            rows = [row for row in map(capacity.table.find, nodes_of[running].values()) if row >= 0]
+            np.add.at(free_RN.T, rows, capacity.most_JR[running])
+            total_R += capacity.most_JR[running] * len(rows)
+            time_ns = max(time_ns, end_ns)
+        copies_N = capacity.copies_N(job, free_RN)
+        spare = int(np.add.reduce(copies_N)) - need
         return Reservation(time_ns if spare >= 0 else ENDLESS_NS, copies_N, spare)
 
     def _loss(self, job: int, copies_N: Any, first: int, reservation: Reservation) -> int:

@@ -27,36 +27,44 @@ class Capacity:
         self._empty_counts: dict[tuple[int, bytes], int] = {}
 
     def _table(self) -> Any:
-        table = self._player.engine.table
-        if self._version != (id(table), table.node_epoch, table.row_count):
-            self._version = (id(table), table.node_epoch, table.row_count)
+        table = self.table = self._player.engine.table
+        if self._version != (table, table.node_epoch, table.row_count):
+            self._version = (table, table.node_epoch, table.row_count)
             self._columns = [table.column(name) for name in self._trace.resources]
             count = table.row_count
-            self._size_NR = np.column_stack((table.allocatable_NR[:count, self._columns], table.pod_count_max_N[:count]))
+            self._size_RN = np.vstack((table.allocatable_NR[:count, self._columns].T, table.pod_count_max_N[:count]))
             self._allowed.clear()
             self._empty_counts.clear()
         return table
 
-    def free_NR(self) -> Any:
+    def free_RN(self) -> Any:
         """Return a new array of what is free on each node."""
         table = self._table()
-        free_NR = self._size_NR.copy()
-        free_NR[:, :-1] -= table.used_NR[: table.row_count, self._columns]
-        free_NR[:, -1] -= table.pod_count_N[: table.row_count]
-        return free_NR
+        used_RN, count = np.empty_like(self._size_RN), table.row_count
+        for resource, column in enumerate(self._columns):
+            used_RN[resource] = table.used_NR[:count, column]
+        used_RN[-1] = table.pod_count_N[:count]
+        return np.maximum(self._size_RN - used_RN, 0, out=used_RN)
 
-    def copies_N(self, job: int, free_NR: Any, rows: Any = slice(None)) -> Any:
-        """Return how many of the job's Pods each node can take. ``free_NR`` has only the given rows."""
-        least_R = self.least_JR[job]
-        is_requested_R = least_R > 0
-        return np.maximum((free_NR[:, is_requested_R] // least_R[is_requested_R]).min(axis=1), 0) * self._allowed_N(job)[rows]
+    def copies_N(self, job: int, free_RN: Any) -> Any:
+        """Return how many of the job's Pods each node can take."""
+        *amounts, _ = self.least_JR[job].tolist()
+        copies_N = free_RN[-1] * self._allowed_N(job)
+        for resource, amount in enumerate(amounts):
+            if amount:
+                np.minimum(copies_N, free_RN[resource] // amount, out=copies_N)
+        return copies_N
+
+    def count(self, job: int, free_RN: Any) -> int:
+        """Return how many of the job's Pods all nodes can take."""
+        return int(np.add.reduce(self.copies_N(job, free_RN)))
 
     def empty_count(self, job: int) -> int:
         """Return how many of the job's Pods the nodes could take if they were empty."""
         self._table()
         key = (int(self._trace.template_J[job]), self.least_JR[job].tobytes())
         if key not in self._empty_counts:
-            self._empty_counts[key] = int(self.copies_N(job, self._size_NR).sum())
+            self._empty_counts[key] = self.count(job, self._size_RN)
         return self._empty_counts[key]
 
     def _allowed_N(self, job: int) -> Any:

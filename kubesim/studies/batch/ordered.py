@@ -14,16 +14,18 @@ from kubesim.studies.batch.waiting import Jobs, Waiting
 from kubesim.studies.player import Player
 from kubesim.workload.trace import NEVER
 
+FINAL_STATES = frozenset((State.COMPLETED, State.TIMED_OUT, State.DELETED))
 PATIENCE_NS = 15 * MINUTE  # for nodes that may still come, before a job that does not fit an idle cluster is passed over
 
 
 @dataclass(slots=True)
 class Progress:
-    """A released job. ``rows`` has the node of each bound Pod."""
+    """A released job. ``nodes`` has the node of each bound Pod."""
 
     unbound: int
     blocks: bool
-    rows: dict[int, int] = field(default_factory=dict)
+    is_gang: bool
+    nodes: dict[int, str] = field(default_factory=dict)
 
 
 class OrderedQueue:
@@ -37,11 +39,12 @@ class OrderedQueue:
         self._waiting = Waiting()
         self._released: dict[int, Progress] = {}
         self._pending: dict[int, None] = {}  # released jobs that block, oldest first
-        self._rows_of: dict[int, dict[int, int]] = {}  # of the jobs with bound Pods
+        self._nodes_of: dict[int, dict[int, str]] = {}  # of the jobs with bound Pods
         self._ends_J = ((player.pods.duration_ns_J != NEVER) | (self._trace.gone_ns_P is not None)).tolist()
         self._ending_count = 0  # jobs with bound Pods that will end
-        self._due_ns = self._stuck_ns = -1
-        self._job_P = self._trace.job_P
+        self._due_ns = self._seen_ns = self._stuck_ns = -1
+        self._too_large = -1  # a job that did not fit, until a Pod ends
+        self._job_P = memoryview(self._trace.job_P)  # its items are plain integers
         player.on_bind.append(self._bound)
         player.on_end.append(self._attempt_ended)
         player.on_job_end.append(self._job_ended)
@@ -62,8 +65,9 @@ class OrderedQueue:
     def _wake(self, delay_ns: int) -> None:
         """Decide once the scheduler has seen all changes so far."""
         kernel = self._player.kernel
-        if self._due_ns < kernel.now_ns + delay_ns:
-            self._due_ns = kernel.now_ns + delay_ns
+        self._seen_ns = max(self._seen_ns, kernel.now_ns + delay_ns)
+        if self._waiting and self._due_ns < self._seen_ns:
+            self._due_ns = self._seen_ns
             kernel.at(self._due_ns, self._decide, priority=PRIORITY_LATE)
 
     def _decide(self) -> None:
@@ -84,7 +88,10 @@ class OrderedQueue:
         """Whether the first job fits, or the scheduler must see it: to preempt for it, to ask for a node, or to say why it never will."""
         if self._nodes_change or not self._ending_count or self._player.engine.table.has_pods_below(int(self._jobs.priority_J[job])):
             return True
-        return bool(self._capacity.copies_N(job, self._capacity.free_NR()).sum() >= self._need(job, int(self._trace.size_J[job])))
+        if job != self._too_large and self._capacity.count(job, self._capacity.free_RN()) >= self._need(job, int(self._trace.size_J[job])):
+            return True
+        self._too_large = job
+        return False
 
     def _pass_over_pending(self, now_ns: int) -> None:
         if self._stuck_ns < 0:
@@ -100,12 +107,12 @@ class OrderedQueue:
         first, skipped = (next(iter(self._pending)), 0) if self._pending else (self._waiting.jobs[0], 1)
         if len(self._waiting) > skipped and self._player.engine.table.row_count:
             need = self._need(first, self._released[first].unbound if self._pending else int(self._trace.size_J[first]))
-            place = backfill.choose(first, need, self._waiting.array_Q()[skipped:], self._rows_of, self._player.now_ns)
+            place = backfill.choose(first, need, self._waiting.array_Q()[skipped:], self._nodes_of, self._player.now_ns)
             if place is not None:
                 self._release(self._waiting.pop(skipped + place))
 
     def _release(self, job: int, blocks: bool = True) -> None:
-        self._released[job] = Progress(int(self._trace.size_J[job]), blocks)
+        self._released[job] = Progress(int(self._trace.size_J[job]), blocks, bool(self._trace.gang_J[job]))
         if blocks:
             self._pending[job] = None
         self._player.submit(job)
@@ -114,14 +121,14 @@ class OrderedQueue:
     # ---- what the player reports ---------------------------------------------------------------------------------------------
 
     def _bound(self, pod: int, node_name: str) -> None:
-        job = int(self._job_P[pod])
+        job = self._job_P[pod]
         progress = self._released[job]
-        if not progress.rows:
-            self._rows_of[job] = progress.rows
+        if not progress.nodes:
+            self._nodes_of[job] = progress.nodes
             self._ending_count += self._ends_J[job]
-        progress.rows[pod] = self._player.engine.table.find(node_name)
+        progress.nodes[pod] = node_name
         progress.unbound -= 1
-        if self._backfill is not None and (len(progress.rows) == 1 or not self._trace.gang_J[job]):
+        if self._backfill is not None and (not progress.is_gang or len(progress.nodes) == 1):
             self._backfill.started(job, self._player.now_ns)
         if not progress.unbound:
             self._pending.pop(job, None)
@@ -129,21 +136,23 @@ class OrderedQueue:
             self._wake(0)
 
     def _attempt_ended(self, pod: int, state: int) -> None:
-        job = int(self._job_P[pod])
+        job = self._job_P[pod]
         progress = self._released[job]
-        if progress.rows.pop(pod, None) is None:
+        if progress.nodes.pop(pod, None) is None:
             return
-        if state not in (State.COMPLETED, State.TIMED_OUT, State.DELETED):  # it is created again, and has its place before the others
-            progress.unbound = int(self._trace.size_J[job]) if self._trace.gang_J[job] else progress.unbound + 1
+        if state not in FINAL_STATES:  # it is created again, and has its place before the others
+            progress.unbound = int(self._trace.size_J[job]) if progress.is_gang else progress.unbound + 1
             if progress.blocks:
                 self._pending[job] = None
-        if not progress.rows:
-            del self._rows_of[job]
+        if progress.nodes and progress.is_gang:
+            return
+        if not progress.nodes:
+            del self._nodes_of[job]
             self._ending_count -= self._ends_J[job]
             if self._backfill is not None:
                 self._backfill.ended(job)
-        if not progress.rows or not self._trace.gang_J[job]:
-            self._wake(self._latency_ns)
+        self._too_large = -1
+        self._wake(self._latency_ns)
 
     def _job_ended(self, job: int) -> None:
         del self._released[job]
