@@ -2,15 +2,14 @@
 
 from collections.abc import Iterator
 
-from kubesim.api.conditions import is_true, set_condition, status_of
+from kubesim.api.conditions import is_true, status_of
 from kubesim.api.kinds import KINDS
 from kubesim.api.meta import is_terminating, key_of, name_of, uid_of, with_annotations, with_field
-from kubesim.api.resources import qos_class
 from kubesim.apiserver.standing import ANNOTATION as STANDING
 from kubesim.controllers.node_lifecycle import LEASE_NAMESPACE, LEASES
 from kubesim.kernel.time import parse_time
 from kubesim.scheduler.pod_facts import is_terminal
-from kubesim.snapshot import checking, masks, networks, owners, references, storage, templates
+from kubesim.snapshot import checking, masks, networks, owners, references, shortened, storage, templates
 from kubesim.snapshot.model import DEFINITIONS, Snapshot, SnapshotError
 from kubesim.types import Object
 
@@ -20,10 +19,6 @@ ADMISSION = (
     "mutatingadmissionpolicybindings", "validatingadmissionpolicybindings",
 )  # fmt: skip
 NEED_STATUS = ("pods", "namespaces", "persistentvolumes", "persistentvolumeclaims")
-ESTABLISHED = {
-    "NamesAccepted": ("NoConflicts", "no conflicts found"),
-    "Established": ("InitialNamesAccepted", "the initial names have been accepted"),
-}
 AUTOSCALERS = "horizontalpodautoscalers.autoscaling"
 
 
@@ -33,7 +28,7 @@ def complete(snapshot: Snapshot, hold: bool, replace_pods: bool) -> None:
         raise SnapshotError(f"{snapshot.source}: the dump has no Nodes; include them, as in kubectl get nodes,all -A -o json")
     snapshot.now_ns = max(map(parse_time, sorted(set(_times(snapshot)) - {""})), default=snapshot.now_ns)
     _identify(snapshot)
-    _complete_statuses(snapshot)
+    shortened.fill_in(snapshot)
     masks.unmask(snapshot)
     _disconnect(snapshot)
     _check_nodes(snapshot)
@@ -84,29 +79,6 @@ def _identify(snapshot: Snapshot) -> None:
         snapshot.put(resource, KINDS.by_resource(resource).prepare_create(obj) if is_new else obj)
     names = (f"{obj['kind']} {key_of(obj)}" for _, obj in cleaned)
     snapshot.warn("objects without a uid, creation time or status get a new one", names, minor=True)
-
-
-def _complete_statuses(snapshot: Snapshot) -> None:
-    """Give back what follows from the spec, and what a shortened status lacks."""
-    for pod in snapshot.all("pods"):
-        if "qosClass" not in pod["status"] or "phase" not in pod["status"]:
-            phase = "Running" if is_true(pod, "Ready") else "Pending"
-            snapshot.put("pods", {**pod, "status": {"phase": phase, "qosClass": qos_class(pod["spec"]), **pod["status"]}})
-    for definition in snapshot.all(DEFINITIONS):
-        snapshot.put(DEFINITIONS, _established(definition))
-
-
-def _established(definition: Object) -> Object:
-    """A CustomResourceDefinition with the status that the apiserver would give it, so that its kind is served from the start."""
-    status, spec = definition.get("status", {}), definition["spec"]
-    conditions = status.get("conditions") or []
-    if any(each.get("type") in ESTABLISHED and each.get("status") == "False" for each in conditions):
-        return definition
-    for type_, (reason, message) in ESTABLISHED.items():
-        condition = {"type": type_, "status": "True", "reason": reason, "message": message}
-        conditions = set_condition(conditions, condition, definition["metadata"]["creationTimestamp"])
-    stored = status.get("storedVersions") or [each["name"] for each in spec["versions"] if each.get("storage")]
-    return {**definition, "status": {**status, "conditions": conditions, "acceptedNames": spec["names"], "storedVersions": stored}}
 
 
 def _disconnect(snapshot: Snapshot) -> None:

@@ -69,7 +69,7 @@ class Collector:
             self._custom[type_].append(obj)
             return
         try:
-            self._put(kind, self._conformer.struct(obj, kind.schema))
+            self._put(kind, self._conformer.conform(obj, kind))
         except ValueError as error:
             if version == kind.api_version:
                 problem = next((each for each in schema.check(obj, kind.schema) if each.kind == "type"), error)

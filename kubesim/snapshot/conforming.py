@@ -8,12 +8,19 @@ from functools import cache
 from typing import Any
 
 from kubesim.api import quantity, schema
+from kubesim.api.documents import tokens
+from kubesim.api.kinds.contract import Kind
 from kubesim.api.memo import make_room
 from kubesim.api.schema import Field
 from kubesim.types import Object
 
 PARTS_MAX = 1 << 16
 NULLABLE = frozenset(("lastProbeTime", "lastTransitionTime", "eventTime", "firstTimestamp", "lastTimestamp"))  # as servers write them
+# The ends of the names of the definitions whose required fields a simulation reads. Elsewhere a dump may be shortened.
+SIMULATED = (
+    "Spec", "Selector", "SelectorRequirement", "Term", "TopologySpreadConstraint", ".Container", ".Volume", ".Taint", "ContainerPort",
+    "CSIPersistentVolumeSource", "ResourceSlice", "ResourcePool", ".Device", "CSINodeDriver",
+)  # fmt: skip
 _SCALARS = {"s": str, "y": str, "t": str, "u": str, "i": int, "l": int, "b": bool}
 
 
@@ -22,11 +29,13 @@ class Misfit(ValueError):
 
 
 @cache
-def _struct(name: str) -> tuple[dict[str, Field], dict[str, type]]:
-    """The fields of a definition, and the Python types of its scalar fields."""
+def _struct(name: str) -> tuple[dict[str, Field], dict[str, type], frozenset[str]]:
+    """The fields of a definition, the Python types of its scalar fields, and those that a simulation requires."""
     known = schema.definition(name)
     fields = {} if known is None else known.fields
-    return fields, {key: _SCALARS[at.code] for key, at in fields.items() if at.code in _SCALARS}
+    required: tuple[str, ...] = known.required if known is not None and name.endswith(SIMULATED) else ()
+    required += ("values",) if name.endswith("SelectorRequirement") else ()  # by most operators
+    return fields, {key: _SCALARS[at.code] for key, at in fields.items() if at.code in _SCALARS}, frozenset(required)
 
 
 class Conformer:
@@ -35,14 +44,26 @@ class Conformer:
     def __init__(self) -> None:
         self.dropped: set[str] = set()
         self._done: dict[int, tuple[Any, Field, Any]] = {}
+        self._absent: set[str] = set()  # the required fields that the present object lacks
+
+    def conform(self, obj: Object, kind: Kind) -> Object:
+        """Return an object of a kind. Raises ValueError. Only one that lacks a required field is validated, as zero may be allowed."""
+        self._absent.clear()
+        fitted: Object = self.struct(obj, kind.schema)
+        for error in kind.validate(kind.default(fitted)) if self._absent else ():
+            if not self._absent.isdisjoint(tokens(error.field)):
+                raise ValueError(f"{error.field}: {error.message}")
+        return fitted
 
     def struct(self, value: Any, name: str) -> Any:
         """Return a value of the named definition: itself if nothing has to change. Raises ValueError."""
-        fields, scalars = _struct(name)
+        fields, scalars, required = _struct(name)
         if not fields:
             return value
         if type(value) is not dict:
             raise Misfit
+        if required and not required <= value.keys():
+            self._absent |= required - value.keys()
         changes: Object = {}
         for key, item in value.items():
             if type(item) is scalars.get(key):
@@ -77,6 +98,8 @@ class Conformer:
             raise Misfit
         if isinstance(value, list):
             fitted: Any = [self._part(item, at.item) for item in value]
+            if at.item.ref.endswith("Condition") and "status" in _struct(at.item.ref)[0]:
+                fitted = [each if "status" in each else {**each, "status": "Unknown"} for each in fitted if "type" in each]
         else:
             fitted = {key: self._part(item, at.item) for key, item in value.items() if item is not None}
         return value if fitted == value else fitted

@@ -67,13 +67,15 @@ def malformed_as_error(snapshot: Snapshot) -> Iterator[None]:
         yield
     except SnapshotError:
         raise
-    except (LookupError, TypeError, AttributeError, ValueError, RecursionError) as error:
+    except (LookupError, TypeError, AttributeError, ValueError, RecursionError, StopIteration) as error:
         what = f"it lacks the field {error}" if isinstance(error, KeyError) else str(error)
         raise SnapshotError(f"{snapshot.source}: {_culprit(error)} cannot be restored: {what}") from error
 
 
 def _culprit(error: BaseException) -> str:
-    """The object that the innermost function was working on."""
-    values = [value for frame, _ in walk_tb(error.__traceback__) for value in reversed(frame.f_locals.values())]
-    found = [each for each in values if isinstance(each, dict) and "kind" in each and value_at(each, "metadata.name")]
-    return f"{found[-1]['kind']} {key_of(found[-1])}" if found else "an object"
+    """The object that the innermost function was working on, if that is clear."""
+    for frame, _ in reversed(list(walk_tb(error.__traceback__))):
+        objects = (each for each in frame.f_locals.values() if isinstance(each, dict) and "kind" in each)
+        if names := {f"{each['kind']} {key_of(each)}" for each in objects if value_at(each, "metadata.name")}:
+            return names.pop() if len(names) == 1 else "an object"
+    return "an object"

@@ -33,7 +33,7 @@ def learn_storage(snapshot: Snapshot) -> None:
 def _learn_topology(snapshot: Snapshot) -> None:
     """The volumes of a class show its topology best: a zonal driver may have a regional class. Else its driver's CSINodes do."""
     values = Counter(key for key, _ in {pair for node in snapshot.all("nodes") for pair in labels_of(node).items()})
-    registered, seen = defaultdict(set), defaultdict(list)
+    registered, seen = defaultdict[str, set[str]](set), defaultdict(list)
     for entry in (entry for each in snapshot.all(CSI_NODES) for entry in value_at(each, "spec.drivers") or ()):
         registered[entry["name"]].update(entry.get("topologyKeys") or ())
     for volume in snapshot.all(VOLUMES):

@@ -40,7 +40,7 @@ def as_simulated(cluster: Cluster, manifest: Manifest, is_applied: bool = False)
     With ``is_applied``, its Jobs and Pods never end, or they would seem to fit by taking turns, and a custom workload counts with
     the Pods that it does not have yet.
     """
-    demand, items = Demand(manifest), []
+    demand, items = Demand(manifest), list[Item]()
     built_in = {(kind.group, kind.kind): kind.resource for kind in KINDS}
     minimums = _minimums([*cluster.objects(AUTOSCALERS), *(item.object for item in manifest.items)])
     for item in manifest.items:

@@ -45,7 +45,7 @@ def join(cluster: Cluster, orders: Iterable[tuple[NodeTemplate, str, int]], cord
     cluster.add_nodes([{**node, "spec": {**node.get("spec", {}), "unschedulable": True}} for node in nodes])
     for name, template in planned.items():
         for resource, obj in template.companions(cluster.get("Node", name)):
-            cluster.apiserver.submit(create(resource, namespace_of(obj), obj), lambda outcome: None)  # a simulated driver may be first
+            cluster.parts.send(create(resource, namespace_of(obj), obj))  # a simulated driver may be first
         for pod in template.static_pods:
             cluster.add_static_pod(name, pod)
     cluster.run_for(JOIN_TIME)

@@ -59,7 +59,7 @@ class Spare:
 
     def unmet(self, cluster: Cluster) -> tuple[dict[str, str], dict[str, str]]:
         """What a cluster lacks for want of room, and the workloads that no room would save, each with the reason."""
-        forecast, tied = Forecast(cluster), {}
+        forecast, tied = Forecast(cluster), dict[str, str]()
         lacking = {name: text for name, (_, text) in self._lacks(forecast).items()}
         for name, nodes in self.losses(forecast).items():
             for pod, message in _stranded(forecast, nodes):

@@ -82,7 +82,8 @@ def test_deeply_nested_lists_are_refused(tmp_path):
 
 
 def ask_all(cluster, name):
-    wanted, pools = manifest("new", 3, spec("2")), [{"name": "all", "price": 1, "selector": HOST}]
+    wanted = manifest("new", 3, spec("2"))
+    pools = [{"name": "all", "price": 1, "selector": HOST, "allocatable": {"cpu": 4, "memory": "16Gi"}}]
     return [
         whatif.capacity(cluster, wanted), whatif.drain(cluster, name, rolling=1), whatif.outage(cluster, name),
         whatif.plan(cluster, pools=pools, simulations=0),
@@ -145,4 +146,4 @@ def answers_or_refuses(dropped):
 @settings(max_examples=12, deadline=None, derandomize=True, phases=[Phase.generate])
 @given(st.randoms(use_true_random=True))
 def test_a_dump_without_some_fields_gives_an_answer_or_a_clear_error(draw):
-    assert answers_or_refuses(draw.sample(fields(), 20))
+    assert answers_or_refuses(draw.sample(fields(), 5) + draw.sample([path for path in fields() if path[1] == "status"], 15))

@@ -41,7 +41,7 @@ class Usage:
 
     def taken_of(self, capacity: Object) -> int:
         """What the volumes in a given CSIStorageCapacity take."""
-        classes = annotations_of(capacity).get(SHARED_BY, capacity["storageClassName"]).split(",")
+        classes = str(annotations_of(capacity).get(SHARED_BY, capacity["storageClassName"])).split(",")
         return sum(self._class_bytes[name, segment] for name in classes for segment in segments_of(capacity) or (None,))
 
     def left_of(self, capacity: Object) -> int:

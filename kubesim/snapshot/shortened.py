@@ -1,0 +1,59 @@
+"""Give back what a cleaned or shortened dump lacks, where it follows from the rest."""
+
+from kubesim.api.conditions import is_true, set_condition
+from kubesim.api.documents import value_at
+from kubesim.api.meta import controller_of, key_of, uid_of, with_field, with_labels
+from kubesim.api.resources import qos_class
+from kubesim.snapshot.model import DEFINITIONS, Snapshot, SnapshotError
+from kubesim.snapshot.owners import JOBS, STATEFUL_SETS
+from kubesim.snapshot.references import PRIORITIES
+from kubesim.types import Object
+
+JOB_LABEL = "batch.kubernetes.io/controller-uid"
+ESTABLISHED = {
+    "NamesAccepted": ("NoConflicts", "no conflicts found"),
+    "Established": ("InitialNamesAccepted", "the initial names have been accepted"),
+}
+
+
+def fill_in(snapshot: Snapshot) -> None:
+    """Complete Pods, Jobs, PriorityClasses and CustomResourceDefinitions. Raises SnapshotError where nothing tells what is missing."""
+    for pod in snapshot.all("pods"):
+        if "qosClass" not in pod["status"] or "phase" not in pod["status"]:
+            phase = "Running" if is_true(pod, "Ready") else "Pending"
+            snapshot.put("pods", {**pod, "status": {"phase": phase, "qosClass": qos_class(pod["spec"]), **pod["status"]}})
+    _select_job_pods(snapshot)
+    for priority in snapshot.all(PRIORITIES):
+        snapshot.put(PRIORITIES, {**priority, "value": priority.get("value", 0)})
+    for definition in snapshot.all(DEFINITIONS):
+        snapshot.put(DEFINITIONS, _established(definition))
+    for owner in snapshot.all(STATEFUL_SETS):
+        if not all(value_at(claim, "metadata.name") for claim in owner["spec"].get("volumeClaimTemplates", ())):
+            raise SnapshotError(f"{snapshot.source}: StatefulSet {key_of(owner)}: a volumeClaimTemplate has no metadata.name")
+
+
+def _select_job_pods(snapshot: Snapshot) -> None:
+    """The apiserver generates a Job's selector, so tools that clean manifests remove it."""
+    jobs = {uid_of(job): job for job in snapshot.all(JOBS) if "selector" not in job["spec"]}
+    for uid, job in jobs.items():
+        template = with_labels({"metadata": {}, **job["spec"]["template"]}, {JOB_LABEL: uid})
+        snapshot.put(JOBS, with_field(job, ("spec",), {**job["spec"], "selector": {"matchLabels": {JOB_LABEL: uid}}, "template": template}))
+    for pod in snapshot.all("pods") if jobs else ():
+        if (uid := (controller_of(pod) or {}).get("uid", "")) in jobs:
+            snapshot.put("pods", with_labels(pod, {JOB_LABEL: uid}))
+
+
+def _established(definition: Object) -> Object:
+    """A CustomResourceDefinition with the status that the apiserver would give it, so that its kind is served from the start."""
+    status, spec = definition.get("status", {}), definition["spec"]
+    stored = [each["name"] for each in spec["versions"] if each.get("storage")]
+    if not stored:
+        raise ValueError("none of its versions has storage: true")
+    conditions = status.get("conditions") or []
+    if any(each["type"] in ESTABLISHED and each["status"] == "False" for each in conditions):
+        return definition
+    for type_, (reason, message) in ESTABLISHED.items():
+        condition = {"type": type_, "status": "True", "reason": reason, "message": message}
+        conditions = set_condition(conditions, condition, definition["metadata"]["creationTimestamp"])
+    own = {"conditions": conditions, "acceptedNames": spec["names"], "storedVersions": status.get("storedVersions") or stored}
+    return {**definition, "status": status | own}
