@@ -37,7 +37,6 @@ from kubesim.scheduler.objects import Objects
 from kubesim.scheduler.placer import Placer
 from kubesim.scheduler.pod_facts import HOST_PORTS, STORAGE, FactsMemo, PodInfo
 from kubesim.scheduler.profile import SEEDED
-from kubesim.scheduler.rejections import Rejections
 from kubesim.scheduler.runs import is_alike
 from kubesim.scheduler.sampling import ALL, Sampler
 from kubesim.scheduler.settings import SchedulerSource, Transport, configure_scheduler, scheduler_warnings
@@ -102,7 +101,6 @@ class SchedulingEngine:
         self.table.logs_every_update = bool(plugins)
         self._states = States()
         self._nominations = Nominations(self.table, self.nominator)
-        self._rejections = {name: Rejections(framework, self._nominations) for name, framework in self.frameworks.items()}
         self._sampler = Sampler(self.table)
         percentages = {p.scheduler_name: self.config.percentage if p.percentage is None else p.percentage for p in self.config.profiles}
         self._samples = any(percentage != ALL for percentage in percentages.values())
@@ -289,7 +287,7 @@ class SchedulingEngine:
     def decide(self, info: PodInfo, *, brief: bool = False) -> Decision:
         """Decide without changing anything; the Pod's profile must exist. With ``brief``, a rejection may lack its diagnosis."""
         node_name = info.nominated_node
-        if node_name and self._nominations.fits(self._state(info), info, node_name):
+        if node_name and self.placers[info.facts.scheduler_name].fits(info, node_name):
             decision = Decision(info, SCHEDULED, node_name)
             decision.is_nominated = True
             return decision
@@ -299,7 +297,7 @@ class SchedulingEngine:
             return Decision(info, FAILED, message=str(error))
         if row >= 0:
             return Decision(info, SCHEDULED, self.table.names[row] or "")
-        rejections = self._rejections[info.facts.scheduler_name]
+        rejections = self.placers[info.facts.scheduler_name].rejections
         key = rejections.key(info) if brief else None
         if key is not None and (known := rejections.get(key, info)) is not None:
             return known

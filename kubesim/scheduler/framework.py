@@ -31,6 +31,8 @@ class ActivePlugins(NamedTuple):
     score: list[Plugin]
     signing: list[Plugin]
     after: list[Plugin]
+    reserve: list[Plugin]
+    pre_bind: list[Plugin]
 
 
 class Framework:
@@ -100,7 +102,7 @@ class Framework:
     def _find_active(self, features: int) -> ActivePlugins:
         signing = [plugin for plugin in self.plugins if type(plugin).signature is not Plugin.signature]
         after = [plugin for plugin in self.plugins if plugin in self.reserve or plugin in self.permit or plugin in self.pre_bind]
-        points = (self.pre_filter, self.filter, self.score, signing, after)
+        points = (self.pre_filter, self.filter, self.score, signing, after, self.reserve, self.pre_bind)
         kept = [[each for each in point if not each.feature & ~features or each in self.custom] for point in points]
         return self._active.setdefault(features, ActivePlugins(*kept))
 
@@ -132,10 +134,13 @@ class Framework:
                 return plugin.name, message
         return None
 
+    def _after(self, pod: PodInfo) -> ActivePlugins:
+        """Once a node is chosen, only the Pod's own spec makes a plugin relevant."""
+        return self._active.get(pod.facts.features) or self._find_active(pod.facts.features)
+
     def acts_after(self, pod: PodInfo) -> bool:
         """Whether Reserve, Permit or PreBind have anything to do for this Pod. O(plugins that have these)."""
-        active = self._active.get(pod.facts.features) or self._find_active(pod.facts.features)
-        for plugin in active.after:  # noqa: SIM110 - twice as fast as a generator, and it runs for every Pod
+        for plugin in self._after(pod).after:  # noqa: SIM110 - twice as fast as a generator, and it runs for every Pod
             if plugin.concerns(pod):
                 return True
         return False
@@ -180,7 +185,7 @@ class Framework:
 
     def run_reserve(self, pod: PodInfo, row: int) -> tuple[str, Rejection] | None:
         """Reserve with every plugin; after a rejection all are unreserved, the last first, and (plugin, rejection) is the answer."""
-        for plugin in self.reserve:
+        for plugin in self._after(pod).reserve:
             rejection = plugin.reserve(pod, row)
             if rejection is not None:
                 self.run_unreserve(pod, row)
@@ -189,7 +194,7 @@ class Framework:
 
     def run_unreserve(self, pod: PodInfo, row: int) -> None:
         """Give everything back, the last plugin first."""
-        for plugin in reversed(self.reserve):
+        for plugin in reversed(self._after(pod).reserve):
             plugin.unreserve(pod, row)
 
     def run_permit(self, pod: PodInfo, row: int, now_ns: int) -> tuple[str, Rejection] | dict[str, int]:
@@ -205,7 +210,7 @@ class Framework:
 
     def run_pre_bind(self, pod: PodInfo, row: int) -> Generator[Any, Any, tuple[str, Rejection] | None] | None:
         """The steps of all plugins that have any, one after the other; None when none has."""
-        work = [(plugin.name, steps) for plugin in self.pre_bind if (steps := plugin.pre_bind(pod, row)) is not None]
+        work = [(plugin.name, steps) for plugin in self._after(pod).pre_bind if (steps := plugin.pre_bind(pod, row)) is not None]
         return _in_turn(work) if work else None
 
     def run_bind(self, pod: PodInfo, row: int) -> tuple[str, Request]:

@@ -26,16 +26,17 @@ class Gangs:
     """The gangs of a cluster; every operation is O(1). ``activate`` is told of Pods that should be tried now."""
 
     def __init__(self) -> None:
-        self._gangs: dict[GroupName, Gang] = {}
+        self.by_name: dict[GroupName, Gang] = {}
         self.activate: Callable[[Iterable[str]], object] = lambda uids: None
 
     def of(self, pod: PodInfo) -> Gang:
         """The gang of a Pod that has a group."""
-        return self._gangs.setdefault((pod.namespace, pod.facts.group), Gang())
+        key = (pod.namespace, pod.facts.group)
+        return self.by_name.get(key) or self.by_name.setdefault(key, Gang())
 
     def members(self, namespace: str, name: str) -> list[str]:
         """The uids of a group's Pods."""
-        gang = self._gangs.get((namespace, name))
+        gang = self.by_name.get((namespace, name))
         return [] if gang is None else list(gang.members)
 
     def saw(self, pod: PodInfo) -> None:
@@ -64,4 +65,4 @@ class Gangs:
             gang.members.pop(pod.uid, None)
             gang.placed.pop(pod.uid, None)
             if not gang.members:
-                del self._gangs[pod.namespace, pod.facts.group]
+                del self.by_name[pod.namespace, pod.facts.group]

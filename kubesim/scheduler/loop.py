@@ -122,7 +122,7 @@ class SchedulingLoop(Batches):
         elif self.config.cycle_ns:
             self.is_busy = True
             self.kernel.after(self.config.cycle_ns, self._end_cycle, queued, self._decide(queued))
-        elif alike := self.queue.pop_alike(self.engine.alike(queued.info), count_max - 1):
+        elif self.queue.has_active() and (alike := self.queue.pop_alike(self.engine.alike(queued.info), count_max - 1)):
             self._decide_run([queued, *alike])
             return 1 + len(alike)
         else:

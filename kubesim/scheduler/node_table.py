@@ -216,6 +216,8 @@ class NodeTable:
         spec = node.get("spec") or {}
         if old is not None and old.get("spec") is spec:
             return False
+        if old is None and "taints" not in spec and "unschedulable" not in spec:  # a free row has neither
+            return False
         taints = tuple((taint["key"], taint.get("value") or "", taint["effect"]) for taint in spec.get("taints") or ())
         taint_set = self.taint_sets.intern(taints)
         unschedulable = bool(spec.get("unschedulable"))

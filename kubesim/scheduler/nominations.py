@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from kubesim._core.scheduler.placement import Rows
+from kubesim._core.scheduler.placement import FitKernel, Rows
 from kubesim.api.memo import make_room
 from kubesim.scheduler.cycle import SignatureState
 from kubesim.scheduler.diagnosis import OUTSIDE, Diagnosis
@@ -41,11 +41,17 @@ class Nominations:
         self._version: object = None
         nominator.listeners.append(self._on_change)
 
-    def close(self, totals_N: Any, pod: PodInfo, state_of_pod: Callable[[], SignatureState]) -> None:
-        """Set the totals to -inf on the feasible rows where nominated Pods leave no room for this one."""
+    def close(self, totals_N: Any, pod: PodInfo, state_of_pod: Callable[[], SignatureState], only: FitKernel | None = None) -> None:
+        """Set the totals to -inf on the feasible rows where nominated Pods leave no room for this one.
+
+        ``only``: the Pod's one filter that reads other Pods, if that is known.
+        """
         with self._load_of_others(pod) as load:
             rows = np.flatnonzero((load.count_N > 0) & (totals_N > -np.inf))
             if not len(rows):
+                return
+            if only is not None:
+                totals_N[rows[only.codes(rows, load.rows) != 0]] = -np.inf
                 return
             state = state_of_pod()
             totals_N[list(self._tried(state, pod, self._entangled(state, pod, rows)))] = -np.inf
@@ -83,6 +89,13 @@ class Nominations:
         if state.is_decided_by_kernels(row) and not self.nominator.before(pod, node_name):
             return not state.verdict(row)[1]
         return not self._tried(state, pod, np.array([row]))
+
+    def has_room(self, pod: PodInfo, kernel: FitKernel, row: int) -> bool:
+        """Whether a Pod's amounts fit on a row beside the other nominated Pods."""
+        if not self.nominator.before(pod, self._table.names[row] or ""):
+            return not kernel.at(row)
+        with self._load_of_others(pod) as load:
+            return not kernel.codes(np.array([row]), load.rows)[0]
 
     def _tried(self, state: SignatureState, pod: PodInfo, rows: Any) -> dict[int, tuple[int, int]]:
         """Row -> (filter, code) of the rows that reject the Pod."""

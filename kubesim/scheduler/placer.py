@@ -16,6 +16,7 @@ from kubesim.scheduler.framework import Framework
 from kubesim.scheduler.nominations import Nominations
 from kubesim.scheduler.plan import Plan, Planner
 from kubesim.scheduler.pod_facts import PodInfo
+from kubesim.scheduler.rejections import Rejections
 from kubesim.scheduler.sampling import ALL, Sampler
 from kubesim.scheduler.scored import scores_of
 
@@ -33,6 +34,7 @@ class Placer:
         self._planner = Planner(framework)
         self._states = states
         self._nominations = nominations
+        self.rejections = Rejections(framework, nominations)
         self._stream = stream
         self._sampler = sampler
         self._percentage = percentage
@@ -51,12 +53,22 @@ class Placer:
             return row
         plan = self._filter(pod)
         if has_nominations:
-            self._nominations.close(self.scan.totals_N, pod, lambda: self._states.of(self._framework, pod))
+            self._close_nominated(pod)
         if self._percentage != ALL:
             self.scan.apply(self._sampling(plan))
         if plan.scores or plan.late:
             self._score(pod, plan)
         return self.scan.select()
+
+    def _close_nominated(self, pod: PodInfo) -> None:
+        self._nominations.close(self.scan.totals_N, pod, lambda: self._states.of(self._framework, pod), self.rejections.kernel(pod))
+
+    def fits(self, pod: PodInfo, node_name: str) -> bool:
+        """Whether one node takes the Pod, beside those that are nominated to it."""
+        kernel, row = self.rejections.kernel(pod), self._table.find(node_name)
+        if kernel is None or row < 0:
+            return self._nominations.fits(self._states.of(self._framework, pod), pod, node_name)
+        return bool(self.rejections.open_N(pod)[row]) and self._nominations.has_room(pod, kernel, row)
 
     def fixed_steps(self, pod: PodInfo) -> tuple[Scan, tuple[Step, ...], tuple[Step, ...]] | None:
         """The scan, the filters and the later steps of ``choose`` for all Pods with this one's node rules, until a node changes.
@@ -73,7 +85,7 @@ class Placer:
         """Whether each row can take the Pod now: bool (row_count,). Raises CycleError."""
         self._filter(pod)
         if self._nominations.nominator:
-            self._nominations.close(self.scan.totals_N, pod, lambda: self._states.of(self._framework, pod))
+            self._close_nominated(pod)
         return self.scan.totals_N[: self._table.row_count] > -np.inf
 
     def place(self, pod: PodInfo, count: int) -> list[int]:

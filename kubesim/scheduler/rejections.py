@@ -9,6 +9,7 @@ Dimension key: N rows of the node table.
 from collections.abc import Hashable
 from typing import Any
 
+from kubesim._core.scheduler.placement import FitKernel
 from kubesim.api.memo import make_room
 from kubesim.scheduler.decision import Decision
 from kubesim.scheduler.framework import Framework
@@ -29,18 +30,21 @@ class Rejections:
         self._masks: dict[Hashable, Any] = {}
         self._version = -1
 
+    def kernel(self, pod: PodInfo) -> FitKernel | None:
+        """NodeResourcesFit's filter of a Pod, if all its other filters read only Node objects; else None."""
+        table, facts, fit = self._table, pod.facts, self._filters.fit
+        if fit is None or not self._is_usable or facts.features or table.index_of_pods.carriers:
+            return None
+        return None if pod.node_name or facts.node_rules.names_nodes else fit.filter_kernel(fit.without_ignored(table.demand(facts)))
+
     def key(self, pod: PodInfo) -> Hashable | None:
         """All that the rejection of a Pod without a feasible node depends on; None if that is more than amounts and node rules."""
-        table, facts, fit = self._table, pod.facts, self._filters.fit
-        if fit is None or not self._is_usable or facts.features or table.index_of_pods.carriers or pod.node_name:
-            return None
+        facts = pod.facts
         may_preempt = self._filters.preempts and facts.preemption_policy != "Never"
-        if (may_preempt and table.has_pods_below(facts.priority)) or pod.nominated_node or pod.uid in self._nominations.nominator:
+        if (may_preempt and self._table.has_pods_below(facts.priority)) or pod.nominated_node or pod.uid in self._nominations.nominator:
             return None
-        if facts.node_rules.names_nodes:
-            return None
-        kernel = fit.filter_kernel(fit.without_ignored(table.demand(facts)))
-        return facts.node_rules, may_preempt, kernel.counts(self._open_N(pod), self._nominations.load(pod))
+        kernel = self.kernel(pod)
+        return kernel and (facts.node_rules, may_preempt, kernel.counts(self.open_N(pod), self._nominations.load(pod)))
 
     def get(self, key: Hashable, pod: PodInfo) -> Decision | None:
         """The rejection for a key, as one of this Pod."""
@@ -53,7 +57,7 @@ class Rejections:
         kept = self._decisions[key] = decision.of(decision.pod)
         kept.diagnosis = None
 
-    def _open_N(self, pod: PodInfo) -> Any:
+    def open_N(self, pod: PodInfo) -> Any:
         """The nodes that reach NodeResourcesFit."""
         table = self._table
         if self._version != table.node_log.end + table.row_count:  # neither ever falls

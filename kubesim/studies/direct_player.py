@@ -32,6 +32,7 @@ KUBELET = KubeletConfig()
 class DirectPlayer(DirectPods, Player):
     """Gives each Pod the node and the times that it gets in a cluster. ``modes.cluster_reason`` says for which inputs."""
 
+    @virtual.POSTPONEMENT.during_call()
     def __init__(self, config: ClusterConfig, trace: Trace) -> None:
         kernel = Kernel(config.seed, config.start_ns)
         origin_ns = config.start_ns + (BOOT_NS if config.nodes else BOOT_NS - LATENCY_NS)
@@ -66,6 +67,7 @@ class DirectPlayer(DirectPods, Player):
         elif not self.done:
             virtual.run(self.kernel, self.origin_ns + TIMEOUT_NS, progress=progress, until_quiet=True)
 
+    @virtual.POSTPONEMENT.during_call()
     def results(self, warnings: Iterable[object] = ()) -> Results:
         *columns, shared_gpu_A = self.columns() if self.done else self.columns().copy()
         attempts = Attempts._make((*columns, list(self._scheduler.wait_reasons), shared_gpu_A))

@@ -9,7 +9,7 @@ from typing import Any
 import numpy as np
 
 from kubesim._core.scheduler.scan import Step
-from kubesim._core.scheduler.steps import Reject
+from kubesim._core.scheduler.steps import AtLeast
 from kubesim.api.gpus import DEVICES_ANNOTATION, GPU, WHOLE, devices_of, share_of
 from kubesim.apiserver.requests import Request, bind
 from kubesim.scheduler import Plugin, contract
@@ -37,7 +37,8 @@ class GpuDevices(Plugin):
     def __init__(self, arguments: Mapping[str, Any], handle: Handle) -> None:
         super().__init__(arguments, handle)
         self._free_NG = np.zeros((0, 1), np.int64)
-        self._largest_N = np.zeros(0, np.int64)
+        self._largest_N = np.zeros(0)
+        self._steps: dict[int, tuple[Step]] = {}  # by the thousandths needed
         self._positions = (-1, -1)  # in the node table's two change logs
 
     def free(self, rows: Any) -> Any:
@@ -70,7 +71,8 @@ class GpuDevices(Plugin):
             return
         changed: Any = table.changed_rows(*self._positions)
         if changed is None or len(self._free_NG) < table.capacity:
-            self._free_NG, self._largest_N = np.zeros((table.capacity, 1), np.int64), np.zeros(table.capacity, np.int64)
+            self._free_NG, self._largest_N = np.zeros((table.capacity, 1), np.int64), np.zeros(table.capacity)
+            self._steps.clear()
             changed = range(table.row_count)
         for row in changed:
             free = self.free_row(row)
@@ -95,7 +97,8 @@ class GpuDevices(Plugin):
         if not (whole or milli):
             return ()
         self._refresh()
-        return (Reject(self._largest_N < (whole * WHOLE or milli)),)
+        needed = whole * WHOLE or milli
+        return self._steps.get(needed) or self._steps.setdefault(needed, (AtLeast(self._largest_N, needed),))
 
     def filter_row(self, state: tuple[int, int], row: int) -> int:
         return int(_largest(self.free_row(row)) < (state[0] * WHOLE or state[1]))
@@ -104,7 +107,7 @@ class GpuDevices(Plugin):
         return NO_ROOM
 
     def concerns(self, pod: PodInfo) -> bool:
-        return any(demand(pod))
+        return pod.facts.requests.real.get(GPU, 0) > 0 or share_of(pod.labels) > 0
 
     def choose_shared(self, pod: PodInfo, row: int, free: list[int]) -> int:
         """Return the GPU for a share: the fullest one that has room. The node table already counts the Pod; ``free`` does not."""

@@ -80,7 +80,11 @@ class TracePods:
 
     def name(self, pod: int) -> str:
         """Return the name of a Pod."""
-        return self._trace.pod_name(pod)
+        return self._names[pod]
+
+    @cached_property
+    def _names(self) -> list[str]:
+        return self._trace.pod_names()
 
     def spec(self, pod: int) -> Object:
         """Return the spec of a pending Pod."""

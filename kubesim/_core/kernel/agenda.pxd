@@ -46,3 +46,5 @@ cdef class Wakeup:
     cdef public object function
     cdef public int64_t delay_ns
     cdef public int32_t priority
+
+    cpdef set(self)

@@ -397,7 +397,7 @@ cdef class Wakeup:
         """Whether a call is pending."""
         return self.handle != 0
 
-    def set(self):
+    cpdef set(self):
         """Have the function called; does nothing while a call is pending. O(log n) the first time, then O(1)."""
         cdef int64_t delay
         if self.handle:

@@ -14,7 +14,7 @@ cdef class Watcher:
     cdef Infos infos
     cdef Residents residents
     cdef ChangeLog start_log
-    cdef dict cached, assumed
+    cdef dict cached, assumed, gangs
     cdef object engine, pod_add, assigned_add, assigned_delete
     cdef bint shows_objects
 

@@ -21,16 +21,16 @@ cdef class Watcher:
         self.loop, self.kernel, self.engine, self.infos, self.shows_objects = loop, loop.kernel, loop.engine, infos, shows_objects
         self.pod_add, self.assigned_add, self.assigned_delete = events
         self.residents, self.start_log = self.engine.table.residents, self.engine.table.start_log
-        self.cached, self.assumed = self.engine.cache.pods, self.engine.cache.assumed
+        self.cached, self.assumed, self.gangs = self.engine.cache.pods, self.engine.cache.assumed, self.engine.gangs.by_name
 
     cdef PodInfo created(self, Py_ssize_t pod, uid):
         cdef PodInfo info = self.loop.info_of_object(pod, uid) if self.infos is None else self.infos.info(pod, uid)
         if info.facts.group:
-            self.engine.gangs.saw(info)
+            gang = self.gangs.get((info.namespace, info.facts.group)) or self.engine.gangs.of(info)
+            gang.members[uid] = None
         self.loop.queue.add(info, self.kernel.now_ns)
         self.happened(self.pod_add, None, info)
-        if not self.loop.wakeup.handle:
-            self.loop.wakeup.set()
+        self.loop.wakeup.set()
         return info
 
     cdef int bound(self, PodInfo info, annotations) except -1:
@@ -51,16 +51,23 @@ cdef class Watcher:
             self.loop.pending_removed(info)
             return 0
         if info.facts.group:
-            self.engine.gangs.lost(info)
+            key = (info.namespace, info.facts.group)
+            members = self.gangs[key].members
+            del members[info.uid]
+            if not members:
+                del self.gangs[key]
         if info.facts.features or not self.residents.rows.alive_N[info.row]:  # it has ports, or may free the row of a removed node
             self.engine.cache.remove(info.uid)
         else:
             del self.cached[info.uid]
-            self.assumed.pop(info.uid, None)
+            if self.assumed:
+                self.assumed.pop(info.uid, None)
             self.residents.leave(info)
         return self.happened(self.assigned_delete, info, None)
 
     cdef int happened(self, event, PodInfo old, PodInfo new) except -1:
+        if not self.loop.queue.pods:
+            return 0
         cdef bint shows = self.shows_objects and self.loop.queue.reads_objects()
         before, after = old.obj if shows and old is not None else None, new.obj if shows and new is not None else None
         if self.loop.queue.event(event, before, after, self.kernel.now_ns):

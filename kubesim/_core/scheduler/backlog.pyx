@@ -89,7 +89,7 @@ cdef class Backlog:
             self.begin_search(facts.priority, 0)
             if self.passes(slot):
                 self.release(slot)
-                return self._admit(pod, rejected_by, copies, key)
+                return self._admit(pod, rejected_by, copies, key) if self.table.index_of_pods.carriers else EMPTY
             self.proved, self.proved_at, self.proved_copies = facts, self.changes.clock, copies
         return slot
 

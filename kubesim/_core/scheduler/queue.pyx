@@ -100,6 +100,10 @@ cdef class Queue:
                 self.take_off(queued)
                 return queued
 
+    def has_active(self):
+        """Whether ``pop_alike`` has anything to look at."""
+        return self.first_active() is not None
+
     def pop_alike(self, is_alike, Py_ssize_t count_max):
         """The Pods that ``pop`` would give next, as long as they are active and alike."""
         cdef list found = []
@@ -183,7 +187,7 @@ cdef class Queue:
         """Something happened: move the waiting Pods that it may help, ``but`` one (its uid); how many entries moved."""
         cdef QueuedPod queued
         cdef Py_ssize_t moved = 0
-        for queued in self.waiting.helped_by(event, old, new, but) if self.pods else ():
+        for queued in self.waiting.helped_by(event, old, new, but) if self.waiting.members or len(self.waiting.entries) else ():
             self.waiting.remove(queued)
             self.requeue(queued, now_ns)
             moved += 1

@@ -6,6 +6,9 @@ from kubesim._core.scheduler.scan import Step
 class Reject(Step):
     def __init__(self, is_rejected_N: Any) -> None: ...
 
+class AtLeast(Step):
+    def __init__(self, values_N: Any, low: float) -> None: ...
+
 class Apart(Step):
     def __init__(self, counts: Counts, topology: Topology) -> None: ...
 

@@ -59,6 +59,22 @@ cdef class Reject(Step):
 
 
 @cython.no_gc
+cdef class AtLeast(Step):
+    """Closes the rows where ``values_N`` (float64), as it is when the step runs, is below ``low``."""
+
+    cdef const double[::1] values_N
+    cdef double low
+
+    def __cinit__(self, values_N not None, double low):
+        self.values_N, self.low = values_N, low
+
+    cdef int apply(self, Scan scan) except -1:
+        scan.expect_rows(self.values_N.shape[0])
+        scan.kernels.keep_between(scan.totals.values, &self.values_N[0], self.low, INFINITY, scan.size)
+        return 0
+
+
+@cython.no_gc
 cdef class Apart(Step):
     """Required anti-affinity, or a host port: closes the domains that have a counted Pod."""
 

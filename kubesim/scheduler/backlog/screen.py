@@ -13,7 +13,7 @@ from kubesim.scheduler.backlog.classes import PodClass, PodClasses
 from kubesim.scheduler.backlog.topology import Topology
 from kubesim.scheduler.contract import ASSIGNED_POD_DELETE, ASSIGNED_POD_SCALE_DOWN, NODE_CONDITION, ClusterEvent, Handle
 from kubesim.scheduler.engine import SchedulingEngine
-from kubesim.scheduler.pod_facts import DEVICES, PodInfo
+from kubesim.scheduler.pod_facts import DEVICES, POD_TERMS, SPREAD, PodInfo
 from kubesim.scheduler.preemption import awaits_victims
 from kubesim.scheduler.profile_filters import Filters
 
@@ -44,10 +44,13 @@ class Screen(Backlog):
         if self._holds(slot, number, pod):
             if key is not None and not local and fitted is pod.facts.demand:
                 self.shortcuts[key] = number
+        elif copies > 1 or not (pod.facts.features & (SPREAD | POD_TERMS) or self._table.index_of_pods.carriers):
+            self.release(slot)
+            return NO_SLOT
         else:  # Topology masks are expensive to keep current, so only Pods that would pass without one get one.
             plain.topology = Topology(plain.pod, filters, self._handle, preempts)
             self.assign(slot, RETRY)
-            if copies > 1 or not self._holds(slot, self._classes.join(plain).number, pod):
+            if not self._holds(slot, self._classes.join(plain).number, pod):
                 self.release(slot)
                 return NO_SLOT
         self.nominate(slot, nominated_row)

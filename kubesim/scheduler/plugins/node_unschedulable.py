@@ -4,12 +4,11 @@ Upstream: plugins/nodeunschedulable/node_unschedulable.go.
 """
 
 from collections.abc import Hashable, Mapping
-from functools import partial
 from typing import Any
 
 import numpy as np
 
-from kubesim.api.memo import IdentityMemo
+from kubesim.api.memo import make_room
 from kubesim.scheduler.contract import (
     NODE_ADD,
     NODE_TAINT,
@@ -23,18 +22,22 @@ from kubesim.scheduler.contract import (
     Rejection,
     Skip,
 )
-from kubesim.scheduler.pod_facts import PodInfo
+from kubesim.scheduler.pod_facts import FACTS_MAX, PodInfo
 from kubesim.scheduler.toleration import UNSCHEDULABLE_TAINT, tolerated
 from kubesim.types import Object
 
 REJECTION = Rejection(UNRESOLVABLE, ("node(s) were unschedulable",))
 
 
-_tolerated: IdentityMemo[bool] = IdentityMemo(partial(tolerated, UNSCHEDULABLE_TAINT))
+_tolerated: dict[Hashable, bool] = {}  # by the tolerations of ``NodeRules``
 
 
 def _tolerates(pod: PodInfo) -> bool:
-    return _tolerated(pod.facts.spec.get("tolerations") or ())
+    key = pod.facts.node_rules.tolerations
+    if key not in _tolerated:
+        make_room(_tolerated, FACTS_MAX)
+        _tolerated[key] = tolerated(UNSCHEDULABLE_TAINT, pod.facts.spec.get("tolerations") or ())
+    return _tolerated[key]
 
 
 class NodeUnschedulable(Plugin):
