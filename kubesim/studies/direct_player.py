@@ -43,8 +43,9 @@ class DirectPlayer(DirectPods, Player):
         DirectPods.__init__(self, kernel, trace, self.pods.duration_ns_J, self.pods.deadline_ns_J, LATENCY_NS)
         self._nodes: dict[str, list[NodeState]] = {name: [] for name in sorted(map(name_of, config.nodes))}  # as a cluster lists them
         self.node_numbers = {name: number for number, name in enumerate(self._nodes)}
+        is_read = bool(config.scheduler_plugins) or any("beta.kubernetes.io" in repr(template.spec) for template in trace.templates)
         for node in config.nodes:
-            self.engine.add_node(self._store_node(node))
+            self.engine.add_node(self._store_node(node, is_read))
         self._scheduler.begin()
         self.autoscaler = None if config.autoscaler is None else DirectEnvironment(self, config, self._stored_nodes()).autoscaler
 
@@ -80,7 +81,7 @@ class DirectPlayer(DirectPods, Player):
         return self.pods_on(self.node_numbers[node_name] if node_name else -1)
 
     def _pod_of(self, info: PodInfo) -> int | None:
-        return self.attempts[info.uid].pod
+        return self.attempt(info.uid).pod
 
     # ---- nodes ---------------------------------------------------------------------------------------------------------------
 
@@ -90,10 +91,12 @@ class DirectPlayer(DirectPods, Player):
     def _stored_nodes(self) -> list[Object]:
         return list(filter(None, map(self._stored, self._nodes)))
 
-    def _store_node(self, node: Object) -> Object:
+    def _store_node(self, node: Object, is_read: bool = True) -> Object:
+        """Record a node. ``is_read``: a plugin or a selector may read what a kubelet adds to it."""
         name = node["metadata"]["name"]
         number = self.node_numbers.setdefault(name, len(self.node_numbers))
-        node = complete_node(node, number, KUBELET.node_capacity, KUBELET.version, self.kernel.now_ns)
+        if is_read:
+            node = complete_node(node, number, KUBELET.node_capacity, KUBELET.version, self.kernel.now_ns)
         self._nodes.setdefault(name, []).append(NodeState(self.now_ns, node, True))
         return node
 

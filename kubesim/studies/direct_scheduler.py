@@ -84,7 +84,7 @@ class DirectScheduler(SchedulingLoop):
         assert request.obj is not None
         metadata = request.obj["metadata"]
         if request.subresource == "status":
-            self._store.write_status(self._store.attempts[metadata["uid"]], None, request.obj["status"]["nominatedNodeName"])
+            self._store.write_status(self._store.attempt(metadata["uid"]), None, request.obj["status"]["nominatedNodeName"])
             return
         info = self.engine.cache.get(metadata["uid"])
         assert info is not None and done is not None
@@ -100,14 +100,14 @@ class DirectScheduler(SchedulingLoop):
 
     def _report_failure(self, queued: QueuedPod, message: str, reason: str, nominated: str | None) -> None:
         if self.queue.get(queued.info.uid) is queued:
-            attempt = self._store.attempts[queued.info.uid]
+            attempt = self._store.attempt(queued.info.uid)
             failure = None if attempt.seen_failure == (reason, message) else (reason, message)
             state = State.UNSCHEDULABLE if reason == REASON_UNSCHEDULABLE else State.SCHEDULER_ERROR
             nominated = None if nominated == queued.info.nominated_node else nominated
             self._store.write_status(attempt, failure, nominated, state, self._wait_reason(message))
 
     def _clear_nomination(self, info: PodInfo) -> None:
-        self._store.write_status(self._store.attempts[info.uid], None, "")
+        self._store.write_status(self._store.attempt(info.uid), None, "")
 
     def _evict(self, preemptor: PodInfo, victim: PodInfo, node_name: str) -> None:
         self._store.end_attempt(victim.uid, State.PREEMPTED)

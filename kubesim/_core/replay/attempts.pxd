@@ -1,6 +1,6 @@
 from libc.stdint cimport int64_t
 
-from kubesim._core.kernel.agenda cimport Wakeup
+from kubesim._core.kernel.agenda cimport Agenda, Wakeup
 from kubesim._core.replay.feed cimport Feed
 from kubesim._core.replay.watcher cimport Watcher
 from kubesim._core.scheduler.pods cimport PodInfo
@@ -16,18 +16,22 @@ cdef class Attempt:
 
 
 cdef class DirectPods(Feed):
-    cdef readonly dict attempts  # by uid, until the scheduler has seen their end
-    cdef dict current            # by Pod, until they end
+    cdef list attempts  # by number, which is also the uid, until the scheduler has seen their end
+    cdef dict current   # by Pod, until they end
     cdef readonly Py_ssize_t attempt_count
     cdef int64_t[:, ::1] log_FA
     cdef const int64_t[::1] duration_ns_J, deadline_ns_J
     cdef int64_t latency_ns
     cdef list written, travelling, reporting
     cdef Wakeup drain, flush
-    cdef object deliver_call, exit_call, settle_call
+    cdef Agenda exits
+    cdef int64_t next_exit_ns
+    cdef object deliver_call, exits_call, exit_call, settle_call
     cdef public dict node_numbers
     cdef public Watcher watcher
 
+    cpdef Attempt attempt(self, str uid)
+    cdef int await_exit(self, int64_t time_ns) except -1
     cdef int write(self, int change, Attempt attempt, detail) except -1
     cdef int grow(self) except -1
     cpdef bint bind(self, PodInfo info, node_name, annotations) except -1

@@ -14,11 +14,11 @@ class Attempt:
     seen_failure: tuple[str, str] | None
 
 class DirectPods(Feed):
-    attempts: dict[str, Attempt]
     attempt_count: int
     node_numbers: dict[str, int]
     watcher: Any
     def __init__(self, kernel: Kernel, trace: Any, duration_ns_J: Any, deadline_ns_J: Any, latency_ns: int) -> None: ...
+    def attempt(self, uid: str) -> Attempt: ...
     def columns(self) -> Any: ...
     def write_status(
         self, attempt: Attempt, failure: tuple[str, str] | None, nominated: str | None, state: int = 0, wait_reason: int = 0

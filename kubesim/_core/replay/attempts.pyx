@@ -9,7 +9,7 @@ Dimension key: J jobs, A attempts, F fields of the log.
 cimport cython
 from libc.stdint cimport int64_t
 
-from kubesim._core.kernel.agenda cimport Wakeup
+from kubesim._core.kernel.agenda cimport Agenda, Wakeup
 from kubesim._core.replay.feed cimport COMPLETED, NEVER, RUNNING, STARTING, TIMED_OUT, UNSCHEDULED, Feed
 from kubesim._core.scheduler.pods cimport PodInfo
 
@@ -40,10 +40,21 @@ cdef class DirectPods(Feed):
         Feed.__init__(self, kernel, trace)
         self.duration_ns_J, self.deadline_ns_J, self.latency_ns = integers(duration_ns_J), integers(deadline_ns_J), latency_ns
         self.log_FA = np.empty((FIELDS, trace.pod_count + 1), np.int64)
-        self.attempts, self.current, self.node_numbers = {}, {}, {}
+        self.attempts, self.current, self.node_numbers = [], {}, {}
         self.written, self.travelling, self.reporting = [], [], []
         self.drain, self.flush = Wakeup(kernel, self._drain), Wakeup(kernel, self._flush, priority=PRIORITY_LATE)
+        self.exits, self.exits_call, self.next_exit_ns = Agenda(), self._run_exits, NEVER
         self.deliver_call, self.exit_call, self.settle_call = self._deliver, self._exit, (<object> self).settle
+
+    cpdef Attempt attempt(self, str uid):
+        """The attempt with a uid. Raises KeyError once the scheduler has seen its end."""
+        cdef Py_ssize_t number = 0
+        cdef Py_UCS4 digit
+        for digit in uid:
+            number = 10 * number + <int> digit - <int> ord("0")
+        if not 0 <= number < len(self.attempts) or self.attempts[number] is None:
+            raise KeyError(uid)
+        return <Attempt> self.attempts[number]
 
     def columns(self):
         """The fields of ``Attempts`` without the texts: a view (F, A)."""
@@ -63,6 +74,7 @@ cdef class DirectPods(Feed):
         self.log_FA[STATE, number], self.log_FA[WAIT_REASON, number] = UNSCHEDULED, 0
         attempt.number, attempt.pod, attempt.nominated = number, pod, ""
         self.current[pod] = attempt
+        self.attempts.append(attempt)
         return self.write(CREATED, attempt, None)
 
     cdef int grow(self) except -1:
@@ -87,7 +99,7 @@ cdef class DirectPods(Feed):
 
     cpdef bint bind(self, PodInfo info, node_name, annotations) except -1:
         """Bind a Pod that the scheduler has assumed as ``info``; false if it is gone."""
-        cdef Attempt attempt = self.attempts[info.uid]
+        cdef Attempt attempt = self.attempt(info.uid)
         if self.log_FA[ENDED_NS, attempt.number] != NEVER:
             return False
         attempt.info = info
@@ -100,11 +112,11 @@ cdef class DirectPods(Feed):
 
     cdef bint exists(self, uid) except -1:
         """Whether an attempt that the scheduler knows has not ended."""
-        return self.log_FA[ENDED_NS, (<Attempt?> self.attempts[uid]).number] == NEVER
+        return self.log_FA[ENDED_NS, self.attempt(uid).number] == NEVER
 
     def set_shared_gpu(self, uid, int64_t device):
         """Record the GPU that a Pod has a share of."""
-        self.log_FA[SHARED_GPU, (<Attempt?> self.attempts[uid]).number] = device
+        self.log_FA[SHARED_GPU, self.attempt(uid).number] = device
 
     def pods_on(self, int64_t node):
         """The Pods that exist on a node, by its number; for -1, the pending ones."""
@@ -115,7 +127,7 @@ cdef class DirectPods(Feed):
 
     def end_attempt(self, uid, int state):
         """End an attempt that the scheduler knows, unless it has ended already."""
-        self.end(self.attempts[uid], state)
+        self.end(self.attempt(uid), state)
 
     cdef int end(self, Attempt attempt, int state) except -1:
         if self.log_FA[ENDED_NS, attempt.number] == NEVER:
@@ -146,8 +158,7 @@ cdef class DirectPods(Feed):
         self.travelling = []
         for change, attempt, detail in batch:
             if change == CREATED:
-                attempt.info = self.watcher.created(attempt.pod, str(attempt.number))
-                self.attempts[attempt.info.uid] = attempt
+                attempt.info = self.watcher.created(attempt.pod, f"{attempt.number}")
             elif change == FAILED:
                 attempt.seen_failure = detail[0]
                 if detail[1] or attempt.info._obj is not None:  # it may be or have been nominated
@@ -160,7 +171,7 @@ cdef class DirectPods(Feed):
             elif change == STARTED:
                 self.watcher.started(attempt.info, (self.origin_ns + self.log_FA[READY_NS, attempt.number]) // SECOND)
             else:
-                del self.attempts[attempt.info.uid]
+                self.attempts[attempt.number] = None
                 self.watcher.ended(attempt.info, attempt.is_seen_bound)
 
     # ---- the kubelets --------------------------------------------------------------------------------------------------------
@@ -173,10 +184,24 @@ cdef class DirectPods(Feed):
             return 0
         self.report(attempt, RUNNING)
         if self.duration_ns_J[job] != NEVER:
-            self.kernel.insert(now_ns + self.duration_ns_J[job], 0, self.exit_call, (attempt, COMPLETED))
+            self.exits.insert(now_ns + self.duration_ns_J[job], 0, self.exit_call, (attempt, COMPLETED))
+            self.await_exit(now_ns + self.duration_ns_J[job])
         if self.deadline_ns_J[job] != NEVER:
             self.kernel.insert(now_ns + self.deadline_ns_J[job], PRIORITY_STANDING, self.exit_call, (attempt, TIMED_OUT))
         return 0
+
+    cdef int await_exit(self, int64_t time_ns) except -1:
+        """Only the first exit is in the kernel, whose many short-lived events then pass through a small heap."""
+        if time_ns != NEVER and (self.next_exit_ns == NEVER or time_ns < self.next_exit_ns):
+            self.next_exit_ns = time_ns
+            self.kernel.insert(time_ns, 0, self.exits_call, ())
+        return 0
+
+    def _run_exits(self):
+        if self.kernel.now_ns == self.next_exit_ns:
+            self.exits.dispatch(self.next_exit_ns, -1, False)
+            self.next_exit_ns = NEVER
+            self.await_exit(self.exits.next_time())
 
     def _exit(self, Attempt attempt, int outcome):
         if self.log_FA[ENDED_NS, attempt.number] == NEVER:

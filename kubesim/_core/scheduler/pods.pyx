@@ -10,6 +10,9 @@ from kubesim._core.scheduler.placement cimport Demand
 
 from inspect import signature
 
+cdef extern from "Python.h":
+    void PyObject_GC_UnTrack(void *op)
+
 cdef enum:
     PARTS_MAX = 32
     WHOLE_SECONDS = 19  # characters of an RFC 3339 time
@@ -33,6 +36,7 @@ cdef class Facts:
         other.priority, other.volume_count, other.features = self.priority, self.volume_count, self.features
         other.has_claims, other.has_pod_terms, other.cached_terms = self.has_claims, self.has_pod_terms, self.cached_terms
         other.demand, other.source, other.index = demand, source, index
+        PyObject_GC_UnTrack(<void *> other)  # it is in no cycle, and a replay holds very many
         return other
 
     @property
