@@ -38,9 +38,10 @@ $(STAMPS)/dev: $(STAMPS)/build
 	@$(LINK) '.[test,check,docs]'
 	@touch $@
 
-run: $(STAMPS)/build    ## set up, show the flow of a Deployment, then 10,000 Pods on 1,000 nodes
+run: $(STAMPS)/build    ## set up, show the flow of a Deployment, start 10,000 Pods, then replay 200,000 with a queue
 	@$(BIN)/kubesim run --flow
 	@$(BIN)/kubesim run --nodes 1000 --pods 10000
+	@$(BIN)/kubesim replay --generate 200000
 
 $(STAMPS)/debian: tools/debian_packages.sh
 	@mkdir -p $(STAMPS)

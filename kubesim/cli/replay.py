@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from kubesim.cli import options as shared
+from kubesim.cli.errors import BadInput
 from kubesim.cli.progress import ReplayProgress
 from kubesim.cli.reporting import print_json, print_report, print_warnings, report_option
 
@@ -17,14 +18,17 @@ JSON_SAMPLES, TEXT_SAMPLES, CAUSES_MAX, OWNERS_MAX = 200, 10, 5, 10
 
 
 @click.command()
-@click.argument("trace")
+@click.argument("trace", required=False)
+@click.option("--generate", type=int, metavar="N", help="Replay N generated Pods with a queue, on generated nodes, in place of TRACE.")
 @shared.cluster_options
 @shared.trace_options
 @shared.cluster_option("--queue", metavar="NAME", help=shared.QUEUE_HELP)
 @shared.json_option
 @shared.output_options
 @report_option
-def replay(trace: str, as_json: bool, output: str | None, table_format: str, report: str | None, **inputs: Any) -> None:
+def replay(
+    trace: str | None, generate: int | None, as_json: bool, output: str | None, table_format: str, report: str | None, **inputs: Any
+) -> None:
     """Replay a trace of Pods: waits, makespan and allocation over time.
 
     TRACE is a table with the columns arrival, duration, cpu and memory, a public trace as it is published (SWF, sacct, Batsim, Helios,
@@ -32,6 +36,7 @@ def replay(trace: str, as_json: bool, output: str | None, table_format: str, rep
 
     \b
     Examples:
+      kubesim replay --generate 1000000
       kubesim replay examples/trace --report report.html
       kubesim replay pods.csv --nodes-file nodes.csv --json
       kubesim replay openb/ --nodes 12 --scheduler-config packing.yaml --output results
@@ -39,19 +44,24 @@ def replay(trace: str, as_json: bool, output: str | None, table_format: str, rep
       kubesim replay jobs.csv --nodes 20 --column arrival=submitted:ms --column memory=ram:GiB
     """
     started = time.perf_counter()
+    if (trace is None) == (generate is None):
+        raise BadInput("expected either a TRACE or --generate N")
     shared.check_output(output, table_format)
     from kubesim.drive.session import steady_collector
+    from kubesim.studies.synthetic import generate_trace
     from kubesim.studies.workload import read_workload
 
     click.get_current_context().with_resource(steady_collector())
     with shared.bad_input():
         options = shared.cluster_arguments()
         seed = options.get("seed", 0)
-        workload = read_workload(trace, nodes=options.get("nodes"), **inputs)
+        source = trace if generate is None else generate_trace(generate, seed)
+        workload = read_workload(source, nodes=options.get("nodes"), **inputs)
         run = workload.start(workload.configure(options), seed)
     with ReplayProgress(run.player) as progress:
         results = run.finish(progress.update)
-    shared.save_output(output, table_format, results, report, lambda: results.report(f"kubesim replay {trace}"))
+    title = f"kubesim replay {trace or f'--generate {generate}'}"
+    shared.save_output(output, table_format, results, report, lambda: results.report(title))
     print_warnings(results.warnings)
     if as_json:
         facts = {"seed": seed, "mode": run.mode, "mode_reason": run.mode_reason}
@@ -60,7 +70,7 @@ def replay(trace: str, as_json: bool, output: str | None, table_format: str, rep
         facts |= {"nodes": len(results.nodes), "metrics": results.metrics, "owners": list(results.owners)}
         print_json({**facts, "warnings": results.warnings, "series": list(series)})
     else:
-        _print(results)
+        _print(results, f"Replayed in {run.mode} mode in {time.perf_counter() - started:.1f} s: {run.mode_reason}.")
 
 
 def _sample(series: "Table", steps: int) -> "Table":
@@ -72,7 +82,7 @@ def _sample(series: "Table", steps: int) -> "Table":
     return series.from_rows({**row, "time": moment} for row, moment in zip(series.take(time_T.searchsorted(times, "right") - 1), times))
 
 
-def _print(results: "Results") -> None:
+def _print(results: "Results", how: str) -> None:
     from kubesim.report import Section
     from kubesim.report.units import percent, time_unit
     from kubesim.results import sections
@@ -98,3 +108,4 @@ def _print(results: "Results") -> None:
         Section("", ("Pods", "waited because of"), causes),
     ]
     print_report(results.answer(), tables)
+    click.echo(f"\n{how}")

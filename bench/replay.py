@@ -1,0 +1,57 @@
+"""Trace replay: a generated queue, public traces, and a plain SimPy model of openb beside kubesim."""
+
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import click
+import numpy as np
+
+import kubesim
+from bench.peers import simpy_model
+from kubesim.studies.synthetic import generate_trace
+
+ALIBABA_MACHINE = {"cpu": 64, "memory": "256Gi"}  # the trace gives memory as a fraction of a machine
+
+
+def timed(function: Callable[[], Any]) -> tuple[Any, float]:
+    """The result of a call, and its CPU seconds."""
+    start = time.process_time()
+    return function(), time.process_time() - start
+
+
+def replayed(name: str, run: Callable[[], kubesim.Results]) -> float:
+    """Print the speed of a replay in which every Pod must run; return its microseconds per Pod."""
+    results, seconds = timed(run)
+    metrics = results.metrics
+    assert results.mode == "direct" and metrics["pods_unscheduled"] == 0 and metrics["makespan_seconds"], metrics
+    queued = np.mean(results.pods.array("wait") > 1)
+    click.echo(f"{name:22} {metrics['pods']:10,} Pods {seconds:7.2f} s {metrics['pods'] / seconds:9,.0f} Pods/s  {queued:4.0%} queue")
+    return 1e6 * seconds / metrics["pods"]
+
+
+def beside_simpy(folder: Path) -> None:
+    """Both read the files, place every Pod on a node that fits, and compute the waits. SimPy takes the first such node."""
+    ours = replayed("openb", lambda: kubesim.replay(folder))
+    waits, seconds = timed(lambda: simpy_model.replay_openb(folder))
+    assert len(waits) == kubesim.read_trace(folder, warn=lambda text: None).pod_count
+    ratio = ours * len(waits) / 1e6 / seconds
+    click.echo(f"{'openb, SimPy':22} {len(waits):10,} Pods {seconds:7.2f} s: kubesim takes {ratio:.2f} times as long")
+
+
+@click.command()
+@click.option("--pods", default=1_000_000, show_default=True, help="The size of the generated trace.")
+@click.option("--openb", type=click.Path(exists=True, path_type=Path), help="The folder of the openb trace.")
+@click.option("--alibaba", type=click.Path(exists=True), help="Alibaba's batch tasks with their instances.")
+@click.option("--alibaba-nodes", default=100, show_default=True, help="Machines of 64 cores for those.")
+def main(pods: int, openb: Path | None, alibaba: str | None, alibaba_nodes: int) -> None:
+    """Measure CPU time from the input to the metrics."""
+    kubesim.replay(generate_trace(50))
+    queue = replayed("generated", lambda: kubesim.replay(generate_trace(pods)))
+    if openb is not None:
+        beside_simpy(openb)
+    if alibaba is not None:
+        nodes = [{**ALIBABA_MACHINE, "count": alibaba_nodes}]
+        cost = replayed("alibaba-batch-tasks", lambda: kubesim.replay(alibaba, nodes, machine=ALIBABA_MACHINE))
+        click.echo(f"an instance costs {cost / queue:.2f} times a generated Pod")
