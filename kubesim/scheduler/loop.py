@@ -133,6 +133,10 @@ class SchedulingLoop(Batches):
         """Bind the held Pod to a node that can take it, or with None decide as usual, and go on."""
         queued, self.held = self.held, None
         assert queued is not None
+        if node_name is not None and self.shortcut is not None and self.shortcut.bind_at(queued, self.engine.table.find(node_name)):
+            self.is_busy = False
+            self.run_batch()
+            return
         decision = self._decide(queued) if node_name is None else Decision(queued.info, SCHEDULED, node_name)
         if self.config.cycle_ns:
             self.kernel.after(self.config.cycle_ns, self._end_cycle, queued, decision)

@@ -5,8 +5,9 @@ Dimension key: N rows of the node table, R resources.
 
 from collections.abc import Callable
 from functools import cached_property
-from numbers import Integral
 from typing import Any
+
+import numpy as np
 
 from kubesim.errors import PluginError
 from kubesim.kernel.time import SECOND
@@ -89,7 +90,7 @@ class Decisions:
         """Run to the next decision; None at the end."""
         player, self.current = self._player, None
         while self.current is None and (pod := player.next_decision(self._until_ns)) is not None:
-            if (feasible := player.feasible()).any():
+            if b"\1" in (feasible := player.feasible()).tobytes():  # several times as fast as any()
                 self.current = Decision(player, pod, feasible)
             else:
                 player.decide()
@@ -100,7 +101,7 @@ class Decisions:
         if self.current is None:
             raise RuntimeError("the replay has ended, or has not begun; call reset()")
         feasible = self.current.feasible
-        is_index = isinstance(row, Integral) and not isinstance(row, bool) and 0 <= int(row) < len(feasible)
+        is_index = isinstance(row, int | np.integer) and not isinstance(row, bool) and 0 <= row < len(feasible)
         if row is not None and not (is_index and feasible[row]):
             raise ValueError(f"{row!r} is no feasible row for {self.current}; expected an index at which feasible is true, or None")
         self._player.decide(None if row is None else int(row), feasible)
@@ -118,5 +119,5 @@ class Decisions:
 
 
 def _read_only(array: Any) -> Any:
-    array.flags.writeable = False
+    array.setflags(write=False)
     return array

@@ -50,9 +50,11 @@ class SchedulingEnv(gymnasium.Env[Observation, Any]):
         self.replay, self._reward = SteppedReplay(trace, nodes, **options), reward
         self.resources = self.replay.trace.resources
         first = self._first(None)
-        allocatable_NR = np.column_stack([first.allocatable(name) for name in self.resources])
-        self._scale_R = 1 / np.maximum(allocatable_NR.max(axis=0), 1)
-        self._allocatable_NR = (allocatable_NR * self._scale_R).astype(np.float32)
+        self._size_NR = allocatable_NR = np.column_stack([first.allocatable(name) for name in self.resources])
+        self._columns = np.array([self.replay.table.columns.find(name) for name in self.resources])
+        largest_R = np.maximum(allocatable_NR.max(axis=0), 1)
+        self._scale_R, self._largest_NR = 1 / largest_R, np.tile(largest_R.astype(np.float32), (len(allocatable_NR), 1))
+        self._allocatable_NR = allocatable_NR.astype(np.float32) / self._largest_NR
         count, shape = len(allocatable_NR), allocatable_NR.shape
         shares = {name: spaces.Box(0, 1, size) for name, size in (("request", shape[1:]), ("free", shape), ("allocatable", shape))}
         self.observation_space = spaces.Dict({**shares, "action_mask": spaces.MultiBinary(count + 1)})
@@ -91,12 +93,12 @@ class SchedulingEnv(gymnasium.Env[Observation, Any]):
         return mask
 
     def _observe(self, decision: Decision | None) -> Observation:
-        free_NR = self._allocatable_NR.copy()
-        request_R = np.zeros(len(self.resources), np.float32)
-        if decision is not None:
-            request_R[:] = np.minimum(self.replay.trace.requests_PR[decision.index] * self._scale_R, 1)
-            for column, name in enumerate(self.resources):
-                free_NR[:, column] = decision.free(name) * self._scale_R[column]
-            np.maximum(free_NR, 0, out=free_NR)
+        used_NR = self.replay.table.used_NR[: len(self._size_NR)].take(self._columns, axis=1)
+        free_NR = (self._size_NR - used_NR).astype(np.float32)
+        free_NR /= self._largest_NR
+        if decision is None:
+            request_R = np.zeros(len(self.resources), np.float32)
+        else:
+            request_R = (self.replay.trace.requests_PR[decision.index] * self._scale_R).astype(np.float32)
         mask = self.action_masks().view(np.int8)
         return {"request": request_R, "free": free_NR, "allocatable": self._allocatable_NR.copy(), "action_mask": mask}

@@ -119,7 +119,9 @@ class Player(Feed):
 
     def feasible(self) -> Any:
         """Return whether each row of the node table can take the Pod of ``next_decision``: a bool array."""
-        info = self._held()
+        info, scheduler = self._held(), self.scheduler
+        if scheduler.shortcut is not None and (feasible_N := scheduler.shortcut.feasible(scheduler.held)) is not None:
+            return feasible_N
         try:
             return self.engine.placers[info.facts.scheduler_name].feasible(info)
         except CycleError:
@@ -130,10 +132,11 @@ class Player(Feed):
 
         ``feasible`` is the answer of ``feasible()``, if the caller has it.
         """
-        info, table = self._held(), self.engine.table
+        info, scheduler = self._held(), self.scheduler
+        table = scheduler.engine.table
         if row is not None and not (0 <= row < table.row_count and (self.feasible() if feasible is None else feasible)[row]):
             raise ValueError(f"row {row} cannot take the Pod {info.key}; expected a row for which feasible() is true, or None")
-        self.scheduler.resume(None if row is None else table.names[row])
+        scheduler.resume(None if row is None else table.names[row])
         self.kernel.stopped()
 
     def _held(self) -> PodInfo:

@@ -5,6 +5,8 @@ from typing import Any
 
 from kubesim.kernel.time import SECOND
 from kubesim.results import Results
+from kubesim.results.attempts import State
+from kubesim.scheduler import NodeTable
 from kubesim.studies.decisions import Decision, Decisions
 from kubesim.studies.workload import read_workload
 from kubesim.workload.csv_rows import Source
@@ -48,16 +50,18 @@ class SteppedReplay:
         self._run = self._workload.start(self._config, seed)
         assert self._run.player is not None
         self._player, self.wait_seconds = self._run.player, 0.0
+        self._arrival_ns_P = memoryview(self.trace.arrival_ns_P)  # its items are plain integers
         self._requeued_ns: dict[int, int] = {}
         self._decisions = Decisions(self._player, self._run.until_ns)
         self._player.on_bind.append(self._bound)
         self._player.on_end.append(self._ended)
 
     def _bound(self, pod: int, node_name: str) -> None:
-        self.wait_seconds += (self._player.now_ns - self._requeued_ns.pop(pod, int(self.trace.arrival_ns_P[pod]))) / SECOND
+        self.wait_seconds += (self._player.now_ns - self._requeued_ns.pop(pod, self._arrival_ns_P[pod])) / SECOND
 
     def _ended(self, pod: int, state: int) -> None:
-        self._requeued_ns[pod] = self._player.now_ns
+        if state != State.COMPLETED:
+            self._requeued_ns[pod] = self._player.now_ns
 
     @property
     def trace(self) -> Trace:
@@ -65,9 +69,9 @@ class SteppedReplay:
         return self._player.trace
 
     @property
-    def node_count(self) -> int:
-        """The number of nodes at the start."""
-        return len(self._config.all_nodes)
+    def table(self) -> NodeTable:
+        """The scheduler's node table, until the next ``reset``."""
+        return self._player.engine.table
 
     @property
     def time(self) -> float:

@@ -16,6 +16,8 @@ from kubesim._core.scheduler.room cimport ChangeLog
 from kubesim._core.scheduler.scan cimport Scan
 from kubesim._core.scheduler.waiting cimport QueuedPod
 
+from numpy import bool_ as BOOL, empty
+
 
 cdef class DirectCycle(Shortcut):
     """For Pods from ``Infos``, in a profile without custom plugins."""
@@ -45,6 +47,25 @@ cdef class DirectCycle(Shortcut):
             return 0
         return self.bind_gang(info, plan) if info.facts.group else self.place(info, plan)
 
+    def feasible(self, QueuedPod queued not None):
+        cdef PodInfo info = queued.info
+        cdef tuple plan = None if len(self.nominator) or not self.is_ordinary(info) else self.plan_of(info)
+        if plan is None or not (<Scan> plan[0]).start(info.facts.demand, info.facts.demand):
+            return None
+        (<Scan> plan[0]).apply(plan[1])
+        cdef Py_ssize_t row, count = len(self.names)
+        feasible_N = empty(count, BOOL)
+        cdef unsigned char[::1] flags_N = feasible_N
+        for row in range(count):
+            flags_N[row] = (<Scan> plan[0]).totals.values[row] > -INFINITY
+        return feasible_N
+
+    def bind_at(self, QueuedPod queued not None, Py_ssize_t row):
+        cdef PodInfo info = queued.info
+        if len(self.nominator) or info.facts.group or not self.is_ordinary(info) or self.plan_of(info) is None:
+            return False
+        return self.enter(info, row)
+
     cdef bint is_ordinary(self, PodInfo info) except -1:
         """Whether it was never nominated, which makes a new record, and has not been deleted meanwhile."""
         return info.template is not None and self.store.exists(info.uid)
@@ -66,8 +87,9 @@ cdef class DirectCycle(Shortcut):
         scan.apply(plan[1])
         scan.apply(plan[2])
         row = scan.select()
-        if row < 0:
-            return False
+        return row >= 0 and self.enter(info, row)
+
+    cdef bint enter(self, PodInfo info, Py_ssize_t row) except -1:
         info.node_name = self.names[row]
         self.cached[info.uid] = info
         self.residents.enter(info, row)

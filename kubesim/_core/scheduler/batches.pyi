@@ -4,7 +4,9 @@ from kubesim.kernel.loop import Kernel
 from kubesim.kernel.wake import Wakeup
 from kubesim.scheduler.queue import SchedulingQueue
 
-class Shortcut: ...
+class Shortcut:
+    def feasible(self, queued: Any) -> Any: ...
+    def bind_at(self, queued: Any, row: int) -> bool: ...
 
 class Batches:
     kernel: Kernel

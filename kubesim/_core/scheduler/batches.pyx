@@ -16,6 +16,13 @@ cdef class Shortcut:
         """Bind a popped Pod, with its gang; how many Pods that were. 0 leaves it to the loop."""
         return 0
 
+    def feasible(self, QueuedPod queued):
+        """Whether each row can take a popped Pod, as a bool array. None leaves that to the loop."""
+
+    def bind_at(self, QueuedPod queued, Py_ssize_t row):
+        """Bind a popped Pod to a feasible row. False leaves it to the loop."""
+        return False
+
 
 cdef class Batches:
     """The base of ``SchedulingLoop``, which defines ``_attempt``. Nothing is popped while ``is_busy``."""
