@@ -10,6 +10,7 @@ from typing import Any
 import click
 
 from kubesim.cli.main import EXIT_BAD_INPUT
+from kubesim.cli.reporting import print_error
 from kubesim.server.etcd.files import BadDataDir
 from kubesim.server.etcd.flags import BadFlags, Flags, Tls
 
@@ -65,11 +66,11 @@ def _told(what: str) -> Iterator[None]:
     try:
         yield
     except BadSnapshot as error:
-        print(f"{what}: the file {error}", file=sys.stderr)
+        print_error(f"the file {error}", what)
     except (BadFlags, BadDataDir, CannotStart) as error:
-        print(f"{what}: {error}", file=sys.stderr)
+        print_error(str(error), what)
     except OSError as error:
-        print(f"{what}: {error.filename or 'the data directory'}: {error.strerror}", file=sys.stderr)
+        print_error(f"{error.filename or 'the data directory'}: {error.strerror}", what)
     else:
         return
     raise SystemExit(EXIT_BAD_INPUT)

@@ -2,6 +2,7 @@
 
 import time
 from dataclasses import replace
+from textwrap import fill
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -9,7 +10,7 @@ import click
 from kubesim.cli import options as shared
 from kubesim.cli.errors import BadInput
 from kubesim.cli.progress import ReplayProgress
-from kubesim.cli.reporting import print_json, print_report, print_warnings, report_option
+from kubesim.cli.reporting import print_json, print_report, print_text, print_warnings, report_option
 
 if TYPE_CHECKING:
     from kubesim.results import Results, Table
@@ -108,4 +109,4 @@ def _print(results: "Results", how: str) -> None:
         Section("", ("Pods", "waited because of"), causes),
     ]
     print_report(results.answer(), tables)
-    click.echo(f"\n{how}")
+    print_text(f"\n{fill(how, 100)}")

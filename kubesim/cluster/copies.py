@@ -79,6 +79,8 @@ class Copies:
         with malformed_as_error(snapshot):
             cluster = cls._of(config)
         defaulted = [f"the cluster was saved with its own {name}, and now has the default" for name in _missing(snapshot, options)]
+        if snapshot is paths[0] and not (hold and replace_pods):
+            defaulted.append("hold and replace_pods have no effect on a dump that was read already; pass them to read_snapshot")
         cluster.warnings += [Problem(snapshot.source, text) for text in (*snapshot.warnings, *defaulted)]
         if config.autoscaler is None:
             cluster.warnings += [Problem(SUGGESTION, text) for text in suggestions(cluster.parts.apiserver.peek_all)]

@@ -7,6 +7,7 @@ import pytest
 from kubesim import Cluster, ClusterConfig, replay
 from kubesim.cluster.config import configure, duration_ns
 from kubesim.scheduler import ScalarPlugin, SchedulerConfig, SchedulingEngine
+from kubesim.snapshot import read_snapshot
 from kubesim.testing.builders import node
 
 
@@ -113,6 +114,10 @@ class Nowhere(ScalarPlugin):
 )
 def test_an_argument_without_effect_is_reported(options, source):
     assert [each.source for each in Cluster(**options).warnings] == [source]
+
+
+def test_reading_options_beside_a_dump_that_was_read_are_reported():
+    assert "have no effect" in str(Cluster.from_snapshot(read_snapshot([node("a")]), hold=False).warnings)
 
 
 def test_an_engine_warns_of_a_plugin_that_does_not_run():
