@@ -18,7 +18,8 @@ PARTS_MAX = 1 << 16
 NULLABLE = frozenset(("lastProbeTime", "lastTransitionTime", "eventTime", "firstTimestamp", "lastTimestamp"))  # as servers write them
 # The ends of the names of the definitions whose required fields a simulation reads. Elsewhere a dump may be shortened.
 SIMULATED = (
-    "Spec", "Selector", "SelectorRequirement", "Term", "TopologySpreadConstraint", ".Container", ".Volume", ".Taint", "ContainerPort",
+    "DeploymentSpec", "SetSpec", "JobSpec", "PodSpec", "AutoscalerSpec", "ResourceSliceSpec", "VolumeAttachmentSpec",
+    "Selector", "SelectorRequirement", "Term", "TopologySpreadConstraint", ".Container", ".Volume", ".Taint", "ContainerPort",
     "CSIPersistentVolumeSource", "ResourceSlice", "ResourcePool", ".Device", "CSINodeDriver",
 )  # fmt: skip
 _SCALARS = {"s": str, "y": str, "t": str, "u": str, "i": int, "l": int, "b": bool}
