@@ -45,7 +45,8 @@ cdef class Backlog:
     cpdef tuple cut(self, int64_t sequence, int64_t priority, int64_t since)
     cdef int follow_shape(self) except -1
     cdef int refresh(self) except -1
-    cdef int begin_search(self, int64_t priority, int64_t since) except -1
+    cdef int begin_search(self, int64_t priority, int64_t since, int64_t sequence) except -1
+    cdef bint may_fit(self, const int64_t *requests) noexcept
     cdef int64_t search(self, int64_t slot) except -2
     cdef bint passes(self, int64_t slot) except -1
     cdef int64_t copies_on(self, int64_t slot, bytes mask, int plane, bint everywhere) except -1

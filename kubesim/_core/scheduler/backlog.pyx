@@ -2,7 +2,7 @@
 
 A slot is one Pod: its class, its nominated row, its W requests, and how many copies of it must fit (a gang). A class has a mask of rows
 (bytes; None lets its Pods pass always) and selects a plane of the room. A sequence of slots is a treap, named by its root. Each subtree
-knows its smallest requests, so a search skips those that exceed the largest room, and cutting and joining take O(log n).
+knows its smallest requests, so a search skips those that fit on no changed row, and cutting and joining take O(log n).
 The reference is in tests/scheduler/test_backlog_search.py.
 
 Dimension key: S slots, C classes, K changed rows, W resources (see room.pyx).
@@ -86,7 +86,7 @@ cdef class Backlog:
         slot = self.new_slot(facts.demand, copies)
         self.assign(slot, number)
         if facts is not self.proved or self.changes.clock != self.proved_at or copies != self.proved_copies:
-            self.begin_search(facts.priority, 0)
+            self.begin_search(facts.priority, 0, slot)
             if self.passes(slot):
                 self.release(slot)
                 return self._admit(pod, rejected_by, copies, key) if self.table.index_of_pods.carriers else EMPTY
@@ -180,8 +180,10 @@ cdef class Backlog:
 
         All its Pods have this priority, and none was worth an attempt at the ``clock`` ``since``.
         """
+        if sequence == EMPTY:
+            return EMPTY, EMPTY, EMPTY
         self.refresh()
-        self.begin_search(priority, since)
+        self.begin_search(priority, since, sequence)
         cdef int64_t slot = self.search(sequence)
         if slot == EMPTY:
             return sequence, EMPTY, EMPTY
@@ -196,7 +198,8 @@ cdef class Backlog:
             self._refresh()
         return 0
 
-    cdef int begin_search(self, int64_t priority, int64_t since) except -1:
+    cdef int begin_search(self, int64_t priority, int64_t since, int64_t sequence) except -1:
+        """List the rows that changed and have room for the smallest requests of a sequence."""
         cdef Py_ssize_t row, column, number, count = 0
         cdef const int64_t *changed_at = &self.changes.changed_at[0]
         self.follow_shape()
@@ -209,6 +212,8 @@ cdef class Backlog:
         for row in range(len(self.room.pods)):
             if changed_at[row] > since:
                 self.room.update(row)
+                if not fits(&self.amounts_S2W[sequence, SMALLEST, 0], &self.room.room_N2W[row, PREEMPTED_PLANE, 0], self.width):
+                    continue
                 self.changed_K[count] = row
                 count += 1
                 for column in range(self.width):
@@ -221,7 +226,7 @@ cdef class Backlog:
 
     cdef int64_t search(self, int64_t slot) except -2:
         """The first slot of a subtree that passes. If there is one, the subtree is split into ``before``, it and ``after``."""
-        if slot == EMPTY or (self.prunes and not fits(&self.amounts_S2W[slot, SMALLEST, 0], &self.largest_W[0], self.width)):
+        if slot == EMPTY or (self.prunes and not self.may_fit(&self.amounts_S2W[slot, SMALLEST, 0])):
             return EMPTY
         cdef int64_t found = self.search(self.links_S5[slot, LEFT])
         if found != EMPTY:
@@ -236,6 +241,15 @@ cdef class Backlog:
             self.links_S5[slot, RIGHT], self.before = self.before, slot
         self.summarize(slot)
         return found
+
+    cdef bint may_fit(self, const int64_t *requests) noexcept:
+        """Whether any listed row has room for these requests, whatever the class."""
+        cdef Py_ssize_t index
+        if fits(requests, &self.largest_W[0], self.width):
+            for index in range(self.changed_count):
+                if fits(requests, &self.room.room_N2W[self.changed_K[index], PREEMPTED_PLANE, 0], self.width):
+                    return True
+        return False
 
     cdef bint passes(self, int64_t slot) except -1:
         cdef Py_ssize_t number = self.links_S5[slot, CLASS]
