@@ -110,3 +110,48 @@ def test_each_example_gets_a_new_served_cluster(kubesim, value):
 
 def test_the_fixture_takes_node_objects(kubesim_factory):
     assert kubesim_factory(nodes=[builders.node("big", cpu="64")]).cluster.get("Node", "big")["status"]["capacity"]["cpu"] == "64"
+
+
+def test_the_machine_finds_a_duplicate_from_a_stale_cache_with_its_defaults():
+    class Sites(ClusterMachine):
+        def setup(self):
+            self.cluster.apply(kit.definition())
+            self.cluster.add_controller("Site", kit.for_site(self.reconcile))
+
+        def reconcile(self, client, site):
+            if not client.list("ConfigMap", "default", f"site={kit.name_of(site)}"):
+                client.create(kit.make("ConfigMap", "copy-", site))
+
+        @rule(name=st.sampled_from("abc"))
+        def create(self, name):
+            self.cluster.apply(kit.site(name))
+
+        def check_converged(self):
+            assert len(self.cluster.list("ConfigMap", label_selector="site")) == len(self.cluster.list("Site")), "one each"
+
+    with pytest.raises(AssertionError, match="one each"):
+        run_state_machine_as_test(Sites, settings=settings(phases=[Phase.generate], report_multiple_bugs=False))
+    state = Sites()
+    state.choose_seed(0, False, [strategies.RequestFault("lost-answer", stale_cache=True)])
+    state.create("a")
+    with pytest.raises(AssertionError, match="one each"):
+        state.teardown()
+
+
+def drawn_specs(strategy):
+    specs = []
+    settings(FEW, max_examples=25)(given(strategy)(lambda obj: specs.append(obj["spec"])))()
+    return specs
+
+
+def test_an_open_schema_gives_varied_objects():
+    assert len({repr(each) for each in drawn_specs(strategies.custom_objects(kit.definition()))}) > 5
+
+
+def test_an_open_schema_gives_variations_of_examples(tmp_path):
+    (tmp_path / "blog.yaml").write_text(yaml.safe_dump(kit.site(image="web:1", replicas=2, tls=True)))
+    specs = drawn_specs(strategies.custom_objects(kit.definition(), examples=[tmp_path / "blog.yaml", kit.site(image="web:2", replicas=2)]))
+    assert {each["image"] for each in specs} == {"web:1", "web:2"} and {each.get("tls") for each in specs} == {True, False, None}
+    assert len({each["replicas"] for each in specs}) > 1
+    with pytest.raises(ValueError, match="examples has no Site"):
+        strategies.custom_objects(kit.definition(), examples=builders.pod())

@@ -176,7 +176,7 @@ class Run:
         except OperatorError as error:
             if not self.trace.hit_count:
                 raise
-            self._fail(Finding("operator", str(error)))
+            self._fail(Finding("operator", str(error).partition("; its output:")[0]))
         except BaseException as error:
             if not _is_failure(error):
                 raise

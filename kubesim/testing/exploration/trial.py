@@ -64,4 +64,8 @@ class Trials:
             for tail in dict.fromkeys((rest, earlier)):  # without the fault its retry is gone too, and later requests move up
                 if (smaller := self._judge.attempt(plan[:index] + tail)[1]) is not None:
                     return self._shrunk(smaller)
+            first = tuple(each._replace(after=0) if each.verb else each for each in rest)  # a restart repeats the requests of the start
+            if first not in (rest, earlier) and (smaller := self._judge.attempt(plan[:index] + first)[1]) is not None:
+                if smaller.name.rpartition("/")[0] == violation.name.rpartition("/")[0]:  # at another request it may be another bug
+                    return self._shrunk(smaller)
         return violation

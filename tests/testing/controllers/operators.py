@@ -41,3 +41,15 @@ def cleanup_without_a_finalizer(fixed):
     @(kopf.on.delete("sites") if fixed else kopf.on.event("sites", when=lambda type, **_: type == "DELETED"))  # noqa: A006
     async def delete(name, **_):
         call("delete_namespaced_config_map", name, "default", tolerating=404)
+
+
+def failed_read_taken_for_not_found(fixed):
+    @kopf.on.create("sites")
+    def create(body, **_):
+        try:
+            labels = call("read_namespace", "default").metadata.labels
+        except client.ApiException:
+            if fixed:
+                raise
+            labels = {}
+        call("create_namespaced_config_map", "default", make("ConfigMap", "blog", body, labels=labels), tolerating=409)
