@@ -57,6 +57,7 @@ nav:
   - reference/plugins.md
   - reference/annotations.md
   - reference/faults.md
+  - reference/explore.md
   - reference/rules.md
   - reference/file-formats.md
   - reference/trace-formats.md

@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import rule, run_state_machine_as_test
 
 from kubesim import Cluster
+from kubesim.errors import PluginError
 from kubesim.scheduler import Plugin
 from kubesim.testing import ClusterMachine, builders, strategies
 from tests.testing.controllers import kit
@@ -83,7 +84,7 @@ def test_the_machine_finds_a_scheduler_plugin_that_misses_new_nodes():
         points = np.array([10, 20, 30])
 
         def score(self, state, rows):
-            return self.points[rows]
+            return self.points if rows is None else self.points[rows]
 
         def score_row(self, state, row):
             return int(self.points[row])
@@ -98,7 +99,7 @@ def test_the_machine_finds_a_scheduler_plugin_that_misses_new_nodes():
 
     run_state_machine_as_test(Pods, settings=FEW)
     Pods.changes_nodes = True
-    with pytest.raises((IndexError, ValueError), match="out of bounds|broadcast"):
+    with pytest.raises((IndexError, PluginError), match="out of bounds|one value for each"):
         run_state_machine_as_test(Pods, settings=UNTIL_FOUND)
 
 
