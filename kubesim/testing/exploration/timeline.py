@@ -2,6 +2,8 @@
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import groupby
+from operator import itemgetter
 
 from kubesim.kernel.time import SECOND
 
@@ -30,7 +32,8 @@ def log(entries: Sequence[Entry], first_fault: int | None, start_ns: int) -> lis
 
 def _lines(entries: Iterable[Entry]) -> Iterator[Entry]:
     is_hidden = False
-    for time_ns, text in entries:
+    for text, repeats in groupby(entries, key=itemgetter(1)):  # a timer says the same again and again
+        time_ns = next(repeats)[0]
         for line in filter(str.strip, text.splitlines()):
             if frame := _FRAME.match(line):
                 is_hidden = bool(_LIBRARY.search(frame["file"]))

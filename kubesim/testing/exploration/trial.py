@@ -65,7 +65,7 @@ class Trials:
                 if (smaller := self._judge.attempt(plan[:index] + tail)[1]) is not None:
                     return self._shrunk(smaller)
             first = tuple(each._replace(after=0) if each.verb else each for each in rest)  # a restart repeats the requests of the start
-            if first not in (rest, earlier) and (smaller := self._judge.attempt(plan[:index] + first)[1]) is not None:
-                if smaller.name.rpartition("/")[0] == violation.name.rpartition("/")[0]:  # at another request it may be another bug
-                    return self._shrunk(smaller)
+            smaller = None if first in (rest, earlier) else self._judge.attempt(plan[:index] + first)[1]
+            if smaller is not None and smaller.name.rpartition("/")[0] == violation.name.rpartition("/")[0]:  # not another bug
+                return self._shrunk(smaller)
         return violation
