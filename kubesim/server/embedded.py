@@ -144,7 +144,13 @@ class Embedded:
         if not self.is_running:
             coroutine.close()
             raise RuntimeError("the server is closed; use it inside its with block")
-        return asyncio.run_coroutine_threadsafe(coroutine, self._loop).result()
+        result = asyncio.run_coroutine_threadsafe(coroutine, self._loop).result()
+        self._check_operators()
+        return result
+
+    def _check_operators(self) -> None:
+        for operator in [*self._operators]:
+            operator.check()
 
     def _guard(self, client: Any, method: str) -> None:
         """Make a client's method raise in the server's thread, which cannot respond while it waits."""
@@ -194,7 +200,7 @@ class Embedded:
 
         ``path``, ``namespaces`` and ``env`` are as for ``Cluster.add_operator``. Its timers and back-offs follow the cluster's clock,
         and real time while that is paused. kopf's default back-offs are shortened to at most 0.2 s, and it posts no Events.
-        Raises OperatorError, a RuntimeError, if it does not start.
+        Raises OperatorError, a RuntimeError, if it does not start. If it exits or hangs later, the next call raises that.
         """
         from kubesim.server.operators.program import Program
         from kubesim.server.operators.served_kopf import ServedKopf
@@ -212,6 +218,7 @@ class Embedded:
                 self._repeat(operator.has_stopped, STOP_SECONDS_MAX)
             finally:
                 self.call(operator.supervisor.remove, operator.name)
+        operator.check()
 
     def _repeat(self, is_done: Callable[[float], bool], seconds: float) -> None:
         deadline = monotonic() + seconds
@@ -267,6 +274,7 @@ class Embedded:
     async def _wait_for(self, test: Callable[[], bool], end_ns: int, deadline: float) -> bool:
         kernel, app, driver = self._process.guest.kernel, self._process.app, self._process.guest
         while not test():
+            self._check_operators()
             if kernel.now_ns >= end_ns and not isinstance(driver, Stepped):
                 return False
             next_ns = kernel.next_time()

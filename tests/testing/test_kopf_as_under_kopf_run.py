@@ -254,3 +254,12 @@ def test_a_finalizer_without_a_slash_is_a_warning_on_a_custom_resource():
     assert ["including a path" in str(each) for each in cluster.warnings if "prefer a domain-qualified" in str(each)] == [False, True]
     with pytest.raises(ManifestError, match="fully qualified"):
         cluster.apply({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "a", "finalizers": ["cleanup"]}})
+
+
+@pytest.mark.parametrize("clock", ["stepped", "real"])
+def test_the_exit_of_a_served_operator_reaches_the_test(kubesim_factory, write, clock):
+    served = kubesim_factory(time=clock)
+    path = write("main.py", "import kopf, sys\n@kopf.on.create('secrets')\ndef leave(**_): sys.exit(7)")
+    with pytest.raises(OperatorError, match=r"(?s)has exited.*SystemExit: 7"), served.kopf(path):
+        served.client.post("/api/v1/namespaces/default/secrets", {"metadata": {"name": "a"}})
+        served.wait_for(lambda _: False)

@@ -86,6 +86,7 @@ class App:
         self.control: Control | None = None
         self.audit: Audit | None = None
         self.is_stopping = False
+        self.is_handling = False  # a request that can wait for a webhook without blocking the loop
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""
@@ -177,13 +178,16 @@ class App:
     async def _settled(self, function: Callable[[Call], T], call: Call) -> T:
         """Call a function with a call, again from its beginning after every answer that it has to wait for. Raises ApiError."""
         while True:
+            self.is_handling = True
             try:
                 return function(call)
             except Suspended as pause:
                 answered: asyncio.Future[Any] = asyncio.get_running_loop().create_future()
                 pause.then(answered.set_result)
-                call.again(await answered)
-                self.wake()
+            finally:
+                self.is_handling = False
+            call.again(await answered)
+            self.wake()
 
     def _call_of(self, scope: Scope) -> Call:
         headers = [(name.decode("latin-1").lower(), value.decode("latin-1")) for name, value in scope["headers"]]

@@ -130,7 +130,7 @@ class Environment:
             former = configuration._default
             self._undo.callback(setattr, configuration, "_default", None if getattr(former, "host", "") == self.endpoint.url else former)
             configure = partial(_configure, self.endpoint, configuration)
-            self._undo.enter_context(patch.object(config.incluster_config.InClusterConfigLoader, "load_and_set", configure))
+            self._undo.enter_context(patch.object(config.incluster_config.InClusterConfigLoader, "load_and_set", staticmethod(configure)))
             if getattr(former, "host", "") != self.endpoint.url:
                 configure()
 

@@ -41,6 +41,7 @@ class KopfOperator(Operator):
     """Runs a kopf operator. ``app`` is the HTTP API of a cluster that is served already."""
 
     combinations = 10
+    is_in_step = True  # its requests are answered inside its turn
     blocked_seconds = 0.05  # of silence with a request open: the handler waits for the cluster
 
     def __init__(self, supervisor: Supervisor, name: str | None, program: Program, timeout: float, app: App | None = None) -> None:

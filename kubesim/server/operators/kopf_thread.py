@@ -134,6 +134,8 @@ class KopfThread(threading.Thread):
 
     def _tear_down(self) -> None:
         self.loop.set_exception_handler(lambda loop, context: None)
+        for worker in self.loop.workers:  # kopf would wait for one that hangs
+            worker.future.cancel()
         for _ in range(CANCELLATIONS_MAX):
             if not self.loop.cancel_tasks():
                 break

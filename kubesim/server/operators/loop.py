@@ -69,7 +69,7 @@ class SteppedLoop(asyncio.SelectorEventLoop):
         outer = asyncio._get_running_loop()
         task = outer and asyncio.current_task(outer)
         if task:  # from Python 3.14 on, a thread has one current task for all its loops
-            asyncio._leave_task(outer, task)
+            asyncio._leave_task(task.get_loop(), task)
         asyncio._set_running_loop(None)
         self.wait_seconds, self.deadline = wait_seconds, deadline
         try:
@@ -77,7 +77,7 @@ class SteppedLoop(asyncio.SelectorEventLoop):
         finally:
             asyncio._set_running_loop(outer)
             if task:
-                asyncio._enter_task(outer, task)
+                asyncio._enter_task(task.get_loop(), task)
 
     def timers(self) -> list[float]:
         """When the pending timers are due."""

@@ -50,6 +50,5 @@ def _run_file(name: str, path: Path) -> None:
     spec = spec_from_loader(name, loader)
     assert spec is not None
     module = sys.modules[name] = module_from_spec(spec)
-    exec(
-        loader.source_to_code(path.read_bytes(), str(path)), vars(module)
-    )  # no .pyc: one second is too coarse for a file that a test rewrites
+    code = loader.source_to_code(path.read_bytes(), str(path))  # a .pyc would miss a rewrite within the same second
+    exec(code, vars(module))

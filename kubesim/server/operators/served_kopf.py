@@ -9,6 +9,7 @@ from typing import Any
 
 import kopf
 
+from kubesim.cluster.custom.contract import OperatorError
 from kubesim.drive.stepped import Stepped
 from kubesim.kernel.time import MICROSECOND, MILLISECOND, SECOND
 from kubesim.server.apiserver.app import Receive, Scope, Send
@@ -39,10 +40,11 @@ class ServedKopf(KopfOperator):
         super().__init__(supervisor, supervisor.free_name(None, user), program, READY_SECONDS_MAX, process.app)
         self._driver = process.guest
         self._server_loop = asyncio.get_running_loop()
-        self._is_in_step = isinstance(process.guest, Stepped) and not process.flags.data_dir
-        if not self._is_in_step:
+        self.is_in_step = isinstance(process.guest, Stepped) and not process.flags.data_dir
+        if not self.is_in_step:
             self.gateway.serve, self.blocked_seconds = self._serve_in_server_loop, 0.001
         self.is_stopping = False
+        self.error: OperatorError | None = None
         self._polled = time.monotonic_ns(), self.kernel.now_ns
         self._paused_ns = 0
         self._short_timers = _ShortTimers()
@@ -80,7 +82,7 @@ class ServedKopf(KopfOperator):
         self._server_loop.call_later(POLL_NS / SECOND, self.poll)
         if isinstance(self._driver, Stepped):
             self._count_pause()
-        if self._paused_ns or not self._is_in_step:
+        if self._paused_ns or not self.is_in_step:
             self._wake()
 
     def _count_pause(self) -> None:
@@ -98,6 +100,7 @@ class ServedKopf(KopfOperator):
         thread = self.thread
         if thread is not None and thread.ready.is_set():
             return True
+        self.check()
         if thread is None or thread.exit is not None or time.monotonic() > deadline:
             raise self.failure("did not start")
         return False
@@ -114,7 +117,7 @@ class ServedKopf(KopfOperator):
         if not self.run_round(thread) or thread.exit is not None or time.monotonic() > deadline:
             self.kill()
             return True
-        if not self._is_in_step:
+        if not self.is_in_step:
             self._lead_ns += POLL_NS
         elif not gateway.waiting:
             thread.skip_to_next_timer()
@@ -123,13 +126,22 @@ class ServedKopf(KopfOperator):
     @property
     def waits_in_real_time(self) -> bool:
         """Whether a handler is blocked on something that the cluster's clock cannot bring about."""
-        return not self._is_in_step or any(each.is_alive() for each in self._detached)
+        return not self.is_in_step or any(each.is_alive() for each in self._detached)
 
     def turn(self) -> None:
         """Answer the requests of the last round, and run the next."""
         self._active = time.monotonic(), time.process_time()
-        if not self.is_stopping:
-            super().turn()
+        try:
+            if not self.is_stopping:
+                super().turn()
+        except OperatorError as error:  # the turn may have been the server's own doing, where nobody would see it
+            self.error = error
+
+    def check(self) -> None:
+        """Raise OperatorError, once, if the operator has exited or hangs."""
+        error, self.error = self.error, None
+        if error is not None:
+            raise error
 
     def _on_silence(self, thread: KopfThread) -> None:
         """Stop waiting for a blocked handler: it may be waiting for the test, which is waiting for the server."""
@@ -143,7 +155,7 @@ class ServedKopf(KopfOperator):
                 thread.loop.carry_on(worker)
 
     def _follow_timers(self, thread: KopfThread) -> None:
-        if self._is_in_step:
+        if self.is_in_step:
             super()._follow_timers(thread)
 
     def _own_timers(self, thread: KopfThread) -> list[int]:

@@ -57,13 +57,14 @@ class OperatorWebhooks:
         return next((port for port in ports if port in thread.loop.listeners), None)
 
     def ask(self, question: Question) -> Reply | None:
-        """Run the operator until it has answered. None for one of its own requests, which cannot wait in place."""
+        """Run the operator until it has answered. None if waiting here would keep the operator's own requests from being served."""
         port, operator = self._port(question), self._operator
         if port is None or operator.thread is None:
-            return self.others.ask(question)  # type: ignore[no-any-return]
-        if operator.gateway.loop.is_running():
+            return self.others.ask(question)
+        if operator.gateway.loop.is_running() or (operator.gateway.app.is_handling and not operator.is_in_step):
             return None
-        thread, replies = operator.thread, []
+        thread = operator.thread
+        replies: list[Reply] = []
         end = thread.loop.time() + question.timeout_ns / SECOND
         self._send(thread, question, port, replies.append)
         while not replies and operator.thread is thread and operator.gateway.is_open and thread.exit is None:
@@ -91,7 +92,7 @@ class OperatorWebhooks:
                 operator.wakeup.set()
 
         timer = operator.kernel.after(question.timeout_ns, finish, Reply(failure=DEADLINE))  # a blocked loop runs no timers
-        self._send(operator.thread, question, port, partial(operator.gateway.loop.call_soon_threadsafe, finish))
+        self._send(operator.thread, question, port, lambda reply: operator.gateway.loop.call_soon_threadsafe(finish, reply))
 
     def _send(self, thread: KopfThread, question: Question, port: int, done: Done) -> None:
         async def call() -> None:
