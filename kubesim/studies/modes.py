@@ -70,6 +70,9 @@ def _unmodelled(pod: Object, is_endless: bool) -> Iterator[str]:
     yield from (f"the annotation {key}" for key in metadata.get("annotations") or () if key.startswith("kubesim.dev/") and key not in known)
     for container in spec.get("containers") or ():
         yield from (f"the container's {field}" for field in container if field not in CONTAINER_FIELDS)
+        resources = container.get("resources") or {}
+        if not (resources.get("limits") or {}).keys() <= (resources.get("requests") or {}).keys():
+            yield "a limit without a request"
     applies = {
         "the containers": [container.get("image") for container in spec.get("containers") or ()] != [IMAGE],
         "spec.restartPolicy": (spec.get("restartPolicy", "Always") == "Always") != is_endless,

@@ -1,11 +1,12 @@
 """What a study adds to the arguments of ``Cluster``: a part of the nodes, and what a trace needs."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from ipaddress import IPv4Network
 from typing import Any
 
 from kubesim.api.gpus import GPU, SHARE_LABEL, SHARE_RESOURCE, WHOLE
-from kubesim.api.resources import amounts_of
+from kubesim.api.resources import PODS, amount_of, amounts_of
 from kubesim.cluster.config import ClusterConfig
 from kubesim.kubelet.models.contract import Image
 from kubesim.kubelet.models.default import DefaultModel, Latencies
@@ -21,6 +22,8 @@ from kubesim.workload.pools import Pool
 from kubesim.workload.trace_rows import IMAGE
 from kubesim.workload.traces import Trace
 
+ADDRESSES_DEFAULT, NETWORK_BITS_MAX = 253, 17  # of a node's Pod network
+LARGE_NETWORKS = 11 << 24  # 11.0.0.0
 INSTANT = Latencies(sandbox_ns=(0, 0), start_ns=(0, 0), resolve_ns=(0, 0), stop_ns=(0, 0))  # a recorded duration includes these
 
 
@@ -57,7 +60,7 @@ def for_trace(config: ClusterConfig, trace: Trace | None = None) -> ClusterConfi
     autoscaler = config.autoscaler
     if autoscaler is not None:
         autoscaler = replace(autoscaler, pools=tuple(map(prepared_pool, autoscaler.pools)), replaces_bare_pods=True)
-    return replace(config, nodes=tuple(map(prepared, config.nodes)), model=model, autoscaler=autoscaler)
+    return replace(config, nodes=tuple(_with_addresses(map(prepared, config.nodes))), model=model, autoscaler=autoscaler)
 
 
 def _with_pod_per_core(node: Object) -> Object:
@@ -67,6 +70,20 @@ def _with_pod_per_core(node: Object) -> Object:
         return node
     raised = {field: {**node["status"].get(field, {}), "pods": str(cores)} for field in ("capacity", "allocatable")}
     return {**node, "status": {**node["status"], **raised}}
+
+
+def _with_addresses(nodes: Iterable[Object]) -> Iterator[Object]:
+    """Give a larger Pod network to each node that may hold more Pods than the default one has addresses for."""
+    address = LARGE_NETWORKS
+    for node in nodes:
+        pods, spec = node["status"]["allocatable"].get(PODS, "0"), node.get("spec") or {}
+        if "podCIDR" in spec or (count := amount_of(PODS, pods)) <= ADDRESSES_DEFAULT:
+            yield node
+            continue
+        bits = min((count + 2).bit_length(), NETWORK_BITS_MAX)
+        address = -(-address >> bits) << bits
+        yield {**node, "spec": {**spec, "podCIDR": str(IPv4Network((address, 32 - bits)))}}
+        address += 1 << bits
 
 
 def with_share_resource(node: Object) -> Object:

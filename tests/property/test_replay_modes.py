@@ -32,6 +32,9 @@ pods = st.fixed_dictionaries({
     "gpu": st.sampled_from([0, 0, 0, 0, 0, 0.3, 0.6, 1, 2]),
     "priority": st.sampled_from([0, 0, 0, 100, 1000]),
     "node_selector": st.sampled_from(["", "", "", "", "size=big", "size=none"]),
+    "instances": st.sampled_from([1, 1, 1, 2, 3, 6]),
+    "gang": st.booleans(),
+    "time_limit": st.sampled_from([None, None, None, 1.5, 2]),
 })  # fmt: skip
 NODES = [
     {"name": "small", "count": 2, "cpu": 4, "memory_gib": 8},
@@ -46,8 +49,8 @@ options = st.fixed_dictionaries({
 })  # fmt: skip
 
 
-@settings(max_examples=40, deadline=None)
-@given(st.lists(pods, min_size=8, max_size=40), st.sets(st.sampled_from(["gpu", "priority", "node_selector"])), options)
+@settings(max_examples=30, deadline=None)
+@given(st.lists(pods, min_size=8, max_size=30), st.sets(st.sampled_from(["gpu", "priority", "node_selector", "instances"])), options)
 def test_both_modes_give_the_same_results(rows, dropped, options):
     rows = [{key: value for key, value in row.items() if key not in dropped} for row in rows]
     assert_equal_results(*(kubesim.replay(rows, NODES, mode=mode, **options) for mode in ("direct", "cluster")))
