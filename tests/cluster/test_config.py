@@ -117,7 +117,7 @@ def test_an_argument_without_effect_is_reported(options, source):
 
 
 def test_reading_options_beside_a_dump_that_was_read_are_reported():
-    assert "have no effect" in str(Cluster.from_snapshot(read_snapshot([node("a")]), hold=False).warnings)
+    assert "have no effect" in str(Cluster.from_snapshot(read_snapshot(list(configure(1).nodes)), hold=False).warnings)
 
 
 def test_an_engine_warns_of_a_plugin_that_does_not_run():
