@@ -59,11 +59,11 @@ class Collector:
         """Wrap a method of this engine, so that a scheduler that is not measured pays nothing."""
         untimed = getattr(engine, method)
 
-        def timed(argument: Any) -> Any:
+        def timed(argument: Any, **options: Any) -> Any:
             if self._selects is None or self._is_in_cycle:
-                return untimed(argument)
+                return untimed(argument, **options)
             self._is_in_cycle, start_ns = True, self._clock_ns()
-            result = untimed(argument)
+            result = untimed(argument, **options)
             self._is_in_cycle, elapsed_ns = False, self._clock_ns() - start_ns
             self._outcome.duration_ns += elapsed_ns
             for pod in pods_of(argument, result):
