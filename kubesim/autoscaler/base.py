@@ -9,7 +9,7 @@ from kubesim.autoscaler.cloud import Cloud
 from kubesim.autoscaler.drain_rules import Stay
 from kubesim.autoscaler.environment import Environment
 from kubesim.autoscaler.fleet import Fleet
-from kubesim.autoscaler.history import REMOVED
+from kubesim.autoscaler.history import ENDLESS, REMOVED
 from kubesim.autoscaler.records import DELETING, PROBE, UPCOMING, Node, Pod
 from kubesim.autoscaler.view import View, state_of
 from kubesim.kernel.time import format_duration
@@ -184,10 +184,10 @@ class Autoscaler(ABC):
                 self.warn(f"no pool can ever hold Pod {pod.info.key}: it requests more than any node has beside its DaemonSets", "pools")
                 return
 
-    def may_remove(self) -> bool:
+    def may_act(self) -> bool:
         """False while launches and removals go round in circles."""
-        if self.history.diagnosis and not any(each.message.startswith(self.history.diagnosis[:40]) for each in self.warnings):
-            self.warn(f"{self.history.diagnosis}. The simulation removes no more nodes until the workload changes")
+        if self.history.diagnosis and not any(each.message.startswith(ENDLESS) for each in self.warnings):
+            self.warn(f"{self.history.diagnosis}. It is paused until the workload changes")
         return not self.history.diagnosis
 
     def why_stays(self, name: str) -> Stay:
@@ -213,7 +213,7 @@ class Autoscaler(ABC):
         if pod is None or (state := state_of(pod.obj))[0]:
             return ""
         if uid in self.view.pending:
-            return self.why_no_node(pod)
+            return self.history.diagnosis or self.why_no_node(pod)
         if pod.facts.priority < self.view.priority_min:
             return f"its priority is below expendable-pods-priority-cutoff ({self.view.priority_min}), so it gets no node"
         return f"it waits for a preemption on {state[2]}, so no node is added" if state[2] else "no node is added for a DaemonSet's Pod"

@@ -83,7 +83,7 @@ class Fleet:
         self._lifetimes[node.name].starting = node.obj
         columns = self.view.columns
         change = self._change(LAUNCHED, node.name, offering, reason, pod_count)
-        self.history.launched(change, float(columns.price_N[columns.phase_N != DELETING].sum()))
+        self.history.launched(change, len(self.view.pending), float(columns.price_N[columns.phase_N != DELETING].sum()))
         if offering.provision_time_ns > timeout_ns:
             self.kernel.at(whole_tick(now_ns + timeout_ns), self._give_up, node, timed_out)
         else:
@@ -116,6 +116,7 @@ class Fleet:
     def _open(self, node: Node) -> None:
         if node.name in self.starting:
             self.ready_ns[node.name] = self.view.columns.changed_ns_N[node.row] = self.kernel.now_ns
+            self.history.took_effect()
             self.environment.update_node(node, cordoned=False)
 
     def has_started(self, obj: Object) -> bool:

@@ -1,5 +1,6 @@
 """What an autoscaler did, what it cost, and whether it is going round in circles."""
 
+import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
@@ -11,7 +12,8 @@ from kubesim.types import Object
 from kubesim.workload.node_pool import PRICE_ANNOTATION
 
 LAUNCHED, REMOVED, FAILED = "launched", "removed", "failed"
-ROUNDS_MAX = 10
+ROUNDS_MAX = 8
+ENDLESS = "nodes are launched"
 
 
 class Change(NamedTuple):
@@ -45,7 +47,7 @@ class History:
         changes: Launches and removals, in order.
         lifetimes: Those of all nodes by name, also of the ones that are not autoscaled.
         waits_ns: Of each Pod that was bound to a node that became ready while it was unschedulable.
-        diagnosis: Set while nodes are launched and removed without end; nothing is removed then.
+        diagnosis: Set while nodes are launched and removed without end; the autoscaler pauses then.
     """
 
     def __init__(self) -> None:
@@ -59,27 +61,33 @@ class History:
     def restart(self) -> None:
         """The workload or the cloud changed, so earlier launches and removals say nothing about a loop."""
         self.diagnosis = ""
-        self._rounds, self._lowest_price, self._removal = 0, float("inf"), ""
+        self._rounds, self._lowest = 0, (math.inf, math.inf)  # the fewest pending Pods and the lowest price at a launch
+        self._removal, self._has_effect = "", False
 
-    def launched(self, change: Change, total_price: float) -> None:
-        """Record a launch. One that follows a removal without making the cluster cheaper than before is a round of a loop."""
+    def took_effect(self) -> None:
+        """A launched node became ready."""
+        self._has_effect = True
+
+    def launched(self, change: Change, pending_count: int, total_price: float) -> None:
+        """Record a launch. One after an action has taken effect begins a round, which should leave fewer Pods pending or cost less."""
         self.changes.append(change)
-        if not self._removal:
+        if not self._has_effect:
             return
-        self._rounds = 0 if total_price < self._lowest_price - 1e-9 else self._rounds + 1
+        is_progress = pending_count < self._lowest[0] or total_price < self._lowest[1] - 1e-9
+        self._rounds, self._has_effect = 0 if is_progress else self._rounds + 1, False
+        self._lowest = (min(self._lowest[0], pending_count), min(self._lowest[1], total_price))
         if self._rounds >= ROUNDS_MAX:
             self.diagnosis = (
-                f"nodes are launched and removed without end: {self._rounds} times while the workload stayed the same. The last removal: "
-                f"{self._removal}. The last launch: {change.node}, {change.reason}. The scheduler does not place Pods as the autoscaler "
-                "plans; look at their preferences and spread constraints"
+                f"{ENDLESS}{' and removed' * bool(self._removal)} without end, while the workload stays the same. The last launch was "
+                f"{change.node}, {change.reason}{self._removal and f'; the last removal was {self._removal}'}. Pods do not land where the "
+                "autoscaler plans them: compare a new node's taints and labels with its pool, and look at the Pods' preferences"
             )
-        self._lowest_price, self._removal = min(self._lowest_price, total_price), ""
 
     def removed(self, change: Change, is_chosen: bool) -> None:
         """Record a removal. ``is_chosen``: it was the autoscaler's choice, not an expiry or an interruption."""
         self.changes.append(change)
         if is_chosen:
-            self._removal = f"{change.node}, {change.reason}"
+            self._removal, self._has_effect = f"{change.node} ({change.reason})", True
         else:
             self.restart()
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NoReturn
 
 from kubesim.api.checker import choices
 from kubesim.api.problems import Problem
@@ -78,11 +78,15 @@ def configure_autoscaler(name: Any, options: Mapping[str, Any] | None, pools: Se
     return settings
 
 
+def _unrendered(*arguments: Any) -> NoReturn:
+    raise ValueError("expected plain manifests; render a chart or a kustomization first")
+
+
 def _node_pools(source: Any) -> tuple[Object, ...]:
     """The NodePools among some manifests, checked."""
     from kubesim.autoscaler.karpenter.node_pools import read_node_pool
 
-    objects = [item.object for item in load(source).items if item.object.get("kind") == "NodePool"]
+    objects = [item.object for item in load(source, render=_unrendered).items if item.object.get("kind") == "NodePool"]
     if not objects:
         raise ValueError("expected manifests with a NodePool")
     for obj in objects:

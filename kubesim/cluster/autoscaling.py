@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING
 
-from kubesim.api.crd.build import ANYTHING, definition
+from kubesim.api.crd import karpenter
 from kubesim.api.meta import annotations_of, labels_of, name_of, uid_of
 from kubesim.api.node_template import ObjectsOf
 from kubesim.api.problems import Problem
@@ -21,11 +21,6 @@ AUTOSCALER_SIGNS = {  # in the keys of a node's labels, annotations and taints, 
     "karpenter": ("karpenter",),
     "cluster-autoscaler": ("cluster-autoscaler", "ClusterAutoscaler", "k8s.io/autoscaler"),
 }
-KARPENTER_KINDS = (
-    ("NodePool", "karpenter.sh", "v1"),
-    ("EC2NodeClass", "karpenter.k8s.aws", "v1"),
-    ("AKSNodeClass", "karpenter.azure.com", "v1beta1"),
-)
 
 
 def start_autoscaler(config: ClusterConfig, parts: ControlPlane, objects: ObjectsOf, warnings: list[Problem]) -> "Autoscaler | None":
@@ -43,8 +38,7 @@ def start_autoscaler(config: ClusterConfig, parts: ControlPlane, objects: Object
 
 def _define_kinds(parts: ControlPlane) -> None:
     """Serve Karpenter's kinds, as its installation does. Its real definitions may replace these."""
-    for kind, group, version in KARPENTER_KINDS:
-        own = definition(kind, group, version, {"spec": ANYTHING, "status": ANYTHING}, namespaced=False)
+    for own in karpenter.DEFINITIONS:
         if parts.apiserver.peek(DEFINITIONS, "", name_of(own)) is None:
             parts.apiserver.call(create(DEFINITIONS, "", own))
             await_served(parts.apiserver, name_of(own), None)

@@ -4,6 +4,7 @@ from collections import defaultdict
 from typing import Any
 
 from kubesim.api import schema
+from kubesim.api.crd import karpenter
 from kubesim.api.crd.custom_kind import kind_of
 from kubesim.api.kinds import KINDS
 from kubesim.api.kinds.contract import Kind
@@ -95,6 +96,10 @@ class Collector:
     def finish(self) -> None:
         """Add the custom resources, whose definitions may have come after them, and note what was changed or left out."""
         snapshot = self.snapshot
+        node_pools = self._custom.get(("karpenter.sh", "NodePool"), ())
+        is_defined = karpenter.NODE_POOL["metadata"]["name"] in snapshot.objects.get(DEFINITIONS, ())
+        if not is_defined and any(each["apiVersion"] == "karpenter.sh/v1" for each in node_pools):  # the autoscaler reads them
+            self._put(self._built_in["apiextensions.k8s.io", "CustomResourceDefinition"], karpenter.NODE_POOL)
         for definition in snapshot.all(DEFINITIONS):
             objects = self._custom.pop((definition["spec"]["group"], definition["spec"]["names"]["kind"]), None)
             if objects:

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from kubesim.studies.player import Player
 
 AFTER_DELIVERY = 1  # a priority: the scheduler's watch of the same instant comes first
+NOT_READY, CORDONED = ({"key": f"node.kubernetes.io/{name}", "effect": "NoSchedule"} for name in ("not-ready", "unschedulable"))
 
 
 class DirectEnvironment:
@@ -85,19 +86,25 @@ class DirectEnvironment:
 
     # ---- actions -------------------------------------------------------------------------------------------------------------
 
-    def register_node(self, node: Object, template: NodeTemplate | None = None) -> None:
-        """Add a node to the replay, or replace it."""
+    def register_node(self, node: Object, template: NodeTemplate) -> None:
+        """Add a node. As in a cluster, it comes with the taint not-ready, whose removal a moment later makes the scheduler retry Pods."""
         self._nodes[name_of(node)] = node
-        self._player.set_node(node)
-        self.kernel.after(self._latency_ns, self.autoscaler.node_changed, node)
+        self._update(name_of(node), [NOT_READY], (), None)
+        self.kernel.after(self._latency_ns, self._update, name_of(node), [CORDONED], [NOT_READY["key"]], None)
 
     def update_node(self, node: Node, add: Sequence[Object] = (), remove: Sequence[str] = (), cordoned: bool | None = None) -> None:
-        """Change a node's taints and cordon."""
-        if (stored := self._nodes.get(node.name)) is not None:
+        """Change a node's taints and cordon. Nothing reads the times in the taints, and equal ones share the scheduler's work."""
+        self._update(node.name, [{**taint, "value": ""} for taint in add], [*remove, *[CORDONED["key"]] * (cordoned is False)], cordoned)
+        if cordoned:
+            self.kernel.after(self._latency_ns, self._update, node.name, [CORDONED], (), None)
+
+    def _update(self, name: str, add: Sequence[Object], remove: Sequence[str], cordoned: bool | None) -> None:
+        if (stored := self._nodes.get(name)) is not None:
             spec = stored.get("spec") or {}
-            timeless = [{**taint, "value": ""} for taint in add]  # nothing reads the times, and equal taints share the scheduler's work
             is_cordoned = spec.get("unschedulable", False) if cordoned is None else cordoned
-            self.register_node({**stored, "spec": {**spec, "taints": with_taints(spec, timeless, remove), "unschedulable": is_cordoned}})
+            node = self._nodes[name] = {**stored, "spec": {**spec, "taints": with_taints(spec, add, remove), "unschedulable": is_cordoned}}
+            self._player.set_node(node)
+            self.kernel.after(self._latency_ns, self.autoscaler.node_changed, node)
 
     def delete_node(self, node: Node) -> None:
         """Remove a node from the replay."""

@@ -87,7 +87,7 @@ def provision(stage):
 
 def disrupt(stage):
     autoscaler = stage.autoscaler
-    autoscaler.may_remove = lambda: not autoscaler.history.changes and not len(stage.view.rows(DELETING))
+    autoscaler.may_act = lambda: not autoscaler.history.changes and not len(stage.view.rows(DELETING))
     autoscaler.disruption.loop()
     stage.run_for("10m")
     return changes(stage, 0)

@@ -73,7 +73,7 @@ class ClusterAutoscaler(Autoscaler):
         self.check_pools(())
         with Trial(self.view) as trial:
             pods = unhelped_pods(trial)
-            chosen = (self._choose(trial, pods) or self._below_min()) if self.adds_nodes else None
+            chosen = (self._choose(trial, pods) or self._below_min()) if self.adds_nodes and self.may_act() else None
             if chosen is None:
                 self.shrinking.plan(trial)
         if chosen is not None:

@@ -126,7 +126,7 @@ class Shrinking:
     def act(self) -> bool:
         """Start the removals that are due, and update the candidates' taints. Returns whether a removal began."""
         removed = []
-        if len(self._unneeded) and self._autoscaler.may_remove():
+        if len(self._unneeded) and self._autoscaler.may_act():
             due_ns = self._due_ns(self._unneeded)
             is_due = due_ns <= self._kernel.now_ns
             if not is_due.all():

@@ -89,7 +89,7 @@ class Karpenter(Autoscaler):
         """Decide about one batch, and launch its claims."""
         state, now_ns = self.state, self.kernel.now_ns
         self._batch_ns, self._window = now_ns, None
-        if not self.adds_nodes:
+        if not (self.adds_nodes and self.may_act()):
             return
         state.refresh(now_ns)
         with Trial(self.view) as trial:

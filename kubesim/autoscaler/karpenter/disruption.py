@@ -79,7 +79,7 @@ class Disruption:
         now_ns = self._loop_ns = self._kernel.now_ns
         decisions, self._is_awake = self._decisions(), False
         self._watch_expiry()
-        for index in range(first_method, len(METHODS)) if self._autoscaler.may_remove() else ():
+        for index in range(first_method, len(METHODS)) if self._autoscaler.may_act() else ():
             if command := METHODS[index](decisions):
                 self.proposed, self._is_awake = command, True
                 self._kernel.after(VALIDATION_NS, self._validate, command, index)

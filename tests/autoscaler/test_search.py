@@ -1,0 +1,57 @@
+"""The compiled search and the masks of plain Pods against the scheduler's filters; and trials leave no trace."""
+
+import random
+
+import numpy as np
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from kubesim.api.node_template import NodeTemplate
+from kubesim.autoscaler.records import READY
+from kubesim.autoscaler.trial import Trial
+from kubesim.autoscaler.view import View
+from tests.autoscaler.objects import HOSTNAME, ZONE, pod_term, spread
+from tests.snapshot.objects import pod
+
+
+def random_template(rng):
+    taints = [{"key": "special", "effect": "NoSchedule"}] * (rng.random() < 0.2)
+    allocatable = {"cpu": rng.choice("248"), "memory": "8Gi", "pods": rng.choice("29")}
+    return NodeTemplate(
+        {"metadata": {"labels": {ZONE: rng.choice("ab")}}, "spec": {"taints": taints}, "status": {"allocatable": allocatable}}
+    )
+
+
+def random_pod(rng, name):
+    rules = [{}] * 4 + [{"nodeSelector": {ZONE: "a"}}, {"tolerations": [{"operator": "Exists"}]}]
+    rules += [{"topologySpreadConstraints": spread("web", ZONE)}, {"affinity": pod_term("podAntiAffinity", "db", HOSTNAME)}]
+    made = pod(rng.choice(["web", "db"]), cpu=rng.choice(["500m", "1", "3"]), **rng.choice(rules))
+    return {**made, "metadata": {**made["metadata"], "name": name}}
+
+
+def first_fit(feasible_N, rows, start):
+    """The reference implementation of ``Search``."""
+    return next((row for row in [*rows[start:], *rows[:start]] if feasible_N[row]), -1)
+
+
+@settings(max_examples=settings.default.max_examples // 3)
+@given(seed=st.integers(0, 2**32), wraps=st.booleans())
+def test_a_search_finds_the_first_row_that_the_filters_allow(seed, wraps):
+    rng, view = random.Random(seed), View()
+    for number in range(5):
+        view.set_node(random_template(rng).named(f"n{number}"), 0)
+    with Trial(view) as trial:
+        rows = [*view.rows(READY).tolist(), trial.add_node(random_template(rng))]
+        rng.shuffle(rows)
+        search, marks = trial.search(np.array(rows), wraps), [trial.mark()]
+        for number in range(15):
+            record, start = view.make_pod(random_pod(rng, f"p{number}")), search.cursor
+            row = trial.find(record, search)
+            assert rng.random() < 0.5 or row == first_fit(trial.feasible_N(record), rows, start)
+            if row >= 0:
+                trial.place(record, row)
+            marks.append(trial.mark())
+            if rng.random() < 0.1:
+                trial.undo(rng.choice(marks))
+    view.table.check()
+    assert view.table.node_count == 5 and not view.table.used_NR.any()
