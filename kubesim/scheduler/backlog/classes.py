@@ -21,6 +21,7 @@ from kubesim.scheduler.node_table import NodeTable
 from kubesim.scheduler.pod_facts import PodInfo
 from kubesim.scheduler.pod_index import AffinityTerm
 from kubesim.scheduler.profile_filters import Filters, passes
+from kubesim.types import Object
 
 IDLE_CLASSES_MAX = 16
 
@@ -53,6 +54,7 @@ class PodClasses:
         self._selecting: SelectorIndex[tuple[PodClass, int]] = SelectorIndex()
         self._repelled: dict[AffinityTerm, dict[PodClass, None]] = {}
         self._nodes_version = (-1, -1)
+        self._nodes: list[Object | None] = []  # at that version
 
     def join(self, wanted: PodClass) -> PodClass:
         """Return the class that equals ``wanted``, which becomes that class if there is none."""
@@ -116,12 +118,15 @@ class PodClasses:
             self._stale.update(self._repelled.get(term, ()))
 
     def refresh(self) -> bool:
-        """Recompute the stale masks, all of them after a change of a node; whether a Pod may pass now that did not before."""
+        """Recompute the stale masks, also those that a changed node may widen; whether a Pod may pass now that did not before."""
         self._changes.follow()
         version = (self._table.node_log.end, self._table.row_count)
         if version != self._nodes_version:
             self._nodes_version = version
-            self._stale.update(dict.fromkeys(self._by_key.values()))
+            before, self._nodes = self._nodes, list(self._table.nodes)
+            # A mask that is too wide costs an attempt at most, and the loss of a zone taints its nodes one by one.
+            closes = len(before) == len(self._nodes) and all(old is new or _only_closes(old, new) for old, new in zip(before, self._nodes))
+            self._stale.update({each: None for each in self._by_key.values() if not (closes and _ignores_taints(each))})
         has_opened = False
         verdicts: dict[Hashable, Any] = {}
         while self._stale:
@@ -162,3 +167,18 @@ class PodClasses:
                 closed = [row for row in closed.tolist() if all(pod.facts.priority >= priority for pod in table.pods[row].values())]
             open_N[closed] = False
         return open_N.tobytes()
+
+
+def _only_closes(old: Object | None, new: Object | None) -> bool:
+    """Whether a node has the same labels, and has lost no taint or cordon."""
+    if old is None or new is None or any(old["metadata"].get(key) != new["metadata"].get(key) for key in ("name", "labels")):
+        return False
+    before, after = old.get("spec") or {}, new.get("spec") or {}
+    keeps_taints = all(taint in (after.get("taints") or ()) for taint in before.get("taints") or ())
+    return keeps_taints and bool(after.get("unschedulable") or not before.get("unschedulable"))
+
+
+def _ignores_taints(found: PodClass) -> bool:
+    """Whether a class has topology constraints, and a tainted node still counts in them."""
+    constraints = found.pod.facts.spec.get("topologySpreadConstraints") or ()
+    return found.topology is not None and all(each.get("nodeTaintsPolicy") != "Honor" for each in constraints)
