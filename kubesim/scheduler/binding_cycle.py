@@ -8,11 +8,10 @@ Upstream: pkg/scheduler/schedule_one.go (schedulingCycle, bindingCycle, handleBi
 
 from collections.abc import Callable, Generator
 from functools import partial
-from typing import Any
+from typing import Any, Protocol
 
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import Request, patch
-from kubesim.client.link import Sender
 from kubesim.kernel.loop import PRIORITY_STANDING, Kernel
 from kubesim.kernel.time import format_duration
 from kubesim.scheduler.contract import ERROR, UNSCHEDULABLE, Rejection, Until
@@ -26,6 +25,13 @@ from kubesim.types import Object
 Bound = Callable[[QueuedPod, str], object]  # (Pod, node name)
 Failed = Callable[[QueuedPod, str, bool, tuple[str, ...]], object]  # (Pod, message, is an error, plugins that said no)
 ANYTHING = ("", "")  # in place of a resource and a key
+
+
+class Sender(Protocol):
+    """Where requests go: an API client, or a direct replay."""
+
+    def send(self, request: Request, done: Callable[[Any], Any] | None = None) -> None:
+        """Send a request; ``done`` gets the object or the ApiError, now or later."""
 
 
 class Flight:

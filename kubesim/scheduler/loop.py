@@ -10,10 +10,9 @@ from collections.abc import Iterable
 from typing import Any
 
 from kubesim._core.scheduler.batches import Batches
-from kubesim.client.link import Sender
 from kubesim.kernel.loop import Kernel
 from kubesim.scheduler.backlog import Screen
-from kubesim.scheduler.binding_cycle import BindingCycles
+from kubesim.scheduler.binding_cycle import BindingCycles, Sender
 from kubesim.scheduler.changes import node_changes
 from kubesim.scheduler.contract import ASSIGNED_POD_DELETE, NODE_ADD, NODE_DELETE, ClusterEvent, Plugin
 from kubesim.scheduler.engine import FAILED, SCHEDULED, Decision, SchedulingEngine
