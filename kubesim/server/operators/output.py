@@ -58,4 +58,6 @@ class _Others(logging.Handler):
 
 
 def _is_chatter(record: logging.LogRecord) -> bool:
+    if record.name == "asyncio" and str(record.msg).startswith("Unclosed "):  # from the collector, perhaps about an earlier run
+        return True
     return record.name.startswith(CHATTER) and (record.levelno < logging.WARNING or str(record.msg).startswith("OS signals are ignored"))
