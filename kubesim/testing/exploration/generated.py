@@ -32,13 +32,14 @@ class Generated:
         return reference.differences(state, self._mask) or list(self._broken_copies(reference, state))
 
     def _broken_copies(self, reference: State, state: State) -> Iterator[Difference]:
-        reported = set()
+        reported: set[Field] = set()
         for source, copy in self._copies:
             originals, found = _values(state, source), _values(state, copy)
             if found and not _is_copied(originals, found) and not {source, copy} <= reported:
                 reported |= {source, copy}
                 field = copy[1], f"a copy of {source[1]} of {source[0]}", ", ".join(value for _, value in state.values(*copy))
-                yield Difference(copy[0], *([obj for obj, _ in each.values(*copy)] for each in (reference, state)), [field])
+                ours, theirs = ([obj for obj, _ in each.values(*copy)] for each in (reference, state))
+                yield Difference(copy[0], ours, theirs, [field])
 
 
 def _copies(fields: list[Field], states: list[State]) -> list[tuple[Field, Field]]:

@@ -15,7 +15,7 @@ def strings(argument: str, value: Iterable[str]) -> tuple[str, ...]:
     for each in found:
         if not isinstance(each, str) or not each:
             raise ValueError(f"{argument} has {each!r}; expected strings that are not empty")
-    return found  # type: ignore[return-value]
+    return found
 
 
 class Selection:
