@@ -58,9 +58,13 @@ def overhead(runs: int) -> dict[str, float]:
     """CPU per explored run, with the fault-free runs counted as overhead, against the scenario on a plain Cluster."""
     from kubesim.testing import explore
 
-    plain_ms, start = timed(lambda: scenario(Cluster(nodes=3)), runs)["cpu_ms"], time.process_time()
+    def plain() -> float:
+        return timed(lambda: scenario(Cluster(nodes=3)), runs // 2)["cpu_ms"]
+
+    before_ms, start = plain(), time.process_time()
     covered = explore(scenario, max_runs=runs // 2, budget=runs // 2)
     explored_ms = (time.process_time() - start) * 1000 / covered.runs
+    plain_ms = (before_ms + plain()) / 2  # around the exploration, so that a drift of the machine's speed cancels out
     assert not covered.unreached
     return {"runs": covered.runs, "plain_ms": plain_ms, "explored_ms": explored_ms, "ratio": explored_ms / plain_ms}
 
@@ -117,7 +121,7 @@ def kopf(runs: int) -> dict[str, float]:
     return quickest | {f"fixture_{name}": value for name, value in fixture.items()}
 
 
-BENCHMARKS = {"memory": (memory, 5000), "overhead": (overhead, 150), "workers": (workers, 1000), "kopf": (kopf, 20)}
+BENCHMARKS = {"memory": (memory, 5000), "overhead": (overhead, 300), "workers": (workers, 1000), "kopf": (kopf, 20)}
 
 
 @click.command()

@@ -3,6 +3,7 @@
 import re
 from collections.abc import Iterable, Iterator
 from fnmatch import fnmatchcase
+from functools import lru_cache
 from typing import Any
 
 from kubesim.types import Object
@@ -49,5 +50,10 @@ class Ignore:
     def fields(self, obj: Object) -> list[tuple[str, Any]]:
         """The fields of an object that are not ignored."""
         paths = self._paths(obj)
-        is_ignored = re.compile(rf"(?:{'|'.join(paths)})(?:$|[.\[])").match
-        return [] if "" in paths else [field for field in flatten(obj) if not is_ignored(field[0])]
+        pattern = rf"(?:{'|'.join(paths)})(?:$|[.\[])"
+        return [] if "" in paths else [field for field in flatten(obj) if not _matches(pattern, field[0])]
+
+
+@lru_cache(maxsize=4096)
+def _matches(pattern: str, path: str) -> bool:
+    return re.match(pattern, path) is not None

@@ -149,7 +149,7 @@ class Run:
     def state(self) -> State:
         """The objects as they are now."""
         server = self.cluster.apiserver
-        objects = {name: list(self.cluster.objects(name)) for name in server.registry.by_name if name not in NOISE}
+        objects = {name: list(server.peek_all(name)) for name in server.registry.by_name if name not in NOISE}
         return State(objects, self.trace, self.setup.ignore)
 
     def violation(self, finding: Finding) -> Violation:

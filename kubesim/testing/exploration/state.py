@@ -4,7 +4,7 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from functools import cached_property
+from functools import cached_property, lru_cache
 from typing import Any, NamedTuple
 
 import orjson
@@ -110,7 +110,8 @@ class State:
                 yield name.rpartition("-")[2], "*"  # the hash of a template, which may hold generated values
 
     def _text(self, text: str) -> str:
-        text = _GENERATED.sub(self._placeholder, text)
+        if _has_generated(text):
+            text = _GENERATED.sub(self._placeholder, text)
         for name, placeholder in self._names:
             text = text.replace(name, placeholder)
         return text
@@ -158,6 +159,12 @@ class State:
                     changed = _changed(old - new, new - old) if old.total() == new.total() else []
                     result.append(Difference(name, [obj for _, obj in sides[0]], [obj for _, obj in sides[1]], changed))
         return result
+
+
+@lru_cache(maxsize=4096)
+def _has_generated(text: str) -> bool:
+    """Paths and most values recur in every run."""
+    return _GENERATED.search(text) is not None
 
 
 def _sorted_if_json(text: str) -> str:

@@ -3,6 +3,7 @@
 from typing import Literal, NamedTuple
 
 from kubesim.api.memo import clear_memos
+from kubesim.drive.virtual import POSTPONEMENT
 from kubesim.faults.api import INTERNAL, LOST_ANSWER
 from kubesim.kernel.rng import Stream
 from kubesim.testing.exploration.candidates import candidates
@@ -38,6 +39,10 @@ class Trials:
         self._count += 1
         if self._count % CLEAR_RUNS == 0:
             clear_memos()
+        with POSTPONEMENT.during_creation():  # a Run that outlives a collection keeps its cluster until a pass over the whole heap
+            return self._try(plan)
+
+    def _try(self, plan: Plan) -> Outcome:
         run, violation = self._judge.attempt(plan)
         if violation is not None:
             return Outcome(plan, self._shrunk(violation))
