@@ -51,6 +51,7 @@ class DirectPlayer(DirectPods, Player):
 
     @property
     def scheduler(self) -> DirectScheduler:
+        """The scheduler."""
         return self._scheduler
 
     @property
@@ -62,6 +63,7 @@ class DirectPlayer(DirectPods, Player):
         return digest.hexdigest()
 
     def run(self, until_ns: int | None = None, progress: Callable[[], object] | None = None) -> None:
+        """Run until a time on the trace's clock, or else to the end."""
         self._prepare_run(until_ns)
         if until_ns is not None:
             virtual.run(self.kernel, self.origin_ns + until_ns, progress=progress)
@@ -70,6 +72,7 @@ class DirectPlayer(DirectPods, Player):
 
     @virtual.POSTPONEMENT.during_call()
     def results(self, warnings: Iterable[object] = ()) -> Results:
+        """Return the run so far."""
         *columns, shared_gpu_A = self.columns() if self.done else self.columns().copy()
         attempts = Attempts._make((*columns, list(self._scheduler.wait_reasons), shared_gpu_A))
         if self.autoscaler is None:
@@ -101,6 +104,7 @@ class DirectPlayer(DirectPods, Player):
         return node
 
     def set_node(self, node: Object) -> None:
+        """Add a node, or replace its labels, taints and ``unschedulable``."""
         old = self._stored(node["metadata"]["name"])
         new = self._store_node(with_share_resource(node) if old is None else {**node, "status": old["status"]})
         self.kernel.after(LATENCY_NS, self._scheduler.node_changed, old, new)

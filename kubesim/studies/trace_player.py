@@ -48,9 +48,11 @@ class ClusterPlayer(Player):
 
     @property
     def scheduler(self) -> SchedulingLoop:
+        """The scheduler."""
         return self.cluster.parts.scheduler
 
     def run(self, until_ns: int | None = None, progress: Callable[[], object] | None = None) -> None:
+        """Run until a time on the trace's clock, or else to the end."""
         self._prepare_run(until_ns)
         try:
             if until_ns is not None:
@@ -62,6 +64,7 @@ class ClusterPlayer(Player):
                 raise
 
     def results(self, warnings: Iterable[object] = ()) -> Results:
+        """Return the run so far."""
         cluster = self.cluster
         faults, notes = cluster.faults.log if "faults" in vars(cluster) else (), [*warnings, *cluster.warnings]
         if self._refused:
@@ -89,6 +92,7 @@ class ClusterPlayer(Player):
         return True
 
     def create(self, pod: int) -> int:
+        """Create a Pod, or keep it until a quota has room."""
         obj = self.pods.submitted(pod)
         if self._send_pod(obj):
             self._existing[_key(obj)] = pod
@@ -109,6 +113,7 @@ class ClusterPlayer(Player):
                 too_much.setdefault(template, []).append(requests)
 
     def interrupt(self, pod: int, state: int) -> int:
+        """End a Pod now, if it exists."""
         namespace, name = _key(self.trace.pod(pod))
         if pod in self._refused and state == State.DELETED:
             self._refused.remove(pod)
@@ -153,6 +158,7 @@ class ClusterPlayer(Player):
     # ---- nodes ---------------------------------------------------------------------------------------------------------------
 
     def set_node(self, node: Object) -> None:
+        """Add a node, or replace its labels, taints and ``unschedulable``."""
         kubelets, name = self.cluster.parts.kubelets, node["metadata"]["name"]
         if name not in kubelets.nodes:
             kubelets.add_node(with_share_resource(node))
