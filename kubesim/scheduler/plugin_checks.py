@@ -3,17 +3,21 @@
 Dimension key: K requested rows, F feasible rows.
 """
 
+import math
 import warnings
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Iterator
+from functools import partial
 from numbers import Real
 from types import NoneType
 from typing import Any
 
 import numpy as np
 
+from kubesim.api.checker import choices
 from kubesim.apiserver.requests import Request
 from kubesim.errors import PluginError
 from kubesim.scheduler.contract import SCORE_MAX, Normalization, Plugin, PostFilterResult, Prepared, Rejection, Skip, Wait
+from kubesim.scheduler.scalar_plugin import ScalarPlugin
 
 RETURNS: dict[str, tuple[tuple[type, ...], str]] = {
     "pre_enqueue": ((str, NoneType), "None to admit the Pod, or a message"),
@@ -27,6 +31,22 @@ RETURNS: dict[str, tuple[tuple[type, ...], str]] = {
     "pre_bind": ((Generator, NoneType), "None, or a generator of requests"),
     "bind": ((Request, NoneType), "None, or a Request"),
 }
+POINT_OF = {
+    "pre_enqueue": "preEnqueue",
+    "sort_key": "queueSort",
+    "pre_filter": "preFilter",
+    "filter": "filter",
+    "post_filter": "postFilter",
+    "pre_score": "preScore",
+    "score": "score",
+    "reserve": "reserve",
+    "permit": "permit",
+    "pre_bind": "preBind",
+    "bind": "bind",
+    "post_bind": "postBind",
+}
+NORMALIZERS = ("normalize", "normalize_score", "normalize_scores", "NormalizeScore")  # ours, and as ports from Go name it
+NOT_FINITE = -(2**62)  # exact in the float64 of cached scores
 
 
 class PluginChecks:
@@ -39,14 +59,16 @@ class PluginChecks:
 
     def __init__(self, plugin: Plugin) -> None:
         self._plugin, self.left_range, self.warning = plugin, False, ""
-        self._largest = 0.0
+        self._lowest, self._highest, self._is_narrow = math.inf, -math.inf, True
         self._top = SCORE_MAX if plugin.normalization is Normalization.NONE else np.inf
         own = vars(plugin)
         for name, (types, expected) in RETURNS.items():
-            if _is_custom(plugin, name):
+            if _is_custom(type(plugin), name):
                 own[name] = self._typed(name, getattr(plugin, name), types, expected)
-        if _is_custom(plugin, "filter"):
+        if _is_custom(type(plugin), "filter"):
             own["filter"] = self._codes(plugin.filter)
+            if type(plugin).rejection is Plugin.rejection:
+                own["rejection"] = self._no_rejection
         own["score"] = self._scores(plugin.score)
 
     def _error(self, method: str, found: str, expected: str) -> PluginError:
@@ -54,7 +76,8 @@ class PluginChecks:
 
     def _typed(self, name: str, method: Callable[..., Any], types: tuple[type, ...], expected: str) -> Callable[..., Any]:
         def checked(*arguments: Any) -> Any:
-            if not isinstance(result := method(*arguments), types):
+            result = method(*arguments)
+            if not isinstance(result, types) or (type(result) is str and not result):
                 raise self._error(name, f"{result!r:.60}", expected)
             return result
 
@@ -73,6 +96,11 @@ class PluginChecks:
     def _codes(self, method: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
         return lambda state, rows: self._array("filter", method(state, rows), rows, "iubf", "reason codes, 0 where the Pod fits")
 
+    def _no_rejection(self, state: Any, code: int) -> Rejection:
+        raise self._error(
+            "filter", f"{code} or True, which rejects a node", "0 where the Pod fits, and a `rejection` method for other codes"
+        )
+
     def _scores(self, method: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
         def checked(state: Any, rows: Any) -> Any:
             scores_K = self._array("score", method(state, rows), rows, "iubf", "numbers")
@@ -86,30 +114,54 @@ class PluginChecks:
         return checked
 
     def _whole(self, scores_K: Any) -> Any:
-        """Cut to whole numbers, as upstream's int64 does. What is not finite becomes -1, which is out of range."""
+        """Cut to whole numbers, as upstream's int64 does. What is not finite becomes ``NOT_FINITE``, which is out of range."""
         is_finite_K = np.isfinite(scores_K)
-        if self._largest <= 1:
+        if self._is_narrow and is_finite_K.any():
             self._note_scale(scores_K[is_finite_K])
-        return np.where(is_finite_K, scores_K, -1).astype(np.int64)
+        return np.where(is_finite_K, scores_K.astype(np.float64), NOT_FINITE).astype(np.int64)
 
     def _note_scale(self, scores_K: Any) -> None:
-        self._largest = scores_K.max(initial=self._largest)
-        if self._largest > 1:
-            self.warning = ""
-        elif not self.warning and ((scores_K > 0) & (scores_K < 1)).any():
-            self.warning = f"the plugin {self._plugin.name} scores between 0 and 1, but scores are cut to whole numbers; scale them to 100"
+        """Warn while all scores so far lie between two neighbouring whole numbers: cutting them leaves no difference."""
+        self._lowest, self._highest = min(self._lowest, scores_K.min()), max(self._highest, scores_K.max())
+        floor = math.floor(self._lowest)
+        if self._highest > floor + 1:
+            self._is_narrow, self.warning = False, ""
+        elif not self.warning and (scores_K % 1).any() and (floor == 0 or self._lowest < self._highest):
+            span = f"scores between {floor} and {floor + 1}"
+            self.warning = f"the plugin {self._plugin.name} {span}, but scores are cut to whole numbers; scale them to 100"
             warnings.warn(self.warning, RuntimeWarning, stacklevel=1)
 
     def check_range(self, raw_F: Any, scores_F: Any) -> None:
         """Raise PluginError unless the raw and the normalized scores of the feasible rows are in range."""
         is_custom = self._plugin.normalization is Normalization.CUSTOM
+        if self.left_range and (raw_F == NOT_FINITE).any():
+            raise self._error("score", "NaN or infinity for a feasible node", "a finite number")
         if is_custom and scores_F.shape != raw_F.shape:
             raise self._error("normalize", f"an array of shape {scores_F.shape}", f"{raw_F.shape}")
         values_F, top = (scores_F, SCORE_MAX) if is_custom else (raw_F, self._top)
         if (is_custom or self.left_range) and (wrong := values_F[(values_F < 0) | (values_F > top)]).size:
-            expected = "a finite score of 0 or more" if top == np.inf else "0 to 100, or a `normalization` that scales larger scores"
+            expected = "0 to 100" if is_custom else "0 to 100, or a `normalization` that scales larger scores"
+            if wrong[0] < 0 and not is_custom:
+                expected = "0 or more, or `normalization = Normalization.CUSTOM` and a `normalize` method"
             raise self._error("normalize" if is_custom else "score", f"{wrong[0]} for a feasible node", expected)
 
 
-def _is_custom(plugin: Plugin, method: str) -> bool:
-    return not getattr(getattr(type(plugin), method, None), "__module__", "kubesim.").startswith("kubesim.")
+def unused_parts(plugin: type[Plugin]) -> Iterator[str]:
+    """Yield a message for each part of a plugin's class that the scheduler will never call."""
+    is_scalar = issubclass(plugin, ScalarPlugin)
+    if not plugin.extends:
+        yield "does not run; " + ("define filter_node or score_node" if is_scalar else "name its extension points in `extends`")
+        return
+    for point in sorted({*plugin.extends} - {*POINT_OF.values()}):
+        yield f"`extends` has {point!r}; expected {choices(point, list(POINT_OF.values()))}"
+    for method, point in POINT_OF.items():
+        if point not in plugin.extends and _is_custom(plugin, method):
+            advice = f"define {method.removeprefix('pre_')}_node" if is_scalar else f"add {point!r} to `extends`"
+            yield f"{method} is never called; {advice}"
+    if plugin.normalization is not Normalization.CUSTOM:
+        for method in filter(partial(_is_custom, plugin), NORMALIZERS):
+            yield f"{method} is never called; set `normalization = Normalization.CUSTOM` and define normalize(state, scores)"
+
+
+def _is_custom(plugin: type[Plugin], method: str) -> bool:
+    return not getattr(getattr(plugin, method, None), "__module__", "kubesim.").startswith("kubesim.")

@@ -31,6 +31,7 @@ from kubesim.types import Object
 POINTS_OF = {
     "pre_enqueue": ("preEnqueue",),
     "sort_key": ("queueSort",),
+    "pre_filter": ("preFilter",),
     "filter_node": ("preFilter", "filter"),
     "post_filter": ("postFilter",),
     "score_node": ("preScore", "score"),

@@ -11,6 +11,7 @@ from kubesim.api.problems import ManifestError, Problem
 from kubesim.scheduler.configuration import ConfigurationError, read_configuration
 from kubesim.scheduler.contract import Plugin
 from kubesim.scheduler.extender import Door, nobody
+from kubesim.scheduler.plugin_checks import unused_parts
 from kubesim.scheduler.profile import PluginConfig, Profile, SchedulerConfig
 
 SchedulerSource = SchedulerConfig | Mapping[str, Any] | str | Path
@@ -51,10 +52,11 @@ def configure_scheduler(
     return replace(config, tie_break=tie_break or config.tie_break, backlog=backlog or config.backlog)
 
 
-def scheduler_warnings(config: SchedulerConfig, plugins: Iterable[type[Plugin]], transport: Transport | None) -> list[Problem]:
+def scheduler_warnings(config: SchedulerConfig, plugins: Sequence[type[Plugin]], transport: Transport | None) -> list[Problem]:
     """Return a warning for each of these arguments that has no effect."""
     advice = "does not run, because the scheduler configuration does not enable it; add it to plugins.multiPoint.enabled"
     found = [Problem(f"plugin {plugin.name}", advice) for plugin in plugins if not config.enables(plugin.name)]
+    found += [Problem(f"plugin {plugin.name}", text) for plugin in plugins for text in unused_parts(plugin)]
     if bool(config.extenders) != (transport not in (None, nobody)):
         text = "is missing, so every call to an extender fails" if config.extenders else "has no effect, because there is no extender"
         found.append(Problem("extender_transport", text))

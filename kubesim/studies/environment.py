@@ -3,6 +3,7 @@
 Dimension key: N nodes, R resources of the trace.
 """
 
+import warnings
 from collections.abc import Callable
 from typing import Any
 
@@ -37,6 +38,8 @@ class SchedulingEnv(gymnasium.Env[Observation, Any]):
         trace: As in ``replay``.
         nodes: As in ``replay``.
         reward: Called after each step with the ``SteppedReplay``, and the seconds waited by the Pods that were bound during the step.
+        seed: Of the episodes, until ``reset`` gets one.
+        render_mode: None; nothing is drawn.
         options: Other arguments of ``SteppedReplay``.
 
     Attributes:
@@ -44,7 +47,19 @@ class SchedulingEnv(gymnasium.Env[Observation, Any]):
         replay (SteppedReplay): The replay.
     """
 
-    def __init__(self, trace: Any, nodes: Any = None, *, reward: Reward = waiting_reward, **options: Any) -> None:
+    def __init__(
+        self,
+        trace: Any,
+        nodes: Any = None,
+        *,
+        reward: Reward = waiting_reward,
+        seed: int | None = None,
+        render_mode: None = None,
+        **options: Any,
+    ) -> None:
+        if render_mode is not None:
+            raise TypeError(f"render_mode is {render_mode!r}; expected None, because this environment draws nothing")
+        self._first_seed = seed
         if options.get("autoscaler") or options.get("faults"):
             raise ValueError("an environment has a fixed set of actions, so its nodes cannot change; expected no autoscaler and no faults")
         self.replay, self._reward = SteppedReplay(trace, nodes, **options), reward
@@ -68,14 +83,20 @@ class SchedulingEnv(gymnasium.Env[Observation, Any]):
 
     def reset(self, *, seed: int | None = None, options: dict[str, Any] | None = None) -> tuple[Observation, dict[str, Any]]:
         """Start an episode. The seed decides the scheduler's ties, and the order of Pods with ``saturate``."""
+        if options:
+            warnings.warn(f"the options of reset have no effect: {', '.join(options)}; pass them to SchedulingEnv", stacklevel=2)
+        seed, self._first_seed = self._first_seed if seed is None else seed, None
         super().reset(seed=seed)
         return self._observe(self._first(int(self.np_random.integers(2**31)) if seed is None else seed)), {}
 
     def step(self, action: Any) -> tuple[Observation, float, bool, bool, dict[str, Any]]:
         """Place the Pod, and run to the next decision."""
-        replay, row, count = self.replay, int(action), len(self._allocatable_NR)
-        if not 0 <= row <= count:
-            raise ValueError(f"the action is {action!r}; expected 0 to {count}")
+        replay, count = self.replay, len(self._allocatable_NR)
+        row = action if type(action) is int or np.size(action) != 1 else np.asarray(action).item()
+        if isinstance(row, float) and row.is_integer():
+            row = int(row)
+        if not isinstance(row, int) or not 0 <= row <= count:
+            raise ValueError(f"the action is {action!r}; expected a whole number from 0 to {count}")
         is_node = row < count and replay.decision is not None and bool(replay.decision.feasible[row])
         waited = replay.wait_seconds
         decision = replay.step(row if is_node else None)
@@ -102,3 +123,6 @@ class SchedulingEnv(gymnasium.Env[Observation, Any]):
             request_R = (self.replay.trace.requests_PR[decision.index] * self._scale_R).astype(np.float32)
         mask = self.action_masks().view(np.int8)
         return {"request": request_R, "free": free_NR, "allocatable": self._allocatable_NR.copy(), "action_mask": mask}
+
+
+gymnasium.register("kubesim/Scheduling-v0", entry_point=f"{__name__}:SchedulingEnv")

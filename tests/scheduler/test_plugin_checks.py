@@ -5,11 +5,12 @@ import pytest
 
 import kubesim
 from kubesim.errors import PluginError
-from kubesim.scheduler import Normalization, Plugin, ScalarPlugin
+from kubesim.scheduler import Normalization, Plugin, Rejection, ScalarPlugin
 
 PODS = [{"arrival": second, "duration": 100, "cpu": 3} for second in range(3)]
 NODES = [{"count": 3, "cpu": 8, "memory": "16Gi"}, {"name": "tiny", "cpu": 1, "memory": "1Gi"}]
 SCORES = {"extends": frozenset({"score"})}
+CUSTOM = {"normalization": Normalization.CUSTOM, "normalize": lambda self, state, scores: scores * 0}
 
 
 def run(base, mode="direct", **members):
@@ -23,7 +24,11 @@ def run(base, mode="direct", **members):
         (ScalarPlugin, {"filter_node": lambda self, pod, node: True}, "filter_node returned True"),
         (ScalarPlugin, {"score_node": lambda self, pod, node: None}, "score_node returned None"),
         (ScalarPlugin, {"score_node": lambda self, pod, node: node.free("cpu")}, "8000 for a feasible node"),
-        (ScalarPlugin, {"score_node": lambda self, pod, node: float("nan")}, "for a feasible node"),
+        (ScalarPlugin, {"score_node": lambda self, pod, node: float("nan")}, "NaN or infinity for a feasible node"),
+        (ScalarPlugin, {**CUSTOM, "score_node": lambda self, pod, node: float("inf")}, "NaN or infinity"),
+        (ScalarPlugin, {"filter_node": lambda self, pod, node: ""}, "filter_node returned ''"),
+        (ScalarPlugin, {"pre_filter": lambda self, pod: "no quota"}, "pre_filter returned 'no quota'"),
+        (Plugin, {"extends": frozenset({"filter"}), "filter": lambda self, state, rows: True}, "0 where the Pod fits"),
         (ScalarPlugin, {"score_node": lambda self, pod, node: -5, "normalization": Normalization.BY_MAX}, "0 or more"),
         (ScalarPlugin, {"permit": lambda self, pod, row: False}, "permit returned False"),
         (Plugin, {**SCORES, "score": lambda self, state, rows: self.table.pod_count_N}, "an array of shape"),
@@ -50,3 +55,30 @@ def test_fractions_are_a_warning():
 def test_floats_in_range_count_whatever_infeasible_nodes_get():
     results = run(ScalarPlugin, score_node=lambda self, pod, node: np.float32(100 - 100 * (node.free("cpu") - 3000) / 8000))
     assert len(set(results.pods["node"][:2])) == 1 and not results.warnings
+
+
+@pytest.mark.parametrize(("offset", "span"), [(1, "1 and 2"), (-1, "-1 and 0")])
+def test_scores_that_differ_only_in_their_fractions_are_a_warning(offset, span):
+    with pytest.warns(RuntimeWarning, match=f"Mine scores between {span}"):
+        run(ScalarPlugin, score_node=lambda self, pod, node: offset + node.free("cpu") / 9000)
+
+
+@pytest.mark.parametrize(
+    ("base", "members", "message"),
+    [
+        (ScalarPlugin, {"Score": lambda self, pod, node: 1}, "does not run; define filter_node or score_node"),
+        (Plugin, {"score": lambda self, state, rows: 1}, "does not run; name its extension points"),
+        (Plugin, {"extends": frozenset({"Score"})}, "`extends` has 'Score'"),
+        (Plugin, {**SCORES, "score": lambda *_: 1, "pre_score": lambda *_: 1}, "pre_score is never called; add 'preScore'"),
+        (ScalarPlugin, {"score_node": lambda *_: 1, "normalize_score": lambda *_: 1}, "normalize_score is never called"),
+    ],
+)
+def test_a_method_that_is_never_called_is_a_warning(base, members, message):
+    [warning] = run(base, **members).warnings
+    assert message in warning
+
+
+@pytest.mark.parametrize("mode", ["direct", "cluster"])
+def test_a_scalar_plugin_may_have_only_a_pre_filter(mode):
+    results = run(ScalarPlugin, mode, pre_filter=lambda self, pod: Rejection("UnschedulableAndUnresolvable", ("no quota",)))
+    assert results.metrics["pods_unscheduled"] == len(PODS)

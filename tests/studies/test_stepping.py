@@ -75,3 +75,17 @@ def test_the_rewards_add_up_to_the_wait_and_can_be_replaced():
             assert observation in environment.observation_space and not info["invalid_action"]
             total += reward
         assert total * scale == pytest.approx(np.nansum(environment.replay.results().pods.array("wait"))) and total
+
+
+def test_the_environment_takes_a_seed_and_refuses_a_fraction_as_action():
+    gymnasium = pytest.importorskip("gymnasium")
+    from kubesim.studies.environment import SchedulingEnv
+
+    made, plain = gymnasium.make("kubesim/Scheduling-v0", trace=TRACE, nodes=4, seed=3, render_mode=None), SchedulingEnv(TRACE, 4)
+    made.reset(), plain.reset(seed=3)
+    assert made.np_random.integers(2**60) == plain.np_random.integers(2**60)
+    with pytest.warns(UserWarning, match="no effect: load"):
+        plain.reset(options={"load": 2})
+    with pytest.raises(ValueError, match="expected a whole number from 0 to 4"):
+        plain.step(1.7)
+    assert not plain.step(np.array([4]))[4]["invalid_action"]
