@@ -56,6 +56,14 @@ def _check_until(context: click.Context, option: click.Parameter, text: str | No
     return text
 
 
+def node_count(text: str) -> int:
+    """The value of ``--nodes``."""
+    try:
+        return int(text)
+    except ValueError:
+        raise BadInput(f'--nodes is "{text}"; expected a number, or a file after --nodes-file') from None
+
+
 PLUGIN_HELP = "A custom scheduler plugin; repeatable."
 NODES_HELP = "N nodes of 8 CPUs and 32 GiB, or N of a trace's own.  [default: those of the trace or dump; 10 for manifests]"
 QUEUE_HELP = "A batch queue: kubernetes (none, the default), fifo, backfill, or an order as FILE.py:FUNCTION."
@@ -99,7 +107,7 @@ run_options = option_group(
 )
 # A whole cluster: run, explain and replay.
 cluster_options = option_group(
-    cluster_option("--nodes", type=int, metavar="N", help=NODES_HELP),
+    cluster_option("--nodes", type=node_count, metavar="N", help=NODES_HELP),
     cluster_option("--nodes-file", metavar="FILE", help=NODES_FILE_HELP),
     autoscaler_options,
     scheduler_options,

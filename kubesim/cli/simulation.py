@@ -77,6 +77,8 @@ class Simulation:
         except KeyboardInterrupt:
             passed = format_duration(cluster.kernel.now_ns - cluster.start_ns)
             raise Interrupted(f"interrupted after {passed} of virtual time, {cluster.metrics.running_count} Pods had started") from None
+        if self.faults is not None:
+            cluster.warnings += cluster.faults.without_effect()
         if diagnosis:
             print_error(diagnosis)
         print_warnings(cluster.warnings[printed:])

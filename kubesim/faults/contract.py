@@ -161,7 +161,8 @@ def node(value: Any, target: Target) -> str:
     """The name of a node."""
     names = target.node_names()
     if not isinstance(value, str) or value not in names:
-        raise ValueError(f"there is no such node; expected one of the {len(names)} nodes of this cluster")
+        example = f", such as {min(names)}" if names else ""
+        raise ValueError(f"there is no such node; expected one of the {len(names)} nodes of this cluster{example}")
     return str(value)
 
 

@@ -7,6 +7,8 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
+from kubesim.api.problems import Problem
+from kubesim.faults.api import KINDS as API_KINDS
 from kubesim.faults.contract import End, Fault, Target
 from kubesim.faults.scenario import from_value
 from kubesim.kernel.rng import Stream
@@ -28,6 +30,7 @@ class Injector:
     def __init__(self, target: Target) -> None:
         self.target = target
         self._open: dict[int, tuple[Fault, End]] = {}
+        self._waiting: dict[int, Fault] = {}
         self._count = 0
         self.log: list[Entry] = []
 
@@ -38,6 +41,7 @@ class Injector:
         """Have a fault begin at its time from now on, and end after its duration; return its number."""
         self._count += 1
         kernel = self.target.kernel
+        self._waiting[self._count] = fault
         kernel.at(kernel.now_ns + fault.at_ns, self._begin, fault, self._count)
         return self._count
 
@@ -52,6 +56,7 @@ class Injector:
         return self._count
 
     def _begin(self, fault: Fault, number: int) -> None:
+        self._waiting.pop(number, None)
         self._note(fault, "begins", number)
         end = fault.kind.begin(self.target, fault.parameters, Stream(fault.seed, f"fault/{fault.kind.name}"))
         if end is not None:
@@ -80,6 +85,15 @@ class Injector:
     def counts(self) -> dict[str, int]:
         """How many faults of each kind have begun."""
         return dict(sorted(Counter(entry.kind for entry in self.log if entry.what == "begins").items()))
+
+    def without_effect(self) -> list[Problem]:
+        """Return warnings for the end of a run: the faults that have not begun, and API faults that hit no request."""
+        found = []
+        if late := sorted({fault.kind.name for fault in self._waiting.values()}):
+            found.append(Problem("faults", f"the run ended before {len(self._waiting)} of them began: {', '.join(late)}"))
+        if (kinds := [kind for kind in self.counts() if kind in API_KINDS]) and not self.target.api.log:
+            found.append(Problem("faults", f"{', '.join(kinds)} hit no request; API faults apply to your controllers and to HTTP clients"))
+        return found
 
     def _note(self, fault: Fault, what: str, number: int) -> None:
         kernel = self.target.kernel

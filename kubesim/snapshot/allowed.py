@@ -43,7 +43,8 @@ ONLY_IN = frozenset(
         ("EnvFromSource", "prefix"),
     )
 )
-NOT_IN = frozenset((("HTTPGetAction", "path"), ("ServiceReference", "path")))  # a path of a URL may carry a token
+# What a request asks for may carry a token.
+NOT_IN = frozenset((("HTTPGetAction", "path"), ("ServiceReference", "path"), ("GRPCAction", "service")))
 ANNOTATION_PREFIXES = tuple(
     """
     apps.kubernetes.io/ batch.kubernetes.io/ cluster-autoscaler.kubernetes.io/ container.apparmor.security.beta.kubernetes.io/

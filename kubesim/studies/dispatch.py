@@ -40,8 +40,10 @@ class ReplayConfig(ClusterConfig):
     def of(cls, config: ClusterConfig, options: Mapping[str, Any]) -> Self:
         """Return a configuration with these ``OPTIONS``. Raises ValueError."""
         quotas, borrowing, policy = options.get("quotas"), options.get("borrowing", False), options.get("policy")
-        if not isinstance(borrowing, bool) or (borrowing and quotas is None):
-            raise ValueError(f"borrowing is {borrowing!r}; expected True or False, and quotas to borrow from")
+        if not isinstance(borrowing, bool):
+            raise ValueError(f"borrowing is {borrowing!r}; expected True or False")
+        if borrowing and quotas is None:
+            raise ValueError("borrowing needs quotas to borrow from, and none are given")
         if policy is not None and not callable(policy):
             raise ValueError(f"policy is {policy!r}; expected a function from a Decision to a row or None")
         own: dict[str, Any] = {"queue": _queue(options.get("queue", KUBERNETES)), "quotas": None if quotas is None else read_quotas(quotas)}

@@ -57,6 +57,8 @@ class Run(NamedTuple):
             self._run(progress)
         except NotConverged as error:
             warnings.append(f"{str(error).splitlines()[0]}; set the length of the run with --until")
+        if self.cluster is not None and "faults" in vars(self.cluster):
+            warnings += map(str, self.cluster.faults.without_effect())
         return self.results(warnings)
 
     def results(self, warnings: Sequence[str] = ()) -> Results:

@@ -229,7 +229,10 @@ WRONG = {
     "a negative time": (changed("at: 10s", "at: -10s"), ['line 6: faults[0].at: Invalid value: "-10s": expected 0 or more']),
     "a node that does not exist": (
         changed("node: node-1", "node: node-99"),
-        ['line 12: faults[1].node: Invalid value: "node-99": there is no such node; expected one of the 3 nodes of this cluster'],
+        [
+            'line 12: faults[1].node: Invalid value: "node-99": there is no such node; '
+            "expected one of the 3 nodes of this cluster, such as node-1"
+        ],
     ),
     "an unknown fault": (changed("fault: flap-node", "fault: flap"), ['line 9: faults[1].fault: Invalid value: "flap": there is no such']),
     "a fault that would never end": (changed("  duration: 3m\n  node: node-1", "  node: node-1"), ["line 9: faults[1].duration: missing"]),

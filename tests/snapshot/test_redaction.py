@@ -25,6 +25,7 @@ CONTAINER = {
     "resources": {"requests": {"cpu": "1"}},
     "livenessProbe": {"exec": {"command": ["mysql", f"-p{SECRET}"]}},
     "readinessProbe": {"httpGet": {"port": 80, "path": f"/?key={SECRET}", "httpHeaders": [{"name": "Key", "value": SECRET}]}},
+    "startupProbe": {"grpc": {"port": 90, "service": SECRET}},
     "lifecycle": {"preStop": {"exec": {"command": ["sh", "-c", f"echo {SECRET}; sleep 5"]}}},
 }
 VOLUMES = [

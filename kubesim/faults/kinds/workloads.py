@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from kubesim.api.problems import Problem
 from kubesim.api.selectors import Selector
 from kubesim.faults.contract import End, Kind, Parameter, Parameters, Target, number, selector, span, text
 from kubesim.kernel.rng import Stream
@@ -35,6 +36,18 @@ def _chosen(target: Target, parameters: Parameters) -> Iterator[PodWorker]:
                 yield worker
 
 
+def _warn_if_missed(kind: str, target: Target, parameters: Parameters) -> None:
+    name = parameters.get("container")
+    containers = (each["name"] for worker in _chosen(target, parameters) for each in _containers(worker.pod))
+    if not any(name in (None, each) for each in containers):
+        what = "Pod" if name is None else f"Pod with a container {name}"
+        target.warn(Problem(kind, f"when it began, its selector matched no {what} on a node in namespace {parameters['namespace']}"))
+
+
+def _containers(pod: Object) -> list[Object]:
+    return [*pod["spec"]["containers"], *pod["spec"].get("initContainers", ())]
+
+
 def _is_meant(pod: Object, parameters: Parameters) -> bool:
     chosen: Selector = parameters["selector"]
     return pod["metadata"]["namespace"] == parameters["namespace"] and chosen.matches(pod["metadata"].get("labels") or {})
@@ -47,6 +60,7 @@ def _indexes(worker: PodWorker, parameters: Parameters) -> list[int]:
 
 def _oom(target: Target, parameters: Parameters, stream: Stream) -> None:
     """The kernel of the node kills running containers."""
+    _warn_if_missed("oom", target, parameters)
     for worker in _chosen(target, parameters):
         for index in _indexes(worker, parameters):
             worker.kill_for_memory(index)
@@ -68,6 +82,8 @@ def _crash_loop(target: Target, parameters: Parameters, stream: Stream) -> End:
                 changed.by_container[container["name"]] = own
         return changed
 
+    if any(agent.workers for agent in target.kubelets.nodes.values()):  # before any Pod, it is meant for those to come
+        _warn_if_missed("crash-loop", target, parameters)
     tampers = target.kubelets.tampers
     tampers.append(tamper)
     for worker in _chosen(target, parameters):
@@ -85,6 +101,7 @@ def _crash_loop(target: Target, parameters: Parameters, stream: Stream) -> End:
 
 def _kill_pods(target: Target, parameters: Parameters, stream: Stream) -> None:
     """Somebody deletes so many of the Pods, drawn from them all."""
+    _warn_if_missed("kill-pods", target, parameters)
     workers = [worker for worker in _chosen(target, parameters) if not worker.state.closing]
     stream.shuffle(workers)
     for worker in workers[: parameters["count"]]:
