@@ -32,6 +32,7 @@ nav:
 - Guides:
   - guides/manifests.md
   - guides/what-if.md
+  - guides/autoscale.md
   - guides/benchmark.md
   - guides/replay.md
   - guides/batch-queues.md
@@ -62,6 +63,7 @@ nav:
   - reference/file-formats.md
   - reference/trace-formats.md
   - reference/snapshots.md
+  - reference/autoscalers.md
   - reference/results.md
   - reference/limits.md
   - reference/deviations.md

@@ -3,6 +3,7 @@
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 
+from kubesim.api.node_labels import is_control_plane
 from kubesim.api.problems import Problem
 from kubesim.autoscaler.checks import is_too_large, useless
 from kubesim.autoscaler.cloud import Cloud
@@ -203,6 +204,8 @@ class Autoscaler(ABC):
         if self.view.phase(node) == DELETING:
             left = ", ".join(sorted(pod.info.key for pod in node.movable.values())[:5])
             return Stay("CurrentlyBeingDeleted", "it is being removed" + (left and f", and waits for the eviction of {left}"))
+        if is_control_plane(node.obj):
+            return Stay("NotAutoscaled", "it is a node of the control plane")
         if self.view.columns.group_N[node.row] < 0:
             return Stay("NotAutoscaled", "it belongs to no pool" if node.offering is None else f"{self.name} does not manage it")
         return Stay("Flapping", self.history.diagnosis) if self.history.diagnosis else self.managed_stay(node)

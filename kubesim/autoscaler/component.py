@@ -104,7 +104,7 @@ class ApiEnvironment:
         for pod in [pod for pod in node.pods.values() if pod.obj["spec"].get("nodeName")]:
             self._delete(pod, 0)
 
-    def _delete(self, pod: Pod, grace_seconds: int | None, done: Callable[[Any], object] | None = None) -> None:
+    def _delete(self, pod: Pod, grace_seconds: int | None, done: Callable[[Any], None] | None = None) -> None:
         namespace, name = namespace_of(pod.obj), name_of(pod.obj)
         if pod.moves:
             condition = {"type": "DisruptionTarget", "status": "True", "reason": "DeletionByPodGC"}

@@ -127,7 +127,7 @@ def _interval(value: Any) -> int:
 
 def read_priorities(value: Any) -> dict[int, list[str]]:
     """The priority expander's table, as a mapping or as YAML. Raises ValueError."""
-    import re2
+    import re2  # type: ignore[import-untyped]
     import yaml
 
     try:

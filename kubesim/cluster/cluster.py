@@ -541,7 +541,7 @@ class Cluster(Operations, Copies, Hosting, Failing):
 
         if self.recorder is None:
             raise RuntimeError("this cluster was created with record=False, so it has no results")
-        faults, scaling = self.faults.log if "faults" in vars(self) else (), self.autoscaler and self.autoscaler.history
+        faults, scaling = self.faults.log if "faults" in vars(self) else (), self.autoscaler.history if self.autoscaler else None
         return tabulate(self.recorder, self.kernel.now_ns, faults, self.warnings, scaling=scaling)
 
     def summary(self) -> Object:

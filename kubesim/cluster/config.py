@@ -182,10 +182,13 @@ def _nodes_and_autoscaler(
         nodes, source = None, cast("PoolSource", nodes)
     pools = [] if source is None else read_pools(source)
     made = make_nodes((0 if pools else DEFAULT_NODES) if nodes is None else nodes, warn)
-    groups = pool_groups(unfilled(pools, [*made, *(dump.all("nodes") if dump else ())])) if pools else []
+    dumped = dump.all("nodes") if dump else ()
+    groups = pool_groups(unfilled(pools, [*made, *dumped])) if pools else []
     made += make_nodes(groups, warn) if groups else []
     if name is not None:
-        return made, configure_autoscaler(name, options, pools)
+        settings = configure_autoscaler(name, options, pools)
+        settings.cloud(lambda resource: [*made, *dumped] if resource == "nodes" else (), [])  # refuse a pool without a size now
+        return made, settings
     unused = {"pools": pools and not groups, "autoscaler_options": options}
     warnings += (Problem(option, "has no effect without an autoscaler") for option, is_unused in unused.items() if is_unused)
     return made, None

@@ -69,7 +69,7 @@ class ClusterPlayer(Player):
         faults, notes = cluster.faults.log if "faults" in vars(cluster) else (), [*warnings, *cluster.warnings]
         if self._refused:
             notes.append(f"a ResourceQuota still refuses {len(self._refused):,} Pods, the first at {self._place(self._refused[0])}")
-        scaling = cluster.autoscaler and cluster.autoscaler.history
+        scaling = cluster.autoscaler.history if cluster.autoscaler else None
         return tabulate(self._recorder, self.kernel.now_ns, faults, notes, self.trace, self.origin_ns, scaling)
 
     def _place(self, pod: int) -> str:

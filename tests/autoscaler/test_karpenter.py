@@ -152,6 +152,11 @@ def test_spot_is_preferred_and_on_demand_steps_in_during_a_stock_out():
     assert label_values(cluster.run_until_converged(), "karpenter.sh/capacity-type") == ["spot"]
 
 
+def test_a_node_pool_takes_the_pools_first_nodes_and_leaves_other_nodes_alone():
+    cluster = run(KARPENTER, [pool("general", 4, count=1)], node_pool(), nodes=1)
+    assert node_names(cluster) == ["node-1"] and cluster.explain("node/node-1")["reason"] == "NotAutoscaled"
+
+
 def test_the_heavier_node_pool_is_used_up_to_its_limit():
     pools = [node_pool("first", weight=10, limits={"cpu": 2}), node_pool("second")]
     cluster = run(KARPENTER, TYPES[:1], *pools, deployment("web", 3, cpu="2"))

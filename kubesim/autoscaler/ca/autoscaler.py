@@ -61,7 +61,7 @@ class ClusterAutoscaler(Autoscaler):
         self._alarm.set(next_period(self._loop_ns, self.options.scan_interval_ns, max(time_ns, self.kernel.now_ns)), is_background)
 
     def _is_healthy(self) -> bool:
-        return is_healthy(self.options, np.count_nonzero(self.view.columns.phase_N == UNREADY), len(self.view.nodes))
+        return is_healthy(self.options, len(self.view.rows(UNREADY)), len(self.view.nodes))
 
     def loop(self) -> None:
         """Scale up if that helps any Pod; otherwise look for nodes to remove."""

@@ -62,7 +62,7 @@ def _price(option: Option, cluster_size: int) -> float:
 
 
 def _priority(option: Option, priorities: Mapping[int, list[str]]) -> float:
-    import re2
+    import re2  # type: ignore[import-untyped]
 
     matching = (priority for priority, patterns in priorities.items() if any(re2.search(each, option.group.name) for each in patterns))
     return max(matching, default=-math.inf)

@@ -65,7 +65,7 @@ class ScaleUp:
         if self._now_ns < group.backoff_until_ns:
             return IN_BACKOFF
         phases = columns.phase_N[columns.group_N == group.index]
-        if not is_healthy(self._options, np.count_nonzero(phases == UNREADY), len(phases)):
+        if not is_healthy(self._options, int(np.count_nonzero(phases == UNREADY)), len(phases)):
             return UNHEALTHY
         if exceeded := [name for name, left in self._left.items() if capacity.get(name, 0) > left]:
             return f"max cluster {', '.join(exceeded)} limit reached"

@@ -16,6 +16,7 @@ from kubesim.autoscaler.karpenter.preferences import Relaxations
 from kubesim.autoscaler.options import SPOT_TO_SPOT, KarpenterOptions
 from kubesim.autoscaler.records import DELETING, PROBE, READY, UPCOMING, Node, Pod
 from kubesim.autoscaler.trial import Trial
+from kubesim.workload.node_pool import POOL_LABEL
 from kubesim.workload.pools import ON_DEMAND, SPOT
 
 
@@ -59,10 +60,16 @@ class State:
         self.has_own_pools, self._built_for = True, None
 
     def group_of(self, node: Node) -> int:
-        """The catalogue of a node's NodePool. The default NodePool takes every node of a pool."""
+        """The catalogue of a node's NodePool. The default NodePool takes every node of a pool.
+
+        A node that was made from a pool's ``count`` goes to the first NodePool that could have launched it.
+        """
         if not self.has_own_pools:
             return 0 if node.offering else -1
-        name = labels_of(node.obj).get(NODE_POOL_LABEL)
+        labels = labels_of(node.obj)
+        name = labels.get(NODE_POOL_LABEL)
+        if name is None and POOL_LABEL in labels:
+            return next((each.index for each in self.catalogues if any(choice.offering is node.offering for choice in each.choices)), -1)
         return next((each.index for each in self.catalogues if each.pool.name == name), -1)
 
     def refresh(self, now_ns: int) -> None:
