@@ -79,7 +79,8 @@ def explain(
 def _explain_node(answer: dict[str, Any], as_json: bool, report: str | None) -> None:
     from kubesim.report import Report
 
-    state = "is gone" if answer["reason"] == "Removed" else f"stays ({answer['reason']})"
+    states = {"Removed": "is gone", "Consolidatable": "is not needed", "Unneeded": "is not needed"}
+    state = states.get(answer["reason"], f"stays ({answer['reason']})")
     document = Report(f"kubesim explain node/{answer['node']}", f"Node {answer['node']} {state}: {answer['message']}.")
     if as_json:
         print_json(answer)

@@ -100,6 +100,9 @@ def outage(
     groups, horizon_ns = _groups(cluster, nodes, selector, each), duration_ns("horizon", horizon)
 
     def lose(observer: Observer, name: str, show: Progress) -> Scenario:
+        if cluster.autoscaler is not None and (each == "zone" or ZONE in selector):  # a lost zone launches nothing
+            zones, cloud = {zone_of(cluster.get("Node", node)) for node in groups[name]}, cluster.autoscaler.cloud
+            cloud.sell_out([offering for offering in cloud.offerings if offering.zone in zones])
         for node in groups[name]:
             cluster.fail_node(node)
         observer.lose(groups[name])

@@ -136,7 +136,7 @@ def compare(stage, found, expected):
 @pytest.mark.parametrize("case", FILE["scenarios"], ids=lambda case: f"{case['id']}: {case.get('title', '')}")
 def test_the_decision_is_upstreams(case):
     stage = Stage(case, FILE)
-    if case["check"] == "steps":
+    if "steps" in case:
         for given in case["steps"]:
             compare(stage, step(stage, given), given.get("expect", {}))
     else:

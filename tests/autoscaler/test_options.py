@@ -7,7 +7,7 @@ import pytest
 import kubesim
 from kubesim import Cluster, NotConverged, whatif
 from kubesim.cli.main import main
-from tests.autoscaler.objects import BOTH, CA, KARPENTER, changes, node_names, node_pool, pool, run, warnings
+from tests.autoscaler.objects import BOTH, CA, KARPENTER, ZONE, changes, node_names, node_pool, pool, run, warnings
 from tests.snapshot.objects import daemon_set, deployment, dump
 
 DUMP, POOLS = ["--from", "examples/whatif/cluster.json"], ["--pools", "examples/whatif/pools.yaml"]
@@ -117,6 +117,12 @@ def test_drains_and_outages_get_new_nodes_and_capacity_does_not(autoscaler):
     assert not drained.harmful and str(drained).endswith("The autoscaler adds 1 node.")
     assert not lost.pending and lost.node_changes[0]["action"] == "launched"
     assert "paused for this question" in " ".join(whatif.capacity(cluster, deployment("more", 1, cpu="1")).warnings)
+
+
+def test_a_lost_zone_launches_nothing():
+    zonal = deployment("web", 1, nodeSelector={ZONE: "a"})
+    cluster = run(KARPENTER, [pool("general", 4, zones=["a", "b"])], zonal, deployment("other", 1, nodeSelector={ZONE: "b"}))
+    assert whatif.outage(cluster, selector=f"{ZONE}=a").scenarios[0].pending == {"default/Deployment/web": 1}
 
 
 def test_the_dry_run_gives_the_changes_the_saving_and_the_reasons(capsys):

@@ -145,7 +145,7 @@ class Disruption:
         self._provision()
 
     def _watch_expiry(self) -> None:
-        """Keep a background timer for the next node to expire. A node that Karpenter did not launch ages from the start of the run."""
+        """Keep a background timer for the next node to expire. One that no given NodePool launched ages from the start of the run."""
         view, version = self._view, (self._fleet.version, id(self._state.catalogues))
         if version == self._expiry_version:
             return
@@ -154,7 +154,8 @@ class Disruption:
             self._kernel.cancel(self._expiries.pop(node))
         for row in (view.columns.group_N >= 0).nonzero()[0].tolist():
             if (node := view.at[row]) not in self._expiries and self._pool(node).expire_after_ns < NEVER:
-                born_ns = node.created_ns if NODE_POOL_LABEL in labels_of(node.obj) else max(node.created_ns, self._autoscaler.start_ns)
+                is_own = self._state.has_own_pools and NODE_POOL_LABEL in labels_of(node.obj)
+                born_ns = node.created_ns if is_own else max(node.created_ns, self._autoscaler.start_ns)
                 due_ns = whole_tick(max(born_ns + self._pool(node).expire_after_ns, self._kernel.now_ns))
                 self._expiries[node] = self._kernel.at(due_ns, partial(self._expire, node), priority=PRIORITY_STANDING)
 

@@ -111,6 +111,9 @@ class State:
     def _build(self, pools: Sequence[NodePool], now_ns: int) -> None:
         for catalogue in self.catalogues:
             catalogue.close()
+        is_missing = not (self.has_own_pools or self.catalogues)
+        if is_missing and any(NODE_POOL_LABEL in labels_of(node.obj) for node in self.view.nodes.values()):
+            self._warn("the nodes name NodePools, but none is given; a default one without limits or requirements stands in", "karpenter")
         offerings = self._fleet.cloud.offerings
         self.catalogues = [
             Catalogue(self.view, pool, index, choices_of(pool, pools, offerings, self._wanted, self._warn), now_ns)
