@@ -17,7 +17,7 @@ Choices = list[tuple[str, dict[str, Any]]]  # names, with their arguments of Clu
 
 @click.command()
 @click.argument("workload", nargs=-1, metavar="[TRACE | MANIFEST]...")
-@shared.recursive_option
+@shared.manifest_options
 @click.option("--from", "snapshot", multiple=True, metavar="DUMP", help="Start from a dump of a cluster.")
 @click.option("--reschedule", is_flag=True, help="Place the dump's Pods again; implied when the dump is the whole workload.")
 @click.option("--pods", type=click.IntRange(0), default=0, metavar="N", help="Generate Deployments with N Pods in all.")

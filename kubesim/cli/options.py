@@ -70,6 +70,10 @@ QUEUE_HELP = "A batch queue: kubernetes (none, the default), fifo, backfill, or 
 NODES_FILE_HELP = "Nodes from a YAML, JSON or CSV file: Node objects, groups, rows or node pools."
 json_option = click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 recursive_option = click.option("-R", "--recursive", is_flag=True, help="Also read the subfolders of a folder of manifests.")
+manifest_options = option_group(
+    recursive_option,
+    click.option("--create-namespaces", is_flag=True, help="Create the namespaces that the manifests use but do not define."),
+)
 seed_option = cluster_option("--seed", type=int, metavar="S", help="The same seed gives the same run.  [default: 0]")
 queue_options = option_group(
     cluster_option("--tie-break", type=click.Choice(["seeded", "first"]), help="Which of equally good nodes wins.  [default: seeded]"),

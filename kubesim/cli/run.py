@@ -49,7 +49,7 @@ def run(
       kubesim run --control-planes 3 --flow
       kubesim run --nodes 1000 --pods 10000 --report report.html
       kubesim run shop.yaml --nodes-file nodes.yaml --until 90s
-      kubesim run shop.yaml --faults examples/faults.yaml
+      kubesim run shop.yaml --nodes 6 --faults examples/faults.yaml
       kubesim run --from dump.json --autoscaler karpenter --pools pools.yaml
     """
     started = time.perf_counter()
@@ -59,12 +59,14 @@ def run(
     from kubesim._core.support.arenas import use_large_pages
     from kubesim.drive.session import steady_collector
     from kubesim.observe.report import summary_report, with_results
+    from kubesim.workload.generators import deployment
 
     use_large_pages()
     click.get_current_context().with_resource(steady_collector())  # also while modules are read and the result is put together
     with shared.bad_input():
-        cluster, follower = simulation.start(manifests, record=output is not None or report is not None, follow=flow)
-        _generate(cluster, manifests, pods, flow)
+        cluster, follower = simulation.start(manifests, output is not None or report is not None, pods or 0, follow=flow)
+        if flow and not manifests and not pods:
+            cluster.apply(deployment("hello", FLOW_REPLICAS, "docker.io/library/nginx:1.27", {"cpu": "100m", "memory": "64Mi"}))
     if follower is not None and follower.name == "":
         raise BadInput("--flow follows a Deployment, and the manifests have none; add one, or pass no MANIFEST")
     simulation.run(cluster)
@@ -89,15 +91,6 @@ def _check(manifests: tuple[str, ...], pods: int | None, flow: bool) -> None:
         raise BadInput(f"--pods is {pods}; expected 0 or more")
     if not manifests and pods is None and not flow:
         raise BadInput("nothing to run; expected a MANIFEST, --pods N or --flow, or a dump with --from")
-
-
-def _generate(cluster: Any, manifests: tuple[str, ...], pods: int | None, flow: bool) -> None:
-    from kubesim.workload import generators
-
-    if pods:
-        cluster.apply(generators.deployments(pods, cluster.config.nodes or cluster.list("Node"), cluster.kernel.rng("workload")))
-    if flow and not manifests and not pods:
-        cluster.apply([generators.deployment("hello", FLOW_REPLICAS, "docker.io/library/nginx:1.27", {"cpu": "100m", "memory": "64Mi"})])
 
 
 def _result(cluster: Any, wall_seconds: float) -> dict[str, Any]:

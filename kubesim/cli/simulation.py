@@ -4,8 +4,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-import click
-
 from kubesim.cli import options as shared
 from kubesim.cli.dumps import from_option, open_cluster
 from kubesim.cli.errors import Interrupted
@@ -16,13 +14,7 @@ if TYPE_CHECKING:
     from kubesim.cluster.cluster import Cluster
     from kubesim.observe.flow import Flow
 
-CONVERGENCE_TIMEOUT = "24h"
-simulation_options = shared.option_group(
-    from_option(),
-    shared.recursive_option,
-    click.option("--create-namespaces", is_flag=True, help="Create the namespaces that the manifests use but do not define."),
-    shared.cluster_options,
-)
+simulation_options = shared.option_group(from_option(), shared.manifest_options, shared.cluster_options)
 
 
 @dataclass(frozen=True)
@@ -35,29 +27,22 @@ class Simulation:
     until: str | None
     dumps: Sequence[str]
 
-    def start(self, paths: Sequence[str], record: bool, follow: bool = False) -> tuple["Cluster", "Flow | None"]:
-        """Build the cluster, apply all manifests as one, and schedule the faults."""
+    def start(self, paths: Sequence[str], record: bool, pods: int = 0, follow: bool = False) -> tuple["Cluster", "Flow | None"]:
+        """Build the cluster, with the manifests, ``pods`` generated Pods and the faults."""
         from kubesim.api.problems import Problem
-        from kubesim.drive.render import render
-        from kubesim.workload.sources import load, missing_namespaces
+        from kubesim.studies.contents import Contents
 
         arguments = shared.cluster_arguments()
+        contents = Contents.read(paths, pods, self.faults, self.recursive, self.create_namespaces)
         cluster = open_cluster(self.dumps, timeline_entries_max=0, record=record, **arguments)
-        flow, faults = cluster.follow() if follow else None, self.faults
-        manifest = load(*paths, render=render, recursive=self.recursive)
-        has_nodes = any(item.object["kind"] == "Node" for item in manifest.items)
+        cluster.warnings += [Problem("", text) for text in contents.warnings]
+        flow = cluster.follow() if follow else None
+        has_nodes = contents.manifest and any(item.object["kind"] == "Node" for item in contents.manifest.items)
         if "nodes" not in arguments and not self.dumps and has_nodes:
             text = f"the manifests' Nodes are added to {len(cluster.config.nodes)} generated ones; pass --nodes 0 to use only yours"
             cluster.warnings.append(Problem("--nodes", text))
-        for flag, is_given in (("--recursive", self.recursive), ("--create-namespaces", self.create_namespaces)):
-            cluster.warnings += [Problem(flag, "has no effect without a MANIFEST")] if is_given and not paths else []
-        namespaces = missing_namespaces(manifest, cluster.objects("namespaces")) if self.create_namespaces else []
         try:
-            if faults is not None and not has_nodes:
-                cluster.inject_file(faults)
-            cluster.apply(namespaces, manifest)
-            if faults is not None and has_nodes:  # a fault may name them
-                cluster.inject_file(faults)
+            contents.apply(cluster)
         finally:  # a skipped folder may be the cause of an error
             print_warnings(cluster.warnings)
         return cluster, flow
@@ -66,12 +51,13 @@ class Simulation:
         """Run the cluster; say on stderr if it does not converge."""
         from kubesim.cli.convergence import converge
         from kubesim.kernel.time import format_duration, parse_duration
+        from kubesim.studies.contents import TIMEOUT
 
         printed, diagnosis = len(cluster.warnings), ""
         try:
             with Progress(cluster) as progress:
                 if self.until is None:
-                    diagnosis = converge(cluster, parse_duration(CONVERGENCE_TIMEOUT), progress.update)
+                    diagnosis = converge(cluster, parse_duration(TIMEOUT), progress.update)
                 else:
                     cluster.run_for(self.until, progress=progress.update)
         except KeyboardInterrupt:

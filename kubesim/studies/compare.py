@@ -40,6 +40,7 @@ def compare(
     faults: str | Path | None = None,
     until: Duration | None = None,
     recursive: bool = False,
+    create_namespaces: bool = False,
     mode: str = "auto",
     seeds: Seeds = 5,
     executor: ExecutorSpec = None,
@@ -68,6 +69,7 @@ def compare(
         faults: A FaultScenario file.
         until: Stop each run after this virtual time instead of when nothing more happens.
         recursive: Also read the subfolders of a folder of manifests.
+        create_namespaces: Create the namespaces that the manifests use but do not define.
         mode: As in ``replay``; the columns ``mode`` and ``mode_reason`` of ``runs`` say which ran.
         seeds: As in ``sweep``.
         executor: As in ``sweep``.
@@ -87,7 +89,7 @@ def compare(
     seeds = seed_list(seeds)
     inputs: dict[str, Any] = {"pods": pods, "limit": limit, "saturate": saturate, "faults": faults, "until": until}
     reading: dict[str, Any] = {"trace_format": trace_format, "columns": columns, "machine": machine, "window": window, "load": load}
-    inputs |= {"recursive": recursive, "mode": mode, "nodes": _target(variants, options)}
+    inputs |= {"recursive": recursive, "create_namespaces": create_namespaces, "mode": mode, "nodes": _target(variants, options)}
     workload = read_workload(trace, manifests, snapshot, reschedule, **inputs, **reading)
     configs = _checked(workload, variants, options, seeds[0])
     function = partial(_run, workload, next(iter(configs.values())).all_nodes, seeds[0])

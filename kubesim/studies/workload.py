@@ -1,22 +1,19 @@
 """A workload with all its files read, so that it can run anywhere, on any variant of a cluster and any seed."""
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from functools import cache, partial
 from pathlib import Path
 from typing import Any, NamedTuple, cast
 
-from kubesim.api.files import read_text
 from kubesim.api.meta import name_of
 from kubesim.cluster.cluster import Cluster, NotConverged
 from kubesim.cluster.config import DEFAULT_NODES, ClusterConfig, Duration, configure, duration_ns
-from kubesim.cluster.fault_target import ClusterTarget
-from kubesim.drive.render import render
-from kubesim.faults.scenario import parse_scenario
 from kubesim.kubelet.config import KubeletConfig
 from kubesim.results import Results
 from kubesim.snapshot import Snapshot, read_snapshot
 from kubesim.studies import dispatch, rescheduling, variant
+from kubesim.studies.contents import TIMEOUT, Contents
 from kubesim.studies.decisions import Decisions, Policy
 from kubesim.studies.direct_player import DirectPlayer
 from kubesim.studies.dispatch import ReplayConfig
@@ -25,13 +22,9 @@ from kubesim.studies.player import Player
 from kubesim.studies.saturation import saturating
 from kubesim.studies.trace_player import ClusterPlayer
 from kubesim.types import Object
-from kubesim.workload import generators, sources
-from kubesim.workload.manifests import Manifest
 from kubesim.workload.node_pool import price_of
 from kubesim.workload.node_sources import make_nodes
 from kubesim.workload.traces import Trace, read_trace
-
-TIMEOUT = "24h"
 
 
 class Run(NamedTuple):
@@ -83,19 +76,15 @@ class Run(NamedTuple):
 
 
 @dataclass
-class Workload:
+class Workload(Contents):
     """What every run of a study shares. ``compare`` describes the fields."""
 
     trace: Trace | None = None
-    manifest: Manifest | None = None
     snapshot: Snapshot | None = None
     reschedule: bool = False
-    pods: int = 0
     saturate: float | None = None
-    faults: tuple[str, str] | None = None  # the text of a FaultScenario, and its file
     until_ns: int | None = None
     mode: str = AUTO
-    warnings: list[str] = field(default_factory=list)
 
     def __getstate__(self) -> dict[str, Any]:
         """Leave behind what only the checks before the first run need: line numbers, and the dump (each variant has its own)."""
@@ -165,20 +154,11 @@ class Workload:
             return Run(None, self.until_ns, DirectPlayer(config, trace), warnings, mode, reason)
         if not self.cluster_need(config):  # a report of the trace's one image could only prolong the run
             config = replace(config, kubelet=KubeletConfig(report_images=False))
-        cluster = self._cluster(config, nodes)
-        return Run(cluster, self.until_ns, None if trace is None else ClusterPlayer(cluster, trace), self.warnings, mode, reason)
-
-    def _cluster(self, config: ClusterConfig, nodes: Sequence[Object]) -> Cluster:
         cluster = Cluster(config=config)
         if self.reschedule:
             rescheduling.release(cluster)
-        if self.manifest is not None:
-            cluster.apply(self.manifest)
-        if self.pods:
-            cluster.apply(generators.deployments(self.pods, nodes, cluster.kernel.rng("workload")))
-        for fault in parse_scenario(self.faults[0], ClusterTarget(cluster), self.faults[1]) if self.faults else ():
-            cluster.faults.schedule(fault)
-        return cluster
+        self.apply(cluster, nodes)
+        return Run(cluster, self.until_ns, None if trace is None else ClusterPlayer(cluster, trace), self.warnings, mode, reason)
 
 
 def read_workload(
@@ -193,6 +173,7 @@ def read_workload(
     faults: str | Path | None = None,
     until: Duration | None = None,
     recursive: bool = False,
+    create_namespaces: bool = False,
     mode: str = AUTO,
     nodes: Any = None,
     **reading: Any,
@@ -201,25 +182,22 @@ def read_workload(
 
     ``nodes`` are those that a trace is to run on, and ``reading`` has further arguments of ``read_trace``.
     """
-    workload = Workload(pods=pods, saturate=saturate, mode=mode, until_ns=None if until is None else duration_ns("until", until))
     if trace is None and (limit is not None or saturate is not None):
         raise ValueError("limit and saturate apply to a trace, and there is none")
     if (snapshot and trace is not None) or (reschedule and not snapshot):
         raise ValueError("a trace cannot run on a dump; expected one of them" if snapshot else "reschedule needs a dump")
     if limit is not None and limit < 1:
         raise ValueError(f"limit is {limit}; expected 1 or more")
+    workload = Workload.read(manifests, pods, faults, recursive, create_namespaces)
+    workload.saturate, workload.mode, workload.until_ns = saturate, mode, None if until is None else duration_ns("until", until)
     if trace is not None:
         target = nodes if nodes is None or isinstance(nodes, int) else cache(partial(make_nodes, nodes, lambda _: None))
         workload.trace = read_trace(trace, warn=workload.warnings.append, limit=limit, target=target, **reading)
     elif given := [name for name, value in reading.items() if value and (name, value) != ("load", 1)]:
         raise ValueError(f"{given[0]} applies to a trace, and there is none")
-    if manifests:
-        workload.manifest = sources.load(manifests, render=render, recursive=recursive)
     if snapshot:
         paths = snapshot if isinstance(snapshot, list | tuple) else [snapshot]
         workload.snapshot = snapshot if isinstance(snapshot, Snapshot) else read_snapshot(*paths)
         workload.reschedule = reschedule or not (manifests or pods or faults)
         workload.warnings += [*workload.snapshot.warnings, *([rescheduling.NOTE] if workload.reschedule else [])]
-    if faults is not None:
-        workload.faults = read_text(faults), str(faults)
     return workload

@@ -150,3 +150,17 @@ def test_a_newer_format_is_refused():
     Path("kubesim.json").write_text('{"kind": "run", "format_version": 3}')
     with pytest.raises(ValueError, match="format version 3; this kubesim reads up to 2"):
         Results.load(".")
+
+
+def test_run_and_compare_fill_a_cluster_alike(capsys):
+    node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "own"}, "status": {"capacity": {"cpu": 64, "memory": "256Gi"}}}
+    Path("shop.json").write_text(
+        json.dumps({"apiVersion": "v1", "kind": "List", "items": [node, deployment("web", 2, "a:1", None, "shop")]})
+    )
+    Path("faults.yaml").write_text("{fault: fail-node, node: own, at: 1m, duration: 10m}")
+    shared = ["shop.json", "--create-namespaces", "--pods=5", "--faults=faults.yaml", "--nodes=0"]
+    assert main(["run", *shared, "--output=run"]) == 0
+    assert main(["compare", *shared, "--nodes=1", "--seeds=1", "--workers=1", "--output=study"]) == 0
+    run, compared = Results.load("run"), next(iter(Comparison.load("study").runs))
+    assert len(run.faults) == 1 and run.metrics["pods"] == 7
+    assert {name: compared[name] for name in run.metrics} == approx(run.metrics)

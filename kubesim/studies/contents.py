@@ -1,0 +1,49 @@
+"""What ``run``, ``explain`` and the studies put into a new cluster: manifests, generated Deployments and faults."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, Self
+
+from kubesim.api.files import read_text
+from kubesim.cluster.cluster import Cluster
+from kubesim.drive.render import render
+from kubesim.faults.scenario import parse_scenario
+from kubesim.types import Object
+from kubesim.workload import generators, sources
+from kubesim.workload.manifests import Manifest
+
+TIMEOUT = "24h"  # of a run that is given no length
+
+
+@dataclass
+class Contents:
+    """The files are read once, and can be applied to any number of clusters."""
+
+    manifest: Manifest | None = None
+    pods: int = 0
+    faults: tuple[str, str] | None = None  # the text of a FaultScenario, and its file
+    create_namespaces: bool = False
+    warnings: list[str] = field(default_factory=list)
+
+    @classmethod
+    def read(cls, manifests: Any, pods: int, faults: str | Path | None, recursive: bool, create_namespaces: bool) -> Self:
+        """Read the manifests as one, and the file of faults. Raises ValueError."""
+        manifest = sources.load(manifests, render=render, recursive=recursive) if manifests else None
+        flags = {"--recursive": recursive, "--create-namespaces": create_namespaces}
+        unused = [f"{flag}: has no effect without a MANIFEST" for flag, is_given in flags.items() if is_given and not manifests]
+        return cls(manifest, pods, None if faults is None else (read_text(faults), str(faults)), create_namespaces, unused)
+
+    def apply(self, cluster: Cluster, nodes: Sequence[Object] = ()) -> None:
+        """Apply the objects, then schedule the faults, which may name a manifest's Nodes. Raises ValueError.
+
+        Generated Pods are sized for ``nodes``, by default the cluster's.
+        """
+        if self.manifest is not None:
+            namespaces = sources.missing_namespaces(self.manifest, cluster.objects("namespaces")) if self.create_namespaces else []
+            cluster.apply(namespaces, self.manifest)
+        if self.pods:
+            nodes = nodes or cluster.config.all_nodes or cluster.list("Node")
+            cluster.apply(generators.deployments(self.pods, nodes, cluster.kernel.rng("workload")))
+        for fault in parse_scenario(self.faults[0], cluster.faults.target, self.faults[1]) if self.faults else ():
+            cluster.faults.schedule(fault)
