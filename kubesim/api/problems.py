@@ -1,8 +1,10 @@
 """Errors and warnings about a user's input, each with its place."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
+
+ALIKE_MAX = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,3 +41,12 @@ class ManifestError(ValueError):
 def refusal(source: str, message: str) -> ManifestError:
     """Return the error for a source as a whole."""
     return ManifestError([Problem(source, message)])
+
+
+def folded(warnings: Iterable[object]) -> Iterator[str]:
+    """The distinct warnings; one that more than ``ALIKE_MAX`` objects of a file share comes once, with their number."""
+    groups: dict[object, list[str]] = {}
+    for text, warning in {str(each): each for each in warnings}.items():
+        groups.setdefault((warning.source, warning.message) if isinstance(warning, Problem) else text, []).append(text)
+    for texts in groups.values():
+        yield from texts if len(texts) <= ALIKE_MAX else [f"{texts[0]} (and {len(texts) - 1:,} more like it)"]

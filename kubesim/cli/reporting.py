@@ -6,7 +6,7 @@ Names from users' files pass through ``printable``, so that they cannot act on t
 import re
 import shutil
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -19,7 +19,6 @@ if TYPE_CHECKING:
     from kubesim.report import Report, Section
 
 WARNINGS_MAX = 30
-ALIKE_MAX = 3
 WIDTH_MIN = 60
 _UNESCAPED_CONTROL = re.compile("[\x80-\x9f\u202a-\u202e\u2066-\u2069]")  # JSON allows these as they are
 
@@ -56,22 +55,13 @@ def print_error(message: str, prefix: str = "kubesim") -> None:
 
 def print_warnings(warnings: Iterable[object]) -> None:
     """Print the first ``WARNINGS_MAX`` distinct warnings on stderr, one line each."""
-    lines = list(_folded(warnings))
+    from kubesim.api.problems import folded
+
+    lines = list(folded(warnings))
     if len(lines) > WARNINGS_MAX:
         lines[WARNINGS_MAX:] = [f"... and {len(lines) - WARNINGS_MAX:,} more"]
     for line in lines:
         print_error(line.replace("\n", r"\n"), "kubesim: warning")
-
-
-def _folded(warnings: Iterable[object]) -> Iterator[str]:
-    """The distinct warnings; one that more than ``ALIKE_MAX`` objects of a file share comes once, with their number."""
-    from kubesim.api.problems import Problem
-
-    groups: dict[object, list[str]] = {}
-    for text, warning in {str(each): each for each in warnings}.items():
-        groups.setdefault((warning.source, warning.message) if isinstance(warning, Problem) else text, []).append(text)
-    for texts in groups.values():
-        yield from texts if len(texts) <= ALIKE_MAX else [f"{texts[0]} (and {len(texts) - 1:,} more like it)"]
 
 
 def print_text(text: str) -> None:

@@ -19,6 +19,7 @@ from kubesim.api.errors import ApiError
 from kubesim.api.kinds import KindRegistry
 from kubesim.api.kinds.parts.privileged import forbid_privileged
 from kubesim.api.meta import name_of
+from kubesim.api.problems import folded
 from kubesim.apiserver.bootstrap import bootstrap_requests
 from kubesim.apiserver.outside import Callables
 from kubesim.apiserver.requests import Request
@@ -179,7 +180,7 @@ class Process:
         try:
             warnings = list(config.all_warnings())
             Applier(server, kubelets).apply(manifest, warnings)
-            _warn(map(str, warnings))
+            _warn(folded(warnings))
         except (ApiError, ValueError) as error:
             raise CannotStart(error.message if isinstance(error, ApiError) else str(error)) from None
         self._start_outbound(server, kubelets is not None)
