@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 import kubesim
 from kubesim.cli.main import main
 from kubesim.scheduler import ScalarPlugin
+from kubesim.studies.batch import backfill
 from tests.studies.modes import assert_equal_results
 
 PROCESSORS = 6
@@ -73,6 +74,15 @@ def test_backfill_starts_only_what_cannot_delay_the_first_job():
     assert starts(jobs, queue="backfill") == [0, 100, 200, 3, 4]
 
 
+@pytest.mark.parametrize("block_cells", [1, 2**15])
+def test_backfill_tells_jobs_of_one_shape_apart_by_time_and_others_by_selector(block_cells, monkeypatch):
+    monkeypatch.setattr(backfill, "BLOCK_CELLS", block_cells)
+    nodes = [{"cpu": 4, "memory": "8Gi", "labels": "disk=ssd"}, {"cpu": 2, "memory": "8Gi"}]
+    running = [job(0, 100, 4, node_selector="disk=ssd"), job(0, 10, 2)]
+    waiting = [job(1, 100, 6), job(2, 5, node_selector="disk=ssd"), job(3, 500), job(4, 50), job(5, 500), job(6, 20, 2)]
+    assert starts(running + waiting, nodes, queue="backfill") == [0, 0, 100, 200, 200, 10, 200, 60]
+
+
 def test_the_time_in_the_queue_is_part_of_a_pods_wait():
     pods = kubesim.replay([job(0, 100, 6), job(10, 5)], NODES, queue="fifo").pods
     assert (round(pods["wait"][-1]), pods["wait_reason"][-1]) == (90, "held by a batch queue or a quota")
@@ -107,6 +117,35 @@ def test_a_quota_holds_only_its_owners_jobs():
 
 def test_idle_quota_can_be_borrowed_and_returns_when_the_borrower_ends():
     assert starts(OWNED, quotas=QUOTAS, borrowing=True) == [0, 1, 2, 100]
+
+
+def within_quotas(jobs, quota, borrowing, is_strict):
+    """The start of each job on nodes that are large enough, if the owners a and b each have this many processors."""
+    started, times = {}, {row["arrival"] for row in jobs}
+    while times:
+        times.remove(now := min(times))
+        for may_borrow in (False, True)[: 1 + borrowing]:
+            blocked = set()
+            for index, row in enumerate(jobs):
+                if index in started or row["arrival"] > now or row["owner"] in blocked:
+                    continue
+                running = [row, *(jobs[each] for each, start in started.items() if start + jobs[each]["duration"] > now)]
+                own = sum(each["instances"] for each in running if each["owner"] == row["owner"])
+                if sum(each["instances"] for each in running) <= 2 * quota and (may_borrow or own <= quota):
+                    started[index] = now
+                    times.add(now + row["duration"])
+                elif is_strict:
+                    blocked.add(row["owner"])
+    return [started[index] for index in range(len(jobs))]
+
+
+@settings(max_examples=60, deadline=None, derandomize=True)
+@given(traces(), st.permutations("aaabbb"), st.booleans(), st.sampled_from(["kubernetes", "fifo"]))
+def test_quotas_start_jobs_as_their_definition_says(jobs, owners, borrowing, queue):
+    jobs = [{**row, "owner": owner} for row, owner in zip(jobs, owners, strict=False)]
+    quotas, nodes = {owner: {"cpu": PROCESSORS} for owner in "ab"}, [{"cpu": 64, "memory": "8Gi"}]
+    expected = within_quotas(jobs, PROCESSORS, borrowing, is_strict=queue == "fifo")
+    assert starts(jobs, nodes, queue=queue, quotas=quotas, borrowing=borrowing) == expected
 
 
 def test_what_quotas_leave_out_is_named():

@@ -2,7 +2,7 @@
 
 This is an upper bound: the scheduler may still reject a Pod, for its affinity or through a custom plugin.
 
-Dimension key: N rows of the node table, J jobs, R the trace's resources and then Pod slots.
+Dimension key: N rows of the node table, J jobs, S some of them, R the trace's resources and then Pod slots.
 """
 
 from typing import Any
@@ -22,14 +22,14 @@ class Capacity:
         self._player, self._trace = player, player.trace
         slots_J1 = np.ones((self._trace.job_count, 1), np.int64)
         self.least_JR, self.most_JR = (np.hstack((jobs.reduced(function), slots_J1)) for function in (np.minimum, np.maximum))
-        self._version: object = None
+        self.version: object = None  # changes with the nodes
         self._allowed: dict[int, Any] = {}  # by template
         self._empty_counts: dict[tuple[int, bytes], int] = {}
 
     def _table(self) -> Any:
         table = self.table = self._player.engine.table
-        if self._version != (table, table.node_epoch, table.row_count):
-            self._version = (table, table.node_epoch, table.row_count)
+        if self.version != (table, table.node_epoch, table.row_count):
+            self.version = (table, table.node_epoch, table.row_count)
             self._columns = [table.column(name) for name in self._trace.resources]
             count = table.row_count
             self._size_RN = np.vstack((table.allocatable_NR[:count, self._columns].T, table.pod_count_max_N[:count]))
@@ -54,6 +54,17 @@ class Capacity:
             if amount:
                 np.minimum(copies_N, free_RN[resource] // amount, out=copies_N)
         return copies_N
+
+    def copies_SN(self, jobs_S: Any, free_RN: Any, rows: Any) -> Any:
+        """Return ``copies_N`` of several jobs, for these rows of the node table."""
+        free_RN = free_RN[:, rows]
+        templates = self._trace.template_J[jobs_S].tolist()
+        slots = {template: self._allowed_N(job)[rows] * free_RN[-1] for template, job in dict(zip(templates, jobs_S.tolist())).items()}
+        copies_SN = np.array([slots[template] for template in templates])
+        for free_N, amount_S in zip(free_RN[:-1], self.least_JR[jobs_S].T):
+            if np.count_nonzero(amount_S):
+                np.minimum(copies_SN, free_N // np.maximum(amount_S, 1)[:, None], out=copies_SN, where=amount_S[:, None] > 0)
+        return copies_SN
 
     def count(self, job: int, free_RN: Any) -> int:
         """Return how many of the job's Pods all nodes can take."""

@@ -2,10 +2,11 @@
 
 All owners with a quota form one cohort. Borrowed quota is not reclaimed by preemption; jobs that need not borrow go first.
 
-Dimension key: J jobs, O owners, Q held jobs of one owner, R the trace's resources.
+Dimension key: J jobs, O owners, Q some held jobs, R the trace's resources.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
+from itertools import chain
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +17,7 @@ from kubesim.api.checker import check, mapping_of
 from kubesim.api.gpus import GPU, SHARE_RESOURCE, WHOLE
 from kubesim.api.resources import CPU, PODS
 from kubesim.report.units import counted
-from kubesim.studies.batch.waiting import Jobs, Waiting
+from kubesim.studies.batch.waiting import Jobs, Waiting, equal_rows
 from kubesim.studies.player import Player
 
 OTHERS = "*"
@@ -49,13 +50,17 @@ def _thousandths(value: Any) -> int:
 
 
 class QuotaGate:
-    """Passes jobs on to ``release``. In a strict queue, a job that does not fit holds back the later jobs of its owner."""
+    """Passes jobs on to ``release``. In a strict queue, a job that does not fit holds back the later jobs of its owner.
+
+    Jobs wait in lanes, of which only the first job is examined. A strict queue has a lane for each owner; any other has one for each
+    owner and demand.
+    """
 
     def __init__(
         self, player: Player, jobs: Jobs, quotas: Quotas, borrowing: bool, is_strict: bool, release: Callable[[int], object]
     ) -> None:
         self._trace, self._jobs, self._release = player.trace, jobs, release
-        self._borrowing, self._is_strict = borrowing, is_strict
+        self._borrowing = borrowing
         self._names = (*self._trace.resources, *({GPU} - set(self._trace.resources)), PODS)
         self._demand_JR = self._demands()
         self._nominal_OR = np.array([self._limits(quotas.get(owner, quotas.get(OTHERS, {}))) for owner in self._trace.owners], np.int64)
@@ -63,7 +68,10 @@ class QuotaGate:
         absent = [self._limits(each) for owner, each in quotas.items() if owner != OTHERS and owner not in self._trace.owners]
         self._idle_R = np.maximum(np.array([*self._nominal_OR, *absent]), 0).sum(axis=0)  # of the cohort
         self._left_OR = self._nominal_OR.copy()  # negative while an owner borrows
-        self._waiting: dict[int, Waiting] = {}
+        owner_J = self._trace.owner_J
+        self._lane_J = owner_J if is_strict else equal_rows(owner_J, *(self._demand_JR * self._is_limited_OR[owner_J]).T)
+        self._lanes: dict[int, Waiting] = {}
+        self._firsts: dict[int, dict[int, int]] = {}  # owner -> lane -> its first job
         self._is_too_large_J = ~self._fits(slice(None), self._trace.owner_J, borrowing)
         self.warnings = self._warnings(quotas)
         player.on_job_end.append(self._job_ended)
@@ -99,31 +107,43 @@ class QuotaGate:
     def add(self, job: int) -> None:
         """Queue a job, unless no quota can ever hold it."""
         if not self._is_too_large_J[job]:
-            owner = int(self._trace.owner_J[job])
-            self._waiting.setdefault(owner, Waiting()).add(job, self._jobs.key(job))
-            self._admit([owner])
+            lane = int(self._lane_J[job])
+            waiting = self._lanes.setdefault(lane, Waiting())
+            waiting.add(job, self._jobs.key(job))
+            if waiting.jobs[0] == job:  # no other job can have come to fit
+                self._firsts.setdefault(int(self._trace.owner_J[job]), {})[lane] = job
+                self._admit(lambda: self._lanes[lane].jobs[:1] if lane in self._lanes else ())
 
     def _job_ended(self, job: int) -> None:
         self._charge(job, -1)
-        self._admit(list(self._waiting) if self._borrowing else [int(self._trace.owner_J[job])])
+        if self._borrowing:
+            self._admit(lambda: list(chain.from_iterable(map(dict.values, self._firsts.values()))))
+        else:
+            self._admit(self._firsts.get(int(self._trace.owner_J[job]), {}).values)
 
-    def _admit(self, owners: list[int]) -> None:
+    def _admit(self, candidates: Callable[[], Collection[int]]) -> None:
+        """Release the earliest of the candidates that fits, for as long as one does."""
         for may_borrow in (False, True) if self._borrowing else (False,):
-            while found := [each for owner in owners if (each := self._first_fitting(owner, may_borrow)) is not None]:
-                _, owner, place = min(found)
-                job = self._waiting[owner].pop(place)
-                if not self._waiting[owner]:
-                    del self._waiting[owner]
+            while jobs := candidates():
+                jobs_Q = np.fromiter(jobs, np.int64, len(jobs))
+                lanes = self._lane_J[jobs_Q[self._fits(jobs_Q, self._trace.owner_J[jobs_Q], may_borrow)]].tolist()
+                if not lanes:
+                    break
+                job = self._pop(min(lanes, key=lambda lane: self._lanes[lane].keys[0]))
                 self._charge(job, 1)
                 self._release(job)
 
-    def _first_fitting(self, owner: int, may_borrow: bool) -> tuple[Any, int, int] | None:
-        """The sort key, owner and place of an owner's first job that fits."""
-        if (waiting := self._waiting.get(owner)) is None:
-            return None
-        fits_Q = self._fits([waiting.jobs[0]] if self._is_strict else waiting.array_Q(), owner, may_borrow)
-        place = int(fits_Q.argmax())
-        return (waiting.keys[place], owner, place) if fits_Q[place] else None
+    def _pop(self, lane: int) -> int:
+        waiting = self._lanes[lane]
+        job = waiting.pop(0)
+        owner = int(self._trace.owner_J[job])
+        if waiting:
+            self._firsts[owner][lane] = waiting.jobs[0]
+        else:
+            del self._lanes[lane], self._firsts[owner][lane]
+            if not self._firsts[owner]:
+                del self._firsts[owner]
+        return job
 
     def _charge(self, job: int, sign: int) -> None:
         owner = self._trace.owner_J[job]

@@ -12,6 +12,7 @@ import numpy as np
 
 from kubesim.errors import PluginError
 from kubesim.kernel.time import SECOND
+from kubesim.workload.tables.frame import combinations
 from kubesim.workload.trace import NEVER, Trace
 
 
@@ -84,6 +85,11 @@ class Jobs:
             requests=dict(zip(trace.resources, self.total_JR[job].tolist())),
             labels=dict(trace.templates[trace.template_J[job]].labels),
         )
+
+
+def equal_rows(*columns_J: Any) -> Any:
+    """Return a number for each job, equal for jobs that agree in all these columns, and less than the number of jobs."""
+    return combinations([np.unique(column_J, return_inverse=True)[1] for column_J in columns_J], len(columns_J[0]))[0]
 
 
 class Waiting:
