@@ -78,7 +78,7 @@ def unfilled(pools: Sequence[Pool], nodes: Sequence[Object]) -> list[Pool]:
 
 def holds_pools(source: Any) -> bool:
     """Whether a value of ``nodes`` is what ``read_pools`` takes, and no other form of nodes."""
-    if isinstance(source, str | Path) and Path(source).suffix in (".yaml", ".yml", ".json"):
+    if isinstance(source, str | Path) and Path(source).suffix.lower() in (".yaml", ".yml", ".json"):
         with suppress(ValueError):
             source = files.load_document(source).value
     if isinstance(source, list) and source:
