@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from kubesim.workload.formats import FORMATS, plain
+from kubesim.workload.tables.content import parts
 
 PACKED = r"(\.(gz|bz2|xz|zst|zip|tar|tgz))*"
 _TABLE = re.compile(rf"(?i).*\.(csv|tsv|swf|sacct|parquet|sqlite|sqlite3|db){PACKED}")
@@ -61,20 +62,22 @@ def _candidates(folder: Path) -> list[Path]:
 
 
 def find(folder: Path, stems: Sequence[str]) -> Path | None:
-    """Return the file with the first of these names that the folder has. A folder of that name stands for its only file."""
+    """Return the file with the first of these names that the folder has. A folder of that name stands for its parts or only file."""
     entries = [each for each in _entries(folder) if each.suffix != ".json" or _is_trace_file(each)]
     found = next((each for stem in stems for each in entries if _stem(each) == stem), None)
-    if found is None or not found.is_dir():
+    if found is None or not found.is_dir() or len(parts(found)) > 1:
         return found
-    if len(parts := _entries(found)) != 1:
-        raise ValueError(f"{found}: there are {len(parts):,} files; expected one, so join the parts that you need with cat")
-    return parts[0]
+    if len(files := _entries(found)) != 1:
+        raise ValueError(f"{found}: there are {len(files):,} files; expected one, or parts such as part-00000-of-00500.csv.gz")
+    return files[0]
 
 
 def pod_file(folder: Path) -> Path:
-    """Return the jobs of a folder: the file with a known name, or else the only table. Raises ValueError."""
+    """Return the jobs of a folder: the file with a known name, or else its parts or only table. Raises ValueError."""
     if found := find(folder, POD_FILES):
         return found
+    if len(parts(folder)) > 1:
+        return folder
     tables = _candidates(folder)
     if len(others := [each for each in tables if _stem(each) not in NODE_FILES]) == 1:
         return others[0]

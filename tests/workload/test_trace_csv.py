@@ -11,6 +11,7 @@ SAME = {
     "BOM and CRLF": ("\ufeff" + CLEAN.replace("\n", "\r\n")).encode(),
     "UTF-16 with tabs": CLEAN.replace(",", "\t").encode("utf-16"),
     "decimal commas": "sep=;\n" + CLEAN.replace(",", ";").replace("0.5", "0,5").replace("1500", "1.500"),
+    "a separator after each row": CLEAN.replace("\n", ",\n"),
     "thousands": CLEAN.replace("1500", '"1,500"'),
     "title and blank rows": "Jobs, May\n\n" + CLEAN.replace("\n", "\n,,,,\n\n"),
     "headers with units": "Name, Arrival (ms), Duration (minutes), CPU milli, Memory [GiB]\nA, 0, 25, 500, 1\nB, 90000, 1, 2000, 0.5\n",
@@ -27,6 +28,8 @@ BAD = {
     CLEAN.replace("60", "1e99"): ":3: duration: '1e99'; expected a run time from 0 to 10 years",
     CLEAN.replace("512Mi", "512"): ":3: memory: '512'; expected a unit",
     CLEAN.replace("0.5", "0,5"): ":2: the row has 6 cells; expected 5",
+    CLEAN.replace("memory", "memory,").replace("0.5", "0,5"): ":2: the row has 6 cells; expected 5",
+    CLEAN.replace("\n", ",\n").replace("0.5", "0,5"): ":2: the row has 7 cells; expected 5",
     CLEAN[:-9]: ":3: the row has 3 cells; expected 5",
     CLEAN.replace("b,", '"b,'): ":3: unexpected end of data",
     CLEAN.replace("b,", "a,"): ":3: name: 'a'; expected a name that differs",
@@ -52,6 +55,13 @@ def save(tmp_path):
 @pytest.mark.parametrize("content", SAME.values(), ids=SAME)
 def test_saved_forms_give_the_same_pods(content, save):
     assert read_trace(save(content)) == read_trace(save(CLEAN))
+
+
+def test_notes_in_an_unnamed_last_column_are_ignored_with_a_warning(save):
+    warnings = []
+    noted = CLEAN.replace("\n", ",\n").replace("1Gi,", "1Gi,ask Ana")
+    assert read_trace(save(noted), warn=warnings.append) == read_trace(save(CLEAN))
+    assert [each.partition(":1: ")[2] for each in warnings] == ["ignoring columns without a header, at these positions: 6"]
 
 
 @pytest.mark.parametrize(("content", "message"), BAD.items(), ids=BAD.values())

@@ -1,6 +1,7 @@
 """Alibaba's batch tasks of 2017 and 2018, and CloudSimPy's table made from them. A task is a job of independent Pods."""
 
 import re
+from collections.abc import Sequence
 
 import numpy as np
 
@@ -9,6 +10,7 @@ from kubesim.workload.csv_rows import Column
 from kubesim.workload.formats.common import Jobs, machines, number_repeats
 from kubesim.workload.tables.content import Content
 from kubesim.workload.tables.frame import Frame
+from kubesim.workload.tables.grid import Grid
 from kubesim.workload.tables.headers import Layout, named, skipped, to_frame
 from kubesim.workload.trace_options import MACHINE, Reading
 
@@ -37,9 +39,23 @@ REQUIRED = (("job",), ("task",), ("arrival",), ("duration", "end"), ("cpu",), ("
 
 def _header(content: Content) -> tuple[str, ...] | None:
     """The header that a file without one would have."""
-    _, cells = content.first_row()
+    return _header_of(content.first_row()[1])
+
+
+def _header_of(cells: Sequence[str]) -> tuple[str, ...] | None:
     fitting = (each for each in (HEADER_2017, HEADER_2018) if len(cells) == len(each) and cells[each.index("status")] in STATUSES)
     return next(fitting, None)
+
+
+def _grid(content: Content, reading: Reading) -> Grid:
+    """The published files have no header, so copies have any that someone added."""
+    if (header := _header(content)) is not None:
+        return content.headless_grid(header)
+    grid = content.grid(COLUMNS)
+    if matches(content) or reading.mapped.columns or (header := _header_of([column[0] for column in grid.columns])) is None:
+        return grid
+    reading.warn(f"{grid.source}:{grid.header_line}: the header is unknown; taking the columns as {', '.join(header)}")
+    return grid._replace(header=header)
 
 
 def matches(content: Content) -> bool:
@@ -50,8 +66,7 @@ def matches(content: Content) -> bool:
 
 def read(content: Content, reading: Reading) -> Jobs:
     """Read the tasks. A task without a submit time arrives at its start, and each instance runs as long as the whole task did."""
-    header = _header(content)
-    grid = content.grid(COLUMNS) if header is None else content.headless_grid(header)
+    grid = _grid(content, reading)
     columns = {**COLUMNS, "plan_mem": Column("memory", MACHINE, 0.01)} if "task_name" in grid.header else COLUMNS
     frame = to_frame(grid, Layout(columns, REQUIRED), reading.warn, reading.mapped)
     if "end" in frame:

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Iterator
-from itertools import islice
+from itertools import islice, pairwise
 
 import numpy as np
 
@@ -35,19 +35,28 @@ FALLBACKS = {
     **named("partition", "Partition"),
     **named("qos", "QOS"),
     **named("state", "State"),
+    **named("node_list", "NodeList"),
 }
-OTHERS = ("JobName", "ExitCode", "NodeList", "NTasks", "MaxRSS", "TotalCPU", "CPUTime", "CPUTimeRAW", "Cluster", "Group", "UID", "GID")
+OTHERS = ("JobName", "ExitCode", "NTasks", "MaxRSS", "TotalCPU", "CPUTime", "CPUTimeRAW", "Cluster", "Group", "UID", "GID")
 LAYOUT = Layout(skipped([*FALLBACKS, *OTHERS]), (("arrival",), ("duration", "end"), ("cpu", "allocated", "requested")), FALLBACKS)
 FREE_TEXT = ("jobname", "comment", "submitline", "constraints", "workdir")  # columns that may contain bars
+COMMAND = "sacct --parsable2 --format JobID,Account,Submit,Start,End,Elapsed,Timelimit,AllocTRES,State"
 NO_TIME = ("unknown", "unlimited", "partition_limit", "invalid")
-_AMOUNT = re.compile(r"(\d+(?:\.\d+)?)([KMGTP]?)([cn?]?)")
+_AMOUNT = re.compile(r"(\d+(?:\.\d+)?(?:[eE][+-]?\d\d?)?)([KMGTP]?)([cn?]?)")
 
 
 def matches(content: Content) -> bool:
     """Whether the header has sacct's names."""
+    if _is_fixed_width(content):
+        return True
     has_id = content.has_columns("JobID") or content.has_columns("JobIDRaw")
     has_amounts = any(content.has_columns(each) for each in ("NCPUS", "AllocCPUS", "ReqCPUS", "AllocTRES", "ReqTRES"))
     return has_amounts and (has_id or content.has_columns("Submit")) and not content.has_columns("submit_time")
+
+
+def _is_fixed_width(content: Content) -> bool:
+    """Whether this is sacct's default output, with dashes below the header."""
+    return any("JobID" in line and re.fullmatch(r"(-+ +)+-* *", below) for line, below in pairwise(content.head))
 
 
 def _rows(text: str, skipped_lines: int) -> Iterator[tuple[int, list[str]]]:
@@ -62,6 +71,8 @@ def _rows(text: str, skipped_lines: int) -> Iterator[tuple[int, list[str]]]:
 
 
 def _grid(content: Content) -> Grid:
+    if _is_fixed_width(content):
+        raise ValueError(f"{content.name}:1: this is sacct's fixed-width output, which cuts values off; expected that of {COMMAND}")
     skipped_lines, separator = content.header_place(FALLBACKS)
     if separator != "|" or content.head[skipped_lines].startswith('"'):
         return content.grid(FALLBACKS)
@@ -77,6 +88,8 @@ def read(content: Content, reading: Reading) -> Jobs:
     for field in [each for each in ("start", "end", "duration", "time_limit") if each in frame]:
         frame.set(field, [_time_text(text) for text in frame.cells[field].texts()], frame.headers[field][1])
     is_waiting = frame.convert(["state"], lambda row: row.cells.get("state", "").startswith(("PENDING", "PD")), bool)
+    is_waiting |= frame.texts("node_list") == "None assigned"  # cancelled in the queue, which some versions give a start
+    frame.drop("node_list")
     frame.skip(is_waiting | (has_start & (frame.texts("start") == "")), "jobs that never started", reading.warn)
     if "end" in frame and "duration" in frame:
         frame.note(frame.texts("end") == "", "the job was still running, and ends after its elapsed time", reading.warn)

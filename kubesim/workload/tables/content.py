@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
 from functools import cached_property, lru_cache
 from importlib import import_module
-from itertools import islice
+from itertools import islice, pairwise
 from pathlib import Path
 from typing import IO, Any
 
@@ -25,6 +25,7 @@ SEPARATORS = ",;\t|"
 TITLE_LINES_MAX = 50
 CODECS = {b"\x1f\x8b": "gzip", b"BZh": "bz2", b"\xfd7zXZ\0": "lzma"}
 ZSTANDARD, ZIP, PARQUET, SQLITE = b"\x28\xb5\x2f\xfd", b"PK\x03\x04", b"PAR1", b"SQLite format 3\0"
+_PART = re.compile(r"part-\d+-of-\d+\.csv")
 
 
 @lru_cache(maxsize=1024)
@@ -34,12 +35,12 @@ def key(header: str) -> str:
 
 
 class Content:
-    """A file, or a table in memory. Every attribute raises ValueError with the file's name if the content does not allow it."""
+    """A file, a folder of its parts, or a table in memory. Every attribute raises ValueError with its name if the content is unfit."""
 
     def __init__(self, source: Source) -> None:
         is_file = isinstance(source, str | Path)
         self.name = source_name(source) if isinstance(source, str | Path) else "<rows>"
-        self.raw = _unpacked(_read(source), self.name) if isinstance(source, str | Path) else b""
+        self.raw = _load(source, self.name) if isinstance(source, str | Path) else b""
         self.table: Grid | None = None if is_file else from_memory(source)
         if self.raw.startswith(PARQUET):
             self.table = _parquet(self.raw, self.name)
@@ -106,6 +107,29 @@ class Content:
     def headless_grid(self, header: Sequence[str]) -> Grid:
         """Return the table of a file without a header."""
         return split_csv(self.text, self.name, self.first_row()[0], 0, header)
+
+
+def parts(folder: Path) -> list[Path]:
+    """Return the files such as ``part-00003-of-00500.csv.gz`` in a folder, in order."""
+    return sorted(each for each in folder.iterdir() if _PART.match(each.name))
+
+
+def _load(path: str | Path, name: str) -> bytes:
+    """The unpacked bytes of a file, or of the parts in a folder one after the other."""
+    files = parts(folder) if path != STDIN and (folder := Path(path).expanduser()).is_dir() else []
+    if not files:
+        return _unpacked(_read(path), name)
+    for before, file in pairwise(files):
+        if int(file.name.split("-")[1]) != int(before.name.split("-")[1]) + 1:
+            raise ValueError(f"{name}: {file.name} follows {before.name}; expected consecutive parts, each once")
+    joined, line_count = io.BytesIO(), 0
+    for file in files:
+        raw = _unpacked(_read(file), str(file))
+        joined.write(raw if raw.endswith(b"\n") else raw + b"\n")
+        line_count += raw.count(b"\n")
+        if line_count > ROWS_MAX or joined.tell() > BYTES_MAX:
+            raise ValueError(f"{name}: {file.name} brings the parts above {ROWS_MAX:,} rows or {BYTES_MAX >> 30} GiB; expected fewer parts")
+    return joined.getvalue()
 
 
 def _read(path: str | Path) -> bytes:

@@ -78,7 +78,7 @@ def from_chunks(chunks: Iterator[Chunk], source: str, separator: str, header: Se
     header_line = 1
     if header is None:
         header_line, header, chunks = _take_header(chunks, source)
-    width = max(index for index, title in enumerate(header) if title) + 1
+    width, chunks = _width(header, chunks)
     unusual = re.compile(rf"\0\s*+(?:[\0#]|(?:{_TOTALS}|{re.escape(header[0])})[\0:\s])")  # first cells that need a closer look
     columns: list[list[str]] = [[] for _ in range(width)]
     lines = []
@@ -95,6 +95,17 @@ def from_chunks(chunks: Iterator[Chunk], source: str, separator: str, header: Se
     return checked(Grid(source, header[:width], header_line, list(map(Cells, columns)), all_lines, separator))
 
 
+def _named_width(header: Sequence[str]) -> int:
+    return max(index for index, title in enumerate(header) if title) + 1
+
+
+def _width(header: Sequence[str], chunks: Iterator[Chunk]) -> tuple[int, Iterator[Chunk]]:
+    """Unnamed last columns count if the first rows all have them. Otherwise a cell there has been pushed out by a stray separator."""
+    first = list(islice(chunks, 2))
+    has_all = all(len(row) == len(header) for _, rows in first for row in rows if not _is_blank(row))
+    return len(header) if has_all else _named_width(header), chain(first, chunks)
+
+
 def _is_blank(cells: list[str]) -> bool:
     return not any(cells) or (cells[0].startswith("#") and not any(cells[1:]))
 
@@ -108,18 +119,18 @@ def _take_header(chunks: Iterator[Chunk], source: str) -> tuple[int, list[str], 
 
 
 def _data_rows(numbers: Any, rows: list[list[str]], source: str, header: Sequence[str], width: int) -> Chunk:
-    kept = []
+    kept, named_width = [], _named_width(header)
     for index, row in enumerate(rows):
         cells = [cell.strip() for cell in row]
         if _is_blank(cells) or cells == header:
             continue
         if _TOTAL.fullmatch(first := next(filter(None, cells))):
             raise ValueError(f"{source}:{numbers[index]}: {first!r} looks like a totals row; remove it, or rename it if it is data")
-        if any(cells[width:]) or len(cells) < width:
+        if any(cells[width:]) or len(cells) < named_width:
             hint = "quote a cell that contains the separator" if len(cells) > width else "it is cut off, or lacks an empty cell's separator"
             raise ValueError(f"{source}:{numbers[index]}: the row has {len(cells)} cells; expected {width} ({hint})")
         kept.append(index)
-    return numbers[kept], [rows[index][:width] for index in kept]
+    return numbers[kept], [rows[index][:width] + [""] * (width - len(rows[index])) for index in kept]
 
 
 def checked(grid: Grid) -> Grid:

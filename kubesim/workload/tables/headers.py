@@ -59,6 +59,8 @@ def to_frame(grid: Grid, layout: Layout, warn: Warn, mapped: Mapped = Mapped()) 
         for index in ignored:
             _refuse_demand(grid.header[index], grid.columns[index], found, layout, place)
         warn(f"{place}: ignoring unknown columns: {', '.join(repr(grid.header[index]) for index in ignored)}")
+    if unnamed := [index + 1 for index in range(1, len(grid.header)) if index not in used and _is_unnamed_data(grid, index)]:
+        warn(f"{place}: ignoring columns without a header, at these positions: {', '.join(map(str, unnamed))}")
     cells = {field: grid.columns[index] for field, (index, _) in found.items()}
     headers = {field: (grid.header[index], column.unit) for field, (index, column) in found.items()}
     frame = Frame(grid.source, grid.lines, cells, headers, _decimal_mark(cells, grid.separator), grid.separator == ";")
@@ -66,6 +68,10 @@ def to_frame(grid: Grid, layout: Layout, warn: Warn, mapped: Mapped = Mapped()) 
         if column.factor != 1:
             frame.set(field, frame.numbers(field) * column.factor, column.unit)
     return frame
+
+
+def _is_unnamed_data(grid: Grid, index: int) -> bool:
+    return not grid.header[index] and any(grid.columns[index].texts())
 
 
 def _find(grid: Grid, title: str, place: str) -> int:
@@ -98,9 +104,13 @@ def _match(header: Sequence[str], layout: Layout, taken: set[int], given: set[st
 def _require(found: Mapping[str, Any], layout: Layout, grid: Grid, place: str) -> None:
     for group in layout.required:
         if found.keys().isdisjoint(group):
-            names = ", ".join(name for name, column in layout.columns.items() if column and column.field in group) or group[0]
+            names = ", ".join(_titles(layout.columns, group) or _titles(layout.fallbacks, group) or group[:1])
             hint = f". If this is no known format, name the column: --column {group[0]}=HEADER (columns= in Python)" * layout.can_map
             raise ValueError(f"{place}: column {group[0]!r} is missing from {', '.join(grid.header)!r:.200}; expected one of {names}{hint}")
+
+
+def _titles(columns: Columns, fields: Sequence[str]) -> list[str]:
+    return [title for title, column in columns.items() if column and column.field in fields]
 
 
 def _refuse_demand(title: str, cells: Cells, found: Mapping[str, Any], layout: Layout, place: str) -> None:

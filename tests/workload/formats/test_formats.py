@@ -201,6 +201,8 @@ BAD = {
     SWF.replace("100", "1o0"): "jobs:3: run time: '1o0'; expected a number",
     SACCT[:-40]: "jobs:5: the row has 8 cells; expected 14",
     SACCT.replace("4Gc", "lots"): "jobs:2: ReqMem: 'lots'; expected an amount as sacct writes it",
+    "JobID  AllocCPUS\n------ --------- \n71            40\n": "jobs:1: this is sacct's fixed-width output",
+    "Submit|ReqCPUS\n2025-03-01T08:00:00|1\n": "expected one of End, Elapsed, ElapsedRaw",
     GOOGLE[:-20]: "jobs:10: the row has 7 cells; expected 13",
     json.dumps(BATSIM, indent=1)[:150]: "jobs:13: unexpected end of data",
     json.dumps({**BATSIM, "profiles": {}}, indent=1): "jobs:6: profile: 'twice'; expected a name in \"profiles\"",
@@ -245,6 +247,39 @@ def test_a_folder_gives_the_nodes_that_its_trace_tells(files, nodes, save, tmp_p
         save(text, name)
     assert is_trace(tmp_path)
     assert sizes(read(tmp_path)[0]) == nodes
+
+
+@pytest.mark.parametrize("folder", [".", "task_events"])
+def test_googles_parts_are_read_as_one_file(folder, save, tmp_path):
+    whole, lines = jobs_of(read(save(GOOGLE))[0]), GOOGLE.splitlines()
+    (parts := tmp_path / "task_events").mkdir()
+    for number, part in enumerate((lines[:4], lines[4:]), 9):
+        (parts / f"part-{number:05}-of-00500.csv.gz").write_bytes(gzip.compress("\n".join(part).encode()))
+    assert is_trace(tmp_path / folder)
+    assert jobs_of(read(tmp_path / folder)[0]) == whole
+    (parts / "part-00012-of-00500.csv").write_text(GOOGLE)
+    with pytest.raises(ValueError, match="part-00012-of-00500.csv follows part-00010-of-00500.csv.gz; expected consecutive parts"):
+        read(tmp_path / folder)
+
+
+def test_alibabas_tasks_may_have_any_header_if_the_format_is_named(save):
+    text, warnings = CASES["alibaba 2017"][0], []
+    path = save("began,ended,job,task,count,state,cpus wanted,share\n" + text, "copy.csv")
+    trace = read_trace(path, warn=warnings.append, trace_format="alibaba-batch", machine="cpu=64,memory=200Gi")
+    assert jobs_of(trace) == jobs_of(read(save(text))[0])
+    assert "the header is unknown; taking the columns as create_timestamp," in warnings[0]
+
+
+def test_a_slurm_job_that_was_given_no_node_never_started(save):
+    rows = ("1|{0}|{0}|00:01:00|1E+00|n1", "2|{0}|{0}|00:00:00|64|None assigned")
+    trace, warnings = read(save("\n".join(("JobID|Submit|Start|Elapsed|NCPUS|NodeList", *rows)).format("2025-03-01T08:00:00")))
+    assert jobs_of(trace) == [("1", "", 0, 60, None, False, [[1000, 0]])]
+    assert "leaving out jobs that never started (1 of 2 rows)" in str(warnings)
+
+
+def test_a_table_of_processor_counts_maps_to_gangs():
+    trace = read_trace([{"arrival": 0, "duration": 5, "procs": 3}], columns={"cpu": "procs", "nodes": "procs"})
+    assert jobs_of(trace) == [("pod-1", "", 0, 5, None, True, [[1000, 0]] * 3)]
 
 
 def test_a_folder_of_manifests_is_no_trace(save, tmp_path):
