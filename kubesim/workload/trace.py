@@ -23,12 +23,25 @@ PODS_MAX = 20_000_000
 SPECS_CACHED = 4096
 
 
-class Stay(NamedTuple):
+class TracePod(NamedTuple):
     """One Pod of a trace: when it is created and deleted, in ns since the start. ``gone_ns`` is None for a Pod that is left to finish."""
 
     come_ns: int
     gone_ns: int | None
     pod: Object
+
+    @property
+    def arrival_ns(self) -> int:
+        """When the Pod is created; the same as ``come_ns``."""
+        return self.come_ns
+
+    @property
+    def deletion_ns(self) -> int | None:
+        """When the Pod is deleted; the same as ``gone_ns``."""
+        return self.gone_ns
+
+
+Stay = TracePod  # its released name
 
 
 class Template(NamedTuple):

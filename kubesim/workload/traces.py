@@ -19,7 +19,7 @@ from kubesim.workload.formats import ALIASES, FORMATS, alibaba_spot_2026, philly
 from kubesim.workload.tables import values
 from kubesim.workload.tables.content import Content
 from kubesim.workload.tables.headers import refuse_sums, to_frame
-from kubesim.workload.trace import NEVER, RUN_FOR, Stay, Trace
+from kubesim.workload.trace import NEVER, RUN_FOR, Stay, Trace, TracePod
 from kubesim.workload.trace_builder import SPAN_NS_MAX, Selection, build, window_bounds
 from kubesim.workload.trace_folder import is_trace
 from kubesim.workload.trace_nodes import frame_nodes
@@ -34,6 +34,7 @@ __all__ = [
     "WHOLE",
     "Stay",
     "Trace",
+    "TracePod",
     "is_trace",
     "read_node_csv",
     "read_openb",

@@ -123,5 +123,6 @@ def test_a_bad_option_is_named(message, options):
 def test_a_trace_is_still_a_pair_of_nodes_and_pods_that_a_caller_may_change():
     nodes, stays = trace = read_trace([{"arrival": 2, "duration": 5, "cpu": 1}])
     assert Trace(nodes, stays) == trace
+    assert (stays[0].arrival_ns, stays[0].deletion_ns) == (stays[0].come_ns, stays[0].gone_ns) == (2 * 10**9, None)
     stays.append(Stay(0, None, {**stays[0].pod, "metadata": {"name": "early", "namespace": "default"}}))
     assert read_trace(trace).pod_names() == ["early", "pod-1"]
