@@ -2,7 +2,6 @@
 
 import gc
 import json
-import resource
 import subprocess
 import sys
 import time
@@ -13,9 +12,10 @@ from typing import Any
 import click
 
 from kubesim.cli.errors import BadInput
+from kubesim.cli.options import bad_input, json_option
+from kubesim.cli.progress import peak_memory_bytes
 from kubesim.cli.reporting import print_json, print_report, print_text, print_warnings
 
-BYTES_PER_UNIT = 1024  # of getrusage's ru_maxrss on Linux
 SCALE_MAX = 1000
 HEAD = ("workload", "nodes", "Pods", "Pods/s", "µs/Pod", "with API", "p50 µs", "p99 µs", "MB", "digest")
 Row = dict[str, Any]
@@ -40,7 +40,7 @@ def bench() -> None:
 @click.option("--seed", type=int, default=0, show_default=True, metavar="S", help="Random seed for ties between nodes.")
 @click.option("--cpu", "is_cpu", is_flag=True, help="Measure the process's CPU time, not wall time: for a busy machine.")
 @click.option("--list", "only_list", is_flag=True, help="Print the names of the workloads.")
-@click.option("--json", "as_json", is_flag=True, help="Print the figures as JSON.")
+@json_option
 def scheduling(workload: str, path: str | None, labels: str, only_list: bool, as_json: bool, **settings: Any) -> None:
     """Run scheduler_perf workloads: Pods per second, latencies, memory, and a digest of the placements.
 
@@ -84,10 +84,8 @@ def _read(path: str | None, workload: str) -> list[Any]:
     from kubesim.workload.scheduling.cases import read_cases, shipped
 
     refused: dict[str, list[Any]] = {}
-    try:
+    with bad_input():
         cases = [case for each in ([Path(path)] if path is not None else shipped()) for case in read_cases(each, refused)]
-    except ValueError as error:
-        raise BadInput(str(error)) from error
     for name, problems in refused.items():
         if workload == name or workload.startswith(f"{name}/"):
             raise BadInput("\n".join(map(str, problems)))
@@ -155,7 +153,7 @@ def _measure(case: Any, size: Any, scale: float, batch: int, seed: int, is_cpu: 
         "latency_microseconds": {name: latency_ns / 1e3 for name, latency_ns in outcome.percentiles().items()},
         "threshold": size.threshold,
         "upstream": dict(size.upstream),
-        "peak_memory_bytes": resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * BYTES_PER_UNIT,
+        "peak_memory_bytes": peak_memory_bytes(),
         "digest": outcome.digest,
         "seed": seed,
         "scale": scale,

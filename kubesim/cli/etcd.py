@@ -155,7 +155,7 @@ def snapshot_restore(file: Path, skip_hash_check: bool, **given: Any) -> None:
     \b
     Example, one of three members; the others restore the same file under their names:
       kubesim etcd snapshot restore saved.db --name n0 --data-dir n0.etcd \\
-        --initial-advertise-peer-urls http://127.0.0.1:2380
+        --initial-advertise-peer-urls http://127.0.0.1:2380 \\
         --initial-cluster n0=http://127.0.0.1:2380,n1=http://127.0.0.1:2382,n2=http://127.0.0.1:2384
     """
     from kubesim.server.etcd.restore import restore

@@ -7,6 +7,7 @@ from typing import Any
 import click
 
 from kubesim.cli.errors import BadInput
+from kubesim.cli.options import bad_input
 from kubesim.cli.reporting import print_json, print_report, report_option, write_report
 from kubesim.cli.simulation import Simulation, simulation_options
 
@@ -51,7 +52,7 @@ def explain(
         raise BadInput("nothing to explain; expected a MANIFEST or --from")
     if top < 0:
         raise BadInput(f"--top is {top}; expected 0 or more")
-    try:
+    with bad_input():
         cluster, _ = simulation.start(manifests, record=False)
         simulation.run(cluster)
         if pod.startswith(("node/", "nodes/")) and cluster.apiserver.peek("namespaces", "", pod.partition("/")[0]) is None:
@@ -64,8 +65,6 @@ def explain(
             answer = found.as_dict() if as_json else None
             seconds = time.perf_counter() - started
         document = found.report(top, node, versus)
-    except ValueError as error:
-        raise BadInput(str(error)) from error
     if scaling:
         document = replace(document, answer=f"{document.answer}\nAutoscaler: {scaling['autoscaler']}.")
     if answer is not None:

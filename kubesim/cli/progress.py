@@ -1,7 +1,10 @@
-"""Progress on a terminal: one line on stderr that follows virtual time, writes and running Pods; silence in a pipe."""
+"""What a command says of its own work: a line of progress on a terminal (silence in a pipe), and its peak memory."""
 
+import resource
 import sys
 import time
+from contextlib import suppress
+from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
 
@@ -75,3 +78,11 @@ class ReplayProgress(Progress):
         ended, total = player.ended_count, player.trace.job_count
         passed = format_duration(player.now_ns // SECOND * SECOND)
         return f"virtual {passed} · {player.arrived_count:,} of {total:,} jobs arrived · {ended:,} ended ({ended / seconds:,.0f}/s)"
+
+
+def peak_memory_bytes() -> int:
+    """The most memory that this process has had. Linux counts what its parent had before the start too, but not in /proc."""
+    with suppress(OSError, ValueError, IndexError):
+        status = Path("/proc/self/status").read_text(encoding="ascii")
+        return int(status.partition("VmHWM:")[2].split(maxsplit=1)[0]) * 1024
+    return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * (1 if sys.platform == "darwin" else 1024)

@@ -1,16 +1,13 @@
 """``kubesim run``: a cluster, manifests or generated Pods, until it has converged or for a time."""
 
-import resource
-import sys
 import time
-from contextlib import suppress
-from pathlib import Path
 from typing import Any
 
 import click
 
 from kubesim.cli import options as shared
 from kubesim.cli.errors import BadInput
+from kubesim.cli.progress import peak_memory_bytes
 from kubesim.cli.reporting import print_json, print_report, report_option
 from kubesim.cli.simulation import Simulation, simulation_options
 
@@ -103,15 +100,7 @@ def _result(cluster: Any, wall_seconds: float) -> dict[str, Any]:
         "digest": summary.pop("digest"),
         "wall_seconds": round(wall_seconds, 3),
         "pods_per_second": round(running / wall_seconds, 1) if wall_seconds else 0.0,
-        "peak_memory_bytes": _peak_memory_bytes(),
+        "peak_memory_bytes": peak_memory_bytes(),
         **summary,
         "warnings": list(dict.fromkeys(map(str, cluster.warnings))),
     }
-
-
-def _peak_memory_bytes() -> int:
-    """The most memory that this process has had. Linux counts what its parent had before the start too, but not in /proc."""
-    with suppress(OSError, ValueError, IndexError):
-        status = Path("/proc/self/status").read_text(encoding="ascii")
-        return int(status.partition("VmHWM:")[2].split(maxsplit=1)[0]) * 1024
-    return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * (1 if sys.platform == "darwin" else 1024)

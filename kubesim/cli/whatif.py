@@ -118,7 +118,8 @@ def plan(manifests: tuple[str, ...], **options: Any) -> int:
 
     \b
     Example:
-      kubesim plan --from examples/whatif/cluster.json examples/whatif/search.yaml --pools examples/whatif/pools.yaml
+      kubesim plan --from examples/whatif/cluster.json examples/whatif/search.yaml \\
+        --pools examples/whatif/pools.yaml
     """
     from kubesim import whatif
 

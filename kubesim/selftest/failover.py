@@ -7,6 +7,7 @@ from kubesim.apiserver.requests import Request
 from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.ha import HAControlPlane
 from kubesim.kernel.time import SECOND
+from kubesim.report import Report, Section
 
 UNDO = {"kill": "restart", "pause": "resume", "isolate": "rejoin"}
 
@@ -105,15 +106,12 @@ def kill_row(cluster: Cluster, fault: str, host: str, down_seconds: float = 30.0
 
 def print_table(seed: int = 0) -> int:
     """Print the kill table of three masters; return how many writes were lost."""
-    columns = "{:8} {:10} {:>7} {:>6} {:>6} {:>7} {:>8} {:>5} {:>10} {:>12}"
-    print(columns.format("fault", "host", "down s", "tried", "acked", "failed", "retried", "lost", "recovered", "after return"))
-    lost = 0
-    for fault in UNDO:
-        for host in ("master-1", "master-2", "master-3", "lb-1", "lb-2"):
-            row = kill_row(Cluster(nodes=2, control_planes=3, seed=seed), fault, host)
-            lost += row.lost
-            times = [f"{time_ns / SECOND:.3f} s" for time_ns in row[8:]]
-            print(columns.format(*row[:2], f"{row.down_seconds:g}", *row[3:8], *times), flush=True)
+    hosts = ("master-1", "master-2", "master-3", "lb-1", "lb-2")
+    rows = [kill_row(Cluster(nodes=2, control_planes=3, seed=seed), fault, host) for fault in UNDO for host in hosts]
+    columns = ("fault", "host", "down s", "tried", "acked", "failed", "retried", "lost", "recovered", "after return")
+    cells = [(*row[:8], *(f"{time_ns / SECOND:.3f} s" for time_ns in row[8:])) for row in rows]
+    lost = sum(row.lost for row in rows)
+    print(Report("failover", f"{lost} acknowledged writes were lost.", sections=[Section("", columns, cells)]))
     return lost
 
 

@@ -38,6 +38,7 @@ from kubesim.api.errors import ApiError
 from kubesim.api.files import read_text
 from kubesim.cluster.cluster import Cluster, NotConverged
 from kubesim.kernel.time import format_duration
+from kubesim.output import write_file
 from kubesim.types import Object
 from kubesim.workload.manifests import ManifestError, shown
 
@@ -96,7 +97,7 @@ def run_script(path: str | Path, *, rewrite: bool = False) -> int:
     lines += after
     result = "\n".join(lines) + "\n"
     if rewrite:
-        Path(path).write_text(result, encoding="utf-8")
+        write_file(path, result.encode())
     elif result != text:
         diff = unified_diff(text.splitlines(), result.splitlines(), f"{path} (expected)", "came out", lineterm="")
         raise AssertionError("\n".join(diff))

@@ -3,9 +3,11 @@
 from inspect import signature
 from pathlib import Path
 
+import click
+
 import kubesim
 from kubesim import testing, whatif
-from kubesim.cli.main import COMMANDS
+from kubesim.cli.main import COMMANDS, cli
 from kubesim.cli.reference import manual
 from kubesim.cluster.config import OPTIONS
 
@@ -35,3 +37,12 @@ def test_every_public_name_can_be_imported():
     assert dir(kubesim) == sorted(kubesim.__all__)
     assert all(getattr(kubesim, name) for name in kubesim.__all__)
     assert not hasattr(kubesim, "Nothing")
+
+
+def test_every_help_text_fits_100_columns():
+    pending = [click.Context(cli, info_name="kubesim", terminal_width=100)]
+    for context in pending:
+        command = context.command
+        assert [line for line in context.get_help().splitlines() if len(line) > 100] == []
+        for name in command.list_commands(context) if isinstance(command, click.Group) else ():
+            pending.append(click.Context(command.get_command(context, name), context, name))

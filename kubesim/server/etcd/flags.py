@@ -3,7 +3,7 @@
 Upstream: etcd ``server/embed/config.go``.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from ipaddress import ip_address
 from pathlib import Path
@@ -212,8 +212,7 @@ def _first(found: Iterable[str]) -> str:
 
 
 def _duration(text: str, flag: str) -> int:
-    parse: Callable[[str], int] = parse_duration
     try:
-        return parse(text) if text != "0" else 0
+        return parse_duration(text)
     except ValueError:
         raise BadFlags(f"--{flag} is {text!r}; expected a duration like 10m or 1h30m") from None
