@@ -97,7 +97,7 @@ def test_the_flow_names_every_station_in_order(capsys: pytest.CaptureFixture[str
 
 
 def test_an_internal_error_has_its_own_status(capsys, monkeypatch):
-    monkeypatch.setattr("kubesim.cli.run._generate", lambda *_: {}["\x1b[2J"])
+    monkeypatch.setattr("kubesim.cli.run._result", lambda *_: {}["\x1b[2J"])
     assert main(["run", "--pods", "1"]) == 70
     assert "KeyError" in (err := capsys.readouterr().err) and "internal error" in err and "\x1b" not in err
 
