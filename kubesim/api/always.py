@@ -13,7 +13,7 @@ from kubesim.api.pointers import omitted_zeros, text_pointers, written_pointers
 from kubesim.api.schema import Field, definition
 from kubesim.types import Object
 
-_CORE, _META = "io.k8s.api.core.v1.", "io.k8s.apimachinery.pkg.apis.meta.v1."
+_CORE = "io.k8s.api.core.v1."
 _ZEROS: dict[str, Any] = {"s": "", "y": None, "i": 0, "l": 0, "n": 0, "b": False, "t": None, "u": None, "q": "0", "x": 0}
 _SPEC_AND_STATUS = (
     "apps.v1.DaemonSet", "apps.v1.Deployment", "apps.v1.ReplicaSet", "apps.v1.StatefulSet", "authentication.v1.TokenRequest",

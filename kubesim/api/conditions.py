@@ -50,13 +50,6 @@ def set_condition(conditions: Sequence[Condition] | None, condition: Condition, 
     return [*current, {**condition, "lastTransitionTime": condition.get("lastTransitionTime", now)}]
 
 
-def without_condition(conditions: Sequence[Condition] | None, type_: str) -> Sequence[Condition]:
-    """The list without the condition of this type; the same list when there is none."""
-    current = conditions or []
-    kept = [condition for condition in current if condition["type"] != type_]
-    return current if len(kept) == len(current) else kept
-
-
 def types_of(conditions: Iterable[Condition] | None) -> list[str]:
     """The types in their order."""
     return [condition["type"] for condition in conditions or ()]

@@ -33,11 +33,6 @@ class Curve(NamedTuple):
             before_ns, amount = time_ns, next_amount
         return amount + self.slope * max(offset_ns - before_ns, 0) // SECOND
 
-    @property
-    def is_flat(self) -> bool:
-        """Whether it never changes."""
-        return not self.slope and len(self.points) == 1
-
     def changes_after(self, offset_ns: int) -> bool:
         """Whether the amount can be another one later than ``offset_ns``."""
         return bool(self.slope) or offset_ns < self.points[-1][0]

@@ -94,8 +94,3 @@ def too_long(path: str, size_max: int) -> FieldError:
 def too_many(path: str, count: int, count_max: int) -> FieldError:
     """A list of ``count`` items where ``count_max`` are allowed."""
     return FieldError(path, errors.TOO_MANY, f"Too many: {count}: must have at most {count_max} item{'' if count_max == 1 else 's'}")
-
-
-def type_invalid(path: str, value: Any, detail: str) -> FieldError:
-    """A value of the wrong type."""
-    return FieldError(path, errors.TYPE_INVALID, _with(f"Invalid value: {show(value)}", detail))

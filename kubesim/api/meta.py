@@ -155,19 +155,6 @@ def with_annotations(obj: Object, changes: Mapping[str, str | None]) -> Object:
     return _with_strings(obj, "annotations", changes)
 
 
-def with_status(obj: Object, **changes: Any) -> Object:
-    """A copy with fields of ``status`` set, or removed where the value is None."""
-    status = dict(obj.get("status") or {})
-    for field, value in changes.items():
-        if value is None:
-            status.pop(field, None)
-        else:
-            status[field] = value
-    copy = obj.copy()
-    copy["status"] = status
-    return copy
-
-
 def default_spec(obj: Object, **defaults: Any) -> Object:
     """The object with ``spec`` fields filled in where they are missing or null; the object itself when none is."""
     spec = obj.get("spec") or {}

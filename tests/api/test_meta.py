@@ -47,7 +47,6 @@ def test_copies_share_what_does_not_change() -> None:
     assert changed["metadata"]["labels"] == {"b": "2"} and changed["spec"] is POD["spec"]
     assert "labels" not in meta.with_labels(POD, {"a": None})["metadata"]
     assert meta.annotations_of(meta.with_annotations(POD, {"x": "y"})) == {"x": "y"} and meta.annotations_of(POD) == {}
-    assert meta.with_status(POD, phase="Running", reason=None)["status"] == {"phase": "Running"}
     assert meta.with_field(POD, ("spec", "nodeName"), "x")["spec"] == {"containers": [], "nodeName": "x"}
     assert meta.with_field({}, ("a", "b"), 1) == {"a": {"b": 1}}
     assert meta.without_field(POD, ("status", "phase"))["status"] == {}
@@ -66,8 +65,6 @@ def test_a_condition_moves_its_time_only_with_its_status() -> None:
     assert moved == [{"type": "Ready", "status": "True", "lastTransitionTime": "t3"}]
     two = conditions.set_condition(moved, {"type": "X", "status": "Unknown"}, "t4")
     assert conditions.types_of(two) == ["Ready", "X"]
-    assert conditions.types_of(conditions.without_condition(two, "Ready")) == ["X"]
-    assert conditions.without_condition(two, "nope") is two
     obj = {"status": {"conditions": two}}
     assert conditions.is_true(obj, "Ready") and not conditions.is_true(obj, "nope")
     assert conditions.status_of(obj, "nope") == "Unknown" == conditions.status_of({}, "Ready")

@@ -63,7 +63,6 @@ ERRORS = [
     (field.not_found("a", "x"), "FieldValueNotFound", 'Not found: "x"'),
     (field.too_long("a", 9), "FieldValueTooLong", "Too long: may not be more than 9 bytes"),
     (field.too_many("a", 3, 2), "FieldValueTooMany", "Too many: 3: must have at most 2 items"),
-    (field.type_invalid("a", "x", "why"), "FieldValueTypeInvalid", 'Invalid value: "x": why'),
 ]
 
 

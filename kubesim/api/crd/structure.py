@@ -231,7 +231,7 @@ def _structural_errors(given: Object, level: str, path: str) -> Iterator[FieldEr
         yield field.invalid(f"{path}.x-kubernetes-preserve-unknown-fields", True, why)
     if is_either and is_embedded:
         yield field.invalid(f"{path}.x-kubernetes-embedded-resource", True, "must be false if x-kubernetes-int-or-string is true")
-    yield from _junctor_errors(given, path, _is_either_pattern(given), False)
+    yield from _junctor_errors(given, path, _is_either_pattern(given))
     if is_embedded and type_ != "object":
         why = "must be object if x-kubernetes-embedded-resource is true"
         yield field.invalid(f"{path}.type", type_, why) if type_ else field.required(f"{path}.type", why)
@@ -272,7 +272,7 @@ def _is_either_pattern(given: Object) -> bool:
     return given.get("anyOf") == INT_OR_STRING or bool(all_of and all_of[0].get("anyOf") == INT_OR_STRING)
 
 
-def _junctor_errors(given: Object, path: str, skips_any_of: bool, is_nested: bool) -> Iterator[FieldError]:
+def _junctor_errors(given: Object, path: str, skips_any_of: bool) -> Iterator[FieldError]:
     for name in ("anyOf", "allOf", "oneOf"):
         for index, inner in enumerate(given.get(name) or ()):
             if name == "anyOf" and given["anyOf"] == INT_OR_STRING and skips_any_of:
@@ -288,7 +288,7 @@ def _junctor_errors(given: Object, path: str, skips_any_of: bool, is_nested: boo
 
 
 def _nested_errors(given: Object, path: str, skips_any_of: bool) -> Iterator[FieldError]:
-    yield from _junctor_errors(given, path, skips_any_of, True)
+    yield from _junctor_errors(given, path, skips_any_of)
     if isinstance(given.get("items"), dict):
         yield from _nested_errors(given["items"], f"{path}.items", False)
     for key, inner in sorted((given.get("properties") or {}).items()):

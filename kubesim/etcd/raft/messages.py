@@ -4,7 +4,6 @@ Ids are positive ints; ``NONE`` (0) is nobody. ``APPEND_THREAD`` and ``APPLY_THR
 storage writes.
 """
 
-from collections.abc import Callable
 from typing import Any, NamedTuple
 
 NONE = 0
@@ -161,9 +160,6 @@ class Message(NamedTuple):
     def signed(self, sender: int, term: int) -> "Message":
         """This message from ``sender`` in ``term``. As ``_replace``, at a third of its cost: every message goes this way."""
         return Message._make((self.type, self.to, sender, term, *self[4:]))
-
-
-SizeOf = Callable[[Any], int]
 
 
 def payload_size(entries: tuple[Entry, ...] | list[Entry]) -> int:

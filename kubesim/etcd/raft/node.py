@@ -8,7 +8,7 @@ an fsync if ``must_sync``), then the messages are sent, then the committed entri
 from typing import Any, NamedTuple
 
 from kubesim.etcd.raft import messages
-from kubesim.etcd.raft.core import FOLLOWER, Raft, Random, Settings
+from kubesim.etcd.raft.core import Raft, Random, Settings
 from kubesim.etcd.raft.log import MemoryStorage
 from kubesim.etcd.raft.messages import (
     APPEND_THREAD,
@@ -209,11 +209,6 @@ class Node:
         steps, self._on_advance = self._on_advance, []
         for message in steps:
             self.raft.step(message)
-
-    @property
-    def is_follower(self) -> bool:
-        """Whether this member follows (or knows no leader)."""
-        return self.raft.role == FOLLOWER
 
     @property
     def lead(self) -> int:

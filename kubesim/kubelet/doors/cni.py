@@ -40,10 +40,9 @@ CniOutcome = tuple[str, str]  # the result of ADD: an address, or why there is n
 class CniPlugin:
     """The addresses of one node, from a range a.b.c.d/n with at least four addresses."""
 
-    __slots__ = ("_base", "_by_owner", "_cidr", "_count", "_next", "_prefix", "_used")
+    __slots__ = ("_base", "_by_owner", "_count", "_next", "_prefix", "_used")
 
     def __init__(self, cidr: str) -> None:
-        self._cidr = cidr
         address, _, bits = cidr.partition("/")
         if not bits.isdigit() or not 0 < int(bits) <= 30:
             raise ValueError(f"podCIDR: {cidr!r}: expected an IPv4 range with at least four addresses, for example 10.244.0.0/24")

@@ -15,7 +15,6 @@ from kubesim.types import Object
 
 IMMUTABLE = "field is immutable"
 _STANDARD_FINALIZERS = frozenset(("orphan", "foregroundDeletion", "kubernetes"))
-NO_ERRORS: tuple[FieldError, ...] = ()
 
 
 def metadata_errors(

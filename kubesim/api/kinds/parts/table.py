@@ -7,7 +7,6 @@ from kubesim.types import Object
 
 NONE = "<none>"
 UNKNOWN = "<unknown>"
-NAME_FORMAT = "name"
 
 
 def name_cell(obj: Object, now_ns: int) -> str:

@@ -37,7 +37,6 @@ class Decision(NamedTuple):
     allowed: bool
     reason: str = ""
     error: str = ""
-    is_denied: bool = False
 
 
 class Grant(NamedTuple):

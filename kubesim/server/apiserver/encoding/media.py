@@ -25,7 +25,6 @@ class Form(NamedTuple):
     media: str = JSON
     transform: str = ""  # "Table", "PartialObjectMetadata", ..., or ""
     version: str = ""  # of the transform
-    is_pretty: bool = False
 
 
 DEFAULT = Form()
