@@ -10,6 +10,7 @@ import traceback
 from collections.abc import Sequence
 from contextlib import suppress
 from importlib import import_module
+from itertools import chain
 from typing import NoReturn
 
 import click
@@ -23,30 +24,14 @@ EXIT_BAD_INPUT = 2
 EXIT_INTERNAL = 70  # EX_SOFTWARE; not 1, which a pipeline reads as "harmful"
 EXIT_INTERRUPTED = 130
 
-
-COMMANDS = {  # subcommand -> module and name; imported when it is called, or listed
-    "bench": "kubesim.cli.bench:bench",
-    "capacity": "kubesim.cli.whatif:capacity",
-    "compare": "kubesim.cli.compare:compare",
-    "definitions": "kubesim.cli.definitions:definitions",
-    "drain": "kubesim.cli.whatif:drain",
-    "etcd": "kubesim.cli.etcd:etcd",
-    "explain": "kubesim.cli.explain:explain",
-    "explore": "kubesim.cli.explore:explore",
-    "outage": "kubesim.cli.whatif:outage",
-    "plan": "kubesim.cli.whatif:plan",
-    "replay": "kubesim.cli.replay:replay",
-    "run": "kubesim.cli.run:run",
-    "scenarios": "kubesim.cli.scenarios:scenarios",
-    "schedule": "kubesim.cli.schedule:schedule",
-    "serve": "kubesim.cli.serve:serve",
-    "snapshot": "kubesim.cli.snapshot:snapshot",
-}
 GROUPS = {
     "Simulate and study scheduling": ("run", "explain", "replay", "compare", "schedule", "bench"),
     "Ask about your own cluster": ("snapshot", "capacity", "drain", "outage", "plan"),
     "Test controllers and clients": ("explore", "serve", "etcd", "scenarios"),
 }
+# Each is the function of that name in the module of that name, or in the one that MODULES gives. It is imported when called or listed.
+COMMANDS = (*chain(*GROUPS.values()), "definitions")
+MODULES = dict.fromkeys(("capacity", "drain", "outage", "plan"), "whatif")
 
 
 class Commands(click.Group):
@@ -60,8 +45,7 @@ class Commands(click.Group):
         """The subcommand of a name, or None."""
         if cmd_name not in COMMANDS:
             return super().get_command(ctx, cmd_name)
-        module, _, name = COMMANDS[cmd_name].partition(":")
-        command: click.Command = getattr(import_module(module), name)
+        command: click.Command = getattr(import_module(f"kubesim.cli.{MODULES.get(cmd_name, cmd_name)}"), cmd_name)
         if ctx.resilient_parsing:  # a shell is completing, and offers file names only for parameters of this type
             for each in command.params:
                 if each.type is click.STRING and (isinstance(each, click.Argument) or re.search("FILE|PATH|DIR|DUMP", each.metavar or "")):
