@@ -35,12 +35,10 @@ class Simulation:
         arguments = shared.cluster_arguments()
         contents = Contents.read(paths, pods, self.faults, self.recursive, self.create_namespaces)
         cluster = open_cluster(self.dumps, timeline_entries_max=0, record=record, **arguments)
+        if "nodes" not in arguments and not self.dumps:
+            contents.warn_of_default_nodes(len(cluster.config.nodes))
         cluster.warnings += [Problem("", text) for text in contents.warnings]
         flow = cluster.follow() if follow else None
-        has_nodes = contents.manifest and any(item.object["kind"] == "Node" for item in contents.manifest.items)
-        if "nodes" not in arguments and not self.dumps and has_nodes:
-            text = f"the manifests' Nodes are added to {len(cluster.config.nodes)} generated ones; pass --nodes 0 to use only yours"
-            cluster.warnings.append(Problem("--nodes", text))
         try:
             contents.apply(cluster)
         finally:  # a skipped folder may be the cause of an error

@@ -1,7 +1,7 @@
 """The methods of ``Cluster`` that start from a dump, fork, save and load."""
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import fields, replace
 from pathlib import Path
 from typing import Any, Self
@@ -78,7 +78,7 @@ class Copies:
             progress(f"starting {len(snapshot.all('nodes')):,} nodes with {len(snapshot.all('pods')):,} Pods")
         with malformed_as_error(snapshot):
             cluster = cls._of(config)
-        defaulted = [f"the cluster was saved with its own {name}, and now has the default" for name in _missing(snapshot, options)]
+        defaulted = lost_option_warnings(snapshot, options)
         if snapshot is paths[0] and not (hold and replace_pods):
             defaulted.append("hold and replace_pods have no effect on a dump that was read already; pass them to read_snapshot")
         cluster.warnings += [Problem(snapshot.source, text) for text in (*snapshot.warnings, *defaulted)]
@@ -148,7 +148,12 @@ class Copies:
         return cls.from_snapshot(snapshot, **options)
 
 
-def _missing(snapshot: Snapshot, options: dict[str, Any]) -> list[str]:
+def lost_option_warnings(snapshot: Snapshot, options: Mapping[str, Any]) -> list[str]:
+    """Return a warning for each option that a saved cluster had and could not hold, unless it is given again."""
+    return [f"the cluster was saved with its own {name}, and now has the default" for name in _missing(snapshot, options)]
+
+
+def _missing(snapshot: Snapshot, options: Mapping[str, Any]) -> list[str]:
     return [name for name in snapshot.unsaved_options if name not in options]
 
 

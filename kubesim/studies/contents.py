@@ -34,6 +34,11 @@ class Contents:
         unused = [f"{flag}: has no effect without a MANIFEST" for flag, is_given in flags.items() if is_given and not manifests]
         return cls(manifest, pods, None if faults is None else (read_text(faults), str(faults)), create_namespaces, unused)
 
+    def warn_of_default_nodes(self, count: int) -> None:
+        """Warn if the manifests have Nodes; the caller has made ``count`` more, which nobody asked for."""
+        if self.manifest and any(item.object["kind"] == "Node" for item in self.manifest.items):
+            self.warnings.append(f"--nodes: the manifests' Nodes are added to {count} generated ones; pass --nodes 0 to use only yours")
+
     def apply(self, cluster: Cluster, nodes: Sequence[Object] = ()) -> None:
         """Apply the objects, then schedule the faults, which may name a manifest's Nodes. Raises ValueError.
 

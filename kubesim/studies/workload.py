@@ -9,6 +9,7 @@ from typing import Any, NamedTuple, cast
 from kubesim.api.meta import name_of
 from kubesim.cluster.cluster import Cluster, NotConverged
 from kubesim.cluster.config import DEFAULT_NODES, ClusterConfig, Duration, configure, duration_ns
+from kubesim.cluster.copies import lost_option_warnings
 from kubesim.kubelet.config import KubeletConfig
 from kubesim.results import Results
 from kubesim.snapshot import Snapshot, read_snapshot
@@ -100,6 +101,7 @@ class Workload(Contents):
         arguments |= {name: value for name, value in options.items() if name not in own}
         arguments |= self._machines(options.get("nodes"), options.get("pools") is not None)
         arguments |= variant.scheduler_arguments(options, self.trace, self.warnings.append)
+        self.warnings += lost_option_warnings(self.snapshot, options) if self.snapshot else []
         try:
             config = configure(**arguments)
         except TypeError as error:
@@ -123,6 +125,8 @@ class Workload(Contents):
             return {"nodes": variant.part_of(self.trace.nodes, nodes)}
         if self.trace and nodes is None:
             raise ValueError("the trace has no nodes; expected --nodes-file FILE or --nodes N (nodes= in Python)")
+        if nodes is None:
+            self.warn_of_default_nodes(DEFAULT_NODES)
         return {"nodes": DEFAULT_NODES if nodes is None else nodes}
 
     def cluster_need(self, config: ClusterConfig) -> str:

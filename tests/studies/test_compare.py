@@ -164,3 +164,12 @@ def test_run_and_compare_fill_a_cluster_alike(capsys):
     run, compared = Results.load("run"), next(iter(Comparison.load("study").runs))
     assert len(run.faults) == 1 and run.metrics["pods"] == 7
     assert {name: compared[name] for name in run.metrics} == approx(run.metrics)
+
+
+def test_compare_warns_of_default_nodes_and_lost_options_as_run_does():
+    variants, once = {"seeded": {}, "first": {"tie_break": "first"}}, {"seeds": 1, "executor": 1, "progress": False}
+    node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "own"}}
+    [warning] = compare(variants, manifests=[node], **once).warnings
+    assert "Nodes are added to 10 generated ones" in warning
+    Cluster(nodes=1, scheduler_config=PACKING).save("saved.json")
+    assert "saved with its own scheduler_config" in " ".join(compare(variants, snapshot="saved.json", **once).warnings)
