@@ -158,6 +158,8 @@ def cluster_arguments() -> dict[str, Any]:
         given["nodes"] = given.pop("nodes_file")
     if "queue" in given:
         given["queue"] = load_queue(given["queue"])
+    if "autoscaler" not in given and given.pop("autoscaler_options", None):
+        print_warnings(["--autoscaler-option has no effect without --autoscaler"])
     if "autoscaler_options" in given:
         given["autoscaler_options"] = flag_values(given["autoscaler_options"])
     source, plugins = given.pop("scheduler_config", None), list(map(load_plugin, given.pop("plugins", ())))

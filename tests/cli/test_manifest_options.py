@@ -70,3 +70,8 @@ def test_faults_that_hit_are_no_warning(tmp_path, capsys):
     (tmp_path / "faults").write_text(json.dumps(faults))
     main(["run", str(tmp_path / "pod.json"), "--nodes", "1", "--faults", str(tmp_path / "faults"), "--until", "60"])
     assert not capsys.readouterr().err
+
+
+def test_an_autoscaler_option_alone_is_named_as_the_flag(capsys):
+    assert main(["run", "--nodes", "1", "--pods", "1", "--autoscaler-option", "expander=price"]) == 0
+    assert capsys.readouterr().err == "kubesim: warning: --autoscaler-option has no effect without --autoscaler\n"
