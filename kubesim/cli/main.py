@@ -7,11 +7,13 @@ import os
 import re
 import sys
 import traceback
-from collections.abc import Sequence
+import warnings
+from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import partial
 from importlib import import_module
 from itertools import chain
-from typing import NoReturn
+from typing import Any, NoReturn
 
 import click
 
@@ -130,11 +132,17 @@ def entry() -> NoReturn:
     fifth of the run.
     """
     os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")  # numpy's linear algebra is not used, and its threads would spin beside the run
+    warnings.formatwarning = partial(_format_warning, warnings.formatwarning)
     status = main()
     for stream in (sys.stdout, sys.stderr):
         with suppress(OSError):  # the reader may be gone
             stream.flush()
     os._exit(status)
+
+
+def _format_warning(default: Callable[..., str], message: object, category: type[Warning], file: str, *more: Any) -> str:
+    """A warning about a plugin's scores reads as the others do; any other keeps its place in the source."""
+    return f"kubesim: warning: {message}\n" if file.endswith("plugin_checks.py") else default(message, category, file, *more)
 
 
 def _bad_usage(error: click.UsageError) -> int:
