@@ -74,13 +74,13 @@ def test_a_node_costs_from_its_launch(autoscaler):
 
 @pytest.mark.parametrize("autoscaler", BOTH)
 def test_endless_launching_ends_with_a_diagnosis(autoscaler):
-    def taint_new_nodes(cluster):
-        for name in node_names(cluster):
-            cluster.patch("Node", name, {"spec": {"taints": [{"key": "unforeseen", "effect": "NoSchedule"}]}})
+    def taint_new_node(change):
+        if change.type == "ADDED":
+            cluster.patch("Node", change.object["metadata"]["name"], {"spec": {"taints": [{"key": "unforeseen", "effect": "NoSchedule"}]}})
 
     options = {"scale-down-delay-after-add": 0, "scale-down-unneeded-time": "1m"} if autoscaler == CA else {}
     cluster = run(autoscaler, [pool("general", 4)], options=options)
-    cluster.watch("Node", lambda *_: taint_new_nodes(cluster))
+    cluster.watch("Node", taint_new_node)
     cluster.apply(deployment("web", 1))
     with pytest.raises(NotConverged, match=r"launched and removed without end.*for Pod default/web"):
         cluster.run_until_converged()
