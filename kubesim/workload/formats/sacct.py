@@ -83,7 +83,7 @@ def read(content: Content, reading: Reading) -> Jobs:
     """Read the jobs that have started. Steps are parts of jobs, and are left out."""
     frame = to_frame(_grid(content), LAYOUT, reading.warn, reading.mapped)
     if "name" in frame and (is_step := np.array(["." in name for name in frame.cells["name"].texts()])).any():
-        frame.skip(is_step, "steps", lambda _: None)
+        frame.skip(is_step, "steps, whose JobID has a point", lambda _: None)
     has_start = "start" in frame
     for field in [each for each in ("start", "end", "duration", "time_limit") if each in frame]:
         frame.set(field, [_time_text(text) for text in frame.cells[field].texts()], frame.headers[field][1])
