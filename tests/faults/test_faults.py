@@ -52,8 +52,9 @@ def reasons(made: Cluster) -> set[str]:
     return {event["reason"] for event in made.list("Event")}
 
 
-def test_every_kind_is_tested_here() -> None:
-    text = "".join(path.read_text() for path in Path(__file__).parent.glob("test_*.py"))
+def test_every_kind_is_tested() -> None:
+    folders = [Path(__file__).parents[1] / name for name in ("faults", "autoscaler")]  # a cloud's faults need an autoscaler
+    text = "".join(path.read_text() for folder in folders for path in folder.glob("test_*.py"))
     assert [name for name in all_kinds() if f'"{name}"' not in text] == []
 
 
