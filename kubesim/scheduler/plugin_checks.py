@@ -89,6 +89,8 @@ class PluginChecks:
             raise self._error(method, f"{result!r:.60}", f"an array of {what}")
         if values_K.shape == (count,):
             return values_K
+        if values_K.shape == (1, count):
+            return values_K[0]
         if values_K.ndim:
             raise self._error(method, f"an array of shape {values_K.shape}", f"one value for each of {count} rows (see table.take)")
         return np.full(count, values_K)
