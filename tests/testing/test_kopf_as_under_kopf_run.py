@@ -2,6 +2,7 @@
 
 import asyncio
 import builtins
+import logging
 import os
 import random
 import secrets
@@ -13,6 +14,7 @@ import time
 import uuid
 from datetime import UTC, datetime
 from importlib import import_module, invalidate_caches
+from types import SimpleNamespace
 
 import pytest
 
@@ -263,3 +265,22 @@ def test_the_exit_of_a_served_operator_reaches_the_test(kubesim_factory, write, 
     with pytest.raises(OperatorError, match=r"(?s)has exited.*SystemExit: 7"), served.kopf(path):
         served.client.post("/api/v1/namespaces/default/secrets", {"metadata": {"name": "a"}})
         served.wait_for(lambda _: False)
+
+
+def test_log_handlers_and_filters_end_with_the_operator(cluster, write):
+    head = "import logging\nlog = logging.getLogger('shop')\nlog.addHandler(logging.StreamHandler())\nlog.addFilter(lambda _: True)\n"
+    cluster.add_operator(write("main.py", head + HANDLER.format("[len(log.handlers), len(log.filters)]")))
+    restart(cluster)
+    assert status(cluster, "shop") == {"seen": [1, 1]}
+    cluster.supervisor.close()
+    assert logging.getLogger("shop").handlers == []
+
+
+def test_pykube_gets_the_kubeconfig_for_a_service_account(cluster, write, monkeypatch):
+    config = type("KubeConfig", (), {"from_service_account": None, "from_file": str})
+    monkeypatch.setitem(sys.modules, "pykube", SimpleNamespace(KubeConfig=config))
+    head = "import os, pykube\nconfig = pykube.KubeConfig.from_service_account()\n"
+    cluster.add_operator(write("main.py", head + HANDLER.format("config == os.environ['KUBECONFIG']")))
+    assert status(cluster) == {"seen": True}
+    cluster.supervisor.close()
+    assert config.from_service_account is None

@@ -117,8 +117,10 @@ class Environment:
                 delattr(sys.modules[package], attribute)
 
     def _log_in(self) -> None:
-        """Point the official clients at the endpoint, whether the operator loads a kubeconfig, the in-cluster one or none."""
+        """Point the official clients and pykube at the endpoint, whether the operator loads a kubeconfig, the in-cluster one or none."""
         kubeconfig = str(self.endpoint.kubeconfig)
+        if pykube := getattr(sys.modules.get("pykube"), "KubeConfig", None):
+            self._undo.enter_context(patch.object(pykube, "from_service_account", lambda *_, **__: pykube.from_file(kubeconfig)))
         for package in CLIENTS:
             if f"{package}.config.kube_config" not in sys.modules:
                 continue

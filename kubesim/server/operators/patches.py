@@ -62,6 +62,8 @@ def _install() -> None:
         (vars(uuid)["os"], "urandom", _random_bytes),
         (random, "_urandom", _random_bytes),  # SystemRandom and secrets
         (builtins, "print", _print),
+        (logging.Logger, "addHandler", _add_log_handler),
+        (logging.Logger, "addFilter", _add_log_filter),
         (os, "_exit", _exit),
         (os, "kill", _kill),
         (signal, "signal", lambda *_: signal.SIG_DFL),  # allowed under `kopf run`, which loads the operator in the main thread
@@ -198,6 +200,20 @@ def _start_process(loop: OperatorLoop, real: Function, process: "subprocess.Pope
 def _register_metric(loop: OperatorLoop, real: Function, registry: Any, collector: Any) -> None:
     real(registry, collector)
     loop.leftovers.callback(lambda: collector in registry._collector_to_names and registry.unregister(collector))
+
+
+def _add_log_handler(loop: OperatorLoop, real: Function, logger: logging.Logger, hdlr: logging.Handler) -> None:
+    """Loggers outlive an operator, so each start would add one more. A NullHandler is a library's, which is imported only once."""
+    if hdlr not in logger.handlers and not isinstance(hdlr, logging.NullHandler):
+        loop.leftovers.callback(hdlr.close)
+        loop.leftovers.callback(logger.removeHandler, hdlr)
+    real(logger, hdlr)
+
+
+def _add_log_filter(loop: OperatorLoop, real: Function, logger: logging.Logger, filter: Any) -> None:
+    if filter not in logger.filters:
+        loop.leftovers.callback(logger.removeFilter, filter)
+    real(logger, filter)
 
 
 def _start_server(loop: OperatorLoop, real: Function, server: socketserver.TCPServer) -> None:
