@@ -185,3 +185,9 @@ def test_the_log_is_cut_to_the_fault_and_the_operators_own_frames():
     trace = 'Traceback:\n  File "/x/site-packages/kopf/a.py", line 1, in f\n    g()\n  File "op.py", line 2, in g\n    h()\nKeyError: 1'
     lines = timeline.log([*((0, f"line {number}") for number in range(50)), (10**9, trace)], 50, 0)
     assert [line[10:] for line in lines[3:]] == ["line 49", "Traceback:", '  File "op.py", line 2, in g', "    h()", "KeyError: 1"]
+
+
+def test_a_deep_traceback_keeps_its_exception_in_the_log():
+    frames = [line for depth in range(20) for line in (f'  File "op.py", line {depth}, in f', f"    f({depth})")]
+    lines = timeline.log([(0, line) for line in ("failed", "Traceback (most recent call last):", *frames, "KeyError: 1")], 0, 0)
+    assert [line[10:] for line in lines] == ["failed", *frames[-4:], "KeyError: 1"]

@@ -59,3 +59,23 @@ def test_faults_are_selected_and_skipped():
 def test_bad_arguments(options, message):
     with pytest.raises(ValueError, match=message):
         explore(SCENARIO, **options)
+
+
+@for_site
+def deletes_duplicates(client, obj):
+    found = client.list("ConfigMap", "default", "site=blog")
+    if not found:
+        client.create(make("ConfigMap", "blog-", obj))
+    for each in found[1:]:
+        client.delete("ConfigMap", each["metadata"]["name"], "default")
+
+
+def test_a_duplicate_that_the_controller_deletes_again_is_a_warning():
+    scenario, options = story(deletes_duplicates, owns=["ConfigMap"]), {"faults": ["lost-answer", "delay-event"], "budget": 0}
+    [(name, text)] = explore(scenario, **options).warnings.items()
+    assert name == "surplus/ConfigMap" and "deleted 1 ConfigMap" in text
+    replay = text.rpartition("replay: ")[2].rstrip(")")
+    assert (
+        violation(scenario, lambda cluster: len(cluster.list("ConfigMap", "default", "site=blog")) < 2, replay=replay).oracle == "invariant"
+    )
+    assert not explore(scenario, ignore="ConfigMap", **options).warnings

@@ -5,6 +5,7 @@ from collections import Counter
 
 from kubesim.api import meta
 from kubesim.cluster.cluster import USER
+from kubesim.testing.exploration.fields import Ignore
 from kubesim.testing.exploration.report import Finding
 from kubesim.testing.exploration.state import State
 from kubesim.testing.exploration.trace import Trace, Write, title
@@ -49,10 +50,10 @@ def _mentions(obj: Object, name: str) -> bool:
 def lost(reference: State, state: State) -> Finding | None:
     """An object that the run without faults keeps, and that was deleted and made again. A new volume claim looks equal, but is empty."""
     trace, found = state.trace, []
-    surplus = Counter(each.place for each in trace.deletions.values()) - Counter(each.place for each in reference.trace.deletions.values())
+    added = Counter(each.place for each in trace.deletions.values()) - Counter(each.place for each in reference.trace.deletions.values())
     for uid, deletion in trace.deletions.items():
         birth = trace.births.get(uid)
-        if birth is None or deletion.place not in surplus or deletion.user == USER or state.ignore.covers(deletion.obj):
+        if birth is None or deletion.place not in added or deletion.user == USER or state.ignore.covers(deletion.obj):
             continue
         if _is_kept(reference.trace, birth, deletion.step) and not _is_orphan_from_birth(trace, birth):
             deed, kind = f"{deletion.user} deleted {title(deletion.obj)}", deletion.obj["kind"]
@@ -61,6 +62,19 @@ def lost(reference: State, state: State) -> Finding | None:
             if _is_made_again(trace, birth, deletion):
                 found.append(Finding("recreated", f"{deed} and it was made again; the run without faults keeps it", symptom=kind))
     return found[0] if found else None
+
+
+def surplus(reference: Trace, trace: Trace, ignore: Ignore) -> list[Finding]:
+    """Objects with generated names that a controller made too many of, and deleted again, so that the states are equal."""
+    more = _discarded(trace, ignore) - _discarded(reference, ignore)
+    text = "the controller created and deleted {} {} object(s) more than without faults; use fixed names or expectations if that does harm"
+    return [Finding("surplus", text.format(count, kind), symptom=kind) for kind, count in more.items()]
+
+
+def _discarded(trace: Trace, ignore: Ignore) -> Counter[str]:
+    made = (each for each in trace.reactions if each.verb == "create" and "generateName" in each.obj["metadata"])
+    gone = (each.obj for each in made if each.uid in trace.deletions and trace.deletions[each.uid].user == each.user)
+    return Counter(obj["kind"] for obj in gone if not ignore.covers(obj))
 
 
 def _is_kept(reference: Trace, birth: Write, step: int) -> bool:

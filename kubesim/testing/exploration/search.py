@@ -9,7 +9,7 @@ from kubesim.kernel.rng import Stream
 from kubesim.testing.exploration import frameworks
 from kubesim.testing.exploration.candidates import candidates
 from kubesim.testing.exploration.judge import Judge
-from kubesim.testing.exploration.plan import Plan
+from kubesim.testing.exploration.plan import Plan, encode
 from kubesim.testing.exploration.report import Coverage, Violation
 from kubesim.testing.exploration.selection import accepts
 from kubesim.testing.exploration.trial import Outcome
@@ -108,6 +108,9 @@ class Search:
         coverage.faults.update(each.kind for each in outcome.plan)
         coverage.unreached += outcome.gap == "unreached"
         coverage.inconclusive += outcome.gap == "inconclusive"
+        for doubt in outcome.doubts:
+            replay = encode(self._judge.setup.config.seed, outcome.plan)
+            coverage.warnings.setdefault(f"{doubt.oracle}/{doubt.symptom}", f"{doubt.summary} (replay: {replay})")
 
     def _repeat_fault_free(self) -> None:
         for _ in range(REPEATS if self._judge.reference.is_deterministic else 0):

@@ -10,8 +10,10 @@ from kubesim.kernel.time import SECOND
 LINES_MAX = 24
 LOG_LINES_BEFORE = 4
 LOG_CHARS_MAX = 200
+FRAMES_MAX = 2
 Entry = tuple[int, str]  # the cluster's time in ns, and a text
-_FRAME = re.compile(r'\s*File "(?P<file>[^"]*)", line \d+')
+_FRAME = re.compile(r'\s*File "[^"]*", line \d+')
+_HEADINGS = ("Traceback (most recent call last)", "During handling of the above exception", "The above exception was the direct cause")
 _LIBRARY = re.compile(r"-packages[/\\]|[/\\]lib[/\\]python3|[/\\](?:kubesim[/\\]server|kopf[/\\]_\w+|kubernetes\w*[/\\]client)[/\\]|^<")
 
 
@@ -22,7 +24,7 @@ def writes(entries: Sequence[Entry], start_ns: int) -> list[str]:
 
 
 def log(entries: Sequence[Entry], first_fault: int | None, start_ns: int) -> list[str]:
-    """An operator's log from shortly before the entry ``first_fault``, or its end. Tracebacks lose the frames of libraries."""
+    """An operator's log from shortly before the entry ``first_fault``, or its end. Tracebacks are shortened."""
     if first_fault is None:
         return _stamped(list(_lines(entries))[-LINES_MAX:], start_ns)
     before = list(_lines(entries[:first_fault]))[-LOG_LINES_BEFORE:]
@@ -31,16 +33,29 @@ def log(entries: Sequence[Entry], first_fault: int | None, start_ns: int) -> lis
 
 
 def _lines(entries: Iterable[Entry]) -> Iterator[Entry]:
-    is_hidden = False
+    """Of a traceback only the exceptions remain, each with the innermost frames of the operator's own code."""
+    frames: list[list[Entry]] = []
+    for time_ns, line in _distinct_lines(entries):
+        if _FRAME.match(line):
+            frames.append([(time_ns, line)])
+        elif frames and line.startswith("    "):
+            frames[-1].append((time_ns, line))
+        elif not line.startswith(_HEADINGS):
+            yield from _innermost(frames)
+            frames = []
+            yield time_ns, line
+    yield from _innermost(frames)
+
+
+def _distinct_lines(entries: Iterable[Entry]) -> Iterator[Entry]:
     for text, repeats in groupby(entries, key=itemgetter(1)):  # a timer says the same again and again
         time_ns = next(repeats)[0]
-        for line in filter(str.strip, text.splitlines()):
-            if frame := _FRAME.match(line):
-                is_hidden = bool(_LIBRARY.search(frame["file"]))
-            elif not line.startswith("    "):
-                is_hidden = False
-            if not is_hidden and line.strip(" ^~"):
-                yield time_ns, line[:LOG_CHARS_MAX]
+        yield from ((time_ns, line[:LOG_CHARS_MAX]) for line in text.splitlines() if line.strip(" \t^~"))
+
+
+def _innermost(frames: list[list[Entry]]) -> Iterator[Entry]:
+    for frame in [each for each in frames if not _LIBRARY.search(each[0][1].split('"')[1])][-FRAMES_MAX:]:
+        yield from frame
 
 
 def _stamped(entries: Iterable[Entry], start_ns: int) -> list[str]:

@@ -6,10 +6,11 @@ from kubesim.api.memo import clear_memos
 from kubesim.drive.virtual import POSTPONEMENT
 from kubesim.faults.api import INTERNAL, LOST_ANSWER
 from kubesim.kernel.rng import Stream
+from kubesim.testing.exploration import oracles
 from kubesim.testing.exploration.candidates import candidates
 from kubesim.testing.exploration.judge import Judge
 from kubesim.testing.exploration.plan import Plan, encode
-from kubesim.testing.exploration.report import Violation
+from kubesim.testing.exploration.report import Finding, Violation
 from kubesim.testing.exploration.run import Run
 
 FAULTS_MAX = 4  # a plan of this size is not extended
@@ -25,6 +26,7 @@ class Outcome(NamedTuple):
     gap: Literal["", "unreached", "inconclusive"] = ""
     extensions: tuple[Plan, ...] = ()  # each adds a fault from the run's own trace, so it also reaches the requests of recovery
     repeats: tuple[Plan, ...] = ()  # the extension whose fault hits the retry of the last one
+    doubts: tuple[Finding, ...] = ()  # about a run that passed
 
 
 class Trials:
@@ -50,7 +52,8 @@ class Trials:
             return Outcome(plan, gap="unreached")
         if not self._judge.reference.is_comparable(run):
             return Outcome(plan, gap="inconclusive")
-        return self._extended(run) if 0 < len(plan) < FAULTS_MAX and not any(each.through for each in plan) else Outcome(plan)
+        outcome = self._extended(run) if 0 < len(plan) < FAULTS_MAX and not any(each.through for each in plan) else Outcome(plan)
+        return outcome._replace(doubts=tuple(oracles.surplus(self._judge.trace, run.trace, run.setup.ignore)))
 
     def _extended(self, run: Run) -> Outcome:
         plan, seed = run.plan, run.setup.config.seed
