@@ -284,3 +284,10 @@ def test_pykube_gets_the_kubeconfig_for_a_service_account(cluster, write, monkey
     assert status(cluster) == {"seen": True}
     cluster.supervisor.close()
     assert config.from_service_account is None
+
+
+def test_the_operators_own_loggers_start_at_info(cluster, write):
+    calls = "[logging.getLogger(name).info(name) for name in ('shop', 'quiet')], logging.getLogger('shop').debug('detail')"
+    cluster.add_operator(write("main.py", f"import logging\nlogging.getLogger('quiet').setLevel('WARNING')\n{calls}\n" + HANDLER.format(1)))
+    assert {line for _, line in cluster.supervisor.controllers["operator"].log} & {"shop", "quiet", "detail"} == {"shop"}
+    assert not logging.getLogger("shop").isEnabledFor(logging.INFO)

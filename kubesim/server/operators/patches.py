@@ -62,6 +62,7 @@ def _install() -> None:
         (vars(uuid)["os"], "urandom", _random_bytes),
         (random, "_urandom", _random_bytes),  # SystemRandom and secrets
         (builtins, "print", _print),
+        (logging.Logger, "isEnabledFor", _is_logged),
         (logging.Logger, "addHandler", _add_log_handler),
         (logging.Logger, "addFilter", _add_log_filter),
         (os, "_exit", _exit),
@@ -149,6 +150,15 @@ def _print(loop: OperatorLoop, real: Function, *values: object, **options: Any) 
         loop.on_output((options.get("sep") or " ").join(map(str, values)), logging.NOTSET)
 
 
+def _is_logged(loop: OperatorLoop, real: Function, logger: logging.Logger, level: int) -> bool:
+    """``kopf run`` lowers the level of the root logger from its default to INFO."""
+    source = logger
+    while not source.level and source.parent is not None:
+        source = source.parent
+    is_lowered = source is logging.root and logging.INFO <= level < source.level == logging.WARNING
+    return bool(real(logger, logging.WARNING if is_lowered else level))
+
+
 # -- what would end with the operator's process
 
 
@@ -210,10 +220,10 @@ def _add_log_handler(loop: OperatorLoop, real: Function, logger: logging.Logger,
     real(logger, hdlr)
 
 
-def _add_log_filter(loop: OperatorLoop, real: Function, logger: logging.Logger, filter: Any) -> None:
-    if filter not in logger.filters:
-        loop.leftovers.callback(logger.removeFilter, filter)
-    real(logger, filter)
+def _add_log_filter(loop: OperatorLoop, real: Function, logger: logging.Logger, check: Any) -> None:
+    if check not in logger.filters:
+        loop.leftovers.callback(logger.removeFilter, check)
+    real(logger, check)
 
 
 def _start_server(loop: OperatorLoop, real: Function, server: socketserver.TCPServer) -> None:
