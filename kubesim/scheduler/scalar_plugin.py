@@ -6,6 +6,7 @@ from typing import Any
 import numpy as np
 import orjson
 
+from kubesim.errors import PluginError
 from kubesim.scheduler.contract import (
     ASSIGNED_POD_ADD,
     ASSIGNED_POD_DELETE,
@@ -92,13 +93,21 @@ class NodeView:
 
     def allocatable(self, resource: str) -> int:
         """Return the allocatable amount: millicores of cpu, bytes of memory and storage, units of other resources."""
-        column = self._table.column(resource)  # a new one may come with another array
+        column = self._column(resource)  # a new one may come with another array
         return int(self._table.allocatable_NR[self._row, column])
 
     def free(self, resource: str) -> int:
         """Return the allocatable amount minus the requests of the node's Pods, in the same units."""
-        column = self._table.column(resource)
+        column = self._column(resource)
         return int(self._table.allocatable_NR[self._row, column] - self._table.used_NR[self._row, column])
+
+    def _column(self, resource: str) -> int:
+        """A node may lack a resource, but a name that none can have would silently read as 0."""
+        if (column := self._table.columns.find(resource)) >= 0:
+            return column
+        if "/" not in resource and not resource.startswith(("hugepages-", "attachable-volumes-")):
+            raise PluginError(f"a plugin reads the resource {resource!r}; expected cpu, memory, or a full name such as nvidia.com/gpu")
+        return self._table.column(resource)
 
 
 class ScalarPlugin(Plugin):

@@ -82,3 +82,8 @@ def test_a_method_that_is_never_called_is_a_warning(base, members, message):
 def test_a_scalar_plugin_may_have_only_a_pre_filter(mode):
     results = run(ScalarPlugin, mode, pre_filter=lambda self, pod: Rejection("UnschedulableAndUnresolvable", ("no quota",)))
     assert results.metrics["pods_unscheduled"] == len(PODS)
+
+
+def test_a_resource_that_no_node_can_have_is_named():
+    with pytest.raises(PluginError, match="'CPU'; expected cpu"):
+        run(ScalarPlugin, score_node=lambda self, pod, node: node.free("example.com/absent") + node.free("CPU"))
