@@ -97,7 +97,7 @@ def service_key_of(slice_: Object) -> str:
 def slice_ports_key(slice_: Object) -> PortsKey:
     """The ports of a slice as a key."""
     ports = slice_.get("ports") or ()
-    return tuple((port.get("name") or "", port.get("protocol", "TCP"), port["port"], port.get("appProtocol") or "") for port in ports)
+    return tuple((p.get("name") or "", p.get("protocol", "TCP"), p.get("port") or 0, p.get("appProtocol") or "") for p in ports)
 
 
 class Family:
