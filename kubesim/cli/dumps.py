@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 def from_option(required: bool = False) -> Callable[[Any], Any]:
     """The option; its parameter is ``dumps``."""
-    text = "Start from a dump of a cluster, or a saved one: a file, folder, .gz or .tar.gz; repeatable."
+    text = "Start from a dump of a cluster, or a saved one: a file, folder or archive; repeatable."
     return click.option("--from", "dumps", multiple=True, required=required, metavar="PATH", help=text)
 
 

@@ -1,9 +1,10 @@
-"""The files of a dump, as bytes: plain or gzip files, folders and tar archives. Nothing is unpacked to disk."""
+"""The files of a dump, as bytes: plain or compressed files, folders, and tar or zip archives. Nothing is unpacked to disk."""
 
 import gzip
 import io
 import sys
 import tarfile
+import zipfile
 import zlib
 from collections.abc import Callable, Iterator
 from contextlib import nullcontext
@@ -15,7 +16,7 @@ from kubesim.snapshot.model import SnapshotError
 
 BYTES_MAX = 2 << 30
 SUFFIXES = (".json", ".yaml", ".yml")
-GZIP_MAGIC = b"\x1f\x8b"
+GZIP_MAGIC, XZ_MAGIC, BZIP2_MAGIC, ZSTD_MAGIC, ZIP_MAGIC = b"\x1f\x8b", b"\xfd7zXZ", b"BZh", b"\x28\xb5\x2f\xfd", b"PK\x03\x04"
 TAR_MAGIC, TAR_MAGIC_AT = b"ustar", 257
 
 
@@ -40,18 +41,18 @@ class DumpFiles:
                 content = self._content(file, source)
             if content.startswith(TAR_MAGIC, TAR_MAGIC_AT):
                 yield from self._members(content, source)
+            elif content.startswith(ZIP_MAGIC):
+                yield from self._zip_members(content, source)
             else:
                 yield source, content
-        except (EOFError, zlib.error, gzip.BadGzipFile, tarfile.TarError) as error:
+        except (EOFError, zlib.error, gzip.BadGzipFile, tarfile.TarError, zipfile.BadZipFile) as error:
             raise SnapshotError(f"{source}: the archive is truncated or damaged ({str(error).splitlines()[0]})") from None
         except OSError as error:
-            raise SnapshotError(f"{source}: cannot be read: {error.strerror}") from None
+            raise SnapshotError(f"{source}: cannot be read: {error.strerror or error}") from None
 
     def _content(self, file: Any, source: str) -> bytes:
-        if file.peek(2).startswith(GZIP_MAGIC):
-            file = gzip.GzipFile(fileobj=file, mode="rb")
         content = io.BytesIO()
-        while chunk := file.read(CHUNK_BYTES):
+        for chunk in _chunks(file, source):
             self._bytes += content.write(chunk)
             if self._bytes > self._bytes_max:
                 raise SnapshotError(f"{source}: the dump is too large; expected at most {self._bytes_max / 2**20:,g} MiB, uncompressed")
@@ -67,6 +68,40 @@ class DumpFiles:
                 if member.isfile() and _holds_objects(PurePath(member.name)):
                     name = f"{source}:{member.name}"
                     yield name, self._content(archive.extractfile(member), name)
+
+    def _zip_members(self, content: bytes, source: str) -> Iterator[tuple[str, bytes]]:
+        self._bytes -= len(content)
+        with zipfile.ZipFile(io.BytesIO(content)) as archive:
+            for member in archive.infolist():
+                if not member.is_dir() and _holds_objects(PurePath(member.filename)):
+                    name = f"{source}:{member.filename}"
+                    # zipfile does not bound what it decompresses at once by other methods
+                    if member.flag_bits & 1 or member.compress_type not in (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED):
+                        raise SnapshotError(f"{name}: it is encrypted or compressed by a rare method; unpack the archive first")
+                    yield name, self._content(archive.open(member), name)
+
+
+def _chunks(file: Any, source: str) -> Iterator[bytes]:
+    """Decompress by the first bytes. The modules are imported late, because Python can be built without them."""
+    head = file.peek(len(XZ_MAGIC))
+    damaged: tuple[type[Exception], ...] = ()
+    if head.startswith(GZIP_MAGIC):
+        file = gzip.GzipFile(fileobj=file, mode="rb")
+    elif head.startswith(XZ_MAGIC):
+        import lzma
+
+        file, damaged = lzma.LZMAFile(file), (lzma.LZMAError,)  # noqa: SIM115 - the caller closes the file below it
+    elif head.startswith(BZIP2_MAGIC):
+        import bz2
+
+        file, damaged = bz2.BZ2File(file), (OSError,)
+    elif head.startswith(ZSTD_MAGIC):
+        raise SnapshotError(f"{source}: it is compressed with zstd; expected gzip, xz or bzip2, so unpack it first")
+    try:
+        while chunk := file.read(CHUNK_BYTES):
+            yield chunk
+    except damaged as error:
+        raise EOFError(error) from None
 
 
 def _holds_objects(path: PurePath) -> bool:

@@ -1,9 +1,12 @@
 """The forms of a dump, and bad ones."""
 
+import bz2
 import gzip
 import io
 import json
+import lzma
 import tarfile
+import zipfile
 from pathlib import Path
 
 import pytest
@@ -39,6 +42,14 @@ def tar(files):
     return content.getvalue()
 
 
+def zipped(files, method=zipfile.ZIP_DEFLATED):
+    content = io.BytesIO()
+    with zipfile.ZipFile(content, "w", method) as archive:
+        for name, data in files.items():
+            archive.writestr(name, data)
+    return content.getvalue()
+
+
 FOLDER = {**typed_lists(), "dump/pod/logs.txt": b"{", "dump/._Node.json": b"\0\5"}
 FORMS = {
     "json": JSON,
@@ -52,6 +63,9 @@ FORMS = {
     "powershell": YAML.decode().replace("\n", "\r\n").encode("utf-16"),
     "gzip": gzip.compress(JSON),
     "tar.gz": gzip.compress(tar(FOLDER)),
+    "tar.xz": lzma.compress(tar(FOLDER), preset=0),
+    "tar.bz2": bz2.compress(tar(FOLDER), 1),
+    "zip": zipped(FOLDER),
     "cluster-info on stdout": LOGS.join(typed_lists().values()),
 }
 
@@ -79,6 +93,12 @@ def test_a_folder_is_read_with_its_subfolders_and_an_empty_list_counts_as_dumped
 BAD = [
     (FORMS["tar.gz"][:-4], "truncated"),
     (FORMS["gzip"][:2000], "truncated"),
+    (FORMS["tar.xz"][:200] + bytes(200), "damaged"),
+    (FORMS["tar.bz2"][:4] + bytes(200), "damaged"),
+    (FORMS["zip"][:-30], "truncated"),
+    (zipped({"a.json": JSON[:9]}, zipfile.ZIP_BZIP2), "unpack the archive"),
+    (zipped({"a.json": bytes(3 << 20)}), "at most 2 MiB"),
+    (b"\x28\xb5\x2f\xfd\0", "zstd"),
     (tar(FOLDER)[:1024], "truncated"),
     (YAML[: YAML.rindex(b"\n- ")], "truncated"),
     (b"\n".join(JSON.splitlines()[:900]) + b"\n", "line 901: the JSON is truncated"),
