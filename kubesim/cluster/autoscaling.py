@@ -49,7 +49,7 @@ def suggestions(objects: ObjectsOf) -> list[str]:
     words = {name_of(obj) for resource in ("pods", "configmaps") for obj in objects(resource)}
     for node in objects("nodes"):
         words.update(labels_of(node), annotations_of(node), (taint["key"] for taint in node["spec"].get("taints", ())))
-    text = " ".join(words)
+    text = " ".join(words).replace("cluster-autoscaler-operator", "")  # every OpenShift cluster has it, with or without an autoscaler
     found = [name for name, signs in AUTOSCALER_SIGNS.items() if any(sign in text for sign in signs)]
     return [f"the cluster seems to run {name}, which may add and remove nodes; simulate it with --autoscaler {name}" for name in found]
 

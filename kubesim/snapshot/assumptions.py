@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from kubesim.api.conditions import is_true, status_of
 from kubesim.api.kinds import KINDS
-from kubesim.api.meta import is_terminating, key_of, name_of, uid_of, with_annotations, with_field
+from kubesim.api.meta import controller_of, is_terminating, key_of, name_of, uid_of, with_annotations, with_field
 from kubesim.apiserver.standing import ANNOTATION as STANDING
 from kubesim.controllers.node_lifecycle import LEASE_NAMESPACE, LEASES
 from kubesim.kernel.time import parse_time
@@ -23,9 +23,7 @@ AUTOSCALERS = "horizontalpodautoscalers.autoscaling"
 
 
 def complete(snapshot: Snapshot, hold: bool, replace_pods: bool) -> None:
-    """Make all assumptions, each with its warning. Raises SnapshotError for a dump without Nodes."""
-    if not snapshot.all("nodes"):
-        raise SnapshotError(f"{snapshot.source}: the dump has no Nodes; include them, as in kubectl get nodes,all -A -o json")
+    """Make all assumptions, each with its warning. Raises SnapshotError."""
     snapshot.now_ns = max(map(parse_time, sorted(set(_times(snapshot)) - {""})), default=snapshot.now_ns)
     _identify(snapshot)
     shortened.fill_in(snapshot)
@@ -126,6 +124,8 @@ def _hold(snapshot: Snapshot) -> None:
     snapshot.warn("Pods that are not ready stay so, but their replacements become ready", unready)
     pending = (pod for pod in snapshot.all("pods") if "nodeName" not in pod["spec"] and not is_terminal(pod))
     snapshot.warn("pending Pods are scheduled as soon as they fit", map(key_of, pending))
+    owned = (key_of(pod) for pod in live if pod["metadata"].get("ownerReferences") and controller_of(pod) is None)
+    snapshot.warn("Pods whose owner is not marked as their controller are not replaced, although it may create them again", owned)
     finite = (key_of(pod) for pod in live if pod["spec"].get("restartPolicy", "Always") != "Always")
     snapshot.warn("Pods that run to completion keep running", finite)
     snapshot.warn("CronJobs start no Jobs until they or their Jobs change", map(key_of, snapshot.all("cronjobs.batch")))

@@ -5,12 +5,19 @@ from collections.abc import Iterator
 from typing import Any
 
 from kubesim.api.kinds import KINDS
-from kubesim.snapshot.model import Snapshot, SnapshotError
+from kubesim.snapshot.model import Snapshot, SnapshotError, some
 from kubesim.snapshot.parsing import HEAD_BYTES, documents
 from kubesim.types import Object
 
 SHORT_NAMES = {"pvs": "persistentvolumes", "pvcs": "persistentvolumeclaims"}
+_NODES = re.compile(r"(?:^|[/:])nodes?(?:/[^/]+)?\.\w+$")
 _RESOURCE = re.compile(r"cluster-resources/([a-z-]+)(?:/[^/]+)?(?<!-errors)\.json$")
+_GATHERED = re.compile(r"(?:^|[/:])namespaces/[^/]+/(?:core/pods|pods/[^/]+/[^/]+)\.yaml(?:\.gz)?$")
+
+
+def is_gathered(name: str) -> bool:
+    """Whether a file is where a must-gather keeps Pods."""
+    return _GATHERED.search(name) is not None
 
 
 class BundleReader:
@@ -54,6 +61,11 @@ class BundleReader:
         first = _first_item(listed)
         is_untyped = first is None or (isinstance(first, dict) and "metadata" in first and "kind" not in first)
         return {**listed, **list_type} if "items" in listed and listed.get("kind", "List") == "List" and is_untyped else document
+
+    def explain_no_nodes(self) -> str:
+        """One more clause for that error, if files that seem to have the Nodes were skipped."""
+        names = [name for name in (*self._untyped, *self._foreign) if _NODES.search(name)]
+        return f"; files that do not name the kind of their objects were skipped: {some(names)}" if names else ""
 
     def note(self, snapshot: Snapshot) -> None:
         """Name what was skipped."""

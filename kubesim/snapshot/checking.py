@@ -17,7 +17,7 @@ SCHEDULED_BY = (
     "nodeSelector", "affinity", "tolerations", "topologySpreadConstraints", "priorityClassName", "schedulerName", "runtimeClassName",
     "resourceClaims", "schedulingGates",
 )  # fmt: skip
-DEFAULT_TOLERATIONS = ("node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable")
+DEFAULT_TOLERATIONS = tuple(f"node.kubernetes.io/{name}" for name in ("not-ready", "unreachable", "memory-pressure"))
 GAINED, UNLIKE = "replacements get what Pods have beside their template ({})", "Pods differ from their replacements in {}"
 
 
@@ -62,7 +62,7 @@ def _is_like(pod: Object, other: Object) -> bool:
 
 
 def _scheduled_by(spec: Object) -> Object:
-    """All that the scheduler reads of a spec, but for what the simulated admission adds by itself."""
+    """All that the scheduler reads of a spec, but for the tolerations that built-in admission adds to most Pods."""
     parts = {field: unmerged(spec[field]) for field in SCHEDULED_BY if spec.get(field)}
     parts["tolerations"] = [each for each in spec.get("tolerations", ()) if each.get("key") not in DEFAULT_TOLERATIONS]
     return parts | {"requests": dict(pod_requests({**spec, "overhead": None})), "host ports": host_ports(spec)}

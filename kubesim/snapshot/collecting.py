@@ -28,6 +28,7 @@ class Collector:
         self.headers: list[Any] = []
         self.count = 0
         self.kinds: set[str] = set()
+        self.pod_sources: set[str] = set()
         self._built_in = {(kind.group, kind.kind): kind for kind in kinds_with(KINDS, "GenericWorkload")}
         self._intern = Interner()
         self._conformer = Conformer()
@@ -64,6 +65,8 @@ class Collector:
             return
         self.count += 1
         self.kinds.add(obj["kind"])
+        if type_ == ("", "Pod"):
+            self.pod_sources.add(source)
         obj = self._intern(without_field(obj, ("metadata", "managedFields")) if "managedFields" in metadata else obj)
         kind = self._built_in.get(type_)
         if kind is None:
@@ -106,8 +109,16 @@ class Collector:
                 kind = kind_of(definition)
                 for obj in objects:
                     self._put(kind, {**obj, "metadata": self._conformer.struct(obj["metadata"], OBJECT_META)})
-        self._skipped.update(f"{objects[0]['kind']} ({objects[0]['apiVersion']})" for objects in self._custom.values())
-        snapshot.warn("kinds that neither v1.36 nor a dumped CustomResourceDefinition describes are left out", self._skipped)
+        self._note_left_out()
         snapshot.warn("objects of other API versions are read as the stored version, without conversion", self._converted)
         snapshot.warn("fields that v1.36 does not have are dropped", self._conformer.dropped)
         snapshot.warn("of objects that appear twice the last one counts", self._repeated)
+
+    def _note_left_out(self) -> None:
+        """A misspelt or outdated form of a built-in kind bears on every answer. The group of a custom resource has a dot."""
+        known, unknown = {name.lower() for _, name in self._built_in}, set[str]()
+        for (group, name), objects in self._custom.items():
+            is_built_in = "." not in group and (not group or name.lower() in known)
+            (self._skipped if is_built_in else unknown).add(f"{name} ({objects[0]['apiVersion']})")
+        self.snapshot.warn("built-in kinds in a spelling or version that v1.36 cannot read are left out", self._skipped, general=True)
+        self.snapshot.warn("kinds that neither v1.36 nor a dumped CustomResourceDefinition describes are left out", unknown)

@@ -12,8 +12,9 @@ from kubesim.api.meta import key_of
 from kubesim.snapshot import saved
 from kubesim.snapshot.archives import BYTES_MAX, DumpFiles
 from kubesim.snapshot.assumptions import complete
-from kubesim.snapshot.bundles import BundleReader
+from kubesim.snapshot.bundles import BundleReader, is_gathered
 from kubesim.snapshot.collecting import Collector
+from kubesim.snapshot.coverage import check_namespaces
 from kubesim.snapshot.model import Snapshot, SnapshotError
 from kubesim.snapshot.parsing import documents, shallow
 
@@ -30,7 +31,7 @@ def read_snapshot(
     """Read a dump, or a file written by ``Cluster.save``.
 
     Args:
-        sources: Files, folders, .gz and .tar.gz archives, or lists of objects. Together they are one dump.
+        sources: Files, folders, tar or zip archives, or lists of objects. Together they are one dump.
         hold: Keep the cluster as it was dumped until something changes it. With False, rollouts, Jobs and CronJobs go on.
         replace_pods: Replace deleted Pods of controllers that are not simulated.
         bytes_max: The limit on the uncompressed size.
@@ -56,6 +57,10 @@ def read_snapshot(
         bundles.note(snapshot)
         collector.finish()
         if not saved.read_headers(snapshot, collector.headers, collector.kinds):
+            if not snapshot.all("nodes"):
+                remedy = f"include them, as in kubectl get nodes,all -A -o json{bundles.explain_no_nodes()}"
+                raise SnapshotError(f"{snapshot.source}: the dump has no Nodes; {remedy}")
+            check_namespaces(snapshot, bool(collector.pod_sources) and all(map(is_gathered, collector.pod_sources)))
             complete(snapshot, hold, replace_pods)
     return snapshot
 

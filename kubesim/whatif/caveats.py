@@ -9,6 +9,7 @@ from kubesim.cluster.cluster import Cluster
 from kubesim.controllers.volume import CLAIMS, claims_of_pod
 from kubesim.report.units import counted
 from kubesim.snapshot.assumptions import AUTOSCALERS
+from kubesim.snapshot.coverage import PARTIAL
 from kubesim.snapshot.model import Snapshot, some
 from kubesim.types import Object
 from kubesim.whatif.answer import Answer
@@ -44,7 +45,8 @@ def add_warnings(answer: Answer, cluster: Cluster, pods: Collection[Object], gap
     if foreign := sorted({pod["spec"]["schedulerName"] for pod in pods if not has_scheduler(cluster, pod)}):
         specific.insert(0, f"Pods of other schedulers stay pending unless the scheduler configuration has such a profile: {some(foreign)}")
     lacking = [f"the dump has no {kind}s; if the cluster has, {GAPS[kind]}" for kind in kinds if snapshot.lacks(kind)]
-    answer.warnings = list(dict.fromkeys([*answer.warnings, *lacking, *specific, *general]))
+    partial = [text for text in general if text.startswith(PARTIAL)]
+    answer.warnings = list(dict.fromkeys([*answer.warnings, *partial, *lacking, *specific, *general]))
     if answer.assumptions:
         others = counted(len(answer.assumptions), "other assumption")
         answer.warnings.append(f"{others} about the dump should not affect this answer; --json and --report have them")

@@ -13,7 +13,7 @@ from kubesim.scheduler.engine import SchedulingEngine
 from kubesim.scheduler.objects import RESOURCES, key_of
 from kubesim.scheduler.pod_facts import PodInfo, is_terminal
 from kubesim.types import Object
-from kubesim.whatif.pods import is_active, node_of
+from kubesim.whatif.pods import is_active, node_of, without_preemption
 
 CLAIMS, DEVICE_CLAIMS = "persistentvolumeclaims", "resourceclaims"
 Stuck = list[tuple[Object, str]]  # Pods that fit nowhere, with the scheduler's message
@@ -102,7 +102,7 @@ class Forecast:
                 self.pods[decision.node_name][uid_of(pod)] = decision.pod
                 self._undo.append(partial(self._take, uid_of(pod), decision.node_name))
                 continue
-            message = decision.message.partition(" preemption:")[0].removesuffix(" no new claims to deallocate,")
+            message = without_preemption(decision.message)
             stuck.append((pod, message or f"the scheduler {pod['spec'].get('schedulerName')} is not simulated"))
             if stops:
                 break

@@ -21,7 +21,7 @@ from kubesim.report import Section
 from kubesim.report.units import counted
 from kubesim.types import Object
 from kubesim.whatif import availability
-from kubesim.whatif.pods import is_active, node_of, why_pending, workload_of
+from kubesim.whatif.pods import is_active, node_of, why_pending, without_preemption, workload_of
 
 
 @dataclass(kw_only=True)
@@ -167,7 +167,7 @@ class Observer:
             is_refused = len(new) < len(gone) and (controller_of(gone[0]) or {})["uid"] in self._refused
             impact.refused += [workload] if is_refused else []
         if waiting:
-            impact.pending[workload], impact.reasons[workload] = len(waiting), why_pending(waiting[0])
+            impact.pending[workload], impact.reasons[workload] = len(waiting), without_preemption(why_pending(waiting[0]))
 
     def _has_completed(self, pod: Object) -> bool:
         owner = controller_of(pod) or {}

@@ -7,6 +7,8 @@ from kubesim.api.conditions import is_true
 from kubesim.api.documents import value_at
 from kubesim.api.meta import annotations_of, controller_of, key_of, labels_of, name_of
 from kubesim.api.node_labels import is_control_plane, is_place
+from kubesim.autoscaler.drain_rules import SCALE_DOWN_DISABLED
+from kubesim.autoscaler.records import DO_NOT_DISRUPT, SAFE_TO_EVICT
 from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.draining import BUDGETS
 from kubesim.kubelet.admission import matches_node
@@ -14,11 +16,8 @@ from kubesim.types import Object
 from kubesim.whatif import availability
 from kubesim.whatif.pods import is_replaceable
 
-SAFE_TO_EVICT = "cluster-autoscaler.kubernetes.io/safe-to-evict"
-PROTECTED = frozenset((  # annotations of nodes and Pods that autoscalers honour
-    ("cluster-autoscaler.kubernetes.io/scale-down-disabled", "true"), (SAFE_TO_EVICT, "false"),
-    ("karpenter.sh/do-not-disrupt", "true"), ("karpenter.sh/do-not-evict", "true"),
-))  # fmt: skip
+DO_NOT_EVICT = "karpenter.sh/do-not-evict"  # the earlier name of do-not-disrupt
+PROTECTED = frozenset(((SCALE_DOWN_DISABLED, "true"), (SAFE_TO_EVICT, "false"), (DO_NOT_EVICT, "true")))
 
 
 def must_stay(cluster: Cluster, movable: Mapping[str, Sequence[Object]]) -> dict[str, str]:
@@ -43,7 +42,9 @@ def has_scratch_data(pod: Object) -> bool:
 
 
 def _protections(obj: Object) -> list[str]:
-    return [f'{key}: "{value}"' for key, value in annotations_of(obj).items() if (key, value) in PROTECTED]
+    """The annotations against scale-down. do-not-disrupt may be a duration, which counts even if it is over."""
+    pairs = annotations_of(obj).items()
+    return [f'{key}: "{value}"' for key, value in pairs if (key, value) in PROTECTED or (key == DO_NOT_DISRUPT and value != "false")]
 
 
 def _pod_reasons(pod: Object, budgets: Sequence[str], statuses: Mapping[str, Object]) -> Iterator[str]:

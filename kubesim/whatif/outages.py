@@ -19,16 +19,28 @@ from kubesim.whatif.caveats import add_warnings, autoscaler_caveat, competing
 from kubesim.whatif.impact import Impact, Observer, downtime
 from kubesim.whatif.isolation import Progress, on_copy, settle
 from kubesim.whatif.pods import pods_on
+from kubesim.whatif.quorum import stops_control_plane
 from kubesim.whatif.self_check import unexplained
 
 
 @dataclass(kw_only=True)
 class Scenario(Impact):
-    """The ``Impact`` of losing some nodes together. ``settled`` is False if the cluster was still changing at the end."""
+    """The ``Impact`` of losing some nodes together.
+
+    Attributes:
+        settled: False if the cluster was still changing at the end.
+        stops_control_plane: Whether the real one would stop. The simulated one goes on, so the ``moved`` Pods would not really move.
+    """
 
     name: str
     nodes: list[str]
     settled: bool
+    stops_control_plane: bool = False
+
+    @property
+    def is_stranding(self) -> bool:
+        """Whether Pods need a replacement that no control plane would be left to make."""
+        return self.stops_control_plane and bool(self.moved or self.degraded)
 
     @property
     def severity(self) -> tuple[float, ...]:
@@ -43,7 +55,7 @@ class Outage(Answer):
 
     Attributes:
         single_points_of_failure: The names of the scenarios that leave a Service without a ready endpoint or a workload below its
-            PodDisruptionBudget, the worst first.
+            PodDisruptionBudget, or that stop the control plane while Pods need replacing; the worst first.
         scenarios: All scenarios, the worst first.
     """
 
@@ -53,7 +65,7 @@ class Outage(Answer):
     @property
     def harmful(self) -> bool:
         """Whether any scenario interrupts a Service, breaks a PodDisruptionBudget, or has Pods that never recover."""
-        return any(self.scenarios[0].severity)
+        return self.scenarios[0].is_stranding or any(self.scenarios[0].severity)
 
     def __str__(self) -> str:
         worst = self.scenarios[0]
@@ -61,10 +73,12 @@ class Outage(Answer):
         effect = f"interrupts {counted(interrupted, 'Service')} ({never} for good) and leaves {counted(pods, 'Pod')} unrecovered."
         effect += f" It takes {counted(len(worst.budgets), 'workload')} below a PodDisruptionBudget." if worst.budgets else ""
         effect += worst.scaling_sentence()
+        stopping = [each.name for each in self.scenarios if each.stops_control_plane]
+        halt = f" The control plane stops without {some(stopping)}, and then no Pod is really replaced." if stopping else ""
         if len(self.scenarios) == 1:
-            return f"Losing {worst.name} ({counted(len(worst.nodes), 'node')}) {effect}"
+            return f"Losing {worst.name} ({counted(len(worst.nodes), 'node')}) {effect}{halt}"
         points = f"{counted(len(self.single_points_of_failure), 'single point')} of failure in {len(self.scenarios):,} outages."
-        return f"{points} The worst, {worst.name}, {effect}" if self.harmful else f"{points} Everything recovers."
+        return f"{points} The worst, {worst.name}, {effect}{halt}" if self.harmful else f"{points}{halt or ' Everything recovers.'}"
 
     def sections(self) -> Sequence[Section]:
         """Single points of failure first, then what never recovers."""
@@ -103,11 +117,12 @@ def outage(
         if cluster.autoscaler is not None and (each == "zone" or ZONE in selector):  # a lost zone launches nothing
             zones, cloud = {zone_of(cluster.get("Node", node)) for node in groups[name]}, cluster.autoscaler.cloud
             cloud.sell_out([offering for offering in cloud.offerings if offering.zone in zones])
+        stops = stops_control_plane(cluster, groups[name])
         for node in groups[name]:
             cluster.fail_node(node)
         observer.lose(groups[name])
         settle(cluster, horizon_ns)
-        return Scenario(name=name, nodes=groups[name], settled=cluster.converged, **vars(observer.impact()))
+        return Scenario(name=name, nodes=groups[name], settled=cluster.converged, stops_control_plane=stops, **vars(observer.impact()))
 
     def experiment(show: Progress) -> Outage:
         lost = [node for group in groups.values() for node in group]
@@ -115,8 +130,9 @@ def outage(
         for number, name in enumerate(groups, 1):
             show(f"outage {number:,} of {len(groups):,}: {name}")
             scenarios.append(in_child(partial(lose, observer, name)))
-        scenarios.sort(key=lambda scenario: scenario.severity, reverse=True)
-        answer = Outage(single_points_of_failure=[s.name for s in scenarios if s.services or s.budgets], scenarios=scenarios)
+        scenarios.sort(key=lambda scenario: (scenario.is_stranding, scenario.severity), reverse=True)
+        points = [each.name for each in scenarios if each.services or each.budgets or each.is_stranding]
+        answer = Outage(single_points_of_failure=points, scenarios=scenarios)
         is_short = any(scenario.pending for scenario in scenarios)
         answer.warnings = [*_caveats(cluster, scenarios, horizon_ns), *(autoscaler_caveat(cluster) if is_short else ())]
         answer.warnings += unexplained(cluster, pods)

@@ -151,8 +151,8 @@ class _Planner:
         others += sorted({namespace_of(pod) for pod in pods})
         answer.uncounted = demand.uncounted | waiting_demand(cluster)
         answer.warnings += Demand(manifest, answer.uncounted, demand.rewritten).warnings
-        if demand.uncounted and not answer.add:
-            answer.kept = {name_of(node): "the manifests have demand that is not counted" for node in cluster.objects("nodes")}
+        if not answer.add and (reason := self._why_none_goes(demand)):
+            answer.kept = {name_of(node): reason for node in cluster.objects("nodes")}
         elif not answer.add:
             pods += self._remove()
         if self._spare != Spare():
@@ -161,6 +161,12 @@ class _Planner:
         add_warnings(answer, cluster, pods, ("ResourceQuota" if answer.add else "PodDisruptionBudget", "PersistentVolume"), others)
         answer.simulations = self._trials.count
         return answer
+
+    def _why_none_goes(self, demand: Demand) -> str:
+        if demand.uncounted:
+            return "the manifests have demand that is not counted"
+        is_short = self._spare != Spare() and self._spare.unmet(self._cluster)[0]
+        return "spare capacity is lacking already" if is_short else ""
 
     def _budget(self, pod_count: int) -> int:
         is_cheap = pod_count <= SIMULATED_PODS_MAX and self._spare == Spare()

@@ -60,6 +60,11 @@ def why_pending(pod: Object) -> str:
     return message or f"the scheduler {pod['spec'].get('schedulerName')} has not handled the Pod"
 
 
+def without_preemption(message: str) -> str:
+    """The scheduler's message without its long account of why preemption does not help."""
+    return message.partition(" preemption:")[0].removesuffix(" no new claims to deallocate,")
+
+
 def demand_of(pods: Iterable[Object]) -> Counter[str]:
     """What Pods request together: CPU in millicores, the rest in units, and ``pods``."""
     total: Counter[str] = Counter()

@@ -1,0 +1,20 @@
+"""Notice that a dump may have only some namespaces. Its nodes then look emptier than they are, which no other check can see."""
+
+from kubesim.api.meta import namespace_of
+from kubesim.snapshot.model import Snapshot, some
+
+PARTIAL = "the dump may lack namespaces, whose Pods would take room and be harmed too"
+REMEDY = "kubectl get all,pdb,pvc,ns -A -o json"
+
+
+def check_namespaces(snapshot: Snapshot, has_gathered_pods_only: bool) -> None:
+    """Warn if all Pods are from a must-gather, or look like the output of kubectl without ``-A``."""
+    namespaces = sorted(set(map(namespace_of, snapshot.all("pods"))))
+    others = [name for name in namespaces if name != "kube-system"]
+    if has_gathered_pods_only:
+        why = "a must-gather leaves out those of applications"
+    elif namespaces and len(others) <= 1 and snapshot.lacks("Namespace"):
+        why = f"it has Pods only of {some(namespaces)}, as kubectl prints without -A"
+    else:
+        return
+    snapshot.warnings.append(f"{PARTIAL}: {why}; add the output of {REMEDY}")

@@ -1,0 +1,25 @@
+"""Whether the real control plane outlives the loss of nodes. The simulated one always does."""
+
+from collections.abc import Collection
+
+from kubesim.api.conditions import is_down
+from kubesim.api.meta import controller_of, labels_of, name_of, with_labels
+from kubesim.api.node_labels import is_control_plane
+from kubesim.cluster.cluster import Cluster
+from kubesim.whatif.pods import node_of
+
+ETCD_ROLE = "node-role.kubernetes.io/etcd"
+
+
+def stops_control_plane(cluster: Cluster, lost: Collection[str]) -> bool:
+    """Whether etcd loses its quorum, or the last control plane node goes. Members of etcd have its role, or its static Pod."""
+    nodes = [node for node in cluster.objects("nodes") if is_control_plane(node)]
+    masters = set(map(name_of, nodes))
+    if masters.isdisjoint(lost):
+        return False
+    members = {name_of(node) for node in nodes if labels_of(node).get(ETCD_ROLE, "false") != "false"}
+    static = (pod for pod in cluster.objects("pods") if (controller_of(pod) or {}).get("kind") == "Node")
+    members |= {node_of(pod) for pod in static if name_of(pod) == f"etcd-{node_of(pod)}"}
+    left = {name_of(node) for node in nodes if not is_down(node)}.difference(lost)
+    servers = {name_of(node) for node in nodes if is_control_plane(with_labels(node, {ETCD_ROLE: "false"}))}
+    return (bool(servers) and servers.isdisjoint(left)) or (bool(members) and 2 * len(members & left) <= len(members))
