@@ -16,6 +16,7 @@ PASSING_TAINTS = (
     "ToBeDeletedByClusterAutoscaler", "DeletionCandidateOfClusterAutoscaler", "aws-node-termination-handler/", "weave.works/kured",
     "cloud.google.com/impending-node-termination", *(f"{each}-taint.cluster-autoscaler." for each in ("startup", "status", "ignore")),
 )  # fmt: skip
+TERMINATION = "karpenter.sh/termination"  # a finalizer, which Karpenter removes when the machine is gone
 _PLACE = re.compile(r"(^|[/.-])(zone|zone-?id|region)$", re.IGNORECASE)
 _IDENTITY = re.compile(r"(^|[/._-])(hostname|(node|host|machine|instance|server)[._-]?(id|name|ip)|serial|uuid)$", re.IGNORECASE)
 
@@ -44,6 +45,12 @@ def lasting_taints(node: Object) -> list[Object]:
         for taint in value_at(node, "spec.taints") or ()
         if not taint["key"].startswith(PASSING_TAINTS) and not taint["key"].endswith("not-ready")
     ]
+
+
+def release_patch(node: Object) -> Object | None:
+    """The merge patch that lets the Node of a stopped machine be deleted; None if it needs none."""
+    finalizers = node["metadata"].get("finalizers") or ()
+    return {"metadata": {"finalizers": [each for each in finalizers if each != TERMINATION] or None}} if TERMINATION in finalizers else None
 
 
 def affinity_keys(volume: Object) -> Iterator[str]:

@@ -26,16 +26,17 @@ def cloud_warnings(pools: Sequence[Pool], options: CaOptions | KarpenterOptions,
         yield f"none are given, so those of the nodes are used ({some(list(sizes))}), with {assumed}"
     if outside := [name for name, offering in offerings.items() if offering is None]:
         yield f"{len(outside):,} of {len(offerings):,} worker nodes belong to no pool, such as {outside[0]}"
+    if isinstance(options, CaOptions) and (names := [pool.name for pool in pools if pool.spot_price is not None]):
+        yield f"{some(names)}: spot_price has no effect under Cluster Autoscaler; add a pool with capacity_type: spot"
+    if not isinstance(options, CaOptions) and (names := [pool.name for pool in pools if pool.min]):
+        yield f"{some(names)}: min has no effect under Karpenter"
     for pool in pools:
         if sizes[pool.name] > pool.max:
             yield f"{pool.name} has {sizes[pool.name]} nodes, more than its max of {pool.max}; it will not grow"
         if not isinstance(options, CaOptions):
-            yield from [f"{pool.name}: min has no effect under Karpenter"] * bool(pool.min)
             continue
         if sizes[pool.name] < pool.min and not options.enforce_node_group_min_size:
             yield f"{pool.name} has {sizes[pool.name]} nodes; it grows to its min of {pool.min} only with enforce-node-group-min-size"
-        if pool.spot_price is not None:
-            yield f"{pool.name}: spot_price has no effect under Cluster Autoscaler; add a pool with capacity_type: spot"
         if pool.provision_time_ns > options.max_node_provision_time_ns:
             limit = format_duration(options.max_node_provision_time_ns)
             yield f"{pool.name} can never grow: its provision_time exceeds max-node-provision-time ({limit})"

@@ -7,6 +7,7 @@ from typing import Any
 from kubesim.api.conditions import is_true
 from kubesim.api.errors import ApiError
 from kubesim.api.meta import name_of, namespace_of, uid_of
+from kubesim.api.node_labels import release_patch
 from kubesim.api.node_template import NodeTemplate, ObjectsOf
 from kubesim.api.problems import Problem
 from kubesim.apiserver.requests import Request, create, delete, get, patch
@@ -100,6 +101,8 @@ class ApiEnvironment:
         """Stop the kubelet, and delete the Node and its Pods."""
         if node.name in self._kubelets.nodes:
             self._kubelets.remove(node.name, delete_object=False)
+        if body := release_patch(node.obj):
+            self._link.send(patch("nodes", "", node.name, body))
         self._link.send(delete("nodes", "", node.name))
         for pod in [pod for pod in node.pods.values() if pod.obj["spec"].get("nodeName")]:
             self._delete(pod, 0)

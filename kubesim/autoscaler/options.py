@@ -13,7 +13,18 @@ from kubesim.types import Object
 CLUSTER_AUTOSCALER, KARPENTER = "cluster-autoscaler", "karpenter"
 EXPANDERS = ("least-waste", "least-nodes", "most-pods", "price", "priority", "random")
 SPOT_TO_SPOT = "SpotToSpotConsolidation"
+GATES = (SPOT_TO_SPOT, "ReservedCapacity", "NodeRepair", "NodeOverlay", "StaticCapacity", "CapacityBuffer")
 UNLIMITED = 2**62
+# Upstream's flags about the process itself, and about steps that decide nothing. Most deployments set some.
+IDLE_FLAGS = frozenset((
+    "v", "vmodule", "logtostderr", "alsologtostderr", "stderrthreshold", "logging-format", "address", "profiling", "namespace",
+    "kubeconfig", "cluster-name", "cloud-provider", "cloud-config", "node-group-auto-discovery", "aws-use-static-instance-list",
+    "write-status-configmap", "status-config-map-name", "max-inactivity", "max-failing-time", "emit-per-nodegroup-metrics",
+    "record-duplicated-events", "debugging-snapshot-enabled", "cordon-node-before-terminating", "daemonset-eviction-for-empty-nodes",
+    "daemonset-eviction-for-occupied-nodes", "cluster-endpoint", "metrics-port", "health-probe-port", "enable-profiling",
+    "disable-leader-election",
+))  # fmt: skip
+IDLE_PREFIXES = ("log-", "leader-elect", "kube-client-")
 
 
 @dataclass(frozen=True)
@@ -38,6 +49,8 @@ class CaOptions(DrainOptions):
     expander: tuple[str, ...] = ("least-waste",)
     priorities: Mapping[int, list[str]] | None = None
     balance_similar_node_groups: bool = False
+    balancing_label: tuple[str, ...] = ()
+    balancing_ignore_label: tuple[str, ...] = ()
     enforce_node_group_min_size: bool = False
     max_nodes_total: int = 0
     max_nodes_per_scaleup: int = 1000
@@ -114,7 +127,9 @@ def _expanders(value: Any) -> tuple[str, ...]:
 
 
 def _gates(value: Any) -> frozenset[str]:
-    if not set(_words(value)) <= {f"{SPOT_TO_SPOT}=true", f"{SPOT_TO_SPOT}=false"}:
+    """Karpenter's chart lists every gate. Reserved capacity is on by default, and changes nothing where no pool is reserved."""
+    allowed = {f"{SPOT_TO_SPOT}=true", "ReservedCapacity=true", *(f"{gate}=false" for gate in GATES)}
+    if not set(_words(value)) <= allowed:
         raise ValueError(f'expected "{SPOT_TO_SPOT}=true" or "{SPOT_TO_SPOT}=false"; no other gate is modelled')
     return frozenset(word.removesuffix("=true") for word in _words(value) if word.endswith("=true"))
 
@@ -147,6 +162,8 @@ BY_NAME: dict[str, Any] = {
     "expendable_pods_priority_cutoff": _typed(whole(-(2**31), 2**31)),
     "max_scale_down_parallelism": _typed(whole(1, 2**31)),
     "expander": _expanders,
+    "balancing_label": lambda value: tuple(_words(value)),
+    "balancing_ignore_label": lambda value: tuple(_words(value)),
     "priorities": read_priorities,
     "cores_total": _range,
     "memory_total": _range,
@@ -163,6 +180,11 @@ def _flag(name: object) -> str:
     return str(name).lstrip("-").replace("_", "-")
 
 
+def idle_flags(given: Mapping[str, Any]) -> tuple[str, ...]:
+    """Those of these flags that upstream has and that change no decision."""
+    return tuple(flag for flag in map(_flag, given) if flag in IDLE_FLAGS or flag.startswith(IDLE_PREFIXES))
+
+
 def share_out(given: Mapping[str, Any], names: Sequence[str]) -> dict[str, dict[str, Any]]:
     """Give each of these autoscalers the flags that it knows. A flag that none knows goes to all, which refuse it."""
     known = {flag for name in names for flag in _by_flag(name)}
@@ -177,7 +199,7 @@ def read_options(name: str, given: Mapping[str, Any], read_objects: Callable[[An
         for flag, each in by_flag.items()
     }
     checker = Checker(f"the options of {name}")
-    flags = {_flag(flag): value for flag, value in given.items()}
+    flags = {_flag(flag): value for flag, value in given.items() if _flag(flag) not in idle_flags(given)}
     found = checker.value("", flags, Record(shapes))
     checker.finish()
     return KINDS[name](**{by_flag[flag].name: value for flag, value in found.items()})

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 from kubesim.api.checker import choices
 from kubesim.api.problems import Problem
 from kubesim.api.resources import amount_of
-from kubesim.autoscaler.options import CLUSTER_AUTOSCALER, KARPENTER, CaOptions, KarpenterOptions, read_options
+from kubesim.autoscaler.options import CLUSTER_AUTOSCALER, KARPENTER, CaOptions, KarpenterOptions, idle_flags, read_options
 from kubesim.scheduler import Plugin, SchedulerConfig
 from kubesim.types import Object
 from kubesim.workload.pools import Pool
@@ -33,6 +33,7 @@ class AutoscalerSettings:
     options: CaOptions | KarpenterOptions
     pools: tuple[Pool, ...] = ()
     replaces_bare_pods: bool = False
+    ignored_flags: tuple[str, ...] = ()
 
     def cloud(self, objects: "ObjectsOf", warnings: list[Problem]) -> "Cloud":
         """The cloud beside a cluster with these objects. Raises ValueError for a pool without a size."""
@@ -63,6 +64,8 @@ class AutoscalerSettings:
             view = View(scheduler, plugins, self.options.expendable_pods_priority_cutoff)
             autoscaler = ClusterAutoscaler(view, cloud, environment, warnings, self.options)
         autoscaler.view.replaces_bare_pods = self.replaces_bare_pods
+        if self.ignored_flags:
+            autoscaler.warn(f"flags that change no decision are ignored: {', '.join(self.ignored_flags)}")
         return autoscaler
 
 
@@ -72,7 +75,9 @@ def configure_autoscaler(name: Any, options: Mapping[str, Any] | None, pools: Se
         raise ValueError(f"autoscaler is {name!r}; expected {choices(name, list(NAMES))}")
     if not isinstance(options, Mapping | None):
         raise ValueError(f'autoscaler_options is {options!r}; expected a mapping such as {{"scale-down-unneeded-time": "5m"}}')
-    settings = AutoscalerSettings(name, read_options(name, options or {}, _node_pools), tuple(pools))
+    settings = AutoscalerSettings(
+        name, read_options(name, options or {}, _node_pools), tuple(pools), ignored_flags=idle_flags(options or {})
+    )
     for problem in _contradictions(settings):
         raise ValueError(problem)
     return settings
@@ -101,6 +106,8 @@ def _contradictions(settings: AutoscalerSettings) -> Iterator[str]:
             yield f"pool {pool.name!r} has a count of {pool.count}, which is more than its max of {pool.max}"
     if not isinstance(options, CaOptions):
         return
+    if options.balancing_label and options.balancing_ignore_label:
+        yield "balancing-label and balancing-ignore-label exclude each other"
     if 0 < options.max_nodes_total < (least := sum(pool.min for pool in pools)):
         yield f"max-nodes-total is {options.max_nodes_total}, but the pools' min add up to {least}"
     for flag, resource, high in (

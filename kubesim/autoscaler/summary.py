@@ -4,14 +4,17 @@ from collections import Counter
 from collections.abc import Iterable
 from dataclasses import replace
 
+from kubesim.api.meta import namespace_of
 from kubesim.autoscaler.base import Autoscaler
 from kubesim.autoscaler.history import FAILED, LAUNCHED, REMOVED, Change, Lifetime
+from kubesim.autoscaler.records import Pod
 from kubesim.kernel.time import SECOND
 from kubesim.report import Report, Section
 from kubesim.report.units import counted, duration, number, percent
 from kubesim.types import Object
 
 TITLES = {"cluster-autoscaler": "Cluster Autoscaler", "karpenter": "Karpenter"}
+EXPLAINED_MAX = 10  # each answer costs a trial of all pending Pods
 
 
 def summarize(autoscaler: Autoscaler) -> Object:
@@ -31,7 +34,17 @@ def summarize(autoscaler: Autoscaler) -> Object:
         **history.metrics(),
         "changes": [as_dict(change, autoscaler.start_ns) for change in history.changes],
         "stays": {name: {"reason": stay.reason, "message": stay.message} for name, stay in stays.items()},
+        "pending": _pending(autoscaler),
     }
+
+
+def _pending(autoscaler: Autoscaler) -> dict[str, str]:
+    """What is done for one unschedulable Pod of each of the first few controllers, or why nothing is."""
+    pods = sorted(autoscaler.view.pending.values(), key=lambda pod: pod.info.key)
+    examples: dict[object, Pod] = {}
+    for pod in pods:
+        examples.setdefault((namespace_of(pod.obj), pod.owner) if any(pod.owner) else pod.uid, pod)
+    return {pod.info.key: autoscaler.explain_pod(pod.uid) for pod in list(examples.values())[:EXPLAINED_MAX]}
 
 
 def as_dict(change: Change, start_ns: int) -> Object:
@@ -48,7 +61,8 @@ def _cost_per_hour(lifetimes: Iterable[Lifetime]) -> float | None:
 
 def with_autoscaler(report: Report, summary: Object) -> Report:
     """A run's report, with the autoscaler's answer in front."""
-    sections = [changes_section(summary["changes"]), _stays(summary["stays"])]
+    pending = Section("Why Pods have no node", ("for example", "the autoscaler's answer"), list(summary["pending"].items()))
+    sections = [changes_section(summary["changes"]), pending, _stays(summary["stays"])]
     return replace(
         report, answer=f"{_answer(summary)}\n{report.answer}", sections=[*(each for each in sections if each.rows), *report.sections]
     )

@@ -167,8 +167,12 @@ def cluster_arguments() -> dict[str, Any]:
 
 
 def flag_values(flags: Sequence[str]) -> dict[str, str]:
-    """Return ``FLAG=VALUE`` texts as a mapping. As in Go, a flag alone means true."""
-    return {name: value if equals else "true" for name, equals, value in (flag.partition("=") for flag in flags)}
+    """Return ``FLAG=VALUE`` texts as a mapping. As in Go, a flag alone means true, and a repeated list of labels grows."""
+    values: dict[str, str] = {}
+    for name, equals, value in (flag.partition("=") for flag in flags):
+        earlier = f"{values[name]}," if name in values and name.endswith("-label") else ""
+        values[name] = earlier + value if equals else "true"
+    return values
 
 
 def scheduler_arguments(source: Any, plugins: Sequence[Any]) -> dict[str, Any]:

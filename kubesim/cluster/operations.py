@@ -9,8 +9,10 @@ from typing import Any, Self
 
 from kubesim.api.errors import not_found
 from kubesim.api.meta import name_of, with_labels, with_metadata
+from kubesim.api.node_labels import release_patch
 from kubesim.api.plain import copy
 from kubesim.api.problems import Problem
+from kubesim.apiserver.requests import patch
 from kubesim.apiserver.selection import compile_selection
 from kubesim.cluster.callbacks import Callbacks, Change, Handle
 from kubesim.cluster.config import Duration, Nodes, duration_ns, make_nodes, time_ns
@@ -65,6 +67,8 @@ class Operations:
         select_nodes(self.parts.apiserver, [name])
         if name in self.parts.kubelets.nodes:
             self.parts.kubelets.remove(name, delete_object=False)
+        if body := release_patch(self.parts.apiserver.peek("nodes", "", name) or {"metadata": {}}):
+            self.parts.apiserver.call(patch("nodes", "", name, body))
         self._call("delete", "nodes", "", name)
 
     def cordon(self, *nodes: str, selector: str = "") -> None:

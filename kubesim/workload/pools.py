@@ -10,10 +10,12 @@ from typing import Any
 from kubesim.api import files, quantity, selectors
 from kubesim.api.checker import Checker, Record, check, is_number, list_of, mapping_of, satisfying, whole
 from kubesim.api.meta import labels_of
+from kubesim.api.node_labels import INSTANCE_TYPE
 from kubesim.api.plain import Interner
 from kubesim.api.problems import refusal
 from kubesim.kernel.time import MINUTE, read_duration
 from kubesim.types import Object
+from kubesim.workload import instance_types
 from kubesim.workload.node_pool import POOL_LABEL, PRICE_ANNOTATION, pool_of
 from kubesim.workload.nodes import NODES_MAX, ZONE, ZONES_MAX
 
@@ -56,6 +58,7 @@ class Pool:
             raise ValueError(f"pool {self.name!r} has no existing node to copy; give it allocatable cpu and memory, or another selector")
         selected = dict(selectors.parse(self.selector).pairs)
         labels = {**labels_of(like), **selected, **self.labels, POOL_LABEL: self.name, **({ZONE: zone} if zone else {})}
+        labels = instance_types.node_labels(labels.get(INSTANCE_TYPE, self.name), zone) | labels
         metadata = {"labels": labels, "annotations": {PRICE_ANNOTATION: str(self.price)}}
         spec = like.get("spec", {}) if self.taints is None else {"taints": list(self.taints)}
         return {"metadata": metadata, "spec": spec, "status": {"allocatable": allocatable}}

@@ -21,6 +21,7 @@ from kubesim.autoscaler.records import UNREADY, Node, Pod
 from kubesim.autoscaler.trial import Trial, summed
 from kubesim.autoscaler.view import View
 from kubesim.kernel.time import SECOND, format_duration
+from kubesim.snapshot.model import some
 
 POD_AGE_NS_MIN, GPU_POD_AGE_NS_MIN = 2 * SECOND, 30 * SECOND
 UNHEALTHY = "too many nodes are unready, so Cluster Autoscaler does nothing"
@@ -175,9 +176,16 @@ class ClusterAutoscaler(Autoscaler):
         if not self._is_healthy():
             return UNHEALTHY
         with Trial(self.view) as trial:
-            if pod not in unhelped_pods(trial):
-                return self.planned_on(self.view.at[pod.hint])
+            hints = {each: each.hint for each in self.view.pods.values()}
+            is_helped, row = pod not in unhelped_pods(trial), pod.hint
+            for each, hint in hints.items():  # a question must not change the next decision
+                each.hint = hint
+            if is_helped:
+                return self.planned_on(self.view.at[row])
             reasons = self._limits().reasons(trial, [pod])[0]
         if able := [name for name, each in reasons.items() if not each]:
             return f"a scale-up is due: it fits a new node of {', '.join(able)}"
-        return "no pool can give it a node: " + "; ".join(f"{name}: {', '.join(each)}" for name, each in reasons.items())
+        groups: dict[str, list[str]] = {}
+        for name, each in reasons.items():
+            groups.setdefault(", ".join(each), []).append(name)
+        return "no pool can give it a node: " + "; ".join(f"{some(names)}: {reason}" for reason, names in groups.items())

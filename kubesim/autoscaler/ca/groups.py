@@ -48,10 +48,18 @@ def make_groups(cloud: Cloud) -> list[Group]:
     return [Group(index, name, offering) for index, (name, offering) in enumerate(zip(names, offerings))]
 
 
-def are_similar(view: View, one: Group, other: Group) -> bool:
-    """Whether two groups have the same capacity, nearly the same room, and the same labels apart from place and group."""
+def are_similar(view: View, one: Group, other: Group, options: CaOptions) -> bool:
+    """Whether two groups have the same capacity, nearly the same room, and the same labels apart from place and group.
+
+    With ``balancing-label``, only those labels count.
+    """
     nodes = [group.offering.template.node for group in (one, other)]
-    labels = [{key: value for key, value in labels_of(node).items() if key not in GROUP_LABELS and not is_place(key)} for node in nodes]
+    if options.balancing_label:
+        return all(
+            key in labels_of(nodes[0]) and labels_of(nodes[0])[key] == labels_of(nodes[1]).get(key) for key in options.balancing_label
+        )
+    ignored = GROUP_LABELS.union(options.balancing_ignore_label)
+    labels = [{key: value for key, value in labels_of(node).items() if key not in ignored and not is_place(key)} for node in nodes]
     return (
         labels[0] == labels[1]
         and _are_close([capacity_of(node) for node in nodes], 0, MEMORY_TOLERANCE)

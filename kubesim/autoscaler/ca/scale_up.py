@@ -87,7 +87,7 @@ class ScaleUp:
 
     def _similar(self, group: Group, fits: Mapping[Group, list[Pod]]) -> list[Group]:
         others = (other for other in fits if other is not group and set(fits[group]) <= set(fits[other]))
-        return [other for other in others if are_similar(self._view, group, other)]
+        return [other for other in others if are_similar(self._view, group, other, self._options)]
 
     def deal(self, option: Option) -> Counter[Group]:
         """The new nodes by group: cut to the limits, and given one by one to the smallest of the similar groups."""

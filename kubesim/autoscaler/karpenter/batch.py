@@ -123,6 +123,8 @@ class Batch:
         return "; ".join(reasons) or "there is no valid NodePool"
 
     def _why_not(self, catalogue: Catalogue, pod: Pod) -> str:
+        if catalogue.pool.is_static:
+            return "it is static, so Pods do not make it grow"
         if not catalogue.choices:
             return "no pool satisfies its requirements"
         fits_C = self._trial.feasible_N(pod)[catalogue.rows_C]

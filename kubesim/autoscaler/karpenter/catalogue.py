@@ -3,7 +3,6 @@
 Probes also make the pools' zones count as topology domains while they have no node. Dimension key: C choices, cheapest first.
 """
 
-import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property, partial
@@ -13,19 +12,21 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from kubesim.api.meta import annotations_of, labels_of
-from kubesim.api.node_labels import INSTANCE_TYPE
+from kubesim.api.node_labels import INSTANCE_TYPE, is_place
 from kubesim.api.node_template import NodeTemplate
 from kubesim.api.resources import amount_of
 from kubesim.autoscaler.cloud import Offering, capacity_of
-from kubesim.autoscaler.karpenter.node_pools import NODE_POOL_LABEL, NodePool
+from kubesim.autoscaler.karpenter.node_pools import DEFAULT_NODE_POOL, NODE_POOL_LABEL, NodePool
 from kubesim.autoscaler.records import PROBE
 from kubesim.autoscaler.view import View
 from kubesim.scheduler.node_selector import Requirement
+from kubesim.snapshot.model import some
 from kubesim.types import Object
-from kubesim.workload.pools import SPOT
+from kubesim.workload import instance_types
+from kubesim.workload.node_pool import POOL_LABEL
+from kubesim.workload.pools import SPOT, Pool
 
-AWS = "karpenter.k8s.aws/instance-"
-AWS_TYPE = re.compile(r"(?P<family>(?P<category>[a-z]+)(?P<generation>\d+)[a-z0-9-]*)\.(?P<size>[a-z0-9-]+)")
+AWS, AUTO_MODE = "karpenter.k8s.aws/instance-", "eks.amazonaws.com/instance-"
 PROVIDER_LABELS = (
     "karpenter.k8s.aws/",
     "karpenter.azure.com/",
@@ -34,6 +35,9 @@ PROVIDER_LABELS = (
     "node.kubernetes.io/",
     "kubernetes.io/",
 )
+OPTIONAL_PARTS = ("instance-gpu-", "instance-accelerator-", "instance-local-nvme", "sku-gpu-", "windows-build")  # of labels of some types
+NODE_GROUP_LABELS = frozenset(("eks.amazonaws.com/nodegroup", "cloud.google.com/gke-nodepool", "kubernetes.azure.com/agentpool"))
+MACHINE_LABELS = ("kubernetes.io/", "beta.kubernetes.io/", "node.kubernetes.io/", "karpenter.", "nvidia.com/", "kubesim.dev/")
 LABEL_SETS_MAX = 64
 
 
@@ -110,24 +114,44 @@ def choices_of(
 ) -> list[Choice]:
     """The offerings that satisfy a NodePool, one of ``pools``.
 
-    A requirement on a label that no offering has gives the node that label: each value that it lists, or that Pods have ``wanted``.
+    A requirement on a custom label that no offering has gives the node that label: each value that it lists, or that Pods have ``wanted``.
     """
     nodes = [_bare_node(offering, pools) for offering in offerings]
     known = {key for node in nodes for key in labels_of(node)} | {NODE_POOL_LABEL, *pool.labels}
-    requirements = [each for each in pool.requirements if each.key in known or not each.key.startswith(PROVIDER_LABELS)]
-    for key in sorted({each.key for each in pool.requirements} - {each.key for each in requirements}):
-        warn(f"no pool has the label {key}, so the requirement on it is ignored; give the pools that label", f"NodePool {pool.name}")
+    custom = [each for each in pool.requirements if each.key not in known and not each.key.startswith(PROVIDER_LABELS)]
     choices = []
-    for extra in islice(_label_sets([each for each in requirements if each.key not in known], wanted), LABEL_SETS_MAX):
+    lacking: dict[str, dict[str, None]] = {}  # by a provider's label, the pools whose use depends on its missing value
+    for extra in islice(_label_sets(custom, wanted), LABEL_SETS_MAX):
         for offering, node in zip(offerings, nodes):
             labels = {**extra, **pool.labels, **labels_of(node), NODE_POOL_LABEL: pool.name}
-            if all(each.matches(labels.get(each.key)) for each in requirements) and pool.labels.items() <= labels.items():
+            missing = [each for each in pool.requirements if each.key not in labels and each.key.startswith(PROVIDER_LABELS)]
+            rest = (each for each in pool.requirements if each not in missing)
+            if not (all(each.matches(labels.get(each.key)) for each in rest) and pool.labels.items() <= labels.items()):
+                continue
+            doubtful = [each.key for each in missing if not (_is_optional(each.key, known) and each.matches(None))]
+            for key in doubtful:
+                lacking.setdefault(key, {})[offering.pool.name] = None
+            if not any(_is_optional(key, known) for key in doubtful):
                 metadata = {"labels": labels, "annotations": {**pool.annotations, **annotations_of(node)}}
                 named = {**node, "metadata": metadata, "spec": {"taints": [*node["spec"]["taints"], *pool.taints]}}
                 choices.append(Choice(offering, replace(offering.template, node=named)))
+    for key, names in sorted(lacking.items()):
+        warn(f"{_effect_of_missing(key, names, known)}; give the pools that label", f"NodePool {pool.name}")
     if not choices:
         warn("no pool satisfies its requirements, so it can launch nothing", f"NodePool {pool.name}")
     return choices
+
+
+def _is_optional(key: str, known: Collection[str]) -> bool:
+    """Whether a pool without this provider's label is taken to lack the thing. Other such labels are only not known."""
+    return key in known and any(part in key for part in OPTIONAL_PARTS)
+
+
+def _effect_of_missing(key: str, pool_names: Collection[str], known: Collection[str]) -> str:
+    if key not in known:
+        return f"no pool has the label {key}, so the requirement on it is ignored"
+    effect = "it does not launch those" if _is_optional(key, known) else "the requirement on it is ignored there"
+    return f"the label {key} is missing from {some(pool_names)}, so {effect}"
 
 
 def open_keys(pools: Sequence[NodePool]) -> set[str]:
@@ -148,13 +172,21 @@ def _label_sets(custom: Sequence[Requirement], wanted: Mapping[str, Collection[s
 def _bare_node(offering: Offering, pools: Sequence[NodePool]) -> Object:
     """An offering's node with the labels of its instance type, and without what it copied from the nodes of some NodePool."""
     node, own = offering.template.node, offering.pool
-    custom = {each.key for pool in pools for each in pool.requirements if not each.key.startswith((*PROVIDER_LABELS, "karpenter."))}
-    given = ({key for pool in pools for key in pool.labels} | custom | {NODE_POOL_LABEL}) - own.labels.keys() - {"kubesim.dev/pool"}
+    if pools[0] is not DEFAULT_NODE_POOL and NODE_GROUP_LABELS & labels_of(node).keys() and NODE_POOL_LABEL not in labels_of(node):
+        node = _outside_its_group(node, own)
+    keys = {each.key for pool in pools for each in pool.requirements}
+    custom = {key for key in keys if not key.startswith((*PROVIDER_LABELS, "karpenter."))}
+    given = ({key for pool in pools for key in pool.labels} | custom | {NODE_POOL_LABEL}) - own.labels.keys() - {POOL_LABEL}
     labels = {INSTANCE_TYPE: own.name} | {key: value for key, value in labels_of(node).items() if key not in given}
-    if match := AWS_TYPE.fullmatch(labels[INSTANCE_TYPE]):
-        capacity = capacity_of(node)
-        sizes = {"cpu": str(-(-capacity["cpu"] // 1000)), "memory": str(-(-capacity["memory"] // 2**30) * 1024)}
-        labels = {f"{AWS}{key}": value for key, value in (match.groupdict() | sizes).items()} | labels
+    prefixes = (AWS, AUTO_MODE) if any(key.startswith(AUTO_MODE) for key in keys) else (AWS,)
+    properties = instance_types.properties(labels[INSTANCE_TYPE], capacity_of(node))
+    labels = {f"{prefix}{key}": value for prefix in prefixes for key, value in properties.items()} | labels
     tainted = {taint["key"] for pool in pools for taint in pool.taints}
     taints = [taint for taint in node.get("spec", {}).get("taints") or () if taint["key"] not in tainted]
     return {**node, "metadata": {**node["metadata"], "labels": labels}, "spec": {"taints": taints}}
+
+
+def _outside_its_group(node: Object, own: Pool) -> Object:
+    """A machine like those of a provider's node group, without the labels and taints that the group gives them."""
+    labels = {key: value for key, value in labels_of(node).items() if key in own.labels or is_place(key) or key.startswith(MACHINE_LABELS)}
+    return {**node, "metadata": {**node["metadata"], "labels": labels}, "spec": {"taints": list(own.taints or ())}}

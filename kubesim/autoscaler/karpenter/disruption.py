@@ -172,6 +172,8 @@ class Disruption:
         reason = EMPTY if self._view.columns.cost_N[node.row] <= 0 else UNDERUTILIZED
         if stay := decisions.blocker(node, reason):
             return stay
+        if pool.is_static:
+            return Stay("Unconsolidatable", f'NodePool "{pool.name}" is static')
         if pool.consolidate_after_ns == NEVER:
             return Stay("Unconsolidatable", f'NodePool "{pool.name}" has consolidation disabled')
         if reason != EMPTY and pool.policy == WHEN_EMPTY:

@@ -60,6 +60,7 @@ class NodePool:
     expire_after_ns: int = 720 * HOUR
     termination_grace_ns: int = NEVER
     budgets: Sequence[Budget] = (Budget("10%"),)
+    is_static: bool = False
 
     def allowed_disruptions(self, reason: str, node_count: int, now_ns: int) -> int:
         """The smallest active budget."""
@@ -116,7 +117,7 @@ ATTRIBUTES = {
 NOT_MODELLED = {
     "template.spec.nodeClassRef": "the pools describe the machines",
     "template.spec.startupTaints": "they count as removed within the pool's provision_time",
-    "replicas": "the NodePool is scaled by demand",
+    "replicas": "a static NodePool keeps the nodes that it has, and launches none",
 }
 
 
@@ -134,8 +135,11 @@ def read_node_pool(obj: Object, warnings: list[Problem]) -> NodePool:
     for path in _other_fields(spec, ""):
         problem = checker.problem(f"spec.{path}", "not modelled" + (f"; {NOT_MODELLED[path]}" if path in NOT_MODELLED else ""))
         warnings += [problem] * (problem not in warnings)
+    if is_static := spec.get("replicas") is not None:
+        found |= {"disruption.consolidateAfter": NEVER, "template.spec.expireAfter": NEVER}
     return NodePool(
         name_of(obj),
+        is_static=is_static,
         requirements=requirements,
         min_values={each["key"]: each["minValues"] for each in found.get("template.spec.requirements", ()) if "minValues" in each},
         limits=amounts_of({name: str(amount) for name, amount in found.get("limits", {}).items()}),

@@ -85,6 +85,7 @@ class State:
             self._limits = {each.pool.name: self._left(each) for each in self.catalogues if each.pool.limits}
             for catalogue in self.catalogues:
                 catalogue.available_C = np.array([self.is_available(each.offering) for each in catalogue.choices], bool)
+                catalogue.available_C &= not catalogue.pool.is_static
             self.keeps_spot_nodes = SPOT_TO_SPOT not in self.options.feature_gates and all(map(_is_all_spot_too, self.catalogues))
 
     def rooms(self) -> tuple[Any, Any]:

@@ -1,0 +1,32 @@
+"""What the name of an AWS instance type, such as ``m6g.xlarge``, tells about its nodes."""
+
+import re
+from collections.abc import Mapping
+
+NAME = re.compile(r"(?P<family>(?P<category>[a-z]+)(?P<generation>\d+)[a-z0-9-]*)\.(?P<size>[a-z0-9-]+)")
+GRAVITON = re.compile(r"a1\.|[a-z]+\d+g")
+EBS_ZONE = "topology.ebs.csi.aws.com/zone"
+MIB_PER_CPU = {"c": 2048, "m": 4096, "r": 8192}  # from the fifth generation on; c5n has more
+
+
+def node_labels(name: str, zone: str) -> dict[str, str]:
+    """The labels that every node of this type has, whoever launched it; none for another kind of name."""
+    if not NAME.fullmatch(name):
+        return {}
+    return ({"kubernetes.io/arch": "arm64"} if GRAVITON.match(name) else {}) | ({EBS_ZONE: zone} if zone else {})
+
+
+def properties(name: str, capacity: Mapping[str, int]) -> dict[str, str]:
+    """Category, family, generation, size, cpu and memory, as Karpenter's labels give them; none for another kind of name.
+
+    The memory is the machine's, in MiB. A node reports less, so its capacity counts only where the name does not tell.
+    """
+    match = NAME.fullmatch(name)
+    if match is None:
+        return {}
+    cpu_count = -(-capacity["cpu"] // 1000)
+    per_cpu = MIB_PER_CPU.get(match["category"], 0) if int(match["generation"]) >= 5 else 0
+    if match["category"] == "t" and match["size"].endswith("large"):
+        per_cpu = MIB_PER_CPU["m"]
+    memory_mib = max(per_cpu * cpu_count, -(-capacity["memory"] // 2**30) * 1024)
+    return match.groupdict() | {"cpu": str(cpu_count), "memory": str(memory_mib)}
