@@ -132,6 +132,8 @@ def plan(
     answer = on_copy(cluster, lambda show: _Planner(cluster, known, spare, simulations, Trials(show)).plan(manifest), progress)
     if outside := [name for name, own in memberships.items() if not own]:
         answer.warnings.insert(0, f"nodes that are in no pool stay, and are not in the cost: {some(outside)}")
+    if spot := [pool.name for pool in known if pool.spot_price is not None]:
+        answer.warnings.append(f"spot_price has no effect on a plan, which counts spot nodes at their pool's price too: {some(spot)}")
     return answer
 
 

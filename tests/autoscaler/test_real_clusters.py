@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from kubesim import Cluster
+from kubesim import Cluster, whatif
 from kubesim.api.meta import labels_of, with_metadata
 from kubesim.cli.main import main
 from kubesim.cli.options import flag_values
@@ -89,6 +89,11 @@ def test_balancing_labels_decide_which_groups_are_similar(flags, pool_count):
     pools = [pool(name, 2, labels={"rack": name, "team": "red"}) for name in "ab"]
     cluster = run(CA, pools, deployment("web", 4, cpu="2"), options={"balance-similar-node-groups": True, **flags})
     assert len(set(launched(cluster))) == pool_count
+
+
+def test_a_plan_says_that_it_ignores_spot_prices():
+    pools = [pool("a", 2, spot_price=0.01, count=1)]
+    assert "spot_price has no effect on a plan" in " ".join(whatif.plan(Cluster(pools=pools), pools=pools).warnings)
 
 
 def test_a_repeated_label_flag_adds_up():

@@ -186,6 +186,6 @@ class ClusterAutoscaler(Autoscaler):
         if able := [name for name, each in reasons.items() if not each]:
             return f"a scale-up is due: it fits a new node of {', '.join(able)}"
         groups: dict[str, list[str]] = {}
-        for name, each in reasons.items():
-            groups.setdefault(", ".join(each), []).append(name)
+        for name, against in reasons.items():
+            groups.setdefault(", ".join(against), []).append(name)
         return "no pool can give it a node: " + "; ".join(f"{some(names)}: {reason}" for reason, names in groups.items())
