@@ -298,13 +298,12 @@ class SchedulingEngine:
         if row >= 0:
             return Decision(info, SCHEDULED, self.table.names[row] or "")
         rejections = self.placers[info.facts.scheduler_name].rejections
-        key = rejections.key(info) if brief else None
-        if key is not None and (known := rejections.get(key, info)) is not None:
-            return known
+        if brief and (counted := rejections.brief(info)) is not None:
+            return counted
         state = self._state(info)
         decision = unschedulable(info, state, self._nominations.diagnosis(state, info))
-        if key is not None:
-            rejections.keep(key, decision)
+        if brief:
+            rejections.learn(decision)
         return decision
 
     # ---- explanations --------------------------------------------------------------------------------------------------------

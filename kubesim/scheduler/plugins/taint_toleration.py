@@ -62,7 +62,7 @@ def _read(tolerations: Sequence[Toleration]) -> Tolerations:
 
 
 def _tolerations(pod: PodInfo) -> Tolerations:
-    return _read(pod.facts.spec.get("tolerations") or ())
+    return _read(pod.facts.spec["tolerations"] if pod.facts.node_rules.tolerations else ())  # a replay builds a spec only when it is read
 
 
 def taints_of(node: Object) -> tuple[Taint, ...]:
