@@ -44,7 +44,7 @@ def beside_simpy(folder: Path) -> None:
 @click.option("--pods", default=1_000_000, show_default=True, help="The size of the generated trace.")
 @click.option("--openb", type=click.Path(exists=True, path_type=Path), help="The folder of the openb trace.")
 @click.option("--alibaba", type=click.Path(exists=True), help="Alibaba's batch tasks with their instances.")
-@click.option("--alibaba-nodes", default=100, show_default=True, help="Machines of 64 cores for those.")
+@click.option("--alibaba-nodes", default=1313, show_default=True, help="Machines of 64 cores for those; the real cluster had 1,313.")
 def main(pods: int, openb: Path | None, alibaba: str | None, alibaba_nodes: int) -> None:
     """Measure CPU time from the input to the metrics."""
     kubesim.replay(generate_trace(50))
