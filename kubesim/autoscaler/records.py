@@ -1,7 +1,6 @@
 """What an autoscaler keeps about a Pod and a node. Dimension key: N rows of the node table."""
 
 from collections.abc import Mapping
-from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 
 import numpy as np
@@ -109,13 +108,7 @@ class Node:
         self.pods: dict[str, Pod] = {}
         self.movable: dict[str, Pod] = {}
         self.expected: list[PodInfo] = []
-        self.by_size: list[Pod] | None = None
-
-    def largest_first(self) -> list[Pod]:
-        """Its movable Pods by their ``order``; cached in ``by_size``."""
-        if self.by_size is None:
-            self.by_size = sorted(self.movable.values(), key=attrgetter("order"))
-        return self.by_size
+        self.by_size: list[Pod] | None = None  # ``movable`` in order, once the screen has sorted it
 
     @property
     def is_ready(self) -> bool:

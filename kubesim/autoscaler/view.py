@@ -4,8 +4,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import Any
 
-import numpy as np
-
+from kubesim._core.scheduler.relocation import rows_in
 from kubesim.api import selectors
 from kubesim.api.conditions import get_condition
 from kubesim.api.meta import name_of, namespace_of
@@ -85,8 +84,7 @@ class View:
 
     def rows(self, *phases: int) -> Any:
         """The rows in these phases: ascending within a phase, and the phases in the order given."""
-        found = [(self.columns.phase_N == phase).nonzero()[0] for phase in phases]
-        return found[0] if len(found) == 1 else np.concatenate(found)
+        return rows_in(self.columns.phase_N, phases)
 
     def phase(self, node: Node) -> int:
         """The phase of a node."""

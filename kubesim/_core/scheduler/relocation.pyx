@@ -4,11 +4,48 @@ The reference implementation is in tests/autoscaler/test_search.py. Dimension ke
 C choices of a new node, R resources.
 """
 
-from libc.stdint cimport int64_t, uint8_t
+from libc.stdint cimport int64_t, uint8_t, uint64_t
 
 from kubesim._core.scheduler.placement cimport Demand, Rows
 
 import numpy as np
+
+cdef extern from *:
+    int __builtin_ctzll(unsigned long long) nogil
+
+cdef enum:
+    LEVELS = 64
+
+NO_ROWS = np.zeros(0, np.int64)
+
+
+def rows_in(const int64_t[::1] phase_N not None, tuple phases not None, const int64_t[::1] order_K=None):
+    """The rows in each of some phases, one phase after the other: ascending, or in the order given."""
+    cdef Py_ssize_t index, row, count = 0, size = phase_N.shape[0] if order_K is None else order_K.shape[0]
+    cdef int64_t phase
+    cdef int64_t[::1] found = None
+    for phase in phases:
+        for index in range(size):
+            row = index if order_K is None else order_K[index]
+            if 0 <= row < phase_N.shape[0] and phase_N[row] == phase:
+                if found is None:
+                    found = rows = np.empty(size * len(phases), np.int64)
+                found[count] = row
+                count += 1
+    return rows[:count] if count else NO_ROWS
+
+
+def largest_share(const int64_t[:, ::1] used_NR not None, const int64_t[:, ::1] allocatable_NR not None, list columns not None):
+    """Each row's highest use over its allocatable, among some columns."""
+    cdef Py_ssize_t row, column
+    shares = np.zeros(min(used_NR.shape[0], allocatable_NR.shape[0]))
+    cdef double[::1] share_N = shares
+    for column in columns:
+        if not 0 <= column < min(used_NR.shape[1], allocatable_NR.shape[1]):
+            raise IndexError(f"column {column}")
+        for row in range(share_N.shape[0]):
+            share_N[row] = max(share_N[row], <double> used_NR[row, column] / max(allocatable_NR[row, column], 1))
+    return shares
 
 
 cdef class Mask:
@@ -34,6 +71,11 @@ cdef class Movable:
     cdef public Mask mask
     cdef public Py_ssize_t hint
     cdef public object order
+    cdef Py_ssize_t screened_row  # where a ``Vacancy`` has put it for the moment
+
+    cdef inline bint is_before(self, Movable other) except -1:
+        cdef int64_t cpu = self.demand.amount_of(0), other_cpu = other.demand.amount_of(0)
+        return cpu > other_cpu if cpu != other_cpu else self.order < other.order
 
     def negated_size(self):
         """(-cpu, -memory), which sorts the largest Pods first."""
@@ -102,6 +144,53 @@ cdef class Search:
         return self.open_N[row] and mask.allows(row)
 
 
+cdef class Sieve:
+    """A first fit that skips the rows with too little cpu or memory, 64 at a time. It holds while no row has more free than at first.
+
+    For both resources and each of ``LEVELS`` amounts, a bit set has the positions in the search's order with at least that much free.
+    """
+
+    cdef const int64_t[::1] order_K
+    cdef uint64_t[:, :, ::1] bits_2LW
+    cdef int shifts[2]  # an amount's level is its highest bits
+
+    def __init__(self, Search search not None):
+        cdef Py_ssize_t column
+        self.order_K = search.order_K
+        self.bits_2LW = np.zeros((2, LEVELS, self.order_K.shape[0] // 64 + 1), np.uint64)
+        for column in range(2):
+            self.fill(search.rows, column)
+
+    cdef void fill(self, Rows rows, Py_ssize_t column) noexcept:
+        cdef Py_ssize_t index, level, word
+        cdef int64_t free, largest = 0
+        for index in range(self.order_K.shape[0]):
+            largest = max(largest, rows.allocatable_NR[self.order_K[index], column] - rows.used_NR[self.order_K[index], column])
+        self.shifts[column] = 0
+        while largest >> self.shifts[column] >= LEVELS:
+            self.shifts[column] += 1
+        for index in range(self.order_K.shape[0]):
+            free = max(rows.allocatable_NR[self.order_K[index], column] - rows.used_NR[self.order_K[index], column], 0)
+            self.bits_2LW[column, free >> self.shifts[column], index >> 6] |= <uint64_t> 1 << (index & 63)
+        for level in range(LEVELS - 2, -1, -1):
+            for word in range(self.bits_2LW.shape[2]):
+                self.bits_2LW[column, level, word] |= self.bits_2LW[column, level + 1, word]
+
+    cdef Py_ssize_t first(self, Search search, Mask mask, Demand demand) noexcept:
+        """The first row that a search over these rows, or over some of them in the same order, would find."""
+        cdef int64_t cpu = max(demand.amount_of(0), 0) >> self.shifts[0], memory = max(demand.amount_of(1), 0) >> self.shifts[1]
+        cdef Py_ssize_t row, word
+        cdef uint64_t bits
+        for word in range(self.bits_2LW.shape[2] if cpu < LEVELS and memory < LEVELS else 0):
+            bits = self.bits_2LW[0, cpu, word] & self.bits_2LW[1, memory, word]
+            while bits:
+                row = self.order_K[64 * word + __builtin_ctzll(bits)]
+                if search.takes(row, mask, demand):
+                    return row
+                bits &= bits - 1
+        return -1
+
+
 cdef class Vacancy:
     """Rules out removals that Karpenter's trial would refuse, for Pods whose masks are current. Every call leaves the rows as they were.
 
@@ -109,66 +198,83 @@ cdef class Vacancy:
 
     Args:
         search: The rows for the removed nodes' Pods.
-        others: The Pods that take part in every trial, the largest first. They use ``everywhere``, which has all rows of ``search``.
+        others: The Pods that take part in every trial, the largest first. They use ``everywhere``, which has all rows of ``search``
+            in the same order.
         upcoming: The rows that the removed nodes' Pods must not end up on.
         room_CR: What each choice of a new node has free, by column of the table.
         price_C: Their prices, ascending.
     """
 
     cdef Search search, everywhere
-    cdef list others
+    cdef Sieve sieve
+    cdef list others, taken
     cdef Mask upcoming
     cdef const int64_t[:, ::1] room_CR
     cdef const double[::1] price_C
-    cdef int64_t[::1] left_R, largest_R
+    cdef int64_t[::1] left_R
 
     def __init__(self, Search search not None, Search everywhere not None, list others not None, Mask upcoming not None, room_CR, price_C):
-        cdef Rows rows = search.rows
-        cdef Py_ssize_t index, row, column, width = rows.column_count
         self.search, self.everywhere, self.others, self.room_CR, self.price_C = search, everywhere, others, room_CR, price_C
-        self.upcoming = upcoming
-        if self.room_CR.shape[0] != self.price_C.shape[0] or self.room_CR.shape[1] != width:
+        self.upcoming, self.sieve, self.taken = upcoming, Sieve(everywhere), []
+        if self.room_CR.shape[0] != self.price_C.shape[0] or self.room_CR.shape[1] != search.rows.column_count:
             raise ValueError("room_CR: expected a row for each price and a column for each resource")
-        self.left_R, self.largest_R = np.zeros((2, width), np.int64)
-        for index in range(everywhere.order_K.shape[0]):
-            row = everywhere.order_K[index]
-            for column in range(width):
-                self.largest_R[column] = max(self.largest_R[column], rows.allocatable_NR[row, column] - rows.used_NR[row, column])
+        self.left_R = np.zeros(search.rows.column_count, np.int64)
 
-    def first_possible(self, list nodes not None, const double[::1] price_K not None, Py_ssize_t start):
-        """The index from ``start`` on of the first node that may be removable alone, or their number. A negative price rules nothing out."""
+    def first_possible(self, dict at not None, const int64_t[::1] row_K not None, const double[::1] price_K not None, Py_ssize_t start):
+        """The index from ``start`` on of the first row that may be removable alone, or their number. A negative price rules nothing out."""
         cdef Py_ssize_t index
-        for index in range(start, min(len(nodes), price_K.shape[0])):
-            if price_K[index] < 0 or self.is_possible([nodes[index].row], nodes[index].largest_first(), price_K[index]):
+        for index in range(start, min(row_K.shape[0], price_K.shape[0])):
+            if price_K[index] < 0 or self.is_alone_possible(row_K[index], largest_first(at[row_K[index]]), price_K[index]):
                 return index
-        return len(nodes)
+        return row_K.shape[0]
 
-    cpdef bint is_possible(self, list rows, list pods, double price) except -1:
-        """Whether these rows, with these Pods (the largest first), may be removable for a replacement below this price, or for none."""
-        cdef list taken = [], was_open = []
-        cdef Py_ssize_t row
-        for row in rows:
-            self.search.checked(row)
-            was_open.append(self.search.open_N[row] + 2 * self.everywhere.open_N[row])
-            self.search.open_N[row] = self.everywhere.open_N[row] = 0
+    cdef bint is_alone_possible(self, Py_ssize_t row, list pods, double price) except -1:
+        cdef int flags = self.close(row)
         try:
-            return self.place(pods, price, taken)
+            return self.place(pods, price)
         finally:
-            for demand, row in taken:
-                self.search.rows.take(row, demand, -1)
-            for row, flags in zip(rows, was_open):
-                self.search.open_N[row], self.everywhere.open_N[row] = flags & 1, flags >> 1
+            self.give_back()
+            self.reopen(row, flags)
 
-    cdef bint place(self, list pods, double price, list taken) except -1:
+    def is_possible(self, list nodes not None, double price):
+        """Whether these nodes may be removable together for a replacement below this price, or for none."""
+        cdef list pods = []
+        for node in nodes:
+            pods += largest_first(node)
+        pods.sort(key=order_of)
+        closed = [(node.row, self.close(node.row)) for node in nodes]
+        try:
+            return self.place(pods, price)
+        finally:
+            self.give_back()
+            for row, flags in reversed(closed):
+                self.reopen(row, flags)
+
+    cdef int close(self, Py_ssize_t row) except -1:
+        cdef int flags = self.search.open_N[self.search.checked(row)] + 2 * self.everywhere.open_N[self.everywhere.checked(row)]
+        self.search.open_N[row] = self.everywhere.open_N[row] = 0
+        return flags
+
+    cdef void reopen(self, Py_ssize_t row, int flags) noexcept:
+        self.search.open_N[row], self.everywhere.open_N[row] = flags & 1, flags >> 1
+
+    cdef int give_back(self) except -1:
+        cdef Movable pod
+        for pod in self.taken:
+            self.search.rows.take(pod.screened_row, pod.demand, -1)
+        del self.taken[:]
+        return 0
+
+    cdef bint place(self, list pods, double price) except -1:
         cdef Movable pod
         cdef Py_ssize_t index, row, other = 0
         for index in range(self.left_R.shape[0]):
             self.left_R[index] = 0
         for pod in pods:
-            while other < len(self.others) and (<Movable?> self.others[other]).order < pod.order:
-                self.take(self.everywhere, self.others[other], taken)
+            while other < len(self.others) and (<Movable?> self.others[other]).is_before(pod):
+                self.take(self.everywhere, self.others[other])
                 other += 1
-            row = self.take(self.search, pod, taken)
+            row = self.take(self.search, pod)
             if row >= 0 and self.upcoming.allows(row):
                 return False
             if row < 0:
@@ -178,17 +284,14 @@ cdef class Vacancy:
                     return False
         return True
 
-    cdef Py_ssize_t take(self, Search search, Movable pod, list taken) except -2:
-        cdef Py_ssize_t index, row
+    cdef Py_ssize_t take(self, Search search, Movable pod) except -2:
         if pod.demand is None or pod.mask is None:
             raise ValueError("pods: each needs a demand and a mask")
-        for index in range(pod.demand.size):
-            if pod.demand.amounts[index] > self.largest_R[pod.demand.columns[index]]:
-                return -1
-        row = search.first(pod, pod.mask, pod.demand)
+        cdef Py_ssize_t row = self.sieve.first(search, pod.mask, pod.demand)
         if row >= 0:
             search.rows.take(row, pod.demand, 1)
-            taken.append((pod.demand, row))
+            pod.screened_row = row
+            self.taken.append(pod)
         return row
 
     cdef bint has_choice(self, double price) noexcept:
@@ -202,3 +305,15 @@ cdef class Vacancy:
             else:
                 return True
         return False
+
+
+cdef list largest_first(node):
+    """A node's movable Pods by their ``order``; cached in ``by_size``."""
+    if node.by_size is None:
+        node.by_size = sorted(node.movable.values(), key=order_of)
+    return node.by_size
+
+
+def order_of(Movable pod not None):
+    """The sort key of a Pod."""
+    return pod.order

@@ -9,6 +9,7 @@ from typing import Any
 
 import numpy as np
 
+from kubesim._core.scheduler.relocation import largest_share
 from kubesim.api.gpus import GPU, SHARE_RESOURCE
 from kubesim.api.meta import annotations_of
 from kubesim.autoscaler.drain_rules import SCALE_DOWN_DISABLED, Stay, first_blocker
@@ -25,20 +26,18 @@ DRAINING = {"key": TO_BE_DELETED, "effect": "NoSchedule"}
 
 def utilization(view: View, options: CaOptions) -> tuple[Any, Any]:
     """Each row's requests over its allocatable (the larger of CPU and memory; GPUs alone on a GPU node), and its threshold."""
-    table = view.table
-    columns = [0, 1, *(column for column in map(table.columns.find, GPUS) if column >= 0)]
-    used_NR, allocatable_NR = table.used_NR[:, columns], table.allocatable_NR[:, columns]
-    for row, pod, shrinks in _uncounted(view, options):
-        amounts = dict(pod.demand.items())
-        used_NR[row] -= (requests := [amounts.get(column, 0) for column in columns])
-        allocatable_NR[row] -= requests if shrinks else 0
-    shares_NR = used_NR / np.maximum(allocatable_NR, 1)
-    share_N = np.maximum(shares_NR[:, 0], shares_NR[:, 1])
-    if len(columns) == 2:
+    table, uncounted = view.table, list(_uncounted(view, options))
+    used_NR, allocatable_NR = (table.used_NR.copy(), table.allocatable_NR.copy()) if uncounted else (table.used_NR, table.allocatable_NR)
+    for row, pod, shrinks in uncounted:
+        for column, amount in pod.demand.items():
+            used_NR[row, column] -= amount
+            allocatable_NR[row, column] -= amount * shrinks
+    share_N, gpus = largest_share(used_NR, allocatable_NR, [0, 1]), [column for column in map(table.columns.find, GPUS) if column >= 0]
+    if not gpus:
         return share_N, options.scale_down_utilization_threshold
-    has_gpu_N = allocatable_NR[:, 2:].any(axis=1)
+    has_gpu_N = allocatable_NR[:, gpus].any(axis=1)
     threshold_N = np.where(has_gpu_N, options.scale_down_gpu_utilization_threshold, options.scale_down_utilization_threshold)
-    return np.where(has_gpu_N, shares_NR[:, 2:].max(axis=1), share_N), threshold_N
+    return np.where(has_gpu_N, largest_share(used_NR, allocatable_NR, gpus), share_N), threshold_N
 
 
 def _uncounted(view: View, options: CaOptions) -> Iterator[tuple[int, Pod, bool]]:

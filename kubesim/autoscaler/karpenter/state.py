@@ -6,6 +6,7 @@ from typing import Any
 
 import numpy as np
 
+from kubesim._core.scheduler.relocation import rows_in
 from kubesim.api.meta import labels_of
 from kubesim.autoscaler.cloud import Offering, capacity_of
 from kubesim.autoscaler.fleet import Fleet
@@ -144,9 +145,7 @@ class State:
         view = self.view
         if self._ordered[0] != self._fleet.version:
             self._ordered = (self._fleet.version, np.array([view.nodes[name].row for name in sorted(view.nodes)], np.int64))
-        rows = self._ordered[1]
-        phases = view.columns.phase_N[rows]
-        return np.concatenate((rows[phases == READY], rows[phases == UPCOMING]))
+        return rows_in(view.columns.phase_N, (READY, UPCOMING), self._ordered[1])
 
     def displaced_pods(self, trial: Trial, nodes: Iterable[Node] = ()) -> list[Pod]:
         """Take these nodes, and those being removed, out of a trial; return the Pods that need another node."""
