@@ -1,6 +1,7 @@
 """A node autoscaler in a direct replay. It learns of each change after the watch latency, as it does in a cluster."""
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from kubesim._core.replay.infos import Infos
@@ -48,8 +49,7 @@ class DirectEnvironment:
         player.on_end.append(self._later(self._ended))
 
     def _later(self, function: Callable[..., object]) -> Callable[..., object]:
-        kernel, latency_ns = self.kernel, self._latency_ns
-        return lambda *arguments: kernel.schedule(kernel.now_ns + latency_ns, AFTER_DELIVERY, function, arguments)
+        return partial(self.kernel.after, self._latency_ns, function, priority=AFTER_DELIVERY)
 
     # ---- changes -------------------------------------------------------------------------------------------------------------
 

@@ -75,8 +75,8 @@ class Shrinking:
 
     def _in_order(self, rows: Any) -> Any:
         """Empty nodes first, then those that have been unneeded for the longest."""
-        since_ns = self._columns.since_ns_N[rows]
-        return rows[np.lexsort((np.where(since_ns == LONG_AGO_NS, NEVER_NS, since_ns), self._columns.movable_count_N[rows] > 0))]
+        since_ns, has_pods = self._columns.since_ns_N[rows], self._columns.movable_count_N[rows] > 0
+        return rows[np.lexsort((since_ns, since_ns == LONG_AGO_NS, has_pods))].tolist()
 
     def plan(self, trial: Trial) -> None:
         """Find the unneeded nodes."""
@@ -84,13 +84,16 @@ class Shrinking:
         if not options.scale_down_enabled:
             return
         rows = self._eligible_N().nonzero()[0]
+        if not len(rows) and not len(self._unneeded) and not self._lapses_ns:
+            return
         due = rows[self._columns.held_ns_N[rows] <= now_ns]
         parallelism, loops = options.max_scale_down_parallelism, max(options.scale_down_unneeded_time_ns // options.scan_interval_ns, 1)
         count_max = min(len(self._unneeded) + 2 * parallelism, parallelism * (loops + 1))
         unneeded, needed = Removals(trial, options, now_ns).attempt_all(self._in_order(due), count_max) if len(due) else ([], {})
         if len(self._unneeded) < len(unneeded) == count_max:
             self._wake_at(now_ns, False)
-        self._keep(np.array(unneeded, np.int64))
+        if unneeded or len(self._unneeded):
+            self._keep(np.array(unneeded, np.int64))
         self._hold(rows, needed)
 
     def _keep(self, unneeded: Any) -> None:
@@ -103,10 +106,9 @@ class Shrinking:
     def _hold(self, eligible: Any, needed: dict[int, int]) -> None:
         """A needed node is not tried for a while. After that it is worth a loop only if anything has changed since its trial."""
         now_ns, recheck_ns, held_ns_N = self._kernel.now_ns, self._options.unremovable_node_recheck_timeout_ns, self._columns.held_ns_N
-        held_ns = held_ns_N[eligible]
-        outdated_ns = held_ns[(held_ns > now_ns) & (held_ns <= self._autoscaler.changed_ns + recheck_ns)]
-        if len(outdated_ns):
-            self._wake_at(int(outdated_ns.min()), False)
+        first_ns = min((time_ns for time_ns in held_ns_N[eligible].tolist() if time_ns > now_ns), default=NEVER_NS)
+        if first_ns <= self._autoscaler.changed_ns + recheck_ns:
+            self._wake_at(first_ns, False)
         for row, until_ns in needed.items():
             held_ns_N[row] = now_ns + recheck_ns
             if until_ns:
@@ -127,14 +129,15 @@ class Shrinking:
         """Start the removals that are due, and update the candidates' taints. Returns whether a removal began."""
         removed = []
         if len(self._unneeded) and self._autoscaler.may_act():
-            due_ns = self._due_ns(self._unneeded)
-            is_due = due_ns <= self._kernel.now_ns
-            if not is_due.all():
-                self._wake_at(int(due_ns[~is_due].min()), False)
-            removed = self._within_limits(self._unneeded[is_due]) if is_due.any() else []
+            now_ns, due_ns = self._kernel.now_ns, self._due_ns(self._unneeded).tolist()
+            if later_ns := [time_ns for time_ns in due_ns if time_ns > now_ns]:
+                self._wake_at(min(later_ns), False)
+            if len(later_ns) < len(due_ns):
+                removed = self._within_limits(self._unneeded[np.array(due_ns) <= now_ns])
         for node in removed:
             self._remove(node)
-        self._update_taints()
+        if len(self._unneeded) or np.count_nonzero(self._columns.is_marked_N):
+            self._update_taints()
         return bool(removed)
 
     def _within_limits(self, rows: Any) -> list[Node]:

@@ -69,6 +69,16 @@ class Consolidation:
         return Screen(self._state, *self._searches())
 
     @cached_property
+    def _phase_counts(self) -> list[list[int]]:
+        """How many nodes of each NodePool are in each phase."""
+        phase_N, group_N = self._columns.phase_N, self._columns.group_N
+        return [np.bincount(phase_N[group_N == each.index], minlength=DELETING + 1).tolist() for each in self._state.catalogues]
+
+    @cached_property
+    def _free_rows(self) -> Any:
+        return (self.is_managed_N & (self.free_ns_N <= self._now_ns)).nonzero()[0]
+
+    @cached_property
     def _underused(self) -> Any:
         return self.candidate_rows(UNDERUTILIZED)
 
@@ -76,21 +86,20 @@ class Consolidation:
 
     def budgets(self, reason: str) -> list[int]:
         """How many more nodes of each NodePool may be disrupted for a reason."""
-        phase_N, budgets = self._columns.phase_N, []
-        for each in self._state.catalogues:
-            counts = np.bincount(phase_N[self._columns.group_N == each.index], minlength=DELETING + 1).tolist()
+        budgets = []
+        for each, counts in zip(self._state.catalogues, self._phase_counts):
             disrupted = counts[UNREADY] + counts[DELETING]
             budgets.append(max(each.pool.allowed_disruptions(reason, counts[READY] + disrupted, self._now_ns) - disrupted, 0))
         return budgets
 
     def candidate_rows(self, reason: str) -> Any:
         """The rows that may be disrupted unless ``blocker`` says otherwise: those that save most for their Pods' cost first."""
-        columns = self._columns
-        is_candidate_N = self.is_managed_N & (self.free_ns_N <= self._now_ns) & ((columns.cost_N <= 0) == (reason == EMPTY))
-        if reason == UNDERUTILIZED:
-            is_candidate_N &= np.array([*(each.pool.policy != WHEN_EMPTY for each in self._state.catalogues), False])[columns.group_N]
-        rows = is_candidate_N.nonzero()[0]
-        return rows[np.argsort(-columns.price_N[rows] / (1 + columns.cost_N[rows]), kind="stable")]
+        columns, rows, catalogues = self._columns, self._free_rows, self._state.catalogues
+        rows = rows[columns.cost_N[rows] <= 0 if reason == EMPTY else columns.cost_N[rows] > 0]
+        for each in catalogues if reason == UNDERUTILIZED else ():
+            if each.pool.policy == WHEN_EMPTY:
+                rows = rows[columns.group_N[rows] != each.index]
+        return rows[(columns.price_N[rows] / (-1 - columns.cost_N[rows])).argsort(kind="stable")] if len(rows) > 1 else rows
 
     def blocker(self, node: Node, reason: str) -> Stay | None:
         """What on a node forbids its disruption."""

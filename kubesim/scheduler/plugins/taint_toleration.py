@@ -5,12 +5,12 @@ Nodes share few distinct sets of taints, so each set is judged once and looked u
 Upstream: plugins/tainttoleration/taint_toleration.go.
 """
 
-from collections.abc import Callable, Hashable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Mapping
 from typing import Any, NamedTuple
 
 import numpy as np
 
-from kubesim.api.memo import IdentityMemo
+from kubesim.api.memo import make_room
 from kubesim.scheduler.contract import (
     NODE_ADD,
     NODE_TAINT,
@@ -25,7 +25,7 @@ from kubesim.scheduler.contract import (
     Skip,
     always,
 )
-from kubesim.scheduler.pod_facts import PodInfo
+from kubesim.scheduler.pod_facts import FACTS_MAX, PodInfo
 from kubesim.scheduler.toleration import (
     NO_EXECUTE,
     NO_SCHEDULE,
@@ -56,13 +56,16 @@ class Tolerations(NamedTuple):
         return sum(taint[2] == PREFER_NO_SCHEDULE and not tolerated(taint, self.preferring) for taint in taints)
 
 
-@IdentityMemo
-def _read(tolerations: Sequence[Toleration]) -> Tolerations:
-    return Tolerations(tuple(tolerations), tuple(t for t in tolerations if (t.get("effect") or PREFER_NO_SCHEDULE) == PREFER_NO_SCHEDULE))
+_known: dict[Hashable, Tolerations] = {}  # by the tolerations of ``NodeRules``: a replay builds a spec only when it is read
 
 
 def _tolerations(pod: PodInfo) -> Tolerations:
-    return _read(pod.facts.spec["tolerations"] if pod.facts.node_rules.tolerations else ())  # a replay builds a spec only when it is read
+    key = pod.facts.node_rules.tolerations
+    if key not in _known:
+        make_room(_known, FACTS_MAX)
+        every = tuple(pod.facts.spec.get("tolerations") or ())
+        _known[key] = Tolerations(every, tuple(t for t in every if (t.get("effect") or PREFER_NO_SCHEDULE) == PREFER_NO_SCHEDULE))
+    return _known[key]
 
 
 def taints_of(node: Object) -> tuple[Taint, ...]:
