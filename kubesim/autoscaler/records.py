@@ -5,8 +5,9 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
+from kubesim._core.scheduler.ledger import Tally
 from kubesim._core.scheduler.placement import Demand
-from kubesim._core.scheduler.relocation import Movable
+from kubesim._core.scheduler.relocation import Host, Movable, eviction_cost
 from kubesim.api.conditions import is_down
 from kubesim.api.gpus import DEVICES_ANNOTATION
 from kubesim.api.meta import annotations_of, controller_of, with_annotations, without_field
@@ -39,17 +40,12 @@ class Pod(Movable):
         order: Sorts the largest Pods first, and then the oldest.
     """
 
-    node: "Node | None" = None
+    node: "Node | None"
     owner = ("", "")
     annotations: Mapping[str, str] = {}
-    is_daemon = is_mirror = is_checked = is_simple = False
-    moves = is_unguarded = True
+    is_daemon = is_mirror = is_checked = False
+    is_unguarded = True
     _unbound: Object | None = None
-
-    def __init__(self, info: PodInfo, demand: Demand, created_ns: int, number: int) -> None:
-        self.info, self.facts, self.uid, self.demand, self.hint = info, info.facts, info.uid, demand, -1
-        self.created_ns, self.cost = created_ns, _eviction_cost(info.facts.priority, None) if info.facts.priority else 1.0
-        self.order = (*self.negated_size(), created_ns, number)
 
     @classmethod
     def of(cls, obj: Object, facts: PodFacts, demand: Demand, now_ns: int, number: int) -> "Pod":
@@ -63,7 +59,7 @@ class Pod(Movable):
         pod.is_mirror = MIRROR in pod.annotations or pod.owner[0] == "Node"
         is_replaced = "deletionTimestamp" in metadata and pod.owner[0] != "StatefulSet"  # that one waits until its Pod is gone
         pod.moves = not (pod.is_daemon or pod.is_mirror or is_replaced)
-        pod.cost = _eviction_cost(facts.priority, pod.annotations.get(DELETION_COST))
+        pod.cost = eviction_cost(facts.priority, _deletion_cost(pod.annotations.get(DELETION_COST, "")))
         return pod
 
     @property
@@ -82,13 +78,11 @@ class Pod(Movable):
         return f"<Pod {self.info.key}>"
 
 
-def _eviction_cost(priority: int, deletion_cost: str | None) -> float:
-    """Karpenter's cost of moving a Pod: 1 + priority / 2^25 + deletion cost / 2^27, from 0 to 10."""
-    extra = int(deletion_cost) if deletion_cost and deletion_cost.removeprefix("-").isdecimal() else 0
-    return min(max(1 + priority / 2**25 + extra / 2**27, 0), 10)
+def _deletion_cost(text: str) -> float:
+    return float(text) if text.removeprefix("-").isdecimal() else 0
 
 
-class Node:
+class Node(Host):
     """One node, real or upcoming.
 
     Attributes:
@@ -97,18 +91,16 @@ class Node:
         expected: Stand-ins for the DaemonSet and static Pods that an upcoming node will get.
     """
 
-    __slots__ = ("by_size", "created_ns", "expected", "movable", "name", "obj", "offering", "pods", "row")
+    __slots__ = ("created_ns", "obj", "offering")
+    pods: dict[str, Pod]
+    movable: dict[str, Pod]
 
     def __init__(self, obj: Object, row: int, now_ns: int) -> None:
-        self.name: str = obj["metadata"]["name"]
-        self.obj, self.row = obj, row
+        super().__init__(obj["metadata"]["name"], row)
+        self.obj = obj
         created = obj["metadata"].get("creationTimestamp")
         self.created_ns = parse_time(created) if created else now_ns
         self.offering: Offering | None = None
-        self.pods: dict[str, Pod] = {}
-        self.movable: dict[str, Pod] = {}
-        self.expected: list[PodInfo] = []
-        self.by_size: list[Pod] | None = None  # ``movable`` in order, once the screen has sorted it
 
     @property
     def is_ready(self) -> bool:
@@ -119,7 +111,7 @@ class Node:
         return f"<Node {self.name}>"
 
 
-class Columns:
+class Columns(Tally):
     """What the autoscalers compute over all nodes at once, by row. Times are ``LONG_AGO_NS`` until they are set."""
 
     phase_N: Any
@@ -141,13 +133,15 @@ class Columns:
 
     def __init__(self, capacity: int) -> None:
         for name, blank in self.BLANK:
-            setattr(self, name, np.full(capacity, blank))
+            setattr(self, name, np.full(0, blank))
+        self.grow(capacity)
 
     def grow(self, capacity: int) -> None:
         """Have as many rows as the node table."""
         missing = capacity - len(self.phase_N)
         for name, blank in self.BLANK if missing else ():
             setattr(self, name, np.append(getattr(self, name), np.full(missing, blank)))
+        self.bind(self.movable_count_N, self.intricate_count_N, self.changed_ns_N, self.cost_N)
 
     def clear(self, row: int) -> None:
         """Forget a row."""

@@ -9,25 +9,21 @@ from functools import partial
 from types import TracebackType
 from typing import Any, Self
 
+from kubesim._core.scheduler.ledger import DONE, HIDE, PLACE, Moves
 from kubesim._core.scheduler.relocation import Mask, Search
 from kubesim.api.node_template import NodeTemplate
-from kubesim.autoscaler.records import Node, Pod
+from kubesim.autoscaler.records import Pod
 from kubesim.autoscaler.view import View
 from kubesim.scheduler.scheduler import WATCHED
 from kubesim.types import Object
 
-PLACE, LIFT, HIDE, DONE = 1, -1, 0, 2  # the steps; DONE took effect at once
 
-
-class Trial:
+class Trial(Moves):
     """Use it in a ``with`` block, whose end takes everything back. The view must not be updated meanwhile."""
 
     def __init__(self, view: View) -> None:
-        self.view = view
-        self._table, self._take = view.table, view.table.rows.add
-        self._steps: list[tuple[int, Any, int]] = []  # (step, its Pod, taint or undoing function, row)
-        self._undos: list[Callable[[], object]] = []  # of the first steps, which the table has in full
-        self._placed: dict[int, list[Pod]] = {}
+        super().__init__(view.table)
+        self.view, self._table = view, view.table
         self._added_count = 0
 
     def __enter__(self) -> Self:
@@ -36,43 +32,7 @@ class Trial:
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
         self.undo(0)
 
-    def mark(self) -> int:
-        """The present state, for ``undo``."""
-        return len(self._steps)
-
-    def undo(self, mark: int) -> None:
-        """Take back what was done since ``mark``."""
-        steps, undos = self._steps, self._undos
-        while len(steps) > mark:
-            step, subject, row = steps.pop()
-            if step == PLACE:
-                self._placed[row].pop()
-            if len(undos) > len(steps):
-                undos.pop()()
-            elif step == DONE:
-                subject()
-            elif step != HIDE:
-                self._take(row, subject.demand, -step)
-
     # ---- changes -------------------------------------------------------------------------------------------------------------
-
-    def place(self, pod: Pod, row: int) -> None:
-        """Put a Pod on a row."""
-        self._take(row, pod.demand, PLACE)
-        self._steps.append((PLACE, pod, row))
-        self._placed.setdefault(row, []).append(pod)
-        if pod.facts.has_pod_terms:  # they decide which other Pods are plain
-            self._complete()
-
-    def lift(self, pods: Iterable[Pod], row: int) -> None:
-        """Take Pods off their row."""
-        for pod in pods:
-            self._take(row, pod.demand, LIFT)
-            self._steps.append((LIFT, pod, row))
-
-    def hide(self, row: int, taint: Object | None = None) -> None:
-        """Take a node out of all topology domains, or only give it a taint. The caller keeps it out of searches."""
-        self._steps.append((HIDE, taint, row))
 
     def add_node(self, template: NodeTemplate) -> int:
         """Add a fresh node with its DaemonSet and static Pods; return its row."""
@@ -109,7 +69,7 @@ class Trial:
             elif step == HIDE:
                 self._undos.append(self._set_node(row, _hidden(self.view.at[row].obj, subject)))
             else:
-                self._take(row, subject.demand, -step)
+                self._table.rows.add(row, subject.demand, -step)
                 self._undos.append(self._move(step, subject, row))
 
     def _move(self, step: int, pod: Pod, row: int) -> Callable[[], object]:
@@ -124,16 +84,11 @@ class Trial:
 
     # ---- questions -----------------------------------------------------------------------------------------------------------
 
-    def movable(self, node: Node) -> list[Pod]:
-        """The Pods that would have to leave a node: its own, and those that this trial has put there."""
-        return [*node.movable.values(), *self._placed.get(node.row, ())]
-
     def search(self, rows: Any, wraps: bool = False, cursor: int = 0) -> Search:
         """A first-fit search over these rows (int64), for ``find``."""
         return Search(self._table.rows, rows, wraps, cursor)
 
-    def find(self, pod: Pod, search: Search) -> int:
-        """The first row of a search where a Pod passes all filters, or -1."""
+    def _find(self, pod: Pod, search: Search) -> int:
         mask = self.view.filters.plain_mask(pod)
         return search.find(pod, Mask(self.feasible_N(pod)), False) if mask is None else search.find(pod, mask)
 

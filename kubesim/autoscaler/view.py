@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import Any
 
+from kubesim._core.scheduler.ledger import Ledger
 from kubesim._core.scheduler.relocation import rows_in
 from kubesim.api import selectors
 from kubesim.api.conditions import get_condition
@@ -14,6 +15,7 @@ from kubesim.autoscaler.filters import Filters
 from kubesim.autoscaler.records import DELETING, DO_NOT_DISRUPT, PROBE, READY, UNREADY, UPCOMING, Columns, Node, Pod
 from kubesim.scheduler.contract import Plugin
 from kubesim.scheduler.engine import SchedulingEngine
+from kubesim.scheduler.node_table import NodeTable
 from kubesim.scheduler.pod_facts import is_terminal
 from kubesim.scheduler.profile import SchedulerConfig
 from kubesim.scheduler.scheduler import WATCHED
@@ -32,7 +34,7 @@ def state_of(pod: Object) -> tuple[str, bool, str]:
     return "", is_unschedulable, (pod.get("status") or NOTHING).get("nominatedNodeName") or ""
 
 
-class View:
+class View(Ledger):
     """Nodes, Pods and the objects that the filters read. ``version`` moves with every change.
 
     Args:
@@ -44,7 +46,14 @@ class View:
     Attributes:
         pending: The Pods that the scheduler found unschedulable and has not nominated, by uid.
         budgets: PodDisruptionBudgets by namespace and name, each as (selector, allowed disruptions).
+        undisruptable: The uids of the Pods with Karpenter's annotation.
     """
+
+    table: NodeTable
+    columns: Columns
+    nodes: dict[str, Node]
+    pods: dict[str, Pod]
+    pending: dict[str, Pod]
 
     def __init__(
         self,
@@ -54,21 +63,13 @@ class View:
         counts_nominated: bool = True,
     ) -> None:
         self.engine = SchedulingEngine(config and replace(config, extenders=()), plugins=plugins, copies_input=False)
-        self.table = self.engine.table
+        super().__init__(self.engine.table, Columns(self.engine.table.capacity), priority_min, counts_nominated)
         self.filters = Filters(self.engine)
-        self.columns = Columns(self.table.capacity)
         self.daemons = Daemons(self.make_pod)
-        self.nodes: dict[str, Node] = {}
         self.at: dict[int, Node] = {}  # by row
-        self.pods: dict[str, Pod] = {}
-        self.pending: dict[str, Pod] = {}
         self.budgets: dict[str, dict[str, tuple[selectors.Selector, int]]] = {}
         self.has_controller: Callable[[str, str, str], bool] = lambda kind, namespace, name: True
         self.replaces_bare_pods = False  # true in a replay, which submits an evicted Pod again
-        self.undisruptable: set[str] = set()  # the uids of the Pods with Karpenter's annotation
-        self.version = 0
-        self.priority_min, self._counts_nominated = priority_min, counts_nominated
-        self._homeless: dict[str, dict[str, Pod]] = {}  # bound to nodes that are not known, by node and uid
         self._companions: dict[str, list[tuple[str, Object]]] = {}
 
     def load(self, objects: ObjectsOf, now_ns: int = 0) -> "View":
@@ -98,8 +99,7 @@ class View:
         self._drop_expected(node)
         if self.phase(node) != DELETING:
             self.columns.phase_N[node.row] = READY if node.is_ready else UNREADY
-        for pod in self._homeless.pop(node.name, NOTHING).values():
-            self._enter_pod(pod, node, now_ns)
+        self._house(node, now_ns)
         return node
 
     def expect_node(self, template: NodeTemplate, name: str, now_ns: int, phase: int = UPCOMING) -> Node:
@@ -134,9 +134,7 @@ class View:
         """Forget a node. Its Pods take no room any more."""
         node = self.nodes.pop(name)
         self._drop_expected(node)
-        for pod in list(node.pods.values()):
-            self._leave(pod, 0)
-            self._homeless.setdefault(name, {})[pod.uid] = pod
+        self._unhouse(node)
         for resource, obj in self._companions.pop(name, ()):
             self.engine.remove_object(WATCHED[resource], obj)
         self.engine.remove_node(name)
@@ -158,69 +156,18 @@ class View:
             return
         self.put_pod(self.make_pod(obj, now_ns), *state_of(obj), now_ns)
 
-    def put_pod(self, pod: Pod, node_name: str, is_unschedulable: bool, nominated: str, now_ns: int) -> None:
-        """Like ``set_pod``, with the Pod's state as arguments."""
-        old = self.pods.get(pod.uid)
-        if old is not None:
-            pod.hint, pod.order = old.hint, (*pod.order[:2], *old.order[2:])
-            self.remove_pod(pod.uid, now_ns)
-        self.pods[pod.uid] = pod
-        self.version += 1
+    def _examine(self, pod: Pod) -> None:
         if pod.is_daemon:
             self.daemons.saw(pod)
         elif pod.mask is None:
             self.filters.give_mask(pod)
         if DO_NOT_DISRUPT in pod.annotations:
             self.undisruptable.add(pod.uid)
-        if pod.facts.priority < self.priority_min:
-            return
-        name = node_name or (nominated if self._counts_nominated else "")
-        if name in self.nodes:
-            self._enter_pod(pod, self.nodes[name], now_ns)
-        elif name:
-            self._homeless.setdefault(name, {})[pod.uid] = pod
-        elif is_unschedulable and not nominated and pod.moves:
-            self.pending[pod.uid] = pod
 
-    def remove_pod(self, uid: str, now_ns: int) -> None:
-        """Forget a Pod; an unknown one is ignored."""
-        pod = self.pods.pop(uid, None)
-        if pod is None:
-            return
-        self.version += 1
-        self.undisruptable.discard(uid)
-        if pod.node is not None:
-            self._leave(pod, now_ns)
-        elif self.pending.pop(uid, None) is None and self._homeless:
-            self._homeless = {name: pods for name, pods in self._homeless.items() if pods.pop(uid, None) is None or pods}
-
-    def _enter_pod(self, pod: Pod, node: Node, now_ns: int) -> None:
-        if not pod.moves and node.expected:  # it takes the place of its stand-in
-            for info in [each for each in node.expected if (each.namespace, each.owner()) == (pod.info.namespace, pod.owner)]:
-                node.expected.remove(info)
-                self.table.remove_pod(info)
-        pod.node, node.pods[pod.uid] = node, pod
-        self.table.add_pod(pod.info, node.name)
-        if pod.moves:
-            node.movable[pod.uid] = pod
-            self._count(node, pod, 1, now_ns)
-
-    def _leave(self, pod: Pod, now_ns: int) -> None:
-        node, pod.node = pod.node, None
-        assert node is not None
-        del node.pods[pod.uid]
-        self.table.remove_pod(pod.info)
-        if pod.moves:
-            del node.movable[pod.uid]
-            self._count(node, pod, -1, now_ns)
-
-    def _count(self, node: Node, pod: Pod, sign: int, now_ns: int) -> None:
-        columns, row = self.columns, node.row
-        columns.movable_count_N[row] = len(node.movable)
-        columns.cost_N[row] += sign * pod.cost  # exact: costs are multiples of 2^-27
-        columns.changed_ns_N[row], node.by_size = now_ns, None
-        if not pod.is_simple:
-            columns.intricate_count_N[row] += sign
+    def _drop_stand_in(self, pod: Pod, node: Node) -> None:
+        for info in [each for each in node.expected if (each.namespace, each.owner()) == (pod.info.namespace, pod.owner)]:
+            node.expected.remove(info)
+            self.table.remove_pod(info)
 
     # ---- other objects -------------------------------------------------------------------------------------------------------
 

@@ -55,3 +55,21 @@ def test_a_search_finds_the_first_row_that_the_filters_allow(seed, wraps):
                 trial.undo(rng.choice(marks))
     view.table.check()
     assert view.table.node_count == 5 and not view.table.used_NR.any()
+
+
+def test_the_columns_follow_the_pods_of_each_node():
+    rng, view = random.Random(1), View()
+    for now_ns in range(400):
+        name, node_name = f"p{rng.randrange(40)}", f"n{rng.randrange(6)}"
+        if rng.random() < 0.1:
+            view.remove_node(node_name) if node_name in view.nodes else view.set_node(random_template(rng).named(node_name), now_ns)
+        elif rng.random() < 0.3 and view.pods:
+            view.remove_pod(rng.choice(list(view.pods)), now_ns)
+        else:
+            made = random_pod(rng, name)
+            view.set_pod({"metadata": {**made["metadata"], "uid": name}, "spec": {**made["spec"], "nodeName": node_name}}, now_ns)
+        for node in view.nodes.values():
+            pods = [each for each in view.pods.values() if each.obj["spec"]["nodeName"] == node.name]
+            assert view.columns.movable_count_N[node.row] == view.columns.cost_N[node.row] == view.table.pod_count_N[node.row] == len(pods)
+            assert view.columns.intricate_count_N[node.row] == sum(not each.is_simple for each in pods)
+    view.table.check()

@@ -1,17 +1,34 @@
 from typing import Any
 
 from kubesim._core.scheduler.placement import Demand, Rows
+from kubesim.scheduler.pod_facts import PodFacts, PodInfo
 
 class Mask:
+    position: int
     def __init__(self, allowed_N: Any) -> None: ...
     def bind(self, allowed_N: Any) -> None: ...
+
+class Host:
+    name: str
+    row: int
+    expected: list[PodInfo]
+    def __init__(self, name: str, row: int) -> None: ...
 
 class Movable:
     demand: Demand
     mask: Any
     hint: int
     order: tuple[int, ...]
-    def negated_size(self) -> tuple[int, int]: ...
+    info: PodInfo
+    facts: PodFacts
+    uid: str
+    created_ns: int
+    cost: float
+    moves: bool
+    is_simple: bool
+    def __init__(self, info: PodInfo, demand: Demand, created_ns: int, number: int) -> None: ...
+
+def eviction_cost(priority: float, deletion_cost: float) -> float: ...
 
 class Search:
     cursor: int

@@ -7,6 +7,7 @@ C choices of a new node, R resources.
 from libc.stdint cimport int64_t, uint8_t, uint64_t
 
 from kubesim._core.scheduler.placement cimport Demand, Rows
+from kubesim._core.scheduler.pods cimport PodInfo
 
 import numpy as np
 
@@ -51,8 +52,6 @@ def largest_share(const int64_t[:, ::1] used_NR not None, const int64_t[:, ::1] 
 cdef class Mask:
     """The rows that a Pod's filters allow. Rows beyond the array are not allowed."""
 
-    cdef const uint8_t[::1] allowed_N
-
     def __init__(self, allowed_N):
         self.bind(allowed_N)
 
@@ -60,26 +59,31 @@ cdef class Mask:
         """Look at this bool array from now on."""
         self.allowed_N = allowed_N.view(np.uint8)
 
-    cdef inline bint allows(self, Py_ssize_t row) noexcept:
-        return row < self.allowed_N.shape[0] and self.allowed_N[row]
+
+cdef class Host:
+    """What the compiled code reads of a node."""
+
+    def __init__(self, name, Py_ssize_t row):
+        self.name, self.row, self.pods, self.movable, self.expected = name, row, {}, {}, []
+
+    cdef list largest_first(self):
+        if self.by_size is None:
+            self.by_size = sorted(self.movable.values(), key=order_of)
+        return self.by_size
 
 
 cdef class Movable:
-    """What a search reads of a Pod. ``hint`` is the row where it last found room, or -1; ``order`` sorts the largest Pods first."""
+    """What the compiled code reads of a Pod. ``hint`` is the row where it last found room, or -1; ``order`` sorts the largest first."""
 
-    cdef public Demand demand
-    cdef public Mask mask
-    cdef public Py_ssize_t hint
-    cdef public object order
-    cdef Py_ssize_t screened_row  # where a ``Vacancy`` has put it for the moment
+    def __init__(self, PodInfo info not None, Demand demand not None, created_ns, number):
+        self.info, self.facts, self.uid, self.demand, self.created_ns = info, info.facts, info.uid, demand, created_ns
+        self.order = (-demand.amount_of(0), -demand.amount_of(1), created_ns, number)
+        self.hint, self.moves, self.cost = -1, True, eviction_cost(info.facts.priority, 0)
 
-    cdef inline bint is_before(self, Movable other) except -1:
-        cdef int64_t cpu = self.demand.amount_of(0), other_cpu = other.demand.amount_of(0)
-        return cpu > other_cpu if cpu != other_cpu else self.order < other.order
 
-    def negated_size(self):
-        """(-cpu, -memory), which sorts the largest Pods first."""
-        return -(<Demand?> self.demand).amount_of(0), -self.demand.amount_of(1)
+cpdef double eviction_cost(double priority, double deletion_cost) noexcept:
+    """Karpenter's cost of moving a Pod: 1 + priority / 2^25 + deletion cost / 2^27, from 0 to 10."""
+    return min(max(1 + priority / (1 << 25) + deletion_cost / (1 << 27), 0), 10)
 
 
 cdef class Search:
@@ -87,12 +91,6 @@ cdef class Search:
 
     With ``wraps``, a Pod's hint is tried first, and a search starts at ``cursor``, after the previous match.
     """
-
-    cdef Rows rows
-    cdef const int64_t[::1] order_K
-    cdef uint8_t[::1] open_N
-    cdef bint wraps
-    cdef public Py_ssize_t cursor
 
     def __init__(self, Rows rows not None, const int64_t[::1] order_K not None, bint wraps=False, Py_ssize_t cursor=0):
         cdef Py_ssize_t index
@@ -131,17 +129,6 @@ cdef class Search:
                     self.cursor, pod.hint = index, row
                 return row
         return -1
-
-    cdef inline bint takes(self, Py_ssize_t row, Mask mask, Demand demand) noexcept:
-        cdef Py_ssize_t index, column
-        if demand is not None:
-            for index in range(demand.size):
-                column = demand.columns[index]
-                if demand.amounts[index] > self.rows.allocatable_NR[row, column] - self.rows.used_NR[row, column]:
-                    return False
-            if self.rows.count_N[row] >= self.rows.count_max_N[row]:
-                return False
-        return self.open_N[row] and mask.allows(row)
 
 
 cdef class Sieve:
@@ -224,7 +211,7 @@ cdef class Vacancy:
         """The index from ``start`` on of the first row that may be removable alone, or their number. A negative price rules nothing out."""
         cdef Py_ssize_t index
         for index in range(start, min(row_K.shape[0], price_K.shape[0])):
-            if price_K[index] < 0 or self.is_alone_possible(row_K[index], largest_first(at[row_K[index]]), price_K[index]):
+            if price_K[index] < 0 or self.is_alone_possible(row_K[index], (<Host?> at[row_K[index]]).largest_first(), price_K[index]):
                 return index
         return row_K.shape[0]
 
@@ -240,7 +227,7 @@ cdef class Vacancy:
         """Whether these nodes may be removable together for a replacement below this price, or for none."""
         cdef list pods = []
         for node in nodes:
-            pods += largest_first(node)
+            pods += (<Host?> node).largest_first()
         pods.sort(key=order_of)
         closed = [(node.row, self.close(node.row)) for node in nodes]
         try:
@@ -305,13 +292,6 @@ cdef class Vacancy:
             else:
                 return True
         return False
-
-
-cdef list largest_first(node):
-    """A node's movable Pods by their ``order``; cached in ``by_size``."""
-    if node.by_size is None:
-        node.by_size = sorted(node.movable.values(), key=order_of)
-    return node.by_size
 
 
 def order_of(Movable pod not None):
