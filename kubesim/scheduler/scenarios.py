@@ -68,7 +68,8 @@ class ScenarioRun:
         config = SchedulerConfig(tie_break=FIRST)
         if "config" in scenario:
             config = replace(read_configuration(_configuration(scenario["config"]), FIRST), percentage=100)
-        self.engine = SchedulingEngine(replace(config, tries_all_nodes=True), plugins=plugins)
+        replacements = [plugin for plugin in plugins if config.enables(plugin.name)]
+        self.engine = SchedulingEngine(replace(config, tries_all_nodes=True), plugins=replacements)
         classes = scenario.get("priorityClasses") or ()
         self._classes = {found["metadata"]["name"]: found for found in classes}
         self._default_class = next((found for found in classes if found.get("globalDefault")), None)

@@ -97,7 +97,7 @@ def test_an_expression_has_its_value(expression: str, value: Any) -> None:
         ("optional.none().value()", "optional.none() dereference"),
         ("[].min()", "min called on empty list"),
         ("'a'.size(1)", "no such overload"),
-        ("int('x')", 'parsing "x": invalid syntax'),
+        ("int('x')", "type conversion error from 'string' to 'int'"),
     ],
 )
 def test_an_evaluation_that_fails_says_why(expression: str, message: str) -> None:
