@@ -12,6 +12,7 @@ from kubesim.types import Object
 FINISHED = ("Succeeded", "Failed")
 PREEMPTED = "PreemptionByScheduler"
 _LACK = "Insufficient "
+_COUNT = re.compile(r"(?:^|, )\d+ ")
 _NO_NODE = re.compile(r"0/\d+ nodes are available: (.*?)\.(?: |$)", re.DOTALL)
 
 
@@ -71,9 +72,12 @@ def outcome_of(pod: Object, unbound_status: Object | None, ended: bool) -> PodOu
 def _cause(message: str) -> str:
     """The scheduler's message without its node counts, so that equal causes are equal strings."""
     found = _NO_NODE.match(message)
-    if found is None:
-        return message
-    reasons = sorted(set(re.split(r"(?:^|, )\d+ ", found[1].replace(SHARE_RESOURCE, "gpu").replace(_LACK + GPU, _LACK + "gpu"))))
+    return message if found is None else _joined(tuple(_COUNT.split(found[1])))
+
+
+@lru_cache(maxsize=1024)
+def _joined(counted: tuple[str, ...]) -> str:
+    reasons = sorted({reason.replace(SHARE_RESOURCE, "gpu").replace(_LACK + GPU, _LACK + "gpu") for reason in counted})
     lacking = ", ".join(reason.removeprefix(_LACK) for reason in reasons if reason.startswith(_LACK))
     return "; ".join(filter(None, [lacking and _LACK + lacking, *(reason for reason in reasons if not reason.startswith(_LACK))]))
 

@@ -6,7 +6,9 @@ import numpy as np
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from kubesim._core.scheduler.relocation import Mask, Vacancy
 from kubesim.api.node_template import NodeTemplate
+from kubesim.autoscaler.packing import place_all
 from kubesim.autoscaler.records import READY
 from kubesim.autoscaler.trial import Trial
 from kubesim.autoscaler.view import View
@@ -72,4 +74,27 @@ def test_the_columns_follow_the_pods_of_each_node():
             pods = [each for each in view.pods.values() if each.obj["spec"]["nodeName"] == node.name]
             assert view.columns.movable_count_N[node.row] == view.columns.cost_N[node.row] == view.table.pod_count_N[node.row] == len(pods)
             assert view.columns.intricate_count_N[node.row] == sum(not each.is_simple for each in pods)
+    view.table.check()
+
+
+def test_the_screen_agrees_with_a_plain_first_fit_over_many_nodes():
+    rng, view = random.Random(3), View()
+    template = NodeTemplate({"metadata": {"labels": {}}, "status": {"allocatable": {"cpu": "8", "memory": "8Gi", "pods": "9"}}})
+    for number in range(150):
+        view.set_node(template.named(f"n{number}"), 0)
+        for index in range(3):
+            requests = {"cpu": f"{rng.randrange(1300, 2660)}m", "memory": f"{rng.randrange(1300, 2730)}Mi"}
+            spec = {"nodeName": f"n{number}", "containers": [{"name": "main", "resources": {"requests": requests}}]}
+            view.set_pod({"metadata": {"name": f"p{number}-{index}", "namespace": "default"}, "spec": spec}, 0)
+    view.filters.refresh_masks()
+    rows, no_choices = np.array(rng.sample(sorted(view.at), 150)), (np.zeros((0, len(view.table.columns)), np.int64), np.zeros(0))
+    vacancy = Vacancy(Trial(view).search(rows), Trial(view).search(rows), [], Mask(np.zeros(0, bool)), *no_choices)
+    answers = []
+    for _ in range(200):
+        nodes = rng.sample(list(view.nodes.values()), rng.randrange(1, 40))
+        with Trial(view) as trial:
+            pods = sorted((each for node in nodes for each in node.movable.values()), key=lambda each: each.order)
+            answers.append(not place_all(trial, pods, trial.search(rows[~np.isin(rows, [node.row for node in nodes])])))
+        assert vacancy.is_possible(nodes, 0) == answers[-1]
+    assert 20 < sum(answers) < 180
     view.table.check()

@@ -112,7 +112,11 @@ def test_a_shared_rejection_says_what_a_diagnosis_says():
             disturb(engine, rng, f"p{step}")
         if step % 200 == 199:
             engine.add_node({**node("n0", cpu="4", memory="8Gi"), "spec": {"unschedulable": step < 300}})
+        if step % 30 == 29:
+            taints = rng.choice([[], [{"key": "closed", "effect": "NoSchedule"}]])
+            engine.add_node({**node(f"tiny{rng.randrange(3)}", cpu="100m", memory="8Gi"), "spec": {"taints": taints}})
         spec = rng.choice([{}, {}, {"nodeSelector": {"odd": "1"}}, {"priority": 5}, {"priority": 5, "preemptionPolicy": "Never"}])
+        spec = spec | rng.choice([{}, {"tolerations": [{"operator": "Exists"}]}])
         info = engine.memo.info(random_pod(rng, "asked", **spec))
         brief, full = engine.decide(info, brief=True), engine.decide(info)
         if not full.node_name:

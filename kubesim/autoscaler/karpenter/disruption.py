@@ -5,6 +5,7 @@ Upstream: pkg/controllers/disruption/{controller,queue}.go, nodeclaim/expiration
 
 from collections.abc import Callable
 from functools import partial
+from operator import attrgetter
 
 from kubesim.api.meta import labels_of
 from kubesim.autoscaler.base import Autoscaler
@@ -150,10 +151,11 @@ class Disruption:
         if version == self._expiry_version:
             return
         self._expiry_version = version
-        for node in [node for node in self._expiries if view.at.get(node.row) is not node]:
+        nodes, by_row = dict.fromkeys(view.at.values()).keys(), attrgetter("row")
+        for node in sorted(self._expiries.keys() - nodes, key=by_row):
             self._kernel.cancel(self._expiries.pop(node))
-        for row in (view.columns.group_N >= 0).nonzero()[0].tolist():
-            if (node := view.at[row]) not in self._expiries and self._pool(node).expire_after_ns < NEVER:
+        for node in sorted(nodes - self._expiries.keys(), key=by_row):
+            if view.columns.group_N[node.row] >= 0 and self._pool(node).expire_after_ns < NEVER:
                 is_own = self._state.has_own_pools and NODE_POOL_LABEL in labels_of(node.obj)
                 born_ns = node.created_ns if is_own else max(node.created_ns, self._autoscaler.start_ns)
                 due_ns = whole_tick(max(born_ns + self._pool(node).expire_after_ns, self._kernel.now_ns))
