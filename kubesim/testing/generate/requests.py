@@ -14,19 +14,20 @@ from kubesim.testing.exploration.candidates import LONG_SECONDS, SHORT_SECONDS
 from kubesim.testing.exploration.frameworks import KOPF_AGENT
 
 VERBS = {"write": api.WRITES, "update": ("update",), "get": ("get",), "event": ("watch",)}
-SKIPPED = (0, 0, 0, 1, 1, 2, 3, 4, 6, 9)  # most examples have few requests
+SKIPPED = (0, 0, 0, 0, 0, 0, 1, 1, 2, 3, 4, 6, 9)  # most examples have few requests
 
 
 class RequestFault(NamedTuple):
     """A fault at the next write, update, get or watch event of the controllers, ``after`` so many others.
 
-    With ``stale_cache``, the controller retries or restarts with a cache that lacks the write.
+    With ``stale_cache``, the controller retries or restarts with a cache that lacks the write. It hits ``times`` requests in a row.
     """
 
     kind: str
     at: str = "write"
     after: int = 0
     stale_cache: bool = False
+    times: int = 1
 
 
 SHAPES = (
@@ -34,6 +35,7 @@ SHAPES = (
     RequestFault(api.CRASH_BEFORE), RequestFault(api.CRASH_AFTER), RequestFault(api.CRASH_AFTER, stale_cache=True),
     RequestFault(api.CONCURRENT, "update"), RequestFault(api.INTERNAL, "get"),
     RequestFault(api.DELAY_EVENT, "event"), RequestFault(api.COALESCE, "event"),
+    RequestFault(api.INTERNAL, times=2), RequestFault(api.INTERNAL, times=4),  # a later reconcile often repairs a single swallowed error
 )  # fmt: skip
 
 
@@ -66,7 +68,7 @@ class RequestFaults:
     def arm(self, wanted: RequestFault) -> None:
         """Let a fault wait for its request."""
         seconds = LONG_SECONDS if wanted.kind == api.COALESCE else SHORT_SECONDS
-        fault = _OwnRequest(wanted.kind, VERBS[wanted.at], after=wanted.after, times=1, delay_ns=seconds * SECOND)
+        fault = _OwnRequest(wanted.kind, VERBS[wanted.at], after=wanted.after, times=wanted.times, delay_ns=seconds * SECOND)
         if wanted.stale_cache and wanted.kind == api.CRASH_AFTER:
             fault.lag, fault.delay_ns = 1, 0
         elif wanted.stale_cache:
