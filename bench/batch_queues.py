@@ -38,6 +38,7 @@ def main(log: Path, accasim: str, load: float, jobs: int | None) -> None:
     """Replay the log in both simulators, and check that both run every job and agree under fifo."""
     text, processors = prepared(log, load, jobs)
     rows = []
+    kubesim.replay([{"arrival": 0, "duration": 1, "cpu": 1}], 1, queue="backfill")  # imports count on neither side
     with TemporaryDirectory() as folder:
         path = Path(folder, "jobs.swf")
         path.write_text(text)
