@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from types import FrameType
 
-from kubesim.drive.collector import POSTPONEMENT
+from kubesim.collector import POSTPONEMENT
 from kubesim.kernel.loop import Kernel
 
 QUIET = "quiet"  # nothing is left to do

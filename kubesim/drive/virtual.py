@@ -3,7 +3,7 @@
 from collections.abc import Callable
 
 from kubesim._core.kernel.agenda import TIME_NS_MAX
-from kubesim.drive.collector import POSTPONEMENT
+from kubesim.collector import POSTPONEMENT
 from kubesim.drive.session import DEADLINE, PREDICATE, QUIET, STOPPED, session, steady_collector
 from kubesim.kernel.loop import Kernel
 

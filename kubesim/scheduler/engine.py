@@ -20,6 +20,7 @@ import numpy as np
 from kubesim.api.plain import Interner
 from kubesim.api.problems import Problem
 from kubesim.api.resizes import held_spec
+from kubesim.collector import POSTPONEMENT
 from kubesim.kernel.rng import Stream
 from kubesim.scheduler.cache import NOTHING, Cache
 from kubesim.scheduler.contract import CycleError, Handle, Plugin
@@ -207,6 +208,7 @@ class SchedulingEngine:
         taken_back.unschedulable_plugins = (refused[0],)
         return taken_back
 
+    @POSTPONEMENT.during_call()
     def schedule_all(self, pods: Iterable[Object]) -> list[Decision]:
         """Schedule Pods in order, with the same results as ``schedule``. Consecutive Pods of one template are placed as a batch."""
         infos = [self._info(pod) for pod in pods]
