@@ -73,8 +73,7 @@ class Hosting:
         controller: Controller
         try:
             if isinstance(operator, str | Path) or callable(operator):
-                from kubesim.server.operators.kopf_operator import KopfOperator
-                from kubesim.server.operators.program import Program
+                from kubesim.server.operators.kopf_operator import KopfOperator, Program
 
                 controller = KopfOperator(self.supervisor, name, Program([operator, *more], namespaces, env), timeout)
             elif more or namespaces:
