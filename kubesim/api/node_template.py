@@ -71,7 +71,7 @@ class NodeTemplates:
     """Makes templates from the objects of a cluster. Construction reads them once; a template then costs its pool's size."""
 
     def __init__(self, objects: ObjectsOf) -> None:
-        self._nodes = list(objects("nodes"))
+        self.nodes = list(objects("nodes"))
         self._drivers = {name_of(each): value_at(each, "spec.drivers") or () for each in objects(CSI_NODES)}
         self._slices = _grouped((each["spec"].get("nodeName"), each["spec"]) for each in objects(SLICES))
         self._mirrors = _grouped((pod["spec"].get("nodeName"), pod) for pod in objects("pods") if MIRROR in annotations_of(pod))
@@ -79,8 +79,8 @@ class NodeTemplates:
         self._capacities = _grouped((pair, each) for each in given for pair in (value_at(each, "nodeTopology.matchLabels") or {}).items())
         keys = [key for drivers in self._drivers.values() for driver in drivers for key in driver.get("topologyKeys") or ()]
         keys += [key for volume in objects("persistentvolumes") for key in affinity_keys(volume)]
-        self._machine_labels = MachineLabels(self._nodes, keys)
-        self._places = {zone_of(node): {key: value for key, value in labels_of(node).items() if is_place(key)} for node in self._nodes}
+        self._machine_labels = MachineLabels(self.nodes, keys)
+        self._places = {zone_of(node): {key: value for key, value in labels_of(node).items() if is_place(key)} for node in self.nodes}
 
     def of(self, members: Sequence[Object], zone: str = "", like: Object | None = None) -> NodeTemplate:
         """The template of a pool with these nodes, in a zone.
@@ -100,7 +100,7 @@ class NodeTemplates:
         taints = [taint for taint in lasting_taints(alike[0]) if all(taint in lasting_taints(node) for node in alike)]
         status = {key: _usual_amounts([value_at(node, f"status.{key}") or {} for node in alike]) for key in ("capacity", "allocatable")}
         node = {"metadata": {"labels": labels}, "spec": {"taints": taints}, "status": status}
-        return NodeTemplate(node, own, self._usual_drivers(alike), self._devices(alike), self._disks(alike), self._static_pods(alike))
+        return NodeTemplate(node, own, self.usual_drivers(alike), self._devices(alike), self._disks(alike), self._static_pods(alike))
 
     def _common_labels(self, nodes: Sequence[Object], zone: str) -> dict[str, str]:
         """Those of all nodes, and those that follow the zone: each zone has one value, and several nodes of this zone show it."""
@@ -108,7 +108,7 @@ class NodeTemplates:
         zonal = _common(local) if len(local) > 1 else {}
         return {key: value for key, value in zonal.items() if all(key in labels_of(node) for node in nodes)} | _common(nodes)
 
-    def _usual_drivers(self, nodes: Sequence[Object]) -> list[Object]:
+    def usual_drivers(self, nodes: Sequence[Object]) -> list[Object]:
         """A driver that most nodes have, with the median of its limits. A young node may not have registered it yet."""
         entries = _grouped((each["name"], each) for node in nodes for each in self._drivers.get(name_of(node), ()))
         usual = (each for each in entries.values() if 2 * len(each) >= len(nodes))

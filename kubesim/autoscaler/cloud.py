@@ -1,7 +1,7 @@
 """The simulated cloud: what can be launched where, at what price, how soon, and what is sold out."""
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 
 from kubesim.api.gpus import GPU, MODEL_LABEL
@@ -115,13 +115,9 @@ def make_cloud(pools: Sequence[Pool], objects: ObjectsOf) -> Cloud:
             members[pool.name].append(node)
     templates = NodeTemplates(objects)
     for pool in pools:
-        for zone in pool.zones or _zones(members[pool.name]) or _zones(nodes) or [""]:
-            cloud.offerings += _offerings(pool, zone, templates.of(members[pool.name], zone), cloud.has_prices)
+        for zone, template in pool.fresh_nodes(members[pool.name], templates).items():
+            cloud.offerings += _offerings(pool, zone, template, cloud.has_prices)
     return cloud
-
-
-def _zones(nodes: Iterable[Object]) -> list[str]:
-    return sorted(set(map(zone_of, nodes)) - {""})
 
 
 def _shape(node: Object) -> str:
@@ -160,9 +156,7 @@ def _inferred_pools(nodes: Sequence[Object], pool_name: Callable[[Object], str])
 
 def _offerings(pool: Pool, zone: str, like: NodeTemplate, has_prices: bool) -> list[Offering]:
     prices = {pool.capacity_type: pool.price} | ({} if pool.spot_price is None else {SPOT: pool.spot_price})
-    node = without_field(from_template(pool.template(zone, like.node), ""), ("metadata", "name"))
-    if not pool.allocatable:
-        node = {**node, "status": {**node["status"], "capacity": {**node["status"]["capacity"], **like.node["status"]["capacity"]}}}
+    node = without_field(from_template(like.node, ""), ("metadata", "name"))
     offerings = []
     for capacity_type, price in prices.items():
         told = {key: values[capacity_type != SPOT] for key, values in SPOT_LABELS.items() if key in labels_of(node) or key == CAPACITY_TYPE}

@@ -40,6 +40,7 @@ CONTROLLERS = {
 POD_PARTS = (
     "spec", "metadata.labels", "metadata.annotations", "metadata.ownerReferences", "metadata.deletionTimestamp",
     "status.phase=Succeeded|Failed", "status.conditions.PodScheduled=False", "status.nominatedNodeName", "status.startTime",
+    "status.conditions.Ready=True",
 )  # fmt: skip
 NODE_PARTS = ("spec", "metadata.labels", "metadata.annotations", "status.allocatable", "status.conditions.Ready=True")
 WITH_STATUS = (

@@ -1,20 +1,26 @@
-"""Which Pods keep their node, by the rules of Cluster Autoscaler and of Karpenter.
+"""Which Pods keep their node, by the rules of Cluster Autoscaler and of Karpenter. ``plan`` obeys both.
 
-Upstream: cluster-autoscaler/simulator/drainability/rules; karpenter/pkg/controllers/state/statenode.go.
+Upstream: cluster-autoscaler/simulator/drainability/rules; karpenter/pkg/controllers/state/statenode.go, pkg/utils/pdb.
 """
 
 from collections import Counter
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from kubesim.api.conditions import status_of
+from kubesim.api.meta import annotations_of
 from kubesim.autoscaler.options import DrainOptions
 from kubesim.autoscaler.records import CA_PREFIX, DO_NOT_DISRUPT, SAFE_TO_EVICT, Pod
 from kubesim.autoscaler.view import View
 from kubesim.kernel.time import format_duration, parse_duration, parse_time
+from kubesim.kubelet.admission import tolerates
+from kubesim.types import Object
 
 SCALE_DOWN_DISABLED = f"{CA_PREFIX}scale-down-disabled"
 LOCAL_VOLUMES = f"{CA_PREFIX}safe-to-evict-local-volumes"
 REPLICATING = frozenset(("ReplicaSet", "ReplicationController", "StatefulSet", "Job"))
+NODE_REASONS = {SCALE_DOWN_DISABLED: "ScaleDownDisabledAnnotation", DO_NOT_DISRUPT: "DoNotDisrupt"}
+DISRUPTED = {"key": "karpenter.sh/disrupted", "effect": "NoSchedule"}
 
 
 class Stay(NamedTuple):
@@ -23,6 +29,11 @@ class Stay(NamedTuple):
     reason: str
     message: str
     until_ns: int = 0
+
+
+def node_blocker(node: Object, annotation: str) -> Stay | None:
+    """Whether a node has this autoscaler's annotation against its removal."""
+    return Stay(NODE_REASONS[annotation], f'it has {annotation}: "true"') if annotations_of(node).get(annotation) == "true" else None
 
 
 def first_blocker(view: View, pods: Iterable[Pod], options: DrainOptions, now_ns: int, spent: Counter[str] | None = None) -> Stay | None:
@@ -53,7 +64,7 @@ def drain_blocker(view: View, pod: Pod, options: DrainOptions, now_ns: int, spen
         return _system_pod(pod, options.blocking_system_pod_distruption_timeout_ns, now_ns)
     if safe == "false":
         return Stay("NotSafeToEvictAnnotation", f'{what} has {SAFE_TO_EVICT}: "false"')
-    if options.skip_nodes_with_local_storage and (volume := local_volume(pod)):
+    if options.skip_nodes_with_local_storage and (volume := local_volume(pod.obj)):
         return Stay("LocalStorageRequested", f"{what} has local storage in the volume {volume}")
     return _exhausted(what, {name: allowed - (spent[name] if spent else 0) for name, allowed in budgets.items()})
 
@@ -65,10 +76,10 @@ def _system_pod(pod: Pod, age_ns: int, now_ns: int) -> Stay | None:
     return Stay("UnmovableKubeSystemPod", message, pod.created_ns + age_ns + 1)
 
 
-def local_volume(pod: Pod) -> str:
+def local_volume(pod: Object) -> str:
     """The name of a Pod's first volume on the node's disk that is not marked as safe to lose, or ""."""
-    safe = pod.annotations.get(LOCAL_VOLUMES, "").split(",")
-    for volume in pod.obj["spec"].get("volumes") or ():
+    safe = annotations_of(pod).get(LOCAL_VOLUMES, "").split(",")
+    for volume in pod["spec"].get("volumes") or ():
         is_local = "hostPath" in volume or ("emptyDir" in volume and (volume["emptyDir"] or {}).get("medium") != "Memory")
         if is_local and volume["name"] not in safe:
             return str(volume["name"])
@@ -101,6 +112,9 @@ def disruption_blocker(view: View, pod: Pod, now_ns: int) -> Stay | None:
     if stay or not view.budgets or pod.is_mirror or pod.info.is_terminating:
         return stay
     budgets, what = view.budgets_of(pod), f"Pod {pod.info.key}"
+    if not budgets or (pod.is_daemon and tolerates(pod.obj["spec"], DISRUPTED)):  # it is never evicted
+        return None
     if len(budgets) > 1:
         return Stay("SeveralPdbs", f"{what} is covered by several PodDisruptionBudgets ({', '.join(budgets)}), so it cannot be evicted")
-    return _exhausted(what, budgets)
+    policy = view.budgets[next(iter(budgets))]["spec"].get("unhealthyPodEvictionPolicy")
+    return None if policy == "AlwaysAllow" and status_of(pod.obj, "Ready") == "False" else _exhausted(what, budgets)

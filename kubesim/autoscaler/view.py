@@ -8,8 +8,9 @@ from kubesim._core.scheduler.ledger import Ledger
 from kubesim._core.scheduler.relocation import rows_in
 from kubesim.api import selectors
 from kubesim.api.conditions import get_condition
-from kubesim.api.meta import name_of, namespace_of
+from kubesim.api.meta import key_of, name_of, namespace_of
 from kubesim.api.node_template import NodeTemplate, ObjectsOf
+from kubesim.api.selector_index import SelectorIndex
 from kubesim.autoscaler.daemons import Daemons
 from kubesim.autoscaler.filters import Filters
 from kubesim.autoscaler.records import DELETING, DO_NOT_DISRUPT, PROBE, READY, UNREADY, UPCOMING, Columns, Node, Pod
@@ -45,7 +46,7 @@ class View(Ledger):
 
     Attributes:
         pending: The Pods that the scheduler found unschedulable and has not nominated, by uid.
-        budgets: PodDisruptionBudgets by namespace and name, each as (selector, allowed disruptions).
+        budgets: The PodDisruptionBudgets, by ``namespace/name``.
         undisruptable: The uids of the Pods with Karpenter's annotation.
     """
 
@@ -67,7 +68,8 @@ class View(Ledger):
         self.filters = Filters(self.engine)
         self.daemons = Daemons(self.make_pod)
         self.at: dict[int, Node] = {}  # by row
-        self.budgets: dict[str, dict[str, tuple[selectors.Selector, int]]] = {}
+        self.budgets: dict[str, Object] = {}
+        self._budget_index: SelectorIndex[str] = SelectorIndex()
         self.has_controller: Callable[[str, str, str], bool] = lambda kind, namespace, name: True
         self.replaces_bare_pods = False  # true in a replay, which submits an evicted Pod again
         self._companions: dict[str, list[tuple[str, Object]]] = {}
@@ -177,8 +179,8 @@ class View(Ledger):
         if resource == DAEMON_SETS:
             self.daemons.set(obj)
         elif resource == BUDGETS:
-            allowed = (obj.get("status") or NOTHING).get("disruptionsAllowed", 0)
-            self.budgets.setdefault(namespace_of(obj), {})[name_of(obj)] = (selectors.from_object(obj["spec"].get("selector")), allowed)
+            self.budgets[key_of(obj)] = obj
+            self._budget_index.set(key_of(obj), selectors.from_object(obj["spec"].get("selector")), [namespace_of(obj)])
         else:
             self.engine.set_object(WATCHED[resource], obj)
 
@@ -188,12 +190,12 @@ class View(Ledger):
         if resource == DAEMON_SETS:
             self.daemons.remove(obj)
         elif resource == BUDGETS:
-            del self.budgets[namespace_of(obj)][name_of(obj)]
+            del self.budgets[key_of(obj)]
+            self._budget_index.remove(key_of(obj))
         else:
             self.engine.remove_object(WATCHED[resource], obj)
 
     def budgets_of(self, pod: Pod) -> dict[str, int]:
         """The disruptions that each PodDisruptionBudget of a Pod allows, by ``namespace/name``."""
-        namespace, labels = pod.info.namespace, pod.info.labels
-        budgets = self.budgets.get(namespace, NOTHING).items()
-        return {f"{namespace}/{name}": allowed for name, (selector, allowed) in budgets if selector.matches(labels)}
+        names = sorted(self._budget_index.selecting(pod.info.namespace, pod.info.labels)) if self.budgets else ()
+        return {name: (self.budgets[name].get("status") or NOTHING).get("disruptionsAllowed", 0) for name in names}

@@ -1,63 +1,46 @@
-"""Why a node must stay, whatever room the others have."""
+"""Why a node must stay, whatever room the others have: both autoscalers' drain rules, and the work and data that a plan must keep."""
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 
-from kubesim.api.conditions import is_true
 from kubesim.api.documents import value_at
-from kubesim.api.meta import annotations_of, controller_of, key_of, labels_of, name_of
+from kubesim.api.meta import labels_of, name_of
 from kubesim.api.node_labels import is_control_plane, is_place
-from kubesim.autoscaler.drain_rules import SCALE_DOWN_DISABLED
-from kubesim.autoscaler.records import DO_NOT_DISRUPT, SAFE_TO_EVICT
+from kubesim.autoscaler.drain_rules import NODE_REASONS, Stay, disruption_blocker, drain_blocker, node_blocker
+from kubesim.autoscaler.options import DrainOptions
+from kubesim.autoscaler.records import SAFE_TO_EVICT, Pod
+from kubesim.autoscaler.view import BUDGETS, View
 from kubesim.cluster.cluster import Cluster
-from kubesim.cluster.draining import BUDGETS
 from kubesim.kubelet.admission import matches_node
 from kubesim.types import Object
-from kubesim.whatif import availability
 from kubesim.whatif.pods import is_replaceable
 
 DO_NOT_EVICT = "karpenter.sh/do-not-evict"  # the earlier name of do-not-disrupt
-PROTECTED = frozenset(((SCALE_DOWN_DISABLED, "true"), (SAFE_TO_EVICT, "false"), (DO_NOT_EVICT, "true")))
+RULES = DrainOptions(skip_nodes_with_system_pods=False, skip_nodes_with_local_storage=False, skip_nodes_with_custom_controller_pods=False)
 
 
 def must_stay(cluster: Cluster, movable: Mapping[str, Sequence[Object]]) -> dict[str, str]:
     """The reason for each such node. ``movable`` has the Pods that a drain of each node would evict."""
-    reasons, budgets = dict(_with_data(cluster)), availability.of_budgets(cluster)
-    statuses = {key_of(each): each.get("status", {}) for each in cluster.objects(BUDGETS)}
+    reasons, view, now_ns = dict(_with_data(cluster)), View(), cluster.kernel.now_ns
+    for budget in cluster.objects(BUDGETS):  # a plan waits for a budget, unless that never allows an eviction
+        is_closed = 0 < (value_at(budget, "status.expectedPods") or 0) <= budget["status"].get("desiredHealthy", 0)
+        view.set_object(BUDGETS, {**budget, "status": {"disruptionsAllowed": int(not is_closed)}})
     for node in cluster.objects("nodes"):
-        pods = movable[name_of(node)]
-        found = [
-            *(["it is a control plane node"] if is_control_plane(node) else ()),
-            *(f"it has the annotation {text}" for text in _protections(node)),
-            *(f"Pod {key_of(pod)} {why}" for pod in pods for why in _pod_reasons(pod, budgets.selecting(pod), statuses)),
-        ]
-        if found:
-            reasons[name_of(node)] = found[0]
+        stays = [Stay("NotAutoscaled", "it is a control plane node")] if is_control_plane(node) else []
+        stays += filter(None, (node_blocker(node, annotation) for annotation in NODE_REASONS))
+        for pod in map(view.make_pod, movable[name_of(node)]):
+            stays += filter(None, (drain_blocker(view, pod, RULES, now_ns), disruption_blocker(view, pod, now_ns), _lost_work(pod)))
+        if stays:
+            reasons[name_of(node)] = stays[0].message
     return reasons
 
 
-def has_scratch_data(pod: Object) -> bool:
-    """Whether a Pod leaves files on its node that its replacement does not get."""
-    return any("emptyDir" in volume or "hostPath" in volume for volume in pod["spec"].get("volumes", ()))
-
-
-def _protections(obj: Object) -> list[str]:
-    """The annotations against scale-down. do-not-disrupt may be a duration, which counts even if it is over."""
-    pairs = annotations_of(obj).items()
-    return [f'{key}: "{value}"' for key, value in pairs if (key, value) in PROTECTED or (key == DO_NOT_DISRUPT and value != "false")]
-
-
-def _pod_reasons(pod: Object, budgets: Sequence[str], statuses: Mapping[str, Object]) -> Iterator[str]:
-    yield from (f"has the annotation {text}" for text in _protections(pod))
-    if controller_of(pod) is None:
-        yield "has no controller that would replace it"
-    elif not is_replaceable(pod) and annotations_of(pod).get(SAFE_TO_EVICT) != "true":
-        yield "runs to completion, and would lose its work"
-    if len(budgets) > 1:
-        yield f"is covered by several PodDisruptionBudgets, which refuse every eviction: {', '.join(budgets)}"
-    for name in budgets if is_true(pod, "Ready") else ():
-        if 0 < statuses[name].get("expectedPods", 0) <= statuses[name].get("desiredHealthy", 0):
-            yield f"is covered by the PodDisruptionBudget {name}, which never allows an eviction"
+def _lost_work(pod: Pod) -> Stay | None:
+    """A plan destroys no work, even where an autoscaler would."""
+    if pod.annotations.get(DO_NOT_EVICT) == "true":
+        return Stay("DoNotDisrupt", f'Pod {pod.info.key} has {DO_NOT_EVICT}: "true"')
+    is_released = any(pod.owner) and pod.annotations.get(SAFE_TO_EVICT) == "true"
+    return None if is_released or is_replaceable(pod.obj) else Stay("LosesWork", f"Pod {pod.info.key} would lose its work")
 
 
 def _with_data(cluster: Cluster) -> Iterator[tuple[str, str]]:

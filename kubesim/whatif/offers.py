@@ -2,11 +2,9 @@
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import replace
 from itertools import count, cycle, islice
 from typing import NamedTuple
 
-from kubesim.api.node_labels import ZONE, zone_of
 from kubesim.api.node_template import NodeTemplate, NodeTemplates
 from kubesim.cluster.cluster import Cluster
 from kubesim.types import Object
@@ -57,15 +55,9 @@ def outcome_of(placed: Sequence[tuple[str, Object]], pending: Sequence[tuple[str
 
 
 def offers_of(cluster: Cluster, pools: Sequence[Pool]) -> list[Offer]:
-    """An offer for each pool and zone, the dearest first. A pool without nodes has the storage drivers of the cluster."""
-    nodes, templates, offers = list(cluster.objects("nodes")), NodeTemplates(cluster.objects), []
-    for pool in sorted(pools, key=lambda pool: -pool.price):
-        members = [node for node in nodes if pool.has(node)]
-        drivers = () if members else templates.of(nodes).drivers
-        for zone in pool.zones or ([pool.labels[ZONE]] if ZONE in pool.labels else sorted(set(map(zone_of, members or nodes)))) or [""]:
-            like = templates.of(members, zone)
-            offers.append(Offer(pool, zone, replace(like, node=pool.template(zone, like.node), drivers=like.drivers or drivers)))
-    return offers
+    """An offer for each pool and zone, the dearest first."""
+    templates, pools = NodeTemplates(cluster.objects), sorted(pools, key=lambda pool: -pool.price)
+    return [Offer(pool, *each) for pool in pools for each in pool.fresh_nodes(list(filter(pool.has, templates.nodes)), templates).items()]
 
 
 class Greedy:

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from kubesim.api import quantity
 from kubesim.api.meta import key_of, name_of, namespace_of
 from kubesim.api.resources import node_amounts
+from kubesim.autoscaler.drain_rules import local_volume
 from kubesim.cluster.cluster import Cluster, Source
 from kubesim.report import Section
 from kubesim.report.units import counted
@@ -18,7 +19,6 @@ from kubesim.whatif.demand import Demand, as_simulated, waiting_demand
 from kubesim.whatif.drains import drain_patiently
 from kubesim.whatif.growing import Growth
 from kubesim.whatif.isolation import LEAD_IN, Progress, Trials, on_copy, settle
-from kubesim.whatif.keeping import has_scratch_data
 from kubesim.whatif.needs import Supply
 from kubesim.whatif.offers import Offer
 from kubesim.whatif.pods import workload_of
@@ -195,7 +195,7 @@ class _Planner:
         answer.remove = [{"node": name, "pool": candidates[name].name, "price": candidates[name].price} for name in names]
         answer.kept = shrinkage.reasons(set(names))
         self._take_costs(search, answer.cost_before - sum(pool.price for pool in candidates.values()))
-        if leaving := [pod for name in names for pod in shrinkage.movable[name] if has_scratch_data(pod)]:
+        if leaving := [pod for name in names for pod in shrinkage.movable[name] if local_volume(pod)]:
             answer.lost_data = list(map(key_of, leaving))
             workloads = sorted({workload_of(cluster, pod) for pod in leaving})
             answer.warnings.append(f"Pods on the removed nodes leave their emptyDir and hostPath data behind: {some(workloads)}")

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from math import isfinite
 from pathlib import Path
 from typing import Any
@@ -10,7 +10,8 @@ from typing import Any
 from kubesim.api import files, quantity, selectors
 from kubesim.api.checker import Checker, Record, check, is_number, list_of, mapping_of, satisfying, whole
 from kubesim.api.meta import labels_of
-from kubesim.api.node_labels import INSTANCE_TYPE
+from kubesim.api.node_labels import INSTANCE_TYPE, zone_of
+from kubesim.api.node_template import NodeTemplate, NodeTemplates
 from kubesim.api.plain import Interner
 from kubesim.api.problems import refusal
 from kubesim.kernel.time import MINUTE, read_duration
@@ -62,6 +63,17 @@ class Pool:
         metadata = {"labels": labels, "annotations": {PRICE_ANNOTATION: str(self.price)}}
         spec = like.get("spec", {}) if self.taints is None else {"taints": list(self.taints)}
         return {"metadata": metadata, "spec": spec, "status": {"allocatable": allocatable}}
+
+    def fresh_nodes(self, members: Sequence[Object], templates: NodeTemplates) -> dict[str, NodeTemplate]:
+        """A new node in each of its zones, like its ``members``. Without members, it has the storage drivers of the cluster."""
+        zones = self.zones or sorted({self.labels[ZONE]} if ZONE in self.labels else set(map(zone_of, members or templates.nodes)) - {""})
+        drivers, fresh = () if members else templates.usual_drivers(templates.nodes), {}
+        for zone in zones or [""]:
+            like = templates.of(members, zone)
+            node = self.template(zone, like.node)
+            node["status"]["capacity"] = {} if self.allocatable else like.node["status"]["capacity"]
+            fresh[zone] = replace(like, node=node, drivers=like.drivers or drivers)
+        return fresh
 
 
 def pool_groups(pools: Sequence[Pool]) -> list[Object]:

@@ -106,3 +106,9 @@ def test_a_run_says_why_no_node_comes(tmp_path, capsys):
     (tmp_path / "web.json").write_text(json.dumps(deployment("web", 3, cpu="2")))
     assert main(["run", str(tmp_path / "web.json"), "--autoscaler", CA, "--pools", str(tmp_path / "pools.json")]) == 0
     assert " ".join(capsys.readouterr().out.split()).count("max node group size reached") == 1
+
+
+@pytest.mark.parametrize("autoscaler", BOTH)
+def test_a_pool_with_a_zone_label_grows_only_there(autoscaler):
+    pools = [pool("spread", 1, zones=["a", "b"], count=2), pool("pinned", 8, labels={"topology.kubernetes.io/zone": "b"})]
+    assert [each.zone for each in run(autoscaler, pools).autoscaler.cloud.offerings if each.pool.name == "pinned"] == ["b"]

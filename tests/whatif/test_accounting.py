@@ -82,3 +82,18 @@ def test_spare_capacity_that_cannot_be_had_is_named():
 def test_bad_spare_capacity_is_refused(options):
     with pytest.raises(ValueError, match=next(iter(options))):
         whatif.plan(load(node("a")), pools=POOLS, **options)
+
+
+@pytest.mark.parametrize(
+    ("annotation", "is_kept"),
+    [
+        ({"cluster-autoscaler.kubernetes.io/safe-to-evict": "on-completion"}, True),
+        ({"karpenter.sh/do-not-evict": "true"}, True),
+        ({"karpenter.sh/do-not-disrupt": "false"}, False),
+    ],
+)
+def test_a_plan_obeys_the_annotations_of_both_autoscalers(annotation, is_kept):
+    *owners, guarded = app("web", ["a"], spec())
+    guarded["metadata"]["annotations"] = annotation
+    plan = whatif.plan(load(node("a"), node("b"), *owners, guarded, pod("notebook", "b", spec())), pools=POOLS)
+    assert removed(plan) == ([] if is_kept else ["a"]) and is_kept == (next(iter(annotation)) in plan.kept.get("a", ""))

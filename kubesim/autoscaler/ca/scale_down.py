@@ -11,8 +11,7 @@ import numpy as np
 
 from kubesim._core.scheduler.relocation import largest_share
 from kubesim.api.gpus import GPU, SHARE_RESOURCE
-from kubesim.api.meta import annotations_of
-from kubesim.autoscaler.drain_rules import SCALE_DOWN_DISABLED, Stay, first_blocker
+from kubesim.autoscaler.drain_rules import SCALE_DOWN_DISABLED, Stay, first_blocker, node_blocker
 from kubesim.autoscaler.options import CaOptions
 from kubesim.autoscaler.packing import relocate
 from kubesim.autoscaler.records import READY, UNREADY, Node, Pod
@@ -68,9 +67,7 @@ class Removals:
     def attempt(self, node: Node, explains: bool = False) -> Stay | None:
         """Why the node is needed; None if it is not."""
         view, pods = self._trial.view, self._trial.movable(node)
-        if annotations_of(node.obj).get(SCALE_DOWN_DISABLED) == "true":
-            return Stay("ScaleDownDisabledAnnotation", f'it has {SCALE_DOWN_DISABLED}: "true"')
-        if stay := first_blocker(view, pods, self._options, self._now_ns, self._spent):
+        if stay := node_blocker(node.obj, SCALE_DOWN_DISABLED) or first_blocker(view, pods, self._options, self._now_ns, self._spent):
             return stay
         if stuck := relocate(self._trial, node, self.search, explains, DRAINING):
             return Stay("NoPlaceToMovePods", f"Pod {stuck.pod.info.key} fits on no other node" + (stuck.reasons and f": {stuck.reasons}"))

@@ -11,8 +11,7 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from kubesim._core.scheduler.relocation import Search
-from kubesim.api.meta import annotations_of
-from kubesim.autoscaler.drain_rules import Stay, disruption_blocker
+from kubesim.autoscaler.drain_rules import Stay, disruption_blocker, node_blocker
 from kubesim.autoscaler.karpenter.batch import Batch
 from kubesim.autoscaler.karpenter.claims import Claim
 from kubesim.autoscaler.karpenter.node_pools import BALANCED, EMPTY, NEVER, UNDERUTILIZED, WHEN_EMPTY
@@ -103,8 +102,8 @@ class Consolidation:
 
     def blocker(self, node: Node, reason: str) -> Stay | None:
         """What on a node forbids its disruption."""
-        if annotations_of(node.obj).get(DO_NOT_DISRUPT) == "true":
-            return Stay("DoNotDisrupt", f'it has {DO_NOT_DISRUPT}: "true"')
+        if stay := node_blocker(node.obj, DO_NOT_DISRUPT):
+            return stay
         for pod in node.pods.values() if self._view.undisruptable or self._view.budgets else ():
             if stay := disruption_blocker(self._view, pod, self._now_ns):
                 return stay

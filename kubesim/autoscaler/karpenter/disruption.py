@@ -10,7 +10,7 @@ from operator import attrgetter
 from kubesim.api.meta import labels_of
 from kubesim.autoscaler.base import Autoscaler
 from kubesim.autoscaler.drain import NEVER_NS, DrainPolicy
-from kubesim.autoscaler.drain_rules import Stay, do_not_disrupt
+from kubesim.autoscaler.drain_rules import DISRUPTED, Stay, do_not_disrupt
 from kubesim.autoscaler.environment import Alarm, next_period, whole_tick
 from kubesim.autoscaler.karpenter.claims import Claim
 from kubesim.autoscaler.karpenter.consolidation import Command, Consolidation
@@ -21,7 +21,6 @@ from kubesim.kernel.loop import PRIORITY_STANDING
 from kubesim.kernel.time import SECOND, format_duration
 
 POLL_NS, VALIDATION_NS, NOMINATION_NS = 10 * SECOND, 15 * SECOND, 20 * SECOND
-DISRUPTED = {"key": "karpenter.sh/disrupted", "effect": "NoSchedule"}
 METHODS = (Consolidation.emptiness, Consolidation.multi_node, Consolidation.single_node)
 
 
