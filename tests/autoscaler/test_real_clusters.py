@@ -10,6 +10,7 @@ from kubesim.cli.main import main
 from kubesim.cli.options import flag_values
 from tests.autoscaler.objects import BOTH, CA, KARPENTER, changes, node_names, node_pool, pending, pool, requirement, run, warnings
 from tests.snapshot.objects import deployment, dump, obj
+from tests.whatif.dumps import node
 
 AWS, INSTANCE_TYPE = "karpenter.k8s.aws/instance-", "node.kubernetes.io/instance-type"
 
@@ -112,3 +113,14 @@ def test_a_run_says_why_no_node_comes(tmp_path, capsys):
 def test_a_pool_with_a_zone_label_grows_only_there(autoscaler):
     pools = [pool("spread", 1, zones=["a", "b"], count=2), pool("pinned", 8, labels={"topology.kubernetes.io/zone": "b"})]
     assert [each.zone for each in run(autoscaler, pools).autoscaler.cloud.offerings if each.pool.name == "pinned"] == ["b"]
+
+
+@pytest.mark.parametrize(("initialized", "launch_count"), [("false", 1), ("true", 2)])
+def test_startup_taints_go_from_a_starting_node_and_are_not_copied_to_new_ones(initialized, launch_count):
+    taints = [{"key": "example.com/bootstrapping", "effect": "NoSchedule"}]
+    dumped = node("young", {"karpenter.sh/nodepool": "main", "karpenter.sh/initialized": initialized}, taints)
+    cluster = Cluster.from_snapshot([dumped, node_pool(template={"startupTaints": taints})], autoscaler=KARPENTER)
+    cluster.apply(deployment("web", 8, cpu="1"))
+    cluster.run_until_converged()
+    assert len(launched(cluster)) == launch_count and not pending(cluster)
+    assert ("young is taken to be starting" in warnings(cluster)) == (initialized == "false") and "not modelled" not in warnings(cluster)

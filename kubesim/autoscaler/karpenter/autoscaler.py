@@ -53,8 +53,22 @@ class Karpenter(Autoscaler):
             for problem in error.problems:
                 self.warn(f"{problem.message}; Karpenter does not use this NodePool", problem.source)
         self.state.set_node_pool(name_of(new or old or {}), pool)
+        for node in self.view.nodes.values():
+            self._initialize(node)
         self.history.restart()
         self.changed()
+
+    def node_changed(self, obj: Object) -> None:
+        """A Node was added or changed."""
+        super().node_changed(obj)
+        self._initialize(self.view.nodes[name_of(obj)])
+
+    def _initialize(self, node: Node) -> None:
+        """Remove the startup taints of a ready node, as its agents would. Only a node that was given can have any."""
+        for pool in self.state.node_pools.values():
+            if pool.startup_taints and node.is_ready and (keys := pool.startup_keys(node.obj)):
+                self.warn(f"node {node.name} is taken to be starting, so its startup taints are removed", f"NodePool {pool.name}")
+                self.environment.update_node(node, remove=keys)
 
     def group_of(self, node: Node) -> int:
         """See ``State.group_of``."""

@@ -181,7 +181,7 @@ def _bare_node(offering: Offering, pools: Sequence[NodePool]) -> Object:
     prefixes = (AWS, AUTO_MODE) if any(key.startswith(AUTO_MODE) for key in keys) else (AWS,)
     properties = instance_types.properties(labels[INSTANCE_TYPE], capacity_of(node))
     labels = {f"{prefix}{key}": value for prefix in prefixes for key, value in properties.items()} | labels
-    tainted = {taint["key"] for pool in pools for taint in pool.taints}
+    tainted = {taint["key"] for pool in pools for taint in (*pool.taints, *pool.startup_taints)}
     taints = [taint for taint in node.get("spec", {}).get("taints") or () if taint["key"] not in tainted]
     return {**node, "metadata": {**node["metadata"], "labels": labels}, "spec": {"taints": taints}}
 

@@ -8,7 +8,7 @@ from kubesim.api import quantity
 from kubesim.api.checker import Checker, Record, list_of, mapping_of, satisfying, whole
 from kubesim.api.documents import value_at
 from kubesim.api.kinds.parts import cron
-from kubesim.api.meta import name_of
+from kubesim.api.meta import labels_of, name_of
 from kubesim.api.problems import ManifestError, Problem
 from kubesim.api.resources import amounts_of
 from kubesim.api.zones import zone
@@ -18,6 +18,7 @@ from kubesim.scheduler.node_selector import Requirement, as_int64
 from kubesim.types import Object
 
 NODE_POOLS, NODE_POOL_LABEL = "nodepools.karpenter.sh", "karpenter.sh/nodepool"
+INITIALIZED = "karpenter.sh/initialized"
 EMPTY, UNDERUTILIZED = "Empty", "Underutilized"
 WHEN_EMPTY, WHEN_UNDERUTILIZED, BALANCED = "WhenEmpty", "WhenEmptyOrUnderutilized", "Balanced"
 NEVER = 2**61
@@ -52,6 +53,7 @@ class NodePool:
     labels: Mapping[str, str] = field(default_factory=dict)
     annotations: Mapping[str, str] = field(default_factory=dict)
     taints: Sequence[Object] = ()
+    startup_taints: Sequence[Object] = ()
     requirements: Sequence[Requirement] = ()
     min_values: Mapping[str, int] = field(default_factory=dict)
     limits: Mapping[str, int] = field(default_factory=dict)
@@ -66,6 +68,13 @@ class NodePool:
         """The smallest active budget."""
         active = (each for each in self.budgets if (not each.reasons or reason in each.reasons) and each.state(now_ns)[0])
         return min((budget.count(node_count) for budget in active), default=node_count)
+
+    def startup_keys(self, node: Object) -> list[str]:
+        """The keys of the startup taints on one of its nodes. A taint that came back after the node was initialised is not one."""
+        labels, own = labels_of(node), [(each["key"], each["effect"]) for each in self.startup_taints]
+        if labels.get(NODE_POOL_LABEL) != self.name or labels.get(INITIALIZED) == "true":
+            return []
+        return [each["key"] for each in value_at(node, "spec.taints") or () if (each["key"], each["effect"]) in own]
 
 
 DEFAULT_NODE_POOL = NodePool("default")
@@ -106,6 +115,7 @@ FIELDS: dict[str, Any] = {
     "template.metadata.annotations": dict[str, str],
     "template.spec.requirements": list_of(REQUIREMENT),
     "template.spec.taints": TAINTS,
+    "template.spec.startupTaints": TAINTS,
     "template.spec.expireAfter": _duration_or_never,
     "template.spec.terminationGracePeriod": read_duration,
 }
@@ -113,10 +123,10 @@ ATTRIBUTES = {
     "weight": "weight", "disruption.consolidationPolicy": "policy", "disruption.consolidateAfter": "consolidate_after_ns",
     "template.metadata.labels": "labels", "template.metadata.annotations": "annotations", "template.spec.taints": "taints",
     "template.spec.expireAfter": "expire_after_ns", "template.spec.terminationGracePeriod": "termination_grace_ns",
+    "template.spec.startupTaints": "startup_taints",
 }  # fmt: skip
 NOT_MODELLED = {
     "template.spec.nodeClassRef": "the pools describe the machines",
-    "template.spec.startupTaints": "they count as removed within the pool's provision_time",
     "replicas": "a static NodePool keeps the nodes that it has, and launches none",
 }
 
