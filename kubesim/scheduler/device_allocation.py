@@ -1,22 +1,24 @@
 """Which devices a Pod's claims get on one node: the first solution of an exhaustive search, as upstream's.
 
 One claim after the other, one request after the other, one device after the other in the order of pools and slices; within a request only
-combinations are tried, not their permutations. ``firstAvailable`` takes the first sub-request that leads to a solution.
+combinations are tried, not their permutations. ``firstAvailable`` takes the first sub-request that leads to a solution. Once a device
+has led nowhere, those that no request or constraint can tell from it are skipped, which changes no result.
 
 A device that allows it is shared by amounts of its capacity (device_capacity.py). Left out: binding conditions.
 Upstream: k8s.io/dynamic-resource-allocation/structured/internal/incubating/allocator_incubating.go.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from kubesim.api import quantity
 from kubesim.scheduler.device_capacity import Amounts, consumed, fits, is_shared, share_id, shares_in_use, texts
-from kubesim.scheduler.devices import Device, DeviceError, Pool, attribute, is_tolerated, selected
+from kubesim.scheduler.device_counters import Counters
+from kubesim.scheduler.devices import Device, DeviceError, NodeFailure, Pool, attribute, is_tolerated, selected
 from kubesim.types import Object
 
 RESULTS_MAX = 32  # devices per claim
+TRIES_MAX = 100_000  # devices tried on one node; stands for upstream's filterTimeout
 ALL = "All"
 
 
@@ -94,9 +96,12 @@ class Allocator:
 
     def __init__(self, pools: Sequence[Pool], in_use: InUse, classes: Mapping[str, Object], node_name: str = "") -> None:
         self._pools = pools
-        self._pool_of = {pool.id: pool for pool in pools}
+        self._candidates = [device for pool in pools if pool.is_complete and pool.is_valid for device in pool.devices]
         self._in_use = dict.fromkeys(in_use.whole)
         self._shares = {device: list(taken) for device, taken in in_use.shares.items()}  # with those of this Pod
+        self._counters = Counters(pools, {*in_use.whole, *in_use.shares})
+        self._traits: dict[str, Hashable] = {}
+        self._try_count = 0
         self._classes = classes
         self._node_name = node_name
         self._taken: dict[str, list[int]] = {}  # device -> the claims of this Pod that take it now
@@ -106,7 +111,10 @@ class Allocator:
         self._chosen: list[list[Chosen]] = []
 
     def allocate(self, claims: Sequence[Object]) -> list[Object] | None:
-        """An allocation per claim, None when there is no solution. Raises DeviceError for what cannot be right on any node."""
+        """An allocation per claim, None when there is no solution.
+
+        Raises NodeFailure when this node cannot be judged, and DeviceError for what cannot be right on any node.
+        """
         self._claims = list(claims)
         self._wanted = [self._read(index, claim) for index, claim in enumerate(claims)]
         self._constraints = [
@@ -115,6 +123,8 @@ class Allocator:
         ]
         self._chosen = [[] for _ in claims]
         if not self._next_request(0, 0):
+            if any(pool.is_complete and not pool.is_valid for pool in self._pools):
+                raise NodeFailure("invalid resource pools were encountered")
             return None
         return [self._result(index) for index in range(len(claims))]
 
@@ -150,7 +160,8 @@ class Allocator:
                     raise DeviceError(f"{where}: asks for all devices, but resource pool {pool.id} is currently being updated")
                 if not pool.is_valid:
                     raise DeviceError(f"{where}: asks for all devices, but resource pool {pool.id} is currently invalid")
-                wanted.every += [device for device in pool.devices if self._is_selectable(claim_index, wanted, device)]
+                matching = (device for device in pool.devices if self._is_selectable(claim_index, wanted, device))
+                wanted.every += [device for device in matching if self._has_capacity(wanted, device)]
             wanted.count = len(wanted.every)
         return wanted
 
@@ -159,6 +170,11 @@ class Allocator:
         if not selected(device, None, spec.get("selectors") or (), f"class {name}"):
             return False
         return selected(device, None, wanted.body.get("selectors") or (), f"claim {_key(self._claims[claim_index])}")
+
+    def _has_capacity(self, wanted: Wanted, device: Device) -> bool:
+        share = consumed(device, wanted.body)
+        is_share = is_shared(device) and not wanted.has_admin_access
+        return share is not None and (not is_share or fits(device, share, self._shares.get(device.id) or ()))
 
     # ---- searching -----------------------------------------------------------------------------------------------------------
 
@@ -179,13 +195,37 @@ class Allocator:
             return False
         if wanted.takes_all:
             return self._try(claim_index, request_index, wanted, number, 0, wanted.every[number])
-        candidates = [device for pool in self._pools if pool.is_complete and pool.is_valid for device in pool.devices]
-        return any(
-            self._is_free(claim_index, wanted, candidates[at])
-            and self._is_selectable(claim_index, wanted, candidates[at])
-            and self._try(claim_index, request_index, wanted, number, at + 1, candidates[at])
-            for at in range(start, len(candidates))
-        )
+        failed: set[Hashable] = set()
+        for at, device in enumerate(self._candidates[start:], start):
+            if not self._is_free(claim_index, wanted, device) or not self._is_selectable(claim_index, wanted, device):
+                continue
+            if failed and self._signature(device) in failed:
+                continue
+            if self._try(claim_index, request_index, wanted, number, at + 1, device):
+                return True
+            failed.add(self._signature(device))
+        return False
+
+    def _signature(self, device: Device) -> Hashable:
+        """Equal for two devices if swapping them turns each solution into a solution."""
+        name = device.id
+        if name not in self._traits:
+            self._traits[name] = self._traits_of(device)
+        return self._traits[name], name in self._in_use, *self._taken.get(name, ())
+
+    def _traits_of(self, device: Device) -> Hashable:
+        if is_shared(device) or device.obj.get("consumesCounters"):
+            return device.id
+        try:
+            serves = tuple(
+                (self._is_selectable(index, wanted, device), self._has_capacity(wanted, device), _is_tolerated(wanted, device))
+                for index, requests in enumerate(self._wanted)
+                for ways in requests
+                for wanted in ways
+            )
+        except DeviceError:  # an error counts only if the search gets that far
+            return device.id
+        return serves, repr([attribute(device, each.name) for constraints in self._constraints for each in constraints])
 
     def _is_free(self, claim_index: int, wanted: Wanted, device: Device) -> bool:
         taken = self._taken.get(device.id) or ()
@@ -195,56 +235,48 @@ class Allocator:
 
     def _try(self, claim_index: int, request_index: int, wanted: Wanted, number: int, start: int, device: Device) -> bool:
         """Take a device and go on; give it back when that leads nowhere."""
-        if not self._is_free(claim_index, wanted, device) or not is_tolerated(device, wanted.body.get("tolerations") or ()):
+        self._try_count += 1
+        if self._try_count > TRIES_MAX:
+            raise NodeFailure("timed out trying to allocate devices")
+        if not self._is_free(claim_index, wanted, device) or not _is_tolerated(wanted, device):
             return False
         share = consumed(device, wanted.body)
-        if share is None or not self._has_counters(device):
+        takes_counters = bool(device.obj.get("consumesCounters")) and not self._shares.get(device.id)  # once for all shares
+        if share is None or (takes_counters and not self._counters.suffice(device)):
             return False
         is_share = is_shared(device) and not wanted.has_admin_access
         if is_share and not fits(device, share, self._shares.get(device.id) or ()):
             return False
-        added: list[Constraint] = []
-        for constraint in self._constraints[claim_index]:
-            if not constraint.add(wanted, device):
-                for other in added:
-                    other.remove(wanted)
-                if wanted.takes_all:
-                    text = f"cannot add device {device.id} because a claim constraint would not be satisfied"
-                    raise DeviceError(f"claim {_key(self._claims[claim_index])}, request {wanted.name.rpartition('/')[2]}: {text}")
-                return False
-            added.append(constraint)
+        if not self._constrain(claim_index, wanted, device):
+            return False
         self._taken.setdefault(device.id, []).append(claim_index)
         self._chosen[claim_index].append(Chosen(wanted, device, share if is_share else None))
+        self._counters.take(device)
         if is_share:
             self._shares.setdefault(device.id, []).append(share)
         if self._next_device(claim_index, request_index, wanted, number + 1, start):
             return True
         self._chosen[claim_index].pop()
         self._taken[device.id].pop()
+        self._counters.give_back(device)
         if is_share:
             self._shares[device.id].pop()
-        for constraint in added:
+        for constraint in self._constraints[claim_index]:
             constraint.remove(wanted)
         return False
 
-    def _has_counters(self, device: Device) -> bool:
-        """Whether the pool's counters have what the device consumes, beside all devices in use and taken."""
-        needed = _consumption(device.obj)
-        if not needed or self._shares.get(device.id):  # a device that is shared already has taken its counters
-            return True
-        pool = self._pool_of[f"{device.driver}/{device.pool}"]
-        left: dict[tuple[str, str], int] = {}
-        for spec in pool.slices:
-            for counters in spec.get("sharedCounters") or ():
-                for name, counter in (counters.get("counters") or {}).items():
-                    left[counters["name"], name] = quantity.milli_value(str(counter["value"]))
-        for spec in pool.slices:
-            for obj in spec.get("devices") or ():
-                other = f"{device.driver}/{device.pool}/{obj['name']}"
-                if other in self._in_use or self._taken.get(other) or self._shares.get(other):
-                    for key, amount in _consumption(obj).items():
-                        left[key] = left.get(key, 0) - amount
-        return all(left.get(key, 0) >= amount for key, amount in needed.items())
+    def _constrain(self, claim_index: int, wanted: Wanted, device: Device) -> bool:
+        """Add a device to all constraints of a claim, or to none."""
+        constraints = self._constraints[claim_index]
+        for index, constraint in enumerate(constraints):
+            if not constraint.add(wanted, device):
+                for added in constraints[:index]:
+                    added.remove(wanted)
+                if wanted.takes_all:
+                    text = f"cannot add device {device.id} because a claim constraint would not be satisfied"
+                    raise DeviceError(f"claim {_key(self._claims[claim_index])}, request {wanted.name.rpartition('/')[2]}: {text}")
+                return False
+        return True
 
     # ---- the result ----------------------------------------------------------------------------------------------------------
 
@@ -333,10 +365,5 @@ def _key(claim: Object) -> str:
     return f"{claim['metadata'].get('namespace') or 'default'}/{claim['metadata']['name']}"
 
 
-def _consumption(device: Mapping[str, Any]) -> dict[tuple[str, str], int]:
-    """(counter set, counter) -> how much a device takes."""
-    return {
-        (entry["counterSet"], name): quantity.milli_value(str(counter["value"]))
-        for entry in device.get("consumesCounters") or ()
-        for name, counter in (entry.get("counters") or {}).items()
-    }
+def _is_tolerated(wanted: Wanted, device: Device) -> bool:
+    return is_tolerated(device, wanted.body.get("tolerations") or ())

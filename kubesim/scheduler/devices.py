@@ -3,7 +3,8 @@
 Upstream: k8s.io/dynamic-resource-allocation/{structured/internal/*/pools_*.go,cel/compile.go}.
 """
 
-from collections.abc import Iterable, Mapping
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
 from functools import lru_cache
 from typing import Any, NamedTuple
 
@@ -18,6 +19,10 @@ NO_LABELS: Mapping[str, str] = {}
 
 class DeviceError(ValueError):
     """A claim, class or device with which nothing can be allocated: upstream's text."""
+
+
+class NodeFailure(DeviceError):
+    """The search on one node was given up; other nodes may still do."""
 
 
 class Device(NamedTuple):
@@ -57,25 +62,43 @@ def node_matches(selection: Mapping[str, Any], labels: Mapping[str, str], name: 
 
 
 def pools_of(slices: Iterable[Object], labels: Mapping[str, str], name: str) -> list[Pool]:
-    """The pools with devices for a node, by driver and name; outdated slices are left out. O(slices + devices)."""
+    """The pools with devices for a node, by driver and name, those with binding conditions last; outdated slices are left out."""
     by_pool: dict[tuple[str, str], list[Mapping[str, Any]]] = {}
-    for obj in slices:
+    for obj in sorted(slices, key=lambda each: each["metadata"]["name"]):
         spec = obj["spec"]
         by_pool.setdefault((spec["driver"], spec["pool"]["name"]), []).append(spec)
     found = []
     for (driver, pool_name), specs in sorted(by_pool.items(), key=lambda item: item[0]):
-        generation = max(spec["pool"].get("generation") or 0 for spec in specs)
-        current = [spec for spec in specs if (spec["pool"].get("generation") or 0) == generation]
+        current = current_slices(specs)
         here = [spec for spec in current if _is_for(spec, labels, name)]
         devices = [Device(driver, pool_name, obj["name"], obj, spec, {}) for spec in here for obj in spec.get("devices") or ()]
         devices = [device for device in devices if _is_device_for(device, labels, name)]
         if devices:
-            names = [obj["name"] for spec in current for obj in spec.get("devices") or ()]
             is_complete = len(current) == (current[0]["pool"].get("resourceSliceCount") or 0)
-            found.append(
-                Pool(f"{driver}/{pool_name}", tuple(devices), tuple(current), is_complete, len(names) == len(dict.fromkeys(names)))
-            )
-    return found
+            found.append(Pool(f"{driver}/{pool_name}", tuple(devices), tuple(current), is_complete, not pool_mistake(current)))
+    return sorted(found, key=lambda pool: any(device.obj.get("bindingConditions") for device in pool.devices))
+
+
+def current_slices(specs: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
+    """The slices of a pool's newest generation."""
+    generation = max(spec["pool"].get("generation") or 0 for spec in specs)
+    return [spec for spec in specs if (spec["pool"].get("generation") or 0) == generation]
+
+
+def pool_mistake(specs: Sequence[Mapping[str, Any]]) -> str:
+    """Why the slices of a pool contradict each other, or ""."""
+    sets = [each for spec in specs for each in spec.get("sharedCounters") or ()]
+    devices = [each for spec in specs for each in spec.get("devices") or ()]
+    for what, items in (("device", devices), ("counter set", sets)):
+        for name, count in Counter(each.get("name") for each in items).items():
+            if count > 1:
+                return f'it has the {what} "{name}" more than once'
+    counters = {each.get("name"): each.get("counters") or {} for each in sets}
+    for used in (used for device in devices for used in device.get("consumesCounters") or ()):
+        for name in used.get("counters") or ():
+            if name not in counters.get(used.get("counterSet"), ()):
+                return f'it has no counter "{name}" in a set "{used.get("counterSet")}"'
+    return ""
 
 
 def _is_for(spec: Mapping[str, Any], labels: Mapping[str, str], name: str) -> bool:

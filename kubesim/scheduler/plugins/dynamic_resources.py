@@ -40,7 +40,7 @@ from kubesim.scheduler.contract import (
 )
 from kubesim.scheduler.device_allocation import Allocator, devices_in_use
 from kubesim.scheduler.device_inventory import FAILED, DeviceInventory, classes_of, preference
-from kubesim.scheduler.devices import DeviceError, pools_of
+from kubesim.scheduler.devices import DeviceError, NodeFailure, pools_of
 from kubesim.scheduler.node_selector import compile_terms, term_matches, term_matches_rows
 from kubesim.scheduler.pod_facts import DEVICES, PodInfo
 from kubesim.types import Object
@@ -61,7 +61,7 @@ class Claims:
         self.open = tuple(claim for claim in claims if not _allocation(claim))
         selectors = ((_allocation(claim) or {}).get("nodeSelector") for claim in claims)
         self.node_terms = [terms for terms in map(compile_terms, selectors) if terms is not None]
-        self.errors: list[str] = []
+        self.errors: list[Rejection] = []
 
 
 class Reserved(NamedTuple):
@@ -180,13 +180,14 @@ class DynamicResources(Plugin):
         try:
             return NO_DEVICES if allocate(state.open, row) is None else 0
         except DeviceError as error:
-            if str(error) not in state.errors:
-                state.errors.append(str(error))
-            return FIRST_ERROR + state.errors.index(str(error))
+            rejection = Rejection(UNRESOLVABLE if isinstance(error, NodeFailure) else ERROR, (str(error),))
+            if rejection not in state.errors:
+                state.errors.append(rejection)
+            return FIRST_ERROR + state.errors.index(rejection)
 
     def rejection(self, state: Claims, code: int) -> Rejection:
         if code >= FIRST_ERROR:
-            return Rejection(ERROR, (state.errors[code - FIRST_ERROR],))
+            return state.errors[code - FIRST_ERROR]
         text = "resourceclaim not available on the node" if code == ELSEWHERE else "cannot allocate all claims"
         return Rejection(UNRESOLVABLE, (text,))
 
