@@ -4,48 +4,17 @@ A Pod is *plain* if only amounts and its node rules decide where it fits. Such P
 needs nothing else. All others go through every filter. Dimension key: N rows of the node table.
 """
 
-from collections.abc import Hashable
 from typing import Any
-from weakref import WeakValueDictionary
 
-import numpy as np
-
-from kubesim._core.scheduler.relocation import Mask
 from kubesim.autoscaler.records import Pod
 from kubesim.scheduler.affinity_terms import REQUIRED_ANTI
-from kubesim.scheduler.contract import Scope
-from kubesim.scheduler.cycle import SignatureState, States
+from kubesim.scheduler.cycle import States
 from kubesim.scheduler.diagnosis import FITS, Diagnosis
 from kubesim.scheduler.engine import SchedulingEngine
 from kubesim.scheduler.framework import Framework
+from kubesim.scheduler.node_verdicts import NodeVerdicts
 
-CHANGED_ROWS_MAX = 16  # beyond this, one vector pass is cheaper than asking row by row
 UNUSUAL_ARGUMENTS = frozenset(("ignoredResources", "ignoredResourceGroups", "defaultConstraints"))
-
-
-class RuleMask(Mask):
-    """The rows whose Node objects allow the Pods with one set of tolerations and node selectors."""
-
-    def __init__(self, framework: Framework, pod: Pod) -> None:
-        self._table = framework.table
-        filters = SignatureState(framework, pod.elsewhere())
-        self._filters = [(plugin, state) for plugin, state in filters.filters if plugin.filter_scope is Scope.NODE]
-        self.array_N = np.zeros(0, bool)
-        self.position = -1  # in the table's log of nodes
-
-    def refresh(self) -> None:
-        """Ask again about the nodes that changed."""
-        table = self._table
-        rows = table.node_log.since(self.position)
-        self.position = table.node_log.end
-        if rows is None or len(rows) > CHANGED_ROWS_MAX or len(self.array_N) != table.capacity:
-            self.array_N = table.alive_N.astype(bool)
-            for plugin, state in self._filters:
-                self.array_N[: table.row_count] &= plugin.filter(state, None) == 0
-            self.bind(self.array_N)
-            return
-        for row in set(rows):
-            self.array_N[row] = table.nodes[row] is not None and not any(plugin.filter_row(state, row) for plugin, state in self._filters)
 
 
 class Filters:
@@ -55,38 +24,28 @@ class Filters:
         self._engine, self._table = engine, engine.table
         self._default = next(iter(engine.frameworks.values()))
         self._states = States()
-        self._masks: WeakValueDictionary[Hashable, RuleMask] = WeakValueDictionary()
         self.has_plain_pods = all(map(_is_usual, engine.frameworks.values()))
 
     def _framework(self, pod: Pod) -> Framework:
         return self._engine.frameworks.get(pod.facts.scheduler_name, self._default)
 
-    def plain_mask(self, pod: Pod) -> RuleMask | None:
+    def plain_mask(self, pod: Pod) -> NodeVerdicts | None:
         """The current mask of a plain Pod; None for any other."""
-        mask: RuleMask | None = pod.mask or self.give_mask(pod)
+        mask: NodeVerdicts | None = pod.mask or self.give_mask(pod)
         if mask is None or (self._table.index_of_pods.carriers and self._is_repelled(pod)):
             return None
         if mask.position != self._table.node_log.end:
             mask.refresh()
         return mask
 
-    def give_mask(self, pod: Pod) -> RuleMask | None:
+    def give_mask(self, pod: Pod) -> NodeVerdicts | None:
         """Give a Pod its mask, unless its spec needs all filters."""
         facts = pod.facts
         if facts.features or facts.node_rules.names_nodes or not self.has_plain_pods:
             return None
-        rules = facts.node_rules
-        mask = self._masks.get(key := (facts.scheduler_name, rules))
-        if mask is None:
-            mask = self._masks[key] = RuleMask(self._framework(pod), pod)
+        rules, mask = facts.node_rules, self._framework(pod).verdicts.of(pod.info)
         pod.mask, pod.is_simple = mask, not rules.preferred and len(rules.required.terms or ()) <= 1
         return mask
-
-    def refresh_masks(self) -> None:
-        """Make the masks of all Pods current."""
-        for mask in self._masks.values():
-            if mask.position != self._table.node_log.end:
-                mask.refresh()
 
     def _is_repelled(self, pod: Pod) -> bool:
         info = pod.info

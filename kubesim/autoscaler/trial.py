@@ -10,7 +10,8 @@ from types import TracebackType
 from typing import Any, Self
 
 from kubesim._core.scheduler.ledger import DONE, HIDE, PLACE, Moves
-from kubesim._core.scheduler.relocation import Mask, Search
+from kubesim._core.scheduler.relocation import Search
+from kubesim._core.scheduler.verdicts import Mask
 from kubesim.api.node_template import NodeTemplate
 from kubesim.autoscaler.records import Pod
 from kubesim.autoscaler.view import View

@@ -13,6 +13,7 @@ from kubesim.kernel.time import MINUTE
 from kubesim.scheduler.contract import UNSIGNABLE, ClusterEvent, Handle, Hint, Plugin, Prepared, Rejection, Scope, Skip, Steps, Wait
 from kubesim.scheduler.extender import ExtenderPlugin
 from kubesim.scheduler.missing_state import FILTER_ERRORS, SCORE_ERRORS, with_stand_ins
+from kubesim.scheduler.node_verdicts import SharedVerdicts
 from kubesim.scheduler.plugin_checks import PluginChecks
 from kubesim.scheduler.plugins import registry
 from kubesim.scheduler.pod_facts import IMAGES, NODE_NAME, POD_TERMS, SPREAD, PodInfo
@@ -64,6 +65,7 @@ class Framework:
         self.pre_filter = self._of("preFilter")
         self.filter = with_stand_ins(self._of("filter"), self.pre_filter, FILTER_ERRORS)
         self.pre_filter += [plugin for plugin in self.filter if "preFilter" in plugin.extends and plugin not in self.pre_filter]
+        self.verdicts = SharedVerdicts(handle.table, self.filter)
         self.post_filter = self._of("postFilter")
         self.pre_score = self._of("preScore")
         self.score = with_stand_ins(self._of("score"), self.pre_score, SCORE_ERRORS)

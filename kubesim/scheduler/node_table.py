@@ -88,7 +88,7 @@ class NodeTable:
 
     def has_pods_below(self, priority: int) -> bool:
         """Whether any Pod has a lower priority; O(different priorities)."""
-        return min(self.priorities, default=priority) < priority
+        return self.residents.has_pods_below(priority)
 
     def find(self, name: str) -> int:
         """The row of a node that exists, or -1."""

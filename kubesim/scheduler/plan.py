@@ -19,19 +19,16 @@ from kubesim.scheduler.arrays import grown
 from kubesim.scheduler.contract import Normalization, Plugin, Prepared, Scope, Skip
 from kubesim.scheduler.domains import Domains
 from kubesim.scheduler.framework import Framework
+from kubesim.scheduler.node_verdicts import BY_RULES
 from kubesim.scheduler.plugins.image_locality import ImageLocality
 from kubesim.scheduler.plugins.inter_pod_affinity import InterPodAffinity
-from kubesim.scheduler.plugins.node_affinity import NodeAffinity
 from kubesim.scheduler.plugins.node_resources_balanced_allocation import NodeResourcesBalancedAllocation
 from kubesim.scheduler.plugins.node_resources_fit import NodeResourcesFit
-from kubesim.scheduler.plugins.node_unschedulable import NodeUnschedulable
 from kubesim.scheduler.plugins.pod_topology_spread import PodTopologySpread
-from kubesim.scheduler.plugins.taint_toleration import TaintToleration
 from kubesim.scheduler.pod_facts import FACTS_MAX, PodInfo
 
 # Exact types: a subclass may have changed any method.
 FUSED = (NodeResourcesFit, NodeResourcesBalancedAllocation)
-BY_RULES = (NodeUnschedulable, TaintToleration, NodeAffinity)
 BY_TEMPLATE = (PodTopologySpread, InterPodAffinity, ImageLocality)
 P = TypeVar("P", bound=Plugin)
 
@@ -108,7 +105,13 @@ class Planner:
         return [stage if any(stage) else None for stage in stages]
 
     def _of_rules(self, pod: PodInfo, stage: Stage | None) -> Plan | None:
-        return self._empty if stage is None else self._domains.cached(pod.facts.node_rules, self._extended, self._empty, pod, stage)
+        return self._empty if stage is None else self._domains.cached(pod.facts.node_rules, self._by_rules, pod, stage)
+
+    def _by_rules(self, pod: PodInfo, stage: Stage) -> Plan | None:
+        if pod.facts.node_rules.names_nodes:  # PreFilter narrows the nodes, or rejects the Pod
+            return self._extended(self._empty, pod, stage)
+        verdicts = self._framework.verdicts.of(pod)
+        return self._extended(Plan((verdicts.step,) if verdicts.closed_count else (), (), None), pod, Stage([], stage.scores))
 
     def _of_template(self, pod: PodInfo, by_rules: Stage | None, stage: Stage) -> Plan | None:
         plans = self._domains.plans

@@ -33,6 +33,7 @@ class Filters:
         built_in = {plugin.name: plugin for plugin in usable if _is_built_in(plugin)}
         self.fit = next((plugin for plugin in built_in.values() if isinstance(plugin, NodeResourcesFit)), None)
         self.static = [built_in[name] for name in STATIC if name in built_in]
+        self.verdicts = framework.verdicts
         self.topology = {name: built_in[name] for name in (SPREAD, POD_AFFINITY) if name in built_in}
         self.preempts = any(plugin.name == PREEMPTION for plugin in framework.post_filter)
         self.has_custom_post_filter = not all(map(_is_built_in, framework.post_filter))

@@ -2,22 +2,17 @@
 
 The counts are one compiled pass, whereas a diagnosis runs every plugin. This holds where only NodeResourcesFit reads Pods and
 preemption has nothing to try. The reference is ``SchedulingEngine.decide`` without ``brief``.
-
-Dimension key: N rows of the node table.
 """
 
 import re
-from collections.abc import Hashable
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Any
 
-import numpy as np
-
 from kubesim._core.scheduler.placement import FitKernel
-from kubesim.api.memo import make_room
-from kubesim.scheduler.contract import PostFilterResult, Prepared
+from kubesim._core.scheduler.wording import Wording
+from kubesim.scheduler.contract import PostFilterResult
 from kubesim.scheduler.decision import UNSCHEDULABLE, Decision
-from kubesim.scheduler.diagnosis import fit_message
+from kubesim.scheduler.diagnosis import fit_message, histogram_of
 from kubesim.scheduler.framework import Framework
 from kubesim.scheduler.nominations import Nominations
 from kubesim.scheduler.plugins.default_preemption import NOT_HELPFUL
@@ -25,42 +20,7 @@ from kubesim.scheduler.pod_facts import PodInfo
 from kubesim.scheduler.preemption import NO_VICTIMS
 from kubesim.scheduler.profile_filters import FIT, SPREAD, Filters
 
-RULES_MAX = 256
 PREEMPTION_WORDS = re.compile(r"preemption: 0/\d+ nodes are available: [^.]*\.")
-
-
-class StaticVerdicts:
-    """What the filters that read only Node objects say about the Pods with one set of node rules.
-
-    Attributes:
-        open_N: The nodes that reach NodeResourcesFit.
-        histogram: How many of the others each reason rejects. Preemption helps on none of them.
-        plugins: Who gives these reasons.
-    """
-
-    def __init__(self, framework: Framework, filters: Filters, pod: PodInfo) -> None:
-        self._table, self._version = framework.table, -1
-        static = (plugin for plugin in framework.filter if plugin in filters.static)
-        prepared = [(plugin, plugin.pre_filter(pod) if "preFilter" in plugin.extends else Prepared(None)) for plugin in static]
-        self._filters = [(plugin, outcome.state) for plugin, outcome in prepared if isinstance(outcome, Prepared)]
-
-    def refresh(self) -> None:
-        """Ask again if a node changed."""
-        table = self._table
-        if self._version == (version := table.node_log.end + table.row_count):  # neither ever falls
-            return
-        self._version, self.open_N = version, table.named_N(None)
-        self.histogram: dict[str, int] = {}
-        self.plugins: tuple[str, ...] = ()
-        self.closed_count = 0
-        for plugin, state in self._filters:
-            codes_N = plugin.filter(state, None) * self.open_N
-            if rejected_count := np.count_nonzero(codes_N):
-                self.open_N &= codes_N == 0
-                self.plugins, self.closed_count = (*self.plugins, plugin.name), self.closed_count + int(rejected_count)
-                for code, count in enumerate(np.bincount(codes_N).tolist()):
-                    for reason in plugin.rejection(state, code).reasons if code and count else ():
-                        self.histogram[reason] = self.histogram.get(reason, 0) + count
 
 
 class Rejections:
@@ -69,7 +29,7 @@ class Rejections:
     def __init__(self, framework: Framework, nominations: Nominations) -> None:
         self._framework, self._table, self._nominations, self._filters = framework, framework.table, nominations, Filters(framework)
         self._is_usable = _is_plain(framework, self._filters)
-        self._verdicts: dict[Hashable, StaticVerdicts] = {}
+        self._last: tuple[object, Wording | None] = (None, None)
         self._outcomes: dict[bool, PostFilterResult | None] = {}  # by whether the Pod may preempt
 
     def kernel(self, pod: PodInfo) -> FitKernel | None:
@@ -93,39 +53,40 @@ class Rejections:
         if self._counting_kernel(decision.pod) is not None:
             self._outcomes[self._may_preempt(decision.pod)] = decision.post_filter
 
+    def wording(self, pod: PodInfo) -> Wording | None:
+        """What words the rejections of Pods like this one, until a node changes or one of them could preempt; None for any other Pod."""
+        may_preempt, table = self._may_preempt(pod), self._table
+        if self._counting_kernel(pod) is None or may_preempt not in self._outcomes:
+            return None
+        verdicts, outcome = self._framework.verdicts.of(pod), self._outcomes[may_preempt]
+        if self._last[0] != (key := (verdicts, verdicts.position, table.layout, table.rows.column_count, may_preempt, outcome)):
+            rejections = list(verdicts.rejections())
+            histogram, plugins = histogram_of(each[1:] for each in rejections), {each[0] for each in rejections}
+            names = (tuple(sorted(plugins)), tuple(sorted((*plugins, FIT))))
+            recounted = partial(_recounted, outcome, may_preempt, table.node_count, verdicts.closed_count)
+            self._last = (key, Wording(table, verdicts.open_N, histogram, names, may_preempt, recounted))
+        return self._last[1]
+
     def brief(self, pod: PodInfo) -> Decision | None:
         """The decision about a Pod without a feasible node; None if that takes a diagnosis."""
-        kernel, may_preempt = self._counting_kernel(pod), self._may_preempt(pod)
-        if kernel is None or may_preempt not in self._outcomes:
+        wording, fitted = self.wording(pod), self._filters.fitted(pod)
+        if wording is None or fitted is None:
             return None
-        static, table, outcome = self._static(pod), self._table, self._outcomes[may_preempt]
-        full_count, hopeless_count, *lacking = kernel.counts(static.open_N, self._nominations.load(pod))
-        histogram = {f"Insufficient {table.columns[column]}": count for column, count in lacking} | static.histogram
-        if full_count:
-            histogram["Too many pods"] = full_count
-        if may_preempt and outcome is not None:
-            outcome = _recounted(outcome, table.node_count, static.closed_count + hopeless_count)
-        decision = Decision(pod, UNSCHEDULABLE, "", fit_message(table.node_count, "", histogram, outcome.message if outcome else ""))
-        decision.post_filter = outcome
-        decision.unschedulable_plugins = tuple(sorted((*static.plugins, FIT) if lacking or full_count else static.plugins))
+        decision = Decision(pod, UNSCHEDULABLE, "", wording.message(fitted, self._nominations.load(pod)))
+        decision.post_filter, decision.unschedulable_plugins = wording.post_filter, wording.plugins
         return decision
 
     def open_N(self, pod: PodInfo) -> Any:
         """The nodes that reach NodeResourcesFit."""
-        return self._static(pod).open_N
-
-    def _static(self, pod: PodInfo) -> StaticVerdicts:
-        verdicts = self._verdicts.get(pod.facts.node_rules)
-        if verdicts is None:
-            make_room(self._verdicts, RULES_MAX)
-            verdicts = self._verdicts[pod.facts.node_rules] = StaticVerdicts(self._framework, self._filters, pod)
-        verdicts.refresh()
-        return verdicts
+        return self._framework.verdicts.of(pod).open_N
 
 
 @lru_cache(1024)
-def _recounted(outcome: PostFilterResult, node_count: int, hopeless_count: int) -> PostFilterResult:
-    """PostFilter's outcome with other counts in the words of a preemption that finds no victims."""
+def _recounted(outcome: PostFilterResult | None, may_preempt: bool, node_count: int, closed_count: int, small_count: int) -> Any:
+    """PostFilter's outcome with other counts in the words of a preemption that finds no victims. It helps on no closed or small node."""
+    if outcome is None or not may_preempt:
+        return outcome
+    hopeless_count = closed_count + small_count
     counts = {NOT_HELPFUL.reasons[0]: hopeless_count, NO_VICTIMS.reasons[0]: node_count - hopeless_count}
     words = fit_message(node_count, "", {reason: count for reason, count in counts.items() if count}, "")
     return outcome._replace(message=PREEMPTION_WORDS.sub(f"preemption: {words}", outcome.message))

@@ -47,7 +47,7 @@ class DirectScheduler(SchedulingLoop):
         if not any("preEnqueue" in plugin.extends for plugin in config.scheduler_plugins):
             self.queue.gate = None  # no Pod has scheduling gates
         if not shows_objects and not self.config.cycle_ns:
-            self.shortcut = DirectCycle(store, self.queue, self.engine, self.engine.placers[DEFAULT_SCHEDULER_NAME])
+            self.shortcut = DirectCycle(store, self.queue, self.engine, self.engine.placers[DEFAULT_SCHEDULER_NAME], self._wait_reason)
         for name in dict.fromkeys(template.namespace for template in trace.templates) if self._specs else ():  # for namespaceSelector
             self.engine.set_object("namespaces", {"metadata": {"name": name, "labels": {"kubernetes.io/metadata.name": name}}})
 

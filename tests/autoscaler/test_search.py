@@ -6,7 +6,8 @@ import numpy as np
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kubesim._core.scheduler.relocation import Mask, Vacancy
+from kubesim._core.scheduler.relocation import Vacancy
+from kubesim._core.scheduler.verdicts import Mask
 from kubesim.api.node_template import NodeTemplate
 from kubesim.autoscaler.packing import place_all
 from kubesim.autoscaler.records import READY
@@ -86,9 +87,8 @@ def test_the_screen_agrees_with_a_plain_first_fit_over_many_nodes():
             requests = {"cpu": f"{rng.randrange(1300, 2660)}m", "memory": f"{rng.randrange(1300, 2730)}Mi"}
             spec = {"nodeName": f"n{number}", "containers": [{"name": "main", "resources": {"requests": requests}}]}
             view.set_pod({"metadata": {"name": f"p{number}-{index}", "namespace": "default"}, "spec": spec}, 0)
-    view.filters.refresh_masks()
     rows, no_choices = np.array(rng.sample(sorted(view.at), 150)), (np.zeros((0, len(view.table.columns)), np.int64), np.zeros(0))
-    vacancy = Vacancy(Trial(view).search(rows), Trial(view).search(rows), [], Mask(np.zeros(0, bool)), *no_choices)
+    vacancy = Vacancy(view.table.node_log, Trial(view).search(rows), Trial(view).search(rows), [], Mask(np.zeros(0, bool)), *no_choices)
     answers = []
     for _ in range(200):
         nodes = rng.sample(list(view.nodes.values()), rng.randrange(1, 40))

@@ -1,4 +1,4 @@
-"""The whole scheduling cycle of a Pod that only built-in plugins decide about, and that fits: from the queue to its binding.
+"""The whole scheduling cycle of a Pod that only built-in plugins decide about: from the queue to its binding or its rejection.
 
 It runs the steps that ``Placer.choose`` would run, and leaves every other Pod to the loop.
 """
@@ -6,7 +6,8 @@ It runs the steps that ``Placer.choose`` would run, and leaves every other Pod t
 from libc.math cimport INFINITY
 from libc.stdint cimport int64_t
 
-from kubesim._core.replay.attempts cimport DirectPods
+from kubesim._core.replay.attempts cimport Attempt, DirectPods
+from kubesim._core.replay.feed cimport UNSCHEDULABLE
 from kubesim._core.scheduler.batches cimport Shortcut
 from kubesim._core.scheduler.placement cimport Demand, Rows
 from kubesim._core.scheduler.pods cimport PodInfo
@@ -15,12 +16,17 @@ from kubesim._core.scheduler.residents cimport Residents
 from kubesim._core.scheduler.room cimport ChangeLog
 from kubesim._core.scheduler.scan cimport Scan
 from kubesim._core.scheduler.waiting cimport QueuedPod
+from kubesim._core.scheduler.wording cimport Wording
 
 from numpy import bool_ as BOOL, empty
 
+cdef enum:  # in place of a row
+    NO_FIT = -1
+    NO_SCAN = -2  # the amounts are too large for the compiled pass
+
 
 cdef class DirectCycle(Shortcut):
-    """For Pods from ``Infos``, in a profile without custom plugins."""
+    """For Pods from ``Infos``, in a profile without custom plugins. ``wait_reason`` numbers the cause of a message."""
 
     cdef DirectPods store
     cdef Queue queue
@@ -30,12 +36,16 @@ cdef class DirectCycle(Shortcut):
     cdef list names
     cdef dict cached
     cdef dict plans  # ``Placer.fixed_steps`` by the address of the node rules, which the templates keep alive
+    cdef dict wordings  # by template
     cdef int64_t planned_at
+    cdef object wait_reason
+    cdef dict wait_reasons  # by ``Wording.reasons``
 
-    def __init__(self, DirectPods store not None, Queue queue not None, engine, placer):
+    def __init__(self, DirectPods store not None, Queue queue not None, engine, placer, wait_reason):
         self.store, self.queue, self.placer, self.gangs, self.nominator = store, queue, placer, engine.gangs, engine.nominator
         self.residents, self.node_log, self.names = engine.table.residents, engine.table.node_log, engine.table.names
         self.cached, self.plans = engine.cache.pods, {}
+        self.wordings, self.wait_reason, self.wait_reasons = {}, wait_reason, {}
 
     cdef Py_ssize_t bind(self, QueuedPod queued) except -1:
         cdef PodInfo info = queued.info
@@ -45,7 +55,10 @@ cdef class DirectCycle(Shortcut):
         plan = self.plan_of(info)
         if plan is None:
             return 0
-        return self.bind_gang(info, plan) if info.facts.group else self.place(info, plan)
+        if info.facts.group:
+            return self.bind_gang(info, plan)
+        cdef Py_ssize_t row = self.choose(info, plan)
+        return self.enter(info, row) if row >= 0 else row == NO_FIT and self.reject(queued)
 
     def feasible(self, QueuedPod queued not None):
         cdef PodInfo info = queued.info
@@ -74,20 +87,36 @@ cdef class DirectCycle(Shortcut):
         if self.planned_at != self.node_log.end:
             self.planned_at = self.node_log.end
             self.plans.clear()
+            self.wordings.clear()
         key = <size_t> <void *> info.facts.node_rules
         if key not in self.plans:
             self.plans[key] = self.placer.fixed_steps(info)
         return self.plans[key]
 
-    cdef bint place(self, PodInfo info, tuple plan) except -1:
+    cdef Py_ssize_t choose(self, PodInfo info, tuple plan) except -3:
         cdef Scan scan = plan[0]
-        cdef Py_ssize_t row
         if not scan.start(info.facts.demand, info.facts.demand):
-            return False
+            return NO_SCAN
         scan.apply(plan[1])
         scan.apply(plan[2])
-        row = scan.select()
-        return row >= 0 and self.enter(info, row)
+        return scan.select()
+
+    cdef bint reject(self, QueuedPod queued) except -1:
+        """Requeue and report a Pod that fits nowhere, unless it could preempt."""
+        cdef PodInfo info = queued.info
+        cdef Wording wording = self.wordings.get(info.template)
+        if wording is None:
+            wording = self.wordings[info.template] = self.placer.rejections.wording(info)
+        if wording is None or (wording.preempts and self.residents.has_pods_below(info.facts.priority)):
+            return False
+        failure = ("Unschedulable", wording.message(info.facts.demand, None))
+        if wording.reasons not in self.wait_reasons:
+            self.wait_reasons[wording.reasons] = self.wait_reason(failure[1])
+        self.queue.fail(queued, wording.plugins, self.store.kernel.now_ns)
+        cdef Attempt attempt = self.store.attempt(info.uid)
+        if failure != attempt.seen_failure:
+            self.store.write_status(attempt, failure, None, UNSCHEDULABLE, self.wait_reasons[wording.reasons])
+        return True
 
     cdef bint enter(self, PodInfo info, Py_ssize_t row) except -1:
         info.node_name = self.names[row]
@@ -113,8 +142,10 @@ cdef class DirectCycle(Shortcut):
             return 0
         for info in infos:
             self.queue.take(info.uid)
-            if not self.place(info, plan):
+            row = self.choose(info, plan)
+            if row < 0:
                 raise AssertionError(f"{info} does not fit, though its gang does")
+            self.enter(info, row)
         return len(infos)
 
 

@@ -13,7 +13,7 @@ cdef class Shortcut:
     """A compiled way from the queue to a node, for the Pods that need nothing else."""
 
     cdef Py_ssize_t bind(self, QueuedPod queued) except -1:
-        """Bind a popped Pod, with its gang; how many Pods that were. 0 leaves it to the loop."""
+        """Bind a popped Pod with its gang, or reject it; how many Pods that were. 0 leaves it to the loop."""
         return 0
 
     def feasible(self, QueuedPod queued):

@@ -2,6 +2,7 @@ from libc.stdint cimport int32_t, int64_t, uint8_t
 
 cdef enum:
     RING_SIZE = 4096
+    COLUMNS_MAX = 60  # of a demand, so the last shortage is bit 60 of a fit code
 
 
 cdef class Rows:
@@ -37,4 +38,5 @@ cdef class FitKernel:
     cdef Demand demand
 
 
+cdef int count_shortages(Rows rows, Rows extra, Demand demand, const uint8_t[::1] open_N, int64_t *counts) except -1
 cdef Demand new_demand(const int64_t *requests, const int64_t *order, const int64_t *columns, Py_ssize_t count)

@@ -13,7 +13,6 @@ import numpy as np
 cdef enum:
     NO_PLACE_BIT = 0            # FitKernel's code: no place for one more Pod
     SHORTAGE_BIT = 1            # + index in the demand: not enough is free of that column
-    COLUMNS_MAX = 60            # so the last shortage is bit 60
     NEVER_BIT = 61              # more is asked for than the row has: not even an empty row would do
 
 COUNT_BIT, COLUMN_BIT, HOPELESS_BIT = NO_PLACE_BIT, SHORTAGE_BIT, NEVER_BIT
@@ -151,20 +150,20 @@ cdef class FitKernel:
             out[index] = fit_code(table, extra, demand, rows[index])
         return array
 
-    def counts(self, const uint8_t[::1] open_N, Rows extra=None):
-        """How many open rows lack a Pod slot, how many could never take the demand, then each column with how many rows lack it."""
-        cdef int64_t counts[NEVER_BIT + 1]
-        cdef int64_t code
-        cdef Py_ssize_t row, bit
-        memset(counts, 0, sizeof(counts))
-        for row in range(open_N.shape[0]):
-            if open_N[row]:
-                code = fit_code(self.rows, extra, self.demand, row)
-                counts[NEVER_BIT] += code >> NEVER_BIT
-                for bit in range(SHORTAGE_BIT + self.demand.size):
-                    counts[bit] += code >> bit & 1
-        lacking = [(self.demand.columns[bit], counts[SHORTAGE_BIT + bit]) for bit in range(self.demand.size) if counts[SHORTAGE_BIT + bit]]
-        return (counts[NO_PLACE_BIT], counts[NEVER_BIT], *lacking)
+
+cdef int count_shortages(Rows rows, Rows extra, Demand demand, const uint8_t[::1] open_N, int64_t *counts) except -1:
+    """How many open rows lack each amount of a demand; after those, how many lack a Pod slot, and how many could never take it."""
+    cdef int64_t code
+    cdef Py_ssize_t row, index
+    memset(counts, 0, (demand.size + 2) * sizeof(int64_t))
+    for row in range(open_N.shape[0]):
+        if open_N[row]:
+            code = fit_code(rows, extra, demand, row)
+            for index in range(demand.size):
+                counts[index] += code >> (SHORTAGE_BIT + index) & 1
+            counts[demand.size] += code >> NO_PLACE_BIT & 1
+            counts[demand.size + 1] += code >> NEVER_BIT
+    return 0
 
 
 cdef inline int64_t fit_code(Rows rows, Rows extra, Demand demand, Py_ssize_t row) except -1:

@@ -2,14 +2,7 @@ from libc.stdint cimport int64_t, uint8_t
 
 from kubesim._core.scheduler.placement cimport Demand, Rows
 from kubesim._core.scheduler.pods cimport Facts, PodInfo
-
-
-cdef class Mask:
-    cdef const uint8_t[::1] allowed_N
-    cdef public int64_t position  # in the table's log of nodes, if the mask follows it
-
-    cdef inline bint allows(self, Py_ssize_t row) noexcept:
-        return row < self.allowed_N.shape[0] and self.allowed_N[row]
+from kubesim._core.scheduler.verdicts cimport Mask
 
 
 cdef class Host:

@@ -1,12 +1,8 @@
 from typing import Any
 
 from kubesim._core.scheduler.placement import Demand, Rows
+from kubesim._core.scheduler.verdicts import Mask
 from kubesim.scheduler.pod_facts import PodFacts, PodInfo
-
-class Mask:
-    position: int
-    def __init__(self, allowed_N: Any) -> None: ...
-    def bind(self, allowed_N: Any) -> None: ...
 
 class Host:
     name: str
@@ -37,7 +33,9 @@ class Search:
     def find(self, pod: Movable, mask: Mask, checks_amounts: bool = True) -> int: ...
 
 class Vacancy:
-    def __init__(self, search: Search, everywhere: Search, others: list[Any], upcoming: Mask, room_CR: Any, price_C: Any) -> None: ...
+    def __init__(
+        self, node_log: Any, search: Search, everywhere: Search, others: list[Any], upcoming: Mask, room_CR: Any, price_C: Any
+    ) -> None: ...
     def first_possible(self, at: dict[int, Any], row_K: Any, price_K: Any, start: int) -> int: ...
     def is_possible(self, nodes: list[Any], price: float) -> bool: ...
 

@@ -8,6 +8,8 @@ from libc.stdint cimport int64_t, uint8_t, uint64_t
 
 from kubesim._core.scheduler.placement cimport Demand, Rows
 from kubesim._core.scheduler.pods cimport PodInfo
+from kubesim._core.scheduler.room cimport ChangeLog
+from kubesim._core.scheduler.verdicts cimport Mask
 
 import numpy as np
 
@@ -47,17 +49,6 @@ def largest_share(const int64_t[:, ::1] used_NR not None, const int64_t[:, ::1] 
         for row in range(share_N.shape[0]):
             share_N[row] = max(share_N[row], <double> used_NR[row, column] / max(allocatable_NR[row, column], 1))
     return shares
-
-
-cdef class Mask:
-    """The rows that a Pod's filters allow. Rows beyond the array are not allowed."""
-
-    def __init__(self, allowed_N):
-        self.bind(allowed_N)
-
-    def bind(self, allowed_N):
-        """Look at this bool array from now on."""
-        self.allowed_N = allowed_N.view(np.uint8)
 
 
 cdef class Host:
@@ -194,14 +185,16 @@ cdef class Vacancy:
 
     cdef Search search, everywhere
     cdef Sieve sieve
+    cdef ChangeLog node_log
     cdef list others, taken
     cdef Mask upcoming
     cdef const int64_t[:, ::1] room_CR
     cdef const double[::1] price_C
     cdef int64_t[::1] left_R
 
-    def __init__(self, Search search not None, Search everywhere not None, list others not None, Mask upcoming not None, room_CR, price_C):
+    def __init__(self, ChangeLog node_log not None, Search search not None, Search everywhere not None, list others not None, Mask upcoming not None, room_CR, price_C):
         self.search, self.everywhere, self.others, self.room_CR, self.price_C = search, everywhere, others, room_CR, price_C
+        self.node_log = node_log
         self.upcoming, self.sieve, self.taken = upcoming, Sieve(everywhere), []
         if self.room_CR.shape[0] != self.price_C.shape[0] or self.room_CR.shape[1] != search.rows.column_count:
             raise ValueError("room_CR: expected a row for each price and a column for each resource")
@@ -274,6 +267,8 @@ cdef class Vacancy:
     cdef Py_ssize_t take(self, Search search, Movable pod) except -2:
         if pod.demand is None or pod.mask is None:
             raise ValueError("pods: each needs a demand and a mask")
+        if pod.mask.position != self.node_log.end:
+            pod.mask.refresh()
         cdef Py_ssize_t row = self.sieve.first(search, pod.mask, pod.demand)
         if row >= 0:
             search.rows.take(row, pod.demand, 1)

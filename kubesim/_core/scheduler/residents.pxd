@@ -1,3 +1,5 @@
+from libc.stdint cimport int64_t
+
 from kubesim._core.scheduler.placement cimport Rows
 from kubesim._core.scheduler.pods cimport PodInfo
 from kubesim._core.scheduler.room cimport ChangeLog
@@ -12,4 +14,5 @@ cdef class Residents:
 
     cpdef int enter(self, PodInfo info, Py_ssize_t row) except -1
     cpdef int leave(self, PodInfo info) except -1
+    cpdef bint has_pods_below(self, int64_t priority) except -1
     cdef int count(self, PodInfo info, int sign) except -1

@@ -1,5 +1,7 @@
 """What the node table records of every Pod that comes to a row or leaves it. ``NodeTable.check`` rebuilds the same from the objects."""
 
+from libc.stdint cimport int64_t
+
 from kubesim._core.scheduler.counts cimport Counts, PodGroup
 from kubesim._core.scheduler.placement cimport Demand
 from kubesim._core.scheduler.pods cimport PodInfo
@@ -26,6 +28,13 @@ cdef class Residents:
         self.count(info, -1)
         info.row = -1
         return 0
+
+    cpdef bint has_pods_below(self, int64_t priority) except -1:
+        """Whether any Pod has a lower priority; O(different priorities)."""
+        for other in self.priorities:
+            if <int64_t> other < priority:
+                return True
+        return False
 
     cdef int count(self, PodInfo info, int sign) except -1:
         cdef PodGroup group = self.groups.get(info.counted_as)

@@ -1,10 +1,23 @@
-"""Which filter rejects each row first, and how many rows have each reason: the inner loop of a ``Diagnosis``."""
+"""Which filter rejects each row first, and how many rows have each reason: the inner loop of a ``Diagnosis``. And masks of rows."""
 
 from libc.stdint cimport int16_t, int64_t
+
+import numpy as np
 
 cdef enum:
     RECENT_BITS = 6
     RECENT_SIZE = 64
+
+
+cdef class Mask:
+    """The rows that a Pod's filters allow. Rows beyond the array are not allowed."""
+
+    def __init__(self, allowed_N):
+        self.bind(allowed_N)
+
+    def bind(self, allowed_N):
+        """Look at this bool array from now on."""
+        self.allowed_N = allowed_N.view(np.uint8)
 
 
 def record(int16_t[::1] filter_N, int64_t[::1] code_N, const int64_t[::1] codes_N, int16_t fits, int16_t index):

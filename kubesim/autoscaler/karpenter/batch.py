@@ -67,7 +67,7 @@ class Batch:
         if mask is None:
             for claim in self.claims:
                 claim.show(trial, claim.choices_C)
-        alone_N = beside_N = trial.feasible_N(version) if mask is None else mask.array_N
+        alone_N = beside_N = trial.feasible_N(version) if mask is None else mask.open_N
         if mask is None and self.claims and (apart := self._relaxations.apart(version)) is not version:
             beside_N = trial.feasible_N(apart)
         catalogues = [

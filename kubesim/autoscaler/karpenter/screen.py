@@ -10,7 +10,8 @@ from typing import Any
 
 import numpy as np
 
-from kubesim._core.scheduler.relocation import Mask, Search, Vacancy
+from kubesim._core.scheduler.relocation import Search, Vacancy
+from kubesim._core.scheduler.verdicts import Mask
 from kubesim.autoscaler.karpenter.state import State
 from kubesim.autoscaler.records import DELETING, UPCOMING, Node
 
@@ -25,10 +26,9 @@ class Screen:
         view = self._view = state.view
         leaving = (pod for row in view.rows(DELETING).tolist() for pod in view.at[row].movable.values())
         others = sorted(chain(state.hopeful_pods(), leaving), key=BY_SIZE)
-        view.filters.refresh_masks()
         is_usable = all(pod.is_simple and view.filters.plain_mask(pod) for pod in others)
         self._price_N = np.where(view.columns.intricate_count_N if is_usable else True, UNKNOWN, view.columns.price_N)
-        self._vacancy = Vacancy(settled, everywhere, others, Mask(view.columns.phase_N == UPCOMING), *state.rooms())
+        self._vacancy = Vacancy(view.table.node_log, settled, everywhere, others, Mask(view.columns.phase_N == UPCOMING), *state.rooms())
         self._keeps_spot = state.keeps_spot_nodes
 
     def _prices_K(self, rows: Any) -> Any:

@@ -37,7 +37,6 @@ class PodClass:
     topology: Topology | None = None
     key: Hashable = None
     number: int = RETRY
-    static: tuple[object, Any] = (None, None)  # a version of the nodes, and the rows that passed the static filters then
     computed_at: int = -1  # the clock of ``RowChanges`` when the mask was made
 
 
@@ -123,9 +122,9 @@ class PodClasses:
         version = (self._table.node_log.end, self._table.row_count)
         if version != self._nodes_version:
             self._nodes_version = version
-            before, self._nodes = self._nodes, list(self._table.nodes)
-            # A mask that is too wide costs an attempt at most, and the loss of a zone taints its nodes one by one.
-            closes = len(before) == len(self._nodes) and all(old is new or _only_closes(old, new) for old, new in zip(before, self._nodes))
+            if not self._backlog.follows_pods:
+                self._nodes = []
+            closes = self._backlog.follows_pods and self._have_only_closed()
             self._stale.update({each: None for each in self._by_key.values() if not (closes and _ignores_taints(each))})
         has_opened = False
         verdicts: dict[Hashable, Any] = {}
@@ -136,12 +135,14 @@ class PodClasses:
                 found.computed_at = self._changes.clock
         return has_opened
 
+    def _have_only_closed(self) -> bool:
+        """A mask that is too wide costs an attempt at most, and the loss of a zone taints its nodes one by one."""
+        before, self._nodes = self._nodes, list(self._table.nodes)
+        return len(before) == len(self._nodes) and all(old is new or _only_closes(old, new) for old, new in zip(before, self._nodes))
+
     def _recompute(self, found: PodClass, verdicts: dict[Hashable, Any]) -> bool:
         table, before = self._table, self.masks_C[found.number]
-        if found.static[0] != self._nodes_version:
-            alive_N = table.alive_N[: table.row_count].astype(bool)
-            found.static = (self._nodes_version, alive_N & passes(found.filters.static, found.pod, table.index(None)))
-        open_N = found.static[1]
+        open_N = found.filters.verdicts.of(found.pod).open_N[: table.row_count]
         if found.topology is None:
             # The first matching node makes the reported reason wrong, so these Pods get an attempt even if that node is full.
             is_outdated = before is not None and 1 not in before and open_N.any()
