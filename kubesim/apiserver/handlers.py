@@ -18,25 +18,24 @@ STRATEGIES = {  # by subresource
     "ephemeralcontainers": Strategy(pods.with_ephemeral_containers),
     "resize": Strategy(pods.resized),
 }
+Handlers = dict[tuple[str, str], Callable[[Pipeline, Resource, Request], Handler]]
+_STATELESS: Handlers = {
+    ("list", ""): read.list_,
+    ("create", ""): create.create,
+    ("delete", ""): delete.delete,
+    ("deletecollection", ""): delete.delete_collection,
+    ("get", "scale"): scale.get_scale,
+    ("update", "scale"): scale.update_scale,
+    ("patch", "scale"): scale.patch_scale,
+    ("create", "eviction"): eviction.evict,
+    ("update", "finalize"): partial(update.update, Strategy(finalize.finalized)),
+    **{("get", subresource): read.get for subresource in STRATEGIES},
+    **{("update", subresource): partial(update.update, strategy) for subresource, strategy in STRATEGIES.items()},
+    **{("patch", subresource): partial(patch.patch, strategy) for subresource, strategy in STRATEGIES.items()},
+}
 
 
-def handlers(api: Pipeline, sink: ServerSink) -> dict[tuple[str, str], Callable[[Resource, Request], Handler]]:
+def handlers(api: Pipeline, sink: ServerSink) -> Handlers:
     """The handlers of one server."""
-    table: dict[tuple[str, str], Callable[..., Handler]] = {
-        ("list", ""): read.list_,
-        ("create", ""): create.create,
-        ("createbatch", ""): partial(create.create_batch, sink),
-        ("delete", ""): delete.delete,
-        ("deletecollection", ""): delete.delete_collection,
-        ("get", "scale"): scale.get_scale,
-        ("update", "scale"): scale.update_scale,
-        ("patch", "scale"): scale.patch_scale,
-        ("create", "binding"): partial(binding.bind, binding.Binder(api.storage)),
-        ("create", "eviction"): eviction.evict,
-        ("update", "finalize"): partial(update.update, Strategy(finalize.finalized)),
-    }
-    for subresource, strategy in STRATEGIES.items():
-        table["get", subresource] = read.get
-        table["update", subresource] = partial(update.update, strategy)
-        table["patch", subresource] = partial(patch.patch, strategy)
-    return {route: partial(handler, api) for route, handler in table.items()}
+    bind = partial(binding.bind, binding.Binder(api.storage))
+    return {**_STATELESS, ("createbatch", ""): partial(create.create_batch, sink), ("create", "binding"): bind}

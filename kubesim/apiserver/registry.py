@@ -4,15 +4,18 @@ A ``Resource`` binds a kind to its place in etcd (upstream's prefixes, pkg/kubea
 the default of its garbage collection and to the shape of its delete answer (pkg/registry/*/storage). It holds no state.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 from kubesim._core.support.requests import StorageDescriptor
 from kubesim.api.errors import ApiError
 from kubesim.api.kinds.contract import Kind
+from kubesim.api.kinds.registry import KindRegistry
+from kubesim.api.memo import IdentityMemo
 from kubesim.types import Object
 
 ROOT = "/registry/"
+KIND_SETS_MAX = 8
 PREFIXES = {  # where upstream stores what it does not store under the plural
     "endpoints": "services/endpoints",
     "ingresses.networking.k8s.io": "ingress",
@@ -65,7 +68,7 @@ CONFIGURED = frozenset(  # what configures admission beyond the built-in plugins
 class Resource(StorageDescriptor):
     """One served resource. ``name`` is ``plural`` or ``plural.group``; ``prefix`` is where its objects are in etcd."""
 
-    __slots__ = ("api_version", "kind", "list_kind", "returns_deleted")
+    __slots__ = ("api_version", "kind", "list_kind", "returns_deleted", "whole_range")
 
     def __init__(self, kind: Kind, prefix: str) -> None:
         name = kind.resource
@@ -75,6 +78,7 @@ class Resource(StorageDescriptor):
         self.api_version = kind.api_version
         self.list_kind = f"{kind.kind}List"
         self.returns_deleted = name in RETURNS_DELETED
+        self.whole_range = _range_of(prefix)
 
     def key_of(self, obj: Object) -> bytes:
         """The etcd key of ``obj``."""
@@ -83,11 +87,31 @@ class Resource(StorageDescriptor):
 
     def range(self, namespace: str) -> tuple[bytes, bytes]:
         """The key range of all objects, or of one namespace's."""
-        start = f"{self.prefix}{namespace}/" if self.namespaced and namespace else self.prefix
-        return start.encode(), (start[:-1] + "0").encode()  # "0" follows "/"
+        return _range_of(f"{self.prefix}{namespace}/") if namespace and self.namespaced else self.whole_range
 
     def __repr__(self) -> str:
         return f"<Resource {self.name}>"
+
+
+def _range_of(prefix: str) -> tuple[bytes, bytes]:
+    return prefix.encode(), (prefix[:-1] + "0").encode()  # "0" follows "/"
+
+
+def _resources_of(kinds: Iterable[Kind]) -> tuple[dict[str, Resource], dict[tuple[str, str], Resource], dict[str, Resource]]:
+    """The resources by name and by type, and the built-in ones by name."""
+    by_name: dict[str, Resource] = {}
+    taken: set[str] = set()
+    for kind in kinds:
+        prefix = PREFIXES.get(kind.resource) or (kind.plural if kind.plural not in taken else f"{kind.group}/{kind.plural}")
+        taken.add(prefix)
+        if kind.resource in by_name:
+            raise ValueError(f"kinds: {kind.resource}: expected each resource once")
+        by_name[kind.resource] = Resource(kind, f"{ROOT}{prefix}/")
+    by_type = {(each.api_version, each.kind.kind): each for each in by_name.values()}
+    return by_name, by_type, {name: each for name, each in by_name.items() if not each.kind.is_custom}
+
+
+_shared_resources = IdentityMemo(_resources_of, KIND_SETS_MAX)  # servers with the same kinds share them
 
 
 class Registry:
@@ -95,15 +119,10 @@ class Registry:
 
     def __init__(self, kinds: Iterable[Kind]) -> None:
         self.elsewhere: dict[str, Resource] = {}
-        self.by_name: dict[str, Resource] = {}
-        self.by_type: dict[tuple[str, str], Resource] = {}
-        taken: set[str] = set()
-        for kind in kinds:
-            prefix = PREFIXES.get(kind.resource) or (kind.plural if kind.plural not in taken else f"{kind.group}/{kind.plural}")
-            taken.add(prefix)
-            if kind.resource in self.by_name:
-                raise ValueError(f"kinds: {kind.resource}: expected each resource once")
-            self._add(Resource(kind, f"{ROOT}{prefix}/"))
+        by_name, by_type, built_in = _shared_resources(kinds.all()) if isinstance(kinds, KindRegistry) else _resources_of(kinds)
+        self.by_name: dict[str, Resource] = dict(by_name)
+        self.by_type: dict[tuple[str, str], Resource] = dict(by_type)
+        self.built_in: Mapping[str, Resource] = built_in
 
     def _add(self, resource: Resource) -> None:
         self.by_name[resource.name] = resource

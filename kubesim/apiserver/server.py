@@ -27,6 +27,7 @@ from kubesim.apiserver.outside import Callables, is_skipped
 from kubesim.apiserver.pipeline import Pipeline
 from kubesim.apiserver.registry import EVENTS, Registry, Resource, no_such_method, no_such_resource
 from kubesim.apiserver.requests import Request
+from kubesim.apiserver.standing import STANDING
 from kubesim.apiserver.storage import Storage
 from kubesim.apiserver.verbs.read import too_large
 from kubesim.apiserver.watch_cache import OnReady, Watch, WatchCache
@@ -102,7 +103,7 @@ class ApiServer(Driver):
             return _refuse(no_such_resource())
         if verb is None:
             return _refuse(no_such_method())
-        return verb(resource, request)
+        return verb(self.pipeline, resource, request)
 
     def get(self, resource: str, namespace: str, name: str) -> Object:
         """Read one object. Raises ApiError 404."""
@@ -134,6 +135,9 @@ class ApiServer(Driver):
         self, resource: str, *, namespace: str = "", label_selector: str = "", field_selector: str = "", on_ready: OnReady
     ) -> tuple[list[Object], int, Watch]:
         """The objects of a selection, the revision they are of, and a watch that goes on from there."""
+        found = self.registry.by_name.get(resource)
+        if found is not None and not (namespace or label_selector or field_selector or resource in STANDING):
+            return self.peek_all(resource), self.store.revision, self.watch_cache.watch(found, "", "", "", None, on_ready)
         options = {"labelSelector": label_selector, "fieldSelector": field_selector}
         listed = self.call(Request("list", resource, namespace, options={key: text for key, text in options.items() if text}))
         watch = self.watch(
@@ -141,10 +145,9 @@ class ApiServer(Driver):
         )
         return listed["items"], int(listed["metadata"]["resourceVersion"]), watch
 
-    def defer_watch(self, resource: str, on_needed: Callable[[str], object]) -> bool:
-        """Put off the watch of an empty built-in resource until ``on_needed(resource)``; false if it must begin now."""
-        found = self.registry.by_name.get(resource)
-        return found is not None and not found.kind.is_custom and self.watch_cache.defer(found, on_needed)
+    def defer_watches(self, resources: Iterable[str], on_needed: Callable[[str], object]) -> list[str]:
+        """Put off the watches of empty built-in resources until ``on_needed(resource)``, and return those."""
+        return self.watch_cache.defer(filter(None, map(self.registry.built_in.get, resources)), on_needed)
 
     def watch_deferred(self, resource: str, on_ready: OnReady) -> Watch:
         """Begin a watch that was put off. It starts from an empty list."""

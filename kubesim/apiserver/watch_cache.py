@@ -12,8 +12,9 @@ Upstream: storage/cacher/{cacher,watch_cache,cache_watcher}.go.
 """
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
+from operator import attrgetter
 from typing import Any
 
 from kubesim._core.store.revision_store import RevisionStore
@@ -133,7 +134,7 @@ class WatchCache:
         self._store = store
         self._by_type = registry.by_type
         self._selections: dict[Resource, dict[tuple[str, str, str], Selection]] = {}
-        policies = [resource for resource in registry.by_name.values() if resource.is_policy]
+        policies = filter(attrgetter("is_policy"), registry.by_name.values())
         # Who is told of each change of a resource: the policies' keepers, and the selections that are looked up.
         self._policies: dict[Resource, Callable[[Any], object]] = {each: partial(_changed, on_policy_change, each) for each in policies}
         self._told: dict[Resource, Callable[[Any], object]] = dict(self._policies)
@@ -170,21 +171,23 @@ class WatchCache:
             on_ready()
         return watch
 
-    def defer(self, resource: Resource, on_needed: Callable[[str], object]) -> bool:
-        """Put off watching an empty resource; false if it is not empty or is watched already.
+    def defer(self, resources: Iterable[Resource], on_needed: Callable[[str], object]) -> list[str]:
+        """Put off watching the resources that are empty and not watched yet, and return their names.
 
-        ``on_needed(resource name)`` is called before its first change is distributed, or another watch begins. ``watch_deferred`` then
-        misses nothing.
+        ``on_needed(resource name)`` is called before the first change of one is distributed, or another watch of it begins.
+        ``watch_deferred`` then misses nothing.
         """
         self.drain()
-        if resource not in self._deferred:
-            if resource in self._selections or resource in self._indexed or resource.name == EVENTS:
-                return False
-            if self._store.range(*resource.range(""), limit=1).kvs:
-                return False
-            self._told[resource] = self._first_change
-        self._deferred.setdefault(resource, []).append(on_needed)
-        return True
+        names, deferred, first_change = [], self._deferred, self._first_change
+        for resource in resources:
+            if resource not in deferred:
+                is_watched = resource in self._selections or resource in self._indexed or resource.name == EVENTS
+                if is_watched or self._store.range(*resource.whole_range, limit=1).kvs:
+                    continue
+                self._told[resource], deferred[resource] = first_change, []
+            deferred[resource].append(on_needed)
+            names.append(resource.name)
+        return names
 
     def watch_deferred(self, resource: Resource, on_ready: OnReady) -> Watch:
         """Watch all of a deferred resource, including the changes that are not distributed yet."""

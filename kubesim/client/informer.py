@@ -12,11 +12,10 @@ Upstream: client-go/tools/cache (shared_informer.go, delta_fifo.go, thread_safe_
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from functools import lru_cache, reduce
-from operator import or_
+from itertools import filterfalse
 from typing import Any, TypeVar, cast
 
-from kubesim._core.support.delivery import PARTS_MAX, Cache, Listener, Parts
+from kubesim._core.support.delivery import PARTS_MAX, Cache, Parts
 from kubesim.api.meta import key_of
 from kubesim.apiserver.requests import WatchEvent
 from kubesim.client.contract import Link
@@ -26,12 +25,12 @@ from kubesim.types import Object
 Handler = Callable[[Object | None, Object | None], Any]
 KeyedHandler = Callable[[str, Object | None, Object | None], Any]
 IndexFunction = Callable[[Object], Iterable[str]]
+SetUp = Callable[["Informer"], object]
 Function = TypeVar("Function", bound=Callable[..., Any])
 
 CHANGED, ADDED, GONE, FIRST_PART = 1, 2, 4, 8  # what ``Informer.changed`` says, see ``_core.delivery``
 EVERY_CHANGE = CHANGED | ADDED | GONE
 FIRST_SIGNAL = FIRST_PART << PARTS_MAX  # from here on bits are set by keyed handlers, to tell plain ones: see ``told_by``
-MASKS_MAX = 1024
 EMPTY: Mapping[str, Object] = {}
 # What the informers of a resource look at, all together: so the states of an object are compared once, whoever hears of the change.
 _parts: dict[str, Parts] = defaultdict(Parts)
@@ -133,38 +132,6 @@ class Informer(Cache):
             self._started = True
             self._link.subscribe(self.resource, self, **self._selection)
 
-    def add_handler(self, handler: Handler, while_any: dict[Any, Any] | None = None) -> None:
-        """Call ``handler(old, new)`` on every change that it has business with; what is known already is replayed to it now as adds.
-
-        It says by ``looks_at``, ``only_for`` and ``told_by`` what that is. ``while_any``: only while there is something in this dict.
-        """
-        listener = self._listener(handler, while_any)
-        self.handlers.append(listener)
-        changed, self.changed = self.changed, ADDED
-        for obj in list(self.objects.values()):
-            if listener.hears(ADDED, obj):
-                handler(None, obj)
-        self.changed = changed
-
-    def add_keyed_handler(self, handler: KeyedHandler, while_any: dict[Any, Any] | None = None) -> None:
-        """Like ``add_handler`` with ``handler(key, old, new)``, called with the indexes, before every plain handler."""
-        listener = self._listener(handler, while_any)
-        self.keyed_handlers.append(listener)
-        for key, obj in list(self.objects.items()):
-            if listener.hears(ADDED, obj):
-                handler(key, None, obj)
-
-    def _listener(self, function: Callable[..., Any], while_any: dict[Any, Any] | None) -> Listener:
-        return Listener(self.mask_of(function), function, getattr(function, "only_for", None), while_any)
-
-    def mask_of(self, function: Callable[..., Any]) -> int:
-        """The bits of ``changed`` of which one must be set for a function, by what it declares (``looks_at``, ``told_by``)."""
-        signal: int | None = getattr(function, "told_by", None)
-        if signal is not None:
-            return signal
-        looks_at: Sequence[str] | None = getattr(function, "looks_at", None)
-        return EVERY_CHANGE if looks_at is None else _mask(self.parts, tuple(looks_at))
-
     def part(self, name: str) -> int:
         """The bit of ``changed`` that says that a part ("spec", "metadata.labels") is another one."""
         return self.parts.bit(name)
@@ -241,11 +208,6 @@ class Informer(Cache):
         self.tell(key, old, new)
 
 
-@lru_cache(MASKS_MAX)
-def _mask(parts: Parts, names: tuple[str, ...]) -> int:
-    return reduce(or_, map(parts.bit, names), ADDED | GONE)
-
-
 class InformerFactory:
     """The informers of one component: everybody inside it who asks for the same selection gets the same informer.
 
@@ -257,7 +219,8 @@ class InformerFactory:
         self.link = link
         self.can_defer = isinstance(link, DirectLink)
         self._informers: dict[tuple[str, str, str, str], Informer] = {}
-        self._set_ups: dict[str, list[tuple[Any, ...]]] = {}  # of informers that are not made yet: (function, arguments...)
+        self._whole: dict[str, Informer] = {}  # those without a selection, by resource
+        self._set_ups: defaultdict[str, list[SetUp]] = defaultdict(list)  # of informers that are not made yet
         self._deferred: set[str] = set()  # resources whose subscription the link has put off; for membership only
         self._started = False
         self._when_synced: list[Callable[[], object]] = []
@@ -271,9 +234,11 @@ class InformerFactory:
                 self.link, resource, namespace=namespace, label_selector=label_selector, field_selector=field_selector
             )
             informer.on_synced = self._on_synced
-            is_whole = not any(selection[1:])
-            for set_up, *arguments in self._set_ups.pop(resource, ()) if is_whole else ():
-                set_up(*arguments)
+            is_whole = not (namespace or label_selector or field_selector)
+            if is_whole:
+                self._whole[resource] = informer
+                for set_up in self._set_ups.pop(resource, ()):
+                    set_up(informer)
             if is_whole and resource in self._deferred:
                 informer._started = True
                 cast(DirectLink, self.link).subscribe_deferred(resource, informer)
@@ -281,27 +246,27 @@ class InformerFactory:
                 informer.start()
         return informer
 
-    def when_needed(self, resource: str, set_up: Callable[..., object], *arguments: Any) -> None:
-        """Call ``set_up(*arguments)``, which adds handlers, when the resource's informer exists: perhaps now. Calls keep their order."""
-        if (resource, "", "", "") in self._informers:
-            set_up(*arguments)
-            return
-        self._set_ups.setdefault(resource, []).append((set_up, *arguments))
-        if self._started and resource not in self._deferred:
-            self._defer(resource)
+    def when_needed(self, resources: Iterable[str], set_up: SetUp) -> None:
+        """Call ``set_up``, which adds handlers, with each resource's informer when that exists: perhaps now. Calls keep their order."""
+        whole, set_ups = self._whole, self._set_ups
+        for resource in resources:
+            if resource in whole:
+                set_up(whole[resource])
+                continue
+            set_ups[resource].append(set_up)
+            if self._started and resource not in self._deferred:
+                self._defer([resource])
 
-    def _defer(self, resource: str) -> None:
-        if self.can_defer and cast(DirectLink, self.link).defer(resource, self.informer):
-            self._deferred.add(resource)
-        else:
+    def _defer(self, resources: list[str]) -> None:
+        deferred = cast(DirectLink, self.link).defer(resources, self.informer) if self.can_defer else ()
+        self._deferred.update(deferred)
+        for resource in filterfalse(self._deferred.__contains__, resources):
             self.informer(resource)
 
     def start(self) -> None:
         """Start every informer, in the order they were first asked for."""
-        while waiting := [resource for resource in self._set_ups if resource not in self._deferred]:
-            for resource in waiting:
-                if resource in self._set_ups:
-                    self._defer(resource)
+        while waiting := list(filterfalse(self._deferred.__contains__, self._set_ups)):
+            self._defer(waiting)
         self._started = True
         for informer in list(self._informers.values()):
             informer.start()

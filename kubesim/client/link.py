@@ -5,7 +5,7 @@ along, and a batch is one event in the agenda. A watch that breaks (410: compact
 A standing lease is the heartbeat that costs nothing while nobody looks (ARCHITECTURE.md, Components).
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Any, Protocol
 
@@ -51,8 +51,8 @@ class Server(Protocol):
     ) -> tuple[Sequence[Object], int, Watch]:
         """List, and open a watch from there."""
 
-    def defer_watch(self, resource: str, on_needed: Callable[[str], object]) -> bool:
-        """Put off the watch of an empty resource until ``on_needed(resource)``; false if it must begin now."""
+    def defer_watches(self, resources: Iterable[str], on_needed: Callable[[str], object]) -> list[str]:
+        """Put off the watches of empty resources until ``on_needed(resource)``, and return those."""
 
     def watch_deferred(self, resource: str, on_ready: Callable[[], object]) -> Watch:
         """Begin a watch that was put off."""
@@ -128,9 +128,9 @@ class DirectLink(RequestSender):
         selection = {"namespace": namespace, "label_selector": label_selector, "field_selector": field_selector}
         _Subscription(self, resource, selection, subscriber).list()
 
-    def defer(self, resource: str, on_needed: Callable[[str], object]) -> bool:
-        """Put off subscribing to an empty resource; false if it has objects. ``on_needed(resource)`` must call ``subscribe_deferred``."""
-        return self._apiserver.defer_watch(resource, on_needed)
+    def defer(self, resources: Iterable[str], on_needed: Callable[[str], object]) -> list[str]:
+        """Put off subscribing to the resources that are empty, and return those. ``on_needed`` must call ``subscribe_deferred``."""
+        return self._apiserver.defer_watches(resources, on_needed)
 
     def subscribe_deferred(self, resource: str, subscriber: Subscriber) -> None:
         """Subscribe as if that had happened at the time of ``defer``."""

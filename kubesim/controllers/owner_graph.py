@@ -52,16 +52,14 @@ class OwnerGraph:
         self._solid: dict[str, tuple[Object, str]] = {}
         self._caches = caches
         self._discovery = caches.derived(Discovery)
-        for resource in watched_resources():
-            self._watch(resource)
+        caches.when_needed(watched_resources(), self._listen)
         self._discovery.on_new.append(self._watch)
 
     def _watch(self, resource: str) -> None:
-        self._caches.when_needed(resource, OwnerGraph._listen, self, resource)
+        self._caches.when_needed((resource,), self._listen)
 
-    def _listen(self, resource: str) -> None:
-        informer = self._caches.informer(resource)
-        informer.add_keyed_handler(self._listener(resource, informer))
+    def _listen(self, informer: Informer) -> None:
+        informer.add_keyed_handler(self._listener(informer.resource, informer))
 
     def owner_of(self, reference: Object, namespace: str) -> Place | None:
         """Where a reference points: into the dependent's own namespace, for a namespaced kind.

@@ -78,11 +78,11 @@ class ResourceQuotaController(ControllerBase):
     dormant_without = (resource,)
     rationed = frozenset((RESOURCE,))
     derives: Sequence[Callable[[Any], Any]] = (Discovery,)
+    counted = counted_resources()
+    watches: Mapping[str, Mapper] = {name: mapper_of(name) for name in counted} | {RESOURCE: on_quota}
 
     def __init__(self) -> None:
         self._due_ns: dict[str, int] = {}  # when a charged quota is counted
-        self.counted = counted_resources()
-        self.watches: Mapping[str, Mapper] = {resource: mapper_of(resource) for resource in self.counted} | {RESOURCE: on_quota}
 
     def custom(self, resource: str) -> Mapper:
         """Custom resources are counted by ``count/<plural>.<group>``."""

@@ -15,15 +15,19 @@ from __future__ import annotations  # else each closure evaluates and keeps its 
 
 from collections import deque
 from collections.abc import Callable, Container, Iterable, Mapping, Sequence
-from functools import cached_property, partial
+from functools import partial
+from itertools import filterfalse
+from types import SimpleNamespace
+from typing import Generic, TypeVar
 
+from kubesim._core.support.delivery import KeyHandler
 from kubesim.api import meta
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import Request
 from kubesim.client.contract import Link
 from kubesim.client.events import EventRecorder
 from kubesim.client.expectations import Expectations
-from kubesim.client.informer import ADDED, GONE, Handler, IndexFunction, Informer, InformerFactory, told_by
+from kubesim.client.informer import ADDED, GONE, Informer, InformerFactory, told_by
 from kubesim.client.workqueue import WorkQueue
 from kubesim.controllers.contract import Again, Burst, Controller, EventIntent, Intent, Mapper, Result
 from kubesim.controllers.discovery import Discovery
@@ -40,6 +44,7 @@ READS = ("get", "list")
 # Pods that they made or deleted, and for five minutes at most.
 MODES = ("1.36", "pre-1.36")
 EXPECTANT = ("daemonset-controller", "job-controller", "replicaset-controller", "replicationcontroller-controller")
+T = TypeVar("T")
 AddKey = Callable[[str], object]
 Observer = Callable[[int, str, str, str], object]  # (time_ns, controller, resource, key)
 
@@ -74,6 +79,7 @@ class ControllerManager:
         self.workers = [_Worker(self, controller) for controller in controllers]
         # By watched resource: the keys that wait until its cache moves on, as (controller, key), and how each gets into its queue.
         self.blocked: dict[str, dict[tuple[str, str], AddKey]] = {}
+        self._watched: dict[str, None] = {}  # by any controller
         self._is_started = False
         names = [controller.name for controller in controllers]
         if len(set(names)) < len(names):
@@ -84,8 +90,7 @@ class ControllerManager:
         for worker in self.workers:
             worker.wire()
         self._is_started = True
-        for resource in list(self.blocked):
-            self.informers.when_needed(resource, self._release_with, resource)
+        self.informers.when_needed(list(self._watched), self._release_with)
         discovery = self.caches.built(Discovery)
         if discovery is not None:  # a controller is about every kind
             discovery.on_new.append(self._watch_custom)
@@ -99,31 +104,24 @@ class ControllerManager:
 
     def _watch_custom(self, resource: str) -> None:
         """A custom resource is served: the controllers that are about every kind watch it, too."""
-        if resource in self.blocked:
+        if resource in self._watched:
             return
         for worker in self.workers:
             mapper = worker.controller.custom(resource)
             if mapper is not None:
-                worker.watch(resource, mapper, worker.queue.add)
+                worker.watch({resource: mapper}, worker.queue.add)
 
-    def note_watched(self, resource: str) -> None:
-        """Let keys wait for the cache of a resource."""
-        if resource not in self.blocked:
-            self.blocked[resource] = {}
-            if self._is_started:
-                self.informers.when_needed(resource, self._release_with, resource)
+    def note_watched(self, resources: Iterable[str]) -> None:
+        """Let keys wait for the caches of these resources."""
+        new = dict.fromkeys(filterfalse(self._watched.__contains__, resources))
+        self._watched |= new
+        if self._is_started:
+            self.informers.when_needed(new, self._release_with)
 
-    def _release_with(self, resource: str) -> None:
+    def _release_with(self, informer: Informer) -> None:
         """Let go of the keys that wait for a cache with its next change, after whatever that is mapped to."""
-        blocked = self.blocked[resource]
-
-        def release(old: Object | None, new: Object | None) -> None:
-            waiting = list(blocked.items())
-            blocked.clear()
-            for (_, key), add in waiting:
-                add(key)
-
-        self.caches.informer(resource).add_handler(release, while_any=blocked)
+        blocked = self.blocked[informer.resource] = {}
+        informer.add_handler(partial(_release, blocked), blocked)
 
     def _go(self) -> None:
         for worker in self.workers:
@@ -137,19 +135,38 @@ class ControllerManager:
         raise KeyError(f"no controller named {name!r}")
 
 
-def _queueing(mapper: Mapper, view: Caches, add: AddKey) -> Handler:
-    """The handler that adds the keys to which a mapper maps a change; it hears of what the mapper has declared."""
+def _release(blocked: dict[tuple[str, str], AddKey], old: Object | None, new: Object | None) -> None:
+    waiting = list(blocked.items())
+    blocked.clear()
+    for (_, key), add in waiting:
+        add(key)
 
-    def on_change(old: Object | None, new: Object | None) -> None:
-        for key in mapper(view, old, new):
-            add(key)
 
-    on_change.__dict__.update(getattr(mapper, "__dict__", ()))
-    return on_change
+class _Part(Generic[T]):
+    """A part of a worker that is made on first use, since most controllers of a small cluster never work.
+
+    Python 3.11's ``cached_property`` takes a lock, and makes all attributes of the worker slower to read.
+    """
+
+    def __init__(self, make: Callable[[_Worker], T]) -> None:
+        self._make = make
+
+    def __set_name__(self, owner: type, name: str) -> None:
+        self._name = name
+
+    def __get__(self, worker: _Worker, owner: type) -> T:
+        setattr(worker, self._name, part := self._make(worker))
+        return part
 
 
 class _Worker:
     """One controller with its queue, its expectations and its recorder."""
+
+    wakeup: _Part[Wakeup] = _Part(lambda self: Wakeup(self.kernel, self.process))
+    queue: _Part[WorkQueue] = _Part(lambda self: WorkQueue(self.kernel, self.wakeup.set))
+    recorder: _Part[EventRecorder] = _Part(lambda self: EventRecorder(self.link, self.controller.component or self.user, user=self.user))
+    expectations: _Part[Expectations] = _Part(lambda self: Expectations(self._watched_informer, patient=self.reads_own_writes))
+    ration: _Part[Ration] = _Part(lambda self: self.manager.new_ration())
 
     def __init__(self, manager: ControllerManager, controller: Controller) -> None:
         self.manager = manager
@@ -164,46 +181,27 @@ class _Worker:
         self._gathered: dict[str, int] = {}  # keys that wait for what else comes
         self._going = self._is_connected = False
 
-    # Most controllers of a small cluster never work, so their parts are made on first use.
-
-    @cached_property
-    def wakeup(self) -> Wakeup:
-        return Wakeup(self.kernel, self.process)
-
-    @cached_property
-    def queue(self) -> WorkQueue:
-        return WorkQueue(self.kernel, self.wakeup.set)
-
-    @cached_property
-    def recorder(self) -> EventRecorder:
-        return EventRecorder(self.link, self.controller.component or self.user, user=self.user)
-
-    @cached_property
-    def expectations(self) -> Expectations:
-        return Expectations(self._watched_informer, patient=self.reads_own_writes)
-
-    @cached_property
-    def ration(self) -> Ration:
-        return self.manager.new_ration()
-
     def _watched_informer(self, resource: str) -> Informer | None:
         return self.manager.caches.cached(resource) if resource in self._watched else None
 
     def wire(self) -> None:
         """Connect the controller to its caches: now, or for a dormant one at the first object that may give it work."""
-        for resource, indexes in self.controller.indexes.items():  # other controllers may read them too
-            self.manager.caches.when_needed(resource, _Worker._index, self, resource, indexes)
+        if self.controller.indexes:  # other controllers may read them too
+            self.manager.caches.when_needed(self.controller.indexes, self._index)
         resources: tuple[str, ...] = getattr(self.controller, "dormant_without", ())
         if not resources or not self.manager.informers.can_defer:
             self._connect()
             return
         if Discovery in self.controller.derives:
             self.manager.caches.derived(Discovery)
-        for resource in resources:
-            self.manager.caches.when_needed(resource, _Worker._wake_with, self, resource)
+        self.manager.caches.when_needed(resources, self._wake_with)
 
-    def _wake_with(self, resource: str) -> None:
-        self.manager.caches.informer(resource).add_keyed_handler(told_by(ADDED)(lambda key, old, new: self._connect()))
+    def _wake_with(self, informer: Informer) -> None:
+        informer.add_keyed_handler(self._wake)
+
+    @told_by(ADDED)
+    def _wake(self, key: str, old: Object | None, new: Object | None) -> None:
+        self._connect()
 
     def _connect(self) -> None:
         """Ask for the derived views, and to be told of what is watched."""
@@ -213,29 +211,33 @@ class _Worker:
         caches, controller = self.manager.caches, self.controller
         for build in controller.derives:
             caches.derived(build)
-        for watches, add in ((controller.watches, self.queue.add), (controller.late_watches, self._gather)):
-            for resource, mapper in watches.items():
-                self.watch(resource, mapper, add)
+        self.watch(controller.watches, self.queue.add)
+        if controller.late_watches:
+            self.watch(controller.late_watches, self._gather)
         if controller.resource in self._watched:
-            caches.when_needed(controller.resource, lambda: caches.informer(controller.resource).add_keyed_handler(self._forget))
+            caches.when_needed((controller.resource,), self._forget_with)
 
-    def _index(self, resource: str, indexes: Mapping[str, IndexFunction]) -> None:
-        for name, function in indexes.items():
-            self.manager.caches.informer(resource).add_index(name, function)
+    def _index(self, informer: Informer) -> None:
+        for name, function in self.controller.indexes[informer.resource].items():
+            informer.add_index(name, function)
 
-    def watch(self, resource: str, mapper: Mapper, add: AddKey) -> None:
-        """Give ``add`` the keys to which a mapper maps the changes of a resource."""
-        self._watched.add(resource)
-        self.manager.caches.when_needed(resource, _Worker._listen, self, resource, mapper, add)
-        self.manager.note_watched(resource)
+    def watch(self, mappers: Mapping[str, Mapper], add: AddKey) -> None:
+        """Give ``add`` the keys to which each resource's mapper maps its changes."""
+        self._watched.update(mappers)
+        self.manager.caches.when_needed(mappers, partial(self._listen, mappers, add))
+        self.manager.note_watched(mappers)
 
-    def _listen(self, resource: str, mapper: Mapper, add: AddKey) -> None:
-        caches = self.manager.caches
-        handler = _queueing(mapper, caches, add)
-        if resource in self.controller.only_deleted:
-            handler = told_by(GONE)(handler)
+    def _listen(self, mappers: Mapping[str, Mapper], add: AddKey, informer: Informer) -> None:
+        caches, mapper = self.manager.caches, mappers[informer.resource]
         condition: str | None = getattr(mapper, "only_while_any", None)
-        caches.informer(resource).add_handler(handler, None if condition is None else caches.informer(condition).objects)
+        declared: object = mapper
+        if informer.resource in self.controller.only_deleted:
+            declared = SimpleNamespace(told_by=GONE, only_for=getattr(mapper, "only_for", None))
+        while_any = None if condition is None else caches.informer(condition).objects
+        informer.add_handler(KeyHandler(mapper, caches, add), while_any, declared)
+
+    def _forget_with(self, informer: Informer) -> None:
+        informer.add_keyed_handler(self._forget)
 
     @told_by(GONE)
     def _forget(self, key: str, old: Object | None, new: Object | None) -> None:

@@ -4,13 +4,13 @@ Reads only. A derived view (``OwnedPods``) is built once per manager, feeds on i
 from the caches at any time: it is an index that counts.
 """
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import partial
 from typing import Any, TypeVar
 
 from kubesim.api.meta import labels_of
 from kubesim.api.selectors import Selector
-from kubesim.client.informer import FIRST_SIGNAL, Informer, looks_at
+from kubesim.client.informer import FIRST_SIGNAL, Informer, SetUp, looks_at
 from kubesim.types import Object
 
 # How the derived views say that a change has given their controllers something to do.
@@ -47,21 +47,21 @@ class _Asked(dict[str, Informer]):
         return informer
 
 
-def _now(resource: str, set_up: Callable[..., object], *arguments: Any) -> None:
-    set_up(*arguments)
-
-
 class Caches:
     """The caches of one component. ``informer`` gives the shared informer of a resource; ``when_needed`` is its factory's."""
 
     __slots__ = ("_derived", "_informers", "cached", "informer", "when_needed")
 
-    def __init__(self, informer: Callable[[str], Informer], when_needed: Callable[..., None] | None = None) -> None:
+    def __init__(self, informer: Callable[[str], Informer], when_needed: Callable[[Iterable[str], SetUp], None] | None = None) -> None:
         self.informer = informer
-        self.when_needed = when_needed or _now
+        self.when_needed = when_needed or self._now
         self._derived: dict[Callable[..., Any], Any] = {}
         self._informers = _Asked(informer)
         self.cached = self._informers.__getitem__  # as ``informer``, for hot paths
+
+    def _now(self, resources: Iterable[str], set_up: SetUp) -> None:
+        for resource in resources:
+            set_up(self.informer(resource))
 
     def get(self, resource: str, key: str) -> Object | None:
         """The object at ``namespace/name`` (or ``name``), or None. O(1)."""

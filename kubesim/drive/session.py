@@ -1,7 +1,7 @@
 """What drivers share: the reasons to stop, Ctrl-C handling, and opt-in tuning of the garbage collector."""
 
+import _signal as signal  # type: ignore[import-not-found]  # ``signal`` tries to make an enum of each handler, which costs 20 µs
 import gc
-import signal
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

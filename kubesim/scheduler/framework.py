@@ -3,6 +3,7 @@
 Upstream: pkg/scheduler/framework/runtime/framework.go.
 """
 
+from collections import defaultdict
 from collections.abc import Generator, Hashable, Mapping, Sequence
 from typing import Any, NamedTuple
 
@@ -42,7 +43,8 @@ class Framework:
     def __init__(
         self, profile: Profile, handle: Handle, plugins: Mapping[str, type[Plugin]] | None = None, extenders: Sequence[ExtenderPlugin] = ()
     ) -> None:
-        known = {**registry(), **(plugins or {})}
+        built_in = registry()
+        known = {**built_in, **(plugins or {})}
         self.table = handle.table
         self.objects = handle.objects
         self.profile = profile
@@ -60,6 +62,10 @@ class Framework:
         for plugin in self.plugins:
             if not type(plugin).__module__.startswith("kubesim."):
                 plugin.checks = PluginChecks(plugin)
+        self._extending: defaultdict[str, list[Plugin]] = defaultdict(list)
+        for plugin in self.plugins:
+            for point in plugin.extends:
+                self._extending[point].append(plugin)
         self.answers = SharedAnswers(handle.table)
         self.pre_enqueue = self._of("preEnqueue")
         self.pre_filter = self._of("preFilter")
@@ -82,7 +88,7 @@ class Framework:
                 plugins_of_point.append(extender)
         self.extenders = list(extenders)
         handle.extenders.extend(found for found in extenders if found not in handle.extenders)
-        self.custom = [plugin for plugin in self.plugins if type(plugin) is not registry().get(plugin.name)]
+        self.custom = [plugin for plugin in self.plugins if type(plugin) is not built_in.get(plugin.name)]
         self._active: dict[int, ActivePlugins] = {}
 
     def features(self, pod: PodInfo) -> int:
@@ -112,8 +118,8 @@ class Framework:
         """The plugins of an extension point, in the profile's order for it."""
         names = self.profile.points.get(point)
         if names is None:
-            return [plugin for plugin in self.plugins if point in plugin.extends]
-        by_name = {plugin.name: plugin for plugin in self.plugins if point in plugin.extends}
+            return list(self._extending[point])
+        by_name = {plugin.name: plugin for plugin in self._extending[point]}
         return [by_name[name] for name in names if name in by_name]
 
     def signature(self, pod: PodInfo) -> Hashable | None:

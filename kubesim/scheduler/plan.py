@@ -11,6 +11,8 @@ A plugin takes part in one of four ways:
 
 from typing import NamedTuple, TypeVar
 
+import numpy as np
+
 from kubesim._core.scheduler.resources import LEAST, ResourceScores
 from kubesim._core.scheduler.scan import Step
 from kubesim._core.scheduler.steps import Reject, Score
@@ -162,7 +164,7 @@ class Planner:
             plan.filters += (Reject(grown(~table.named_N(outcome.node_names), table.capacity)),)
         if plugin in framework.filter:
             rejected_N = framework.answers.codes(plugin, pod, outcome.state).values_N != 0
-            if type(plugin) not in BY_RULES or rejected_N.any():  # worth checking only for a plan that is cached
+            if type(plugin) not in BY_RULES or np.count_nonzero(rejected_N):  # worth checking only for a plan that is cached
                 plan.filters += (Reject(rejected_N),)
         return True
 
@@ -178,7 +180,7 @@ class Planner:
         raw_N, weight = self._framework.answers.scores(plugin, pod, state).values_N, self._framework.weights[plugin.name]
         if plugin.checks is not None and plugin.checks.left_range:
             plan.late += (plugin,)
-        elif type(plugin) not in BY_RULES or raw_N.any():
+        elif type(plugin) not in BY_RULES or np.count_nonzero(raw_N):
             plan.scores += (Score(raw_N, -weight if kind is Normalization.REVERSED else weight, kind is not Normalization.NONE),)
 
 

@@ -12,7 +12,7 @@ from kubesim.api.resizes import held_spec
 from kubesim.apiserver.requests import patch
 from kubesim.client.contract import Link
 from kubesim.client.events import SeriesRecorder
-from kubesim.client.informer import ADDED, FIRST_SIGNAL, GONE, InformerFactory, looks_at, told_by
+from kubesim.client.informer import ADDED, FIRST_SIGNAL, GONE, Informer, InformerFactory, looks_at, told_by
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import format_time
 from kubesim.scheduler.changes import assigned_pod_changes, waiting_pod_changes
@@ -76,6 +76,7 @@ class Scheduler(SchedulingLoop):
         super().__init__(kernel, link, config, plugins=plugins, door=extender_transport or door, name=name)
         self.link: Link = link
         self._factory = InformerFactory(link)
+        self._watched = reduce(or_, [found for plugin, found in WATCHED_FOR.items() if self.config.enables(plugin)], WATCHED)
         self._pods = self._factory.informer("pods")
         self._resizing: dict[str, Object] = {}  # by uid, the spec that counts for a Pod whose status reports other requests
         self._recorders = {scheduler_name: SeriesRecorder(link, scheduler_name) for scheduler_name in self.engine.frameworks}
@@ -87,17 +88,16 @@ class Scheduler(SchedulingLoop):
         self._pods.add_keyed_handler(self.engine.cache.keeper(self._pods, judged, POD_JUDGED).on_change)
         self._pods.add_handler(self._on_pod)
         self._pods.add_handler(self._on_resizing_pod, while_any=self._resizing)
-        alpha = [found for plugin, found in WATCHED_FOR.items() if self.config.enables(plugin)]
-        for resource, known_as in [item for found in (WATCHED, *alpha) for item in found.items()]:
-            self._factory.when_needed(resource, self._watch_objects, resource, known_as)
+        self._factory.when_needed(self._watched, self._watch_objects)
         self._factory.start()
         self._factory.when_synced(self.begin)
 
-    def _watch_objects(self, resource: str, known_as: str) -> None:
+    def _watch_objects(self, informer: Informer) -> None:
+        known_as = self._watched[informer.resource]
         handler = partial(self._on_object, known_as)
         if known_as in SIGNATURE_RESOURCES and not self._has_own_plugins:  # a user's plugin may look at a status
             handler = looks_at("metadata.labels", "spec")(handler)
-        self._factory.informer(resource).add_handler(handler)
+        informer.add_handler(handler)
 
     # ---- what the informers show ---------------------------------------------------------------------------------------------
 

@@ -16,6 +16,7 @@ from kubesim.scheduler.profile import PluginConfig, Profile, SchedulerConfig
 
 SchedulerSource = SchedulerConfig | Mapping[str, Any] | str | Path
 Transport = Door  # (url, body, timeout_ns) -> the decoded response; raises OSError
+_DEFAULT = SchedulerConfig()
 
 
 def scheduler_config(source: SchedulerSource | None, plugins: Iterable[type[Plugin]] = ()) -> SchedulerConfig | None:
@@ -48,7 +49,9 @@ def configure_scheduler(
     for plugin in plugins:
         if not (isinstance(plugin, type) and issubclass(plugin, Plugin)):
             raise ValueError(f"the scheduler plugin is {plugin!r}; expected a subclass of Plugin or ScalarPlugin")
-    config = scheduler_config(source, plugins) or reduce(with_plugin, plugins, SchedulerConfig())
+    config = scheduler_config(source, plugins) or reduce(with_plugin, plugins, _DEFAULT)
+    if not tie_break and not backlog:
+        return config
     return replace(config, tie_break=tie_break or config.tie_break, backlog=backlog or config.backlog)
 
 

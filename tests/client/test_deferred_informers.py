@@ -15,10 +15,10 @@ def history(resource, obj, is_deferred, disturb):
     link = cluster.parts.link("test")
     factory = InformerFactory(link)
 
-    def listen():
-        factory.informer(resource).add_handler(lambda old, new: seen.append((cluster.kernel.now_ns, old is None, new is None)))
+    def listen(informer):
+        informer.add_handler(lambda old, new: seen.append((cluster.kernel.now_ns, old is None, new is None)))
 
-    factory.when_needed(resource, listen) if is_deferred else listen()
+    factory.when_needed([resource], listen) if is_deferred else listen(factory.informer(resource))
     factory.start()
     cluster.apiserver.call(create(resource, "default", obj))
     if disturb == "read":

@@ -4,10 +4,10 @@ from typing import Any
 
 import pytest
 
+from kubesim._core.support.delivery import KeyHandler
 from kubesim.apiserver.requests import WatchEvent
 from kubesim.client.informer import FIRST_SIGNAL, GONE, Informer, looks_at, only_for, told_by
 from kubesim.controllers.owned_pods import OwnedPods
-from kubesim.controllers.runner import _queueing
 from kubesim.controllers.view import OWNED_PODS, Caches
 
 SETS, JOBS, COUNTS, ALL, ENDED = "StatefulSet", "Job", "ReplicaSet", "all", "gone"
@@ -49,7 +49,7 @@ def test_who_is_asked_about_a_pod(name: str, old: Any, new: Any, asked: list[str
     informer.on_list([old] if old is not None else [], 1)
     of_kinds = [told_by(OWNED_PODS[kind])(mapper(kind)) for kind in (SETS, JOBS, COUNTS)]
     for declared in (*of_kinds, mapper(ALL), told_by(GONE)(mapper(ENDED))):
-        informer.add_handler(_queueing(declared, caches, calls.append))
+        informer.add_handler(KeyHandler(declared, caches, calls.append), declared=declared)
     for _ in range(2):
         calls.clear()
         informer.on_events([event(old, new)])
@@ -96,7 +96,7 @@ def test_a_mapper_is_asked_about_what_it_looks_at(name: str, old: Any, new: Any,
     for declared in (
         looks_at("metadata.labels")(mapper("labels")), looks_at()(mapper("nothing")), told_by(FIRST_SIGNAL)(mapper("told")), mapper("all"),
     ):  # fmt: skip
-        informer.add_handler(_queueing(declared, Caches(lambda resource: informer), calls.append))
+        informer.add_handler(KeyHandler(declared, Caches(lambda resource: informer), calls.append), declared=declared)
     deliver(informer, old, new)
     assert calls == asked
 

@@ -123,14 +123,8 @@ cdef class Topology:
     """
 
     def __cinit__(self, ids_N, counted_N, labelled_N):
-        sizes_V = np.bincount(ids_N)
-        self.ids_N = ids_N.astype(np.int32)
-        self.counted_N = counted_N.astype(np.uint8)
-        self.members_N = np.argsort(ids_N, kind="stable").astype(np.int32)
-        self.starts_V = np.concatenate(([0], np.cumsum(sizes_V))).astype(np.int32)
-        self.value_count = len(sizes_V)
-        self.domain_count = np.count_nonzero(np.bincount(ids_N[counted_N]))
-        self.is_per_row = sizes_V.max() == 1
+        self.ids_N, self.counted_N = ids_N.astype(np.int32), counted_N.astype(np.uint8)
+        sort_members(self)
         if labelled_N is not None:
             self.labelled = Column(len(ids_N))
             self.labelled.array[:] = labelled_N
@@ -151,6 +145,34 @@ cdef class Topology:
                     count += 1
                     break
         return count
+
+
+cdef int sort_members(Topology topology) except -1:
+    """Group the rows by domain with a counting sort, and count the domains."""
+    cdef const int32_t[::1] ids_N = topology.ids_N
+    cdef Py_ssize_t row, domain, place, value_count = 0, size_max = 0, row_count = ids_N.shape[0]
+    if topology.counted_N.shape[0] != row_count:
+        raise ValueError(f"counted_N: {topology.counted_N.shape[0]} rows for {row_count}")
+    for row in range(row_count):
+        if ids_N[row] < 0:
+            raise ValueError(f"ids_N: must not be negative, got {ids_N[row]}")
+        value_count = max(value_count, ids_N[row] + 1)
+    cdef int32_t[::1] starts_V = np.zeros(value_count + 1, np.int32), members_N = np.empty(row_count, np.int32)
+    for row in range(row_count):
+        starts_V[ids_N[row]] += 1
+    for domain in range(value_count):  # first the end of each domain; filling it backwards leaves its start
+        size_max = max(size_max, starts_V[domain] - (starts_V[domain - 1] if domain else 0))
+        starts_V[domain + 1] += starts_V[domain]
+    for row in reversed(range(row_count)):
+        starts_V[ids_N[row]] -= 1
+        members_N[starts_V[ids_N[row]]] = row
+    for domain in range(value_count):
+        for place in range(starts_V[domain], starts_V[domain + 1]):
+            if topology.counted_N[members_N[place]]:
+                topology.domain_count += 1
+                break
+    topology.starts_V, topology.members_N, topology.value_count, topology.is_per_row = starts_V, members_N, value_count, size_max == 1
+    return 0
 
 
 cdef class Tally:

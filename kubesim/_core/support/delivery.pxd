@@ -12,6 +12,8 @@ cdef class Part:
 cdef class Parts:
     cdef Part whole
     cdef int64_t looked_at      # the bits of all parts
+    cdef dict masks             # by the names of parts
+    cdef int64_t mask(self, tuple paths) except -1
     cpdef int64_t changed(self, object old, object new) except -1
 
 
@@ -43,4 +45,5 @@ cdef class Cache:
     cdef public Parts parts
     cdef readonly list keyed_handlers
     cdef readonly list handlers
+    cdef Listener listener(self, object function, object declared, dict needed)
     cdef int call(self, object key, object old, object new) except -1

@@ -104,6 +104,7 @@ cdef class Parts:
     def __init__(self):
         self.whole = Part("", CHANGE)
         self.looked_at = CHANGE
+        self.masks = {}
 
     def bit(self, str path not None):
         """The bit of a part ("spec", "metadata.labels"), or of a part as far as certain values matter ("status.phase=Succeeded|Failed").
@@ -128,6 +129,16 @@ cdef class Parts:
         else:
             part.cases[case] = known
         return known
+
+    cdef int64_t mask(self, tuple paths) except -1:
+        """The bits of these parts, and of objects that come or go."""
+        mask = self.masks.get(paths)
+        if mask is None:
+            mask = ADDED | GONE
+            for path in paths:
+                mask |= self.bit(path)
+            self.masks[paths] = mask
+        return mask
 
     cpdef int64_t changed(self, object old, object new) except -1:
         """What a change is, as bits: 2 for a new object, 4 for one that is gone, else those of the parts that are not the very same objects."""
@@ -199,6 +210,20 @@ cdef class Listener:
         return isinstance(<object>spec, dict) and self.field in <dict>spec
 
 
+@cython.final
+cdef class KeyHandler:
+    """The handler that calls ``add`` with each key of ``mapper(view, old, new)``."""
+
+    cdef object mapper, view, add
+
+    def __cinit__(self, mapper, view, add):
+        self.mapper, self.view, self.add = mapper, view, add
+
+    def __call__(self, old, new):
+        for key in self.mapper(self.view, old, new):
+            self.add(key)
+
+
 cdef class Cache:
     """The objects of one resource by key, and who hears of their changes: ``keyed_handlers`` first, with (key, old, new), then ``handlers``,
     with (old, new). Both are lists of Listeners that only grow; one that a member of the same list adds is not called before the next change.
@@ -213,6 +238,36 @@ cdef class Cache:
         self.parts = parts
         self.keyed_handlers = []
         self.handlers = []
+
+    def add_handler(self, handler, dict while_any=None, declared=None):
+        """Call ``handler(old, new)`` on every change that concerns it; the present objects are replayed to it now as adds.
+
+        ``looks_at``, ``only_for`` and ``told_by`` say which changes those are: the handler's own, or those of ``declared``.
+        ``while_any``: only while there is something in this dict.
+        """
+        cdef Listener listener = self.listener(handler, handler if declared is None else declared, while_any)
+        cdef int64_t changed = self.changed
+        self.handlers.append(listener)
+        self.changed = ADDED
+        for obj in list(self.objects.values()):
+            if listener.hears(ADDED, obj):
+                handler(None, obj)
+        self.changed = changed
+
+    def add_keyed_handler(self, handler, dict while_any=None):
+        """Like ``add_handler`` with ``handler(key, old, new)``, called with the indexes, before every plain handler."""
+        cdef Listener listener = self.listener(handler, handler, while_any)
+        self.keyed_handlers.append(listener)
+        for key, obj in list(self.objects.items()):
+            if listener.hears(ADDED, obj):
+                handler(key, None, obj)
+
+    cdef Listener listener(self, object function, object declared, dict needed):
+        mask = getattr(declared, "told_by", None)
+        if mask is None:
+            paths = getattr(declared, "looks_at", None)
+            mask = CHANGE | ADDED | GONE if paths is None else self.parts.mask(tuple(paths))
+        return Listener(mask, function, getattr(declared, "only_for", None), needed)
 
     def deliver(self, list events not None, Py_ssize_t start):
         """Apply ``events[start:]``, in order, as far as they follow on what the cache holds; return the index of the first that does not.

@@ -53,6 +53,7 @@ class KindRegistry:
     def __init__(self, kinds: Iterable[Kind] = ()) -> None:
         self._by_resource: dict[str, Kind] = {}
         self._by_gvk: dict[tuple[str, str], Kind] = {}
+        self._sorted: tuple[Kind, ...] | None = None
         for kind in kinds:
             self.add(kind)
 
@@ -67,11 +68,13 @@ class KindRegistry:
             raise ValueError(f"kind {kind.kind} ({kind.api_version}, {kind.resource}): there is one already")
         self._by_resource[kind.resource] = kind
         self._by_gvk[key] = kind
+        self._sorted = None
 
     def remove(self, resource: str) -> None:
         """Take a kind out again (a deleted CustomResourceDefinition); KeyError when there is none."""
         kind = self._by_resource.pop(resource)
         del self._by_gvk[kind.api_version, kind.kind]
+        self._sorted = None
 
     def copy(self) -> "KindRegistry":
         """A registry of its own with the same kinds."""
@@ -104,8 +107,10 @@ class KindRegistry:
         return None
 
     def all(self) -> tuple[Kind, ...]:
-        """Every kind, sorted by group and plural."""
-        return tuple(sorted(self._by_resource.values(), key=lambda kind: (kind.group, kind.plural)))
+        """Every kind, sorted by group and plural: the same tuple until one is added or removed."""
+        if self._sorted is None:
+            self._sorted = tuple(sorted(self._by_resource.values(), key=lambda kind: (kind.group, kind.plural)))
+        return self._sorted
 
     def __iter__(self) -> Iterator[Kind]:
         return iter(self.all())

@@ -6,8 +6,9 @@ Upstream: apiserver/pkg/admission/chain.go and pkg/kubeapiserver/options/plugins
 import importlib
 import pkgutil
 from collections.abc import Collection, Sequence
-from functools import cache
+from functools import cache, lru_cache
 
+from kubesim.apiserver.admission.chain import PROFILES_MAX
 from kubesim.apiserver.admission.contract import Plugin
 
 SUPPORT = frozenset({"chain", "contract"})
@@ -70,6 +71,11 @@ def find_plugins() -> dict[str, Plugin]:
 
 def choose_plugins(profile: Sequence[str | Plugin]) -> tuple[Plugin, ...]:
     """The plugins of a profile, by name or as they are, in its order. Raises ValueError for an unknown name."""
+    return _chosen_plugins(tuple(profile))
+
+
+@lru_cache(PROFILES_MAX)  # servers with one profile get the same tuple, and so share their chains' tables
+def _chosen_plugins(profile: tuple[str | Plugin, ...]) -> tuple[Plugin, ...]:
     found = find_plugins()
     unknown = [name for name in profile if isinstance(name, str) and name not in found]
     if unknown:

@@ -11,12 +11,27 @@ from typing import Any
 
 from kubesim.api.kinds.parts.own_fields import joined, shared_part
 from kubesim.api.kinds.parts.pod_annotations import MIRROR
-from kubesim.api.memo import make_room
+from kubesim.api.memo import IdentityMemo, make_room
 from kubesim.apiserver.admission.contract import CREATE, Attributes, Plugin, Policy
 from kubesim.types import Object
 
-TEMPLATES_MAX = 4096
+TEMPLATES_MAX, PROFILES_MAX = 4096, 16
 Runs = tuple[tuple[bool, tuple[Plugin, ...]], ...]
+
+
+class _Tables:
+    """What depends on the plugins alone."""
+
+    def __init__(self, plugins: Sequence[Plugin]) -> None:
+        self.chosen: dict[tuple[str, str, tuple[str, ...]], tuple[Runs, tuple[Plugin, ...]]] = {}
+        # The resources of which a cacheable plugin reads more than the namespace; "" stands for all.
+        readers = (plugin for plugin in plugins if plugin.of_template and not plugin.of_namespace)
+        self.read = {resource for plugin in readers for resource in plugin.resources or ("",)}
+        # Likewise, those of a plugin that may be idle.
+        self.conditional = {resource for plugin in plugins if plugin.applies is not None for resource in plugin.resources or ("",)}
+
+
+_tables_of = IdentityMemo(_Tables, PROFILES_MAX)
 
 
 class AdmissionChain:
@@ -27,16 +42,12 @@ class AdmissionChain:
         self.disabled: frozenset[str] = frozenset()  # of the plugins that are implemented elsewhere (``BUILT_IN``)
         self.policy_revision = 0
         self._policy = policy
-        self._chosen: dict[tuple[str, str, tuple[str, ...]], tuple[Runs, tuple[Plugin, ...]]] = {}
+        tables = _tables_of(self.plugins)
+        self._chosen, self._read, self._conditional = tables.chosen, tables.read, tables.conditional
         # By the place of a run of plugins, resource, namespace and part of the object: policy revision, the part, what the plugins made
         # of it, and whether nobody else is asked.
         self._templates: dict[tuple[int, str, str, int], tuple[int, Any, Any, bool]] = {}
         self._idle: dict[str, tuple[int, tuple[str, ...]]] = {}  # by namespace, with the policy revision
-        # The resources of which a cacheable plugin reads more than the namespace; "" stands for all.
-        readers = (plugin for plugin in plugins if plugin.of_template and not plugin.of_namespace)
-        self._read = {resource for plugin in readers for resource in plugin.resources or ("",)}
-        # Likewise, those of a plugin that may be idle.
-        self._conditional = {resource for plugin in plugins if plugin.applies is not None for resource in plugin.resources or ("",)}
 
     def _idle_in(self, namespace: str) -> tuple[str, ...]:
         """The plugins that have nothing to do in a namespace, and so do not keep its templates from being cached."""
@@ -55,6 +66,7 @@ class AdmissionChain:
         return self._chosen.get(key) or self._chosen.setdefault(key, self._select(*key))
 
     def _select(self, operation: str, resource: str, idle: tuple[str, ...]) -> tuple[Runs, tuple[Plugin, ...]]:
+        make_room(self._chosen, TEMPLATES_MAX)
         fit = [plugin for plugin in self.plugins if operation in plugin.operations and resource in (plugin.resources or (resource,))]
         fit = [plugin for plugin in fit if plugin.name not in idle]
         if not fit:

@@ -6,6 +6,7 @@ change are compared with it. The screen may pass a Pod that then fails; it never
 
 from collections.abc import Hashable
 from dataclasses import replace
+from functools import cached_property
 from typing import Any
 
 from kubesim._core.scheduler.backlog import NO_SLOT, RETRY, Backlog
@@ -27,10 +28,14 @@ class Screen(Backlog):
         super().__init__(engine.table, engine.nominator)
         self._table, self._nominator, self._memo = engine.table, engine.nominator, engine.memo
         self._handle = Handle(engine.table, engine.objects, engine.nominator)
-        self._filters = {name: Filters(framework) for name, framework in engine.frameworks.items()}
+        self._frameworks = engine.frameworks
         self._classes = PodClasses(engine.table, self)
         self.events.update((ASSIGNED_POD_DELETE, ASSIGNED_POD_SCALE_DOWN))
         engine.nominator.listeners.append(self._on_nomination)
+
+    @cached_property
+    def _filters(self) -> dict[str, Filters]:
+        return {name: Filters(framework) for name, framework in self._frameworks.items()}
 
     def _admit(self, pod: PodInfo, rejected_by: tuple[str, ...], copies: int, key: Hashable | None) -> int:
         """``admit`` for any Pod. Its class becomes the shortcut for ``key`` if the Pod's node rules alone decide it."""
