@@ -129,7 +129,11 @@ def assemble(config: ClusterConfig, audit: Sequence[Audit] = ()) -> ControlPlane
     if config.is_spread:
         from kubesim.cluster.ha import HAControlPlane  # imports Raft, which most clusters do not need
 
-        return HAControlPlane(config, list(audit))
+        plane = HAControlPlane(config, list(audit))
+        for request in storage_requests():
+            request.user = "kubectl"
+            plane.send(request)
+        return plane
     snapshot = config.snapshot
     if snapshot:
         kernel, etcd = restore.restored_store(
@@ -160,11 +164,19 @@ def assemble(config: ClusterConfig, audit: Sequence[Audit] = ()) -> ControlPlane
 def add_storage(config: ClusterConfig, kernel: Kernel, apiserver: ApiServer) -> None:
     """Give the cluster the storage class that claims without one get, and its driver, as an administrator would."""
     link = link_of(config, kernel, apiserver, "cluster-admin")
+    for request in storage_requests():
+        link.send(request)
+
+
+def storage_requests() -> list[Request]:
+    """The requests that create the default storage class and its driver."""
     driver = {"kind": "CSIDriver", "apiVersion": "storage.k8s.io/v1", "metadata": {"name": STORAGE_DRIVER}}
-    link.send(create("csidrivers.storage.k8s.io", "", {**driver, "spec": {"attachRequired": True}}))
     metadata = {"name": STORAGE_CLASS, "annotations": {"storageclass.kubernetes.io/is-default-class": "true"}}
     storage_class = {"kind": "StorageClass", "apiVersion": "storage.k8s.io/v1", "metadata": metadata, "provisioner": STORAGE_DRIVER}
-    link.send(create("storageclasses.storage.k8s.io", "", storage_class))
+    return [
+        create("csidrivers.storage.k8s.io", "", {**driver, "spec": {"attachRequired": True}}),
+        create("storageclasses.storage.k8s.io", "", storage_class),
+    ]
 
 
 def link_of(

@@ -40,6 +40,7 @@ from kubesim.scheduler.scheduler import Scheduler
 BALANCERS = (("lb-1", 101), ("lb-2", 100))  # hosts and VRRP priorities
 RESTART_NS = 1 * SECOND  # until a component that has ended is started again
 WATCH_PROGRESS_NS = 5 * SECOND  # how soon an apiserver notices that its watch on etcd is dead
+LEASE_KEYS = b"/registry/leases/"
 
 
 LINK_NUMBERS = 1 << 40  # more than a link ever gives to its connections, requests and watches
@@ -342,12 +343,19 @@ class HAControlPlane:
         return len(leading) == len({candidate.name for candidate in self.candidates})
 
     def _is_heard(self, link: NetworkLink) -> bool:
-        """Whether the connection of a link's watches is alive. If not, the link will find out, and learn what it has missed."""
+        """Whether the connection of a link's watches is alive and up to date. If not, the link will yet learn what it has missed."""
         if link.watching is None:
             return True
         balancer = next(each for each in self.balancers if each.host == self.address.holder)
         backend = balancer.connections.get(link.watching) if balancer.is_running else None
-        return any(process.host == backend and process.is_running for process in self.apiservers.values())
+        return any(process.host == backend and process.is_running and self._is_current(process) for process in self.apiservers.values())
+
+    def _is_current(self, process: ApiProcess) -> bool:
+        """Whether an apiserver has every write but the renewals of Leases. Raft's messages are background events, also when late."""
+        store = self._store()
+        if process.server is None or process.revision < store.compact_revision:
+            return False
+        return process.revision >= store.revision or all(each.key.startswith(LEASE_KEYS) for each in store.changes(process.revision))
 
     def via(self) -> str:
         """The way of the request that is being worked on, for a flow."""

@@ -256,6 +256,15 @@ def test_a_disruption_budget_is_one_for_all_apiservers(cluster: Cluster) -> None
     assert sorted(codes) == [201, 201, 429, 429, 429, 429]
 
 
+@pytest.mark.parametrize("seed", range(5))
+def test_a_cluster_is_not_idle_while_its_controllers_watch_an_apiserver_that_lags(seed: int) -> None:
+    cluster = Cluster(nodes=3, control_planes=3, seed=seed)
+    cluster.hosts["master-1"].cut("master-2")
+    cluster.hosts["master-3"].slow("30ms")
+    cluster.apply(deployment("web", 2))
+    assert running(cluster.run_until_converged()) == 2
+
+
 def test_a_link_that_is_cut_or_slow(cluster: Cluster) -> None:
     cluster.hosts["master-1"].cut("master-2")
     cluster.hosts["master-3"].slow("30ms")
@@ -339,3 +348,11 @@ def test_a_lease_changes_hands_to_the_millisecond(cluster: Cluster, name: str) -
     acquired = cluster.get("Lease", name, "kube-system")["spec"]["acquireTime"]
     late_ns = parse_time(acquired) - min(looks)
     assert abs(late_ns) <= MILLISECOND, f"{late_ns / MILLISECOND} ms after its time"
+
+
+def test_a_claim_without_a_class_gets_a_volume_as_with_one_control_plane() -> None:
+    cluster = Cluster(nodes=1, control_planes=3)
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    cluster.apply({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data"}, "spec": spec})
+    claim = cluster.run_until_converged().get("PersistentVolumeClaim", "data")
+    assert (claim["spec"]["storageClassName"], claim["status"]["phase"]) == ("standard", "Bound")
