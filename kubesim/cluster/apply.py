@@ -13,7 +13,7 @@ from kubesim.apiserver.dynamic.dispatcher import MUTATING_HOOKS, VALIDATING_HOOK
 from kubesim.apiserver.dynamic.webhooks import posted
 from kubesim.apiserver.outside import Callables
 from kubesim.apiserver.requests import Request
-from kubesim.cluster import applied_nodes, applied_storage
+from kubesim.cluster import applied_devices, applied_nodes, applied_storage
 from kubesim.cluster.api_client import ApiClient
 from kubesim.cluster.decode import Decoded, Decoder, Key
 from kubesim.cluster.offered import DEFINITIONS, await_served, serve_offered
@@ -73,6 +73,7 @@ class Applier:
             stored[each.position] = self._write(each, requests[each.position], kubelets)
             warnings += map(each.item.warning, requests[each.position].options.get("warnings", ()))
         warnings += applied_nodes.unknown_node_warnings(self._apiserver, objects)
+        warnings += applied_devices.device_warnings(self._apiserver, objects)
         return [stored[position] for position in sorted(stored)]
 
     def _decode(self, items: Sequence[Item], warnings: list[Problem]) -> tuple[list[Decoded], list[Decoded]]:

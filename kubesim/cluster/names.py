@@ -6,6 +6,13 @@ from kubesim.apiserver.registry import Resource
 from kubesim.cluster.api_client import ApiClient
 from kubesim.workload.manifests import Item, Problem
 
+# Kinds of Kubernetes v1.36 that a cluster serves only with a feature gate, and what to do without them.
+GATED_KINDS = {
+    ("resource.k8s.io", "DeviceTaintRule"): "it is not modelled, so put the taint on the devices in their ResourceSlice",
+    ("scheduling.k8s.io", "PodGroup"): "enable the plugin GangScheduling with --scheduler-config",
+    ("scheduling.k8s.io", "Workload"): "enable the plugin GangScheduling with --scheduler-config",
+}
+
 
 def resource_of(apiserver: ApiClient, word: str) -> Resource:
     """The resource called ``word``, in any case; ValueError that names the nearest kinds when there is none."""
@@ -46,6 +53,8 @@ def unknown_kind(apiserver: ApiClient, item: Item) -> Problem:
     if served:
         expected = " or ".join(f'"{version}"' for version in served)
         return item.problem("apiVersion", f'no kind "{kind}" in version "{api_version}"; expected {expected}')
+    if advice := GATED_KINDS.get((group, kind)):
+        return item.problem("kind", f'no kind "{kind}" in version "{api_version}" without its feature gate; {advice}')
     known = {each.kind.kind for each in apiserver.registry.by_name.values()}
     return item.problem("kind", f'no kind "{kind}" in version "{api_version}"; expected {_nearest(kind, known)}')
 

@@ -7,7 +7,9 @@ Upstream: pkg/controller/resourceclaim/controller.go (syncPod, handleClaim).
 """
 
 from collections.abc import Iterable, Mapping
+from functools import partial
 
+from kubesim.api.errors import ApiError
 from kubesim.api.meta import controller_reference, is_controlled_by, key_of
 from kubesim.apiserver.requests import Request, create, update
 from kubesim.client.informer import IndexFunction, looks_at, only_for
@@ -77,7 +79,7 @@ class ResourceClaimController(ControllerBase):
             for claim in view.indexed(CLAIMS, "pod", key).values()
             if is_controlled_by(claim, pod) and not claim["metadata"].get("deletionTimestamp")
         }
-        requests: list[Request] = []
+        creations: list[Burst] = []
         intents: list[Intent] = []
         names = dict(noted)
         for wanted in pod["spec"].get("resourceClaims") or ():
@@ -94,13 +96,18 @@ class ResourceClaimController(ControllerBase):
                 text = f"PodResourceClaim {wanted['name']}: {why}"
                 intents.append(EventIntent(pod, "Warning", "FailedResourceClaimCreation", text))
                 continue
-            requests.append(_creation(pod, wanted["name"], template))
-        if requests:
-            return Result([*intents, Burst(requests)])
+            creations.append(Burst([_creation(pod, wanted["name"], template)], on_failure=partial(_refused, pod, wanted["name"])))
+        if creations:
+            return Result([*intents, *creations])
         if names != noted:
             body = {**pod, "status": {**status, "resourceClaimStatuses": [names[name] for name in sorted(names)]}}
             intents.append(update("pods", body, "status"))
         return Result(intents)
+
+
+def _refused(pod: Object, name: str, error: ApiError) -> list[Intent]:
+    text = f"PodResourceClaim {name}: create ResourceClaim : {error.message}"  # upstream prints the name before it is generated
+    return [EventIntent(pod, "Warning", "FailedResourceClaimCreation", text)]
 
 
 def _creation(pod: Object, name: str, template: Object) -> Request:

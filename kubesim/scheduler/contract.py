@@ -80,7 +80,11 @@ class Rejection(NamedTuple):
 
 
 class CycleError(ValueError):
-    """A plugin failed, so the cycle has no verdict about the Pod."""
+    """A plugin failed, so the cycle has no verdict about the Pod. ``plugins``: it fails alike until one of their events."""
+
+    def __init__(self, message: str, plugins: tuple[str, ...] = ()) -> None:
+        super().__init__(message)
+        self.plugins = plugins
 
 
 class Skip:
@@ -213,6 +217,7 @@ class Plugin:
     reads_other_nodes: ClassVar[bool] = False  # has no effect; kept for plugins written against 0.1.0
     score_reads_feasible: ClassVar[bool] = False  # pre_score looks at the feasible rows (CLUSTER scope only)
     score_reads_pods: ClassVar[bool] = True  # has no effect; kept for plugins written against 0.1.0
+    repeats_errors: ClassVar[bool] = False  # after an ERROR of its Filter the Pod waits for one of its events, not for a back-off
     may_fail: ClassVar[bool] = False  # a rejection of its Filter may be an ERROR, which ends the cycle, whatever other nodes say
     post_filter_is_shared: ClassVar[bool] = False  # Pods of one kind get one answer, as long as nothing changes
 

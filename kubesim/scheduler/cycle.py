@@ -13,7 +13,7 @@ from typing import Any
 import numpy as np
 
 from kubesim._core.scheduler.placement import FitKernel, Rows
-from kubesim.scheduler.contract import UNRESOLVABLE, UNSIGNABLE, Plugin, Prepared, Rejection, Scope, Skip
+from kubesim.scheduler.contract import UNRESOLVABLE, UNSIGNABLE, CycleError, Plugin, Prepared, Rejection, Scope, Skip
 from kubesim.scheduler.diagnosis import FITS, Diagnosis
 from kubesim.scheduler.framework import Framework
 from kubesim.scheduler.pod_facts import PodInfo
@@ -118,9 +118,9 @@ class SignatureState:
                     return index, code
         return FITS, 0
 
-    def failure(self) -> str:
-        """The error of a filter that failed on a node, which ends the cycle; else ""."""
-        return self.diagnosis().failure() if any(plugin.may_fail for plugin, _ in self.filters) else ""
+    def failure(self) -> CycleError | None:
+        """The error of a filter that failed on a node, which ends the cycle."""
+        return self.diagnosis().failure() if any(plugin.may_fail for plugin, _ in self.filters) else None
 
     def diagnosis(self) -> Diagnosis:
         """Why each node does or does not fit; cached until a row changes."""

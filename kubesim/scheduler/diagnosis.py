@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 import numpy as np
 
 from kubesim._core.scheduler.verdicts import record
-from kubesim.scheduler.contract import ERROR, UNRESOLVABLE, Plugin, Rejection
+from kubesim.scheduler.contract import ERROR, UNRESOLVABLE, CycleError, Plugin, Rejection
 
 if TYPE_CHECKING:
     from kubesim.scheduler.node_table import NodeTable
@@ -140,12 +140,14 @@ class Diagnosis:
             self._counted = [(self._meaning(index, code), count) for (index, code), count in self._counts.items()]
         return list(self._counted)
 
-    def failure(self) -> str:
-        """What went wrong where a filter could not say whether a node will do, "" when nothing did. O(verdicts)."""
+    def failure(self) -> CycleError | None:
+        """What went wrong where a filter could not say whether a node will do, None when nothing did. O(verdicts)."""
         for (index, code), _ in self._counts.items() if self.pre_filter is None else ():
             if index >= 0 and (meaning := self._meaning(index, code)).code == ERROR:
-                return f'running "{self._filters[index][0].name}" filter plugin: {", ".join(meaning.reasons)}'
-        return ""
+                plugin = self._filters[index][0]
+                message = f'running "{plugin.name}" filter plugin: {", ".join(meaning.reasons)}'
+                return CycleError(message, (plugin.name,) if plugin.repeats_errors else ())
+        return None
 
     def resolvable_rows(self) -> Any:
         """The rows that were rejected for something that removing Pods may cure, ascending. O(N) the first time."""

@@ -296,7 +296,9 @@ class SchedulingEngine:
         try:
             row = self.placers[info.facts.scheduler_name].choose(info)
         except CycleError as error:
-            return Decision(info, FAILED, message=str(error))
+            decision = Decision(info, FAILED, message=str(error))
+            decision.unschedulable_plugins = error.plugins
+            return decision
         if row >= 0:
             return Decision(info, SCHEDULED, self.table.names[row] or "")
         rejections = self.placers[info.facts.scheduler_name].rejections

@@ -10,7 +10,6 @@ import numpy as np
 from kubesim._core.scheduler.placement import Demand
 from kubesim._core.scheduler.scan import Scan, Step
 from kubesim.kernel.rng import Stream
-from kubesim.scheduler.contract import CycleError
 from kubesim.scheduler.cycle import SignatureState, States
 from kubesim.scheduler.framework import Framework
 from kubesim.scheduler.nominations import Nominations
@@ -118,7 +117,7 @@ class Placer:
             return plan
         state = self._states.of(self._framework, pod)
         if failure := state.failure():
-            raise CycleError(failure)
+            raise failure
         self.scan.start_with(state.diagnosis().feasible_rows())
         plan = Plan((), (), state.node_names)
         plan.late = tuple(self._framework.score)

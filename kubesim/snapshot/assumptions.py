@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 from kubesim.api.conditions import is_true, status_of
+from kubesim.api.device_limits import CLASSES, SLICES, unmodelled
 from kubesim.api.kinds import KINDS
 from kubesim.api.meta import controller_of, is_terminating, key_of, name_of, uid_of, with_annotations, with_field
 from kubesim.apiserver.standing import ANNOTATION as STANDING
@@ -37,11 +38,22 @@ def complete(snapshot: Snapshot, hold: bool, replace_pods: bool) -> None:
     storage.learn_storage(snapshot)
     networks.add_service_network(snapshot)
     checking.check(snapshot)
+    _check_devices(snapshot)
     snapshot.warn("there are no metrics, so HorizontalPodAutoscalers keep their replica counts", map(key_of, snapshot.all(AUTOSCALERS)))
     if not snapshot.all("pods"):
         snapshot.warnings.append("the dump has no Pods, so its nodes start empty and its workloads are scheduled anew")
     elif hold:
         _hold(snapshot)
+
+
+def _check_devices(snapshot: Snapshot) -> None:
+    names: dict[str, list[str]] = {}
+    for resource in (CLASSES, SLICES):
+        for obj in snapshot.all(resource):
+            for text in unmodelled(resource, obj):
+                names.setdefault(text, []).append(name_of(obj))
+    for text, found in names.items():
+        snapshot.warn(text, found, general=True)
 
 
 def _times(snapshot: Snapshot) -> Iterator[str]:

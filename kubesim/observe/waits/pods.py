@@ -1,14 +1,22 @@
 """Why a Pod does not run."""
 
+import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
+from functools import cached_property
+from typing import TYPE_CHECKING
 
-from kubesim.api.meta import controller_of
+from kubesim.api.meta import controller_of, uid_of
 from kubesim.observe.waits.wait import Lister, Wait, name_of
 from kubesim.types import Object
 
+if TYPE_CHECKING:
+    from kubesim.observe.waits.devices import DeviceCauses
+
 # Volumes that the kubelet makes from what it has: everything else needs a driver on the node.
 LOCAL_VOLUMES = frozenset(("configMap", "downwardAPI", "emptyDir", "hostPath", "image", "projected", "secret"))
+NEEDS_CLAIMS = "the scheduler, which needs"
+_CLAIM_NAME = re.compile(r'^.*?"[^"]*"(?: is forbidden| is invalid)?: ')
 
 
 def pod_waits(
@@ -17,12 +25,14 @@ def pod_waits(
     """Return the waits of Pods, grouped by owner and cause, and by owner why a kubelet ended one of its Pods."""
     counts: Counter[tuple[str, str]] = Counter()
     failures: dict[str, str] = {}
-    owners = _Owners(objects)
+    owners, claims = _Owners(objects), _Claims(objects)
     for pod in objects("pods"):
         if reason := pod_reason(pod, drivers):
             metadata, scheduler = pod["metadata"], pod["spec"].get("schedulerName")
             if schedulers and scheduler not in schedulers and not pod["spec"].get("nodeName"):
                 reason = f'the scheduler "{scheduler}", which does not run in this cluster; add a profile of that name'
+            elif pod["spec"].get("resourceClaims"):
+                reason = claims.explained(pod, reason)
             counts[owners.of(pod), on_nodes.get(f"{metadata['namespace']}/{metadata['name']}", reason)] += 1
         elif (status := pod["status"]).get("phase") == "Failed":
             if controller_of(pod) is None:
@@ -40,6 +50,32 @@ def _failure(status: Object) -> str:
         if ended.get("exitCode"):
             return f'its container "{container["name"]}" exited with code {ended["exitCode"]} ({ended.get("reason", "Error")})'
     return "no reason is given"
+
+
+class _Claims:
+    """Adds to a Pod's wait why its ResourceClaims are not created or not allocated."""
+
+    def __init__(self, objects: Lister) -> None:
+        self._objects = objects
+
+    def explained(self, pod: Object, reason: str) -> str:
+        if "cannot allocate all claims" in reason or "invalid resource pools" in reason:
+            return f"{reason} {self._devices.of(pod)}"
+        refusal = reason.startswith(NEEDS_CLAIMS) and not pod["status"].get("resourceClaimStatuses") and self._refusals.get(uid_of(pod))
+        return f"{reason}; creating it fails: {refusal}" if refusal else reason
+
+    @cached_property
+    def _devices(self) -> "DeviceCauses":
+        from kubesim.observe.waits.devices import DeviceCauses  # imports CEL, which most clusters do not need
+
+        return DeviceCauses(self._objects)
+
+    @cached_property
+    def _refusals(self) -> dict[str, str]:
+        """By the uid of a Pod, without the names of its claims. O(Events)."""
+        events = [event for event in self._objects("events") if event.get("reason") == "FailedResourceClaimCreation"]
+        events.sort(key=lambda event: event.get("lastTimestamp") or "")
+        return {event["involvedObject"].get("uid", ""): _CLAIM_NAME.sub("", event.get("message", "")) for event in events}
 
 
 class _Owners:
@@ -101,7 +137,7 @@ def _unscheduled(pod: Object, status: Object) -> str:
             lacks_zones = "missing required label" in message and "topology.kubernetes.io/zone" in keys
             return f"a node: {message}" + (" Give the nodes zones with --zones N (zones=N)." if lacks_zones else "")
     if claims := pod["spec"].get("resourceClaims"):
-        return f"the scheduler, which needs {', '.join(map(_claim_source, claims))}"
+        return f"{NEEDS_CLAIMS} {', '.join(map(_claim_source, claims))}"
     return "the scheduler"
 
 

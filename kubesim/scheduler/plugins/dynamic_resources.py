@@ -20,6 +20,7 @@ from kubesim.scheduler.contract import (
     ERROR,
     NODE_ADD,
     NODE_ALLOCATABLE,
+    NODE_DELETE,
     NODE_LABEL,
     POD_CLAIMS,
     SKIP,
@@ -49,6 +50,7 @@ RESERVATIONS_MAX = 256
 FINALIZER = "resource.kubernetes.io/delete-protection"
 ELSEWHERE, NO_DEVICES, FIRST_ERROR = 1, 2, 3
 CLAIM_ADD, CLAIM_UPDATE, CLAIM_DELETE = (ClusterEvent("resourceclaims", action) for action in ("Add", "Update", "Delete"))
+SLICE_DELETE = ClusterEvent("resourceslices", "Delete")
 DEVICE_EVENTS = tuple(ClusterEvent(resource, action) for resource in ("deviceclasses", "resourceslices") for action in ("Add", "Update"))
 
 
@@ -81,12 +83,14 @@ class DynamicResources(Plugin):
     normalization = Normalization.BY_MAX
     needs_pre_filter = True
     may_fail = True
+    repeats_errors = True
     post_filter_is_shared = True
     gated_by = "resourceClaims"
 
     def __init__(self, arguments: Mapping[str, Any], handle: Handle) -> None:
         super().__init__(arguments, handle)
         self._reserved: dict[str, Reserved] = {}
+        self._failed: set[str] = set()  # uids of Pods whose last search failed, which ends when the device or node at fault goes
 
     def signature(self, pod: PodInfo) -> Hashable:
         return UNSIGNABLE if pod.facts.spec.get("resourceClaims") else None
@@ -100,6 +104,7 @@ class DynamicResources(Plugin):
     def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
         if not pod.facts.spec.get("resourceClaims"):
             return SKIP
+        self._failed.discard(pod.uid)
         found = self._claims_of(pod)
         if isinstance(found, str):
             return Rejection(UNRESOLVABLE, (found,))
@@ -180,6 +185,7 @@ class DynamicResources(Plugin):
         try:
             return NO_DEVICES if allocate(state.open, row) is None else 0
         except DeviceError as error:
+            self._failed.add(state.pod.uid)
             rejection = Rejection(UNRESOLVABLE if isinstance(error, NodeFailure) else ERROR, (str(error),))
             if rejection not in state.errors:
                 state.errors.append(rejection)
@@ -292,17 +298,20 @@ class DynamicResources(Plugin):
         return {
             **dict.fromkeys((NODE_ADD, NODE_LABEL, NODE_ALLOCATABLE, *DEVICE_EVENTS), always),
             **dict.fromkeys((CLAIM_ADD, CLAIM_UPDATE), self._may_serve),
+            **dict.fromkeys((NODE_DELETE, SLICE_DELETE), lambda pod, old, new: pod.uid in self._failed),
             CLAIM_DELETE: lambda pod, old, new: bool(_allocation(old)),
             POD_CLAIMS: lambda pod, old, new: not isinstance(self._claims_of(pod), str),
         }
 
     def _may_serve(self, pod: PodInfo, old: Object | None, new: Object) -> bool:
-        """The claim gave its devices back, or is one of the Pod's and is new or has another status."""
+        """The claim gave its devices back, took some after the Pod's search failed, or is the Pod's and new or changed."""
         found = self._claims_of(pod)
         if isinstance(found, str):
             return False
         if old is not None and _allocation(old) and not _allocation(new):
             return True
+        if pod.uid in self._failed and _allocation(new) and not (old and _allocation(old)):
+            return True  # selectors are not evaluated on a device in use
         is_own = any(claim["metadata"].get("uid") == new["metadata"].get("uid") for claim in found)
         return is_own and (old is None or old.get("status") != new.get("status"))
 

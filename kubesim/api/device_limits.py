@@ -1,0 +1,43 @@
+"""Name the parts of Dynamic Resource Allocation that are stored but have no effect in a simulation."""
+
+from collections.abc import Callable, Iterator
+
+from kubesim.types import Object
+
+SLICES, CLASSES = "resourceslices.resource.k8s.io", "deviceclasses.resource.k8s.io"
+IMPLICIT_PREFIX = "deviceclass.resource.kubernetes.io/"
+NOT_EXTENDED = "extended resources are not served from devices; a Pod that asks for {} needs a node that has it, or a claim"
+LISTS = frozenset(("bools", "ints", "strings", "versions"))
+DEVICE_LIMITS: dict[str, Callable[[Object], object]] = {
+    "a NoExecute taint of a device keeps new claims away, but evicts no Pod": lambda device: any(
+        taint.get("effect") == "NoExecute" for taint in device.get("taints") or ()
+    ),
+    "a Pod is bound without waiting for the bindingConditions of its devices": lambda device: device.get("bindingConditions"),
+    "nodeAllocatableResourceMappings of devices are not counted against their node": lambda device: device.get(
+        "nodeAllocatableResourceMappings"
+    ),
+    "constraints compare a device attribute that is a list as one value": lambda device: any(
+        not LISTS.isdisjoint(value) for value in (device.get("attributes") or {}).values()
+    ),
+}
+
+
+def unmodelled(resource: str, obj: Object) -> Iterator[str]:
+    """Yield a sentence for each such part of a ResourceSlice, DeviceClass or PodGroup."""
+    spec = obj.get("spec") or {}
+    if resource == CLASSES and (name := spec.get("extendedResourceName")):
+        yield NOT_EXTENDED.format(name)
+    elif resource == "podgroups.scheduling.k8s.io" and spec.get("resourceClaims"):
+        yield "resourceClaims of a PodGroup have no effect; each Pod gets a claim of its own from a template"
+    elif resource == SLICES:
+        yield from (text for text, applies in DEVICE_LIMITS.items() if any(map(applies, spec.get("devices") or ())))
+
+
+def unmodelled_in_pod(spec: Object) -> Iterator[str]:
+    """Yield a sentence for each such part of a Pod that has yet to be created."""
+    if spec.get("resourceClaims") and spec.get("nodeName"):
+        yield "nodeName bypasses the scheduler, so no device is allocated or reserved; the Pod runs here, but a real kubelet would wait"
+    for container in (*(spec.get("initContainers") or ()), *(spec.get("containers") or ())):
+        for name in (container.get("resources") or {}).get("limits") or ():
+            if name.startswith(IMPLICIT_PREFIX):
+                yield NOT_EXTENDED.format(name)

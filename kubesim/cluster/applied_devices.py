@@ -1,0 +1,31 @@
+"""Warn of the devices and claims in a manifest that will not act as they do in a real cluster."""
+
+from collections.abc import Iterator, Sequence
+
+from kubesim.api.device_limits import SLICES, unmodelled, unmodelled_in_pod
+from kubesim.api.documents import value_at
+from kubesim.api.problems import Problem
+from kubesim.cluster.api_client import ApiClient
+from kubesim.cluster.decode import Decoded
+from kubesim.cluster.workload_checks import TEMPLATES
+
+
+def device_warnings(apiserver: ApiClient, objects: Sequence[Decoded]) -> Iterator[Problem]:
+    """Yield each warning once, for the first object that it applies to: a cluster has a slice for every node."""
+    found: dict[str, list[Decoded]] = {}
+    for each in objects:
+        for text in dict.fromkeys(_texts(apiserver, each)):
+            found.setdefault(text, []).append(each)
+    for text, (first, *others) in found.items():
+        yield first.item.warning(f"{text} (and {len(others):,} more like it)" if others else text)
+
+
+def _texts(apiserver: ApiClient, decoded: Decoded) -> Iterator[str]:
+    resource, obj = decoded.key[0], decoded.object
+    if resource in TEMPLATES:
+        template = obj if resource == "pods" else value_at(obj, TEMPLATES[resource]) or {}
+        yield from unmodelled_in_pod(template.get("spec") or {})
+    elif "spec" in obj:
+        yield from unmodelled(resource, obj)
+        if resource == SLICES and obj["spec"].get("nodeName") and apiserver.peek("nodes", "", obj["spec"]["nodeName"]) is None:
+            yield "nodeName: there is no such node, so no Pod gets these devices; add the Node, or name one that exists"

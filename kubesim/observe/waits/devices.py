@@ -1,0 +1,123 @@
+"""Why a Pod gets no devices. The scheduler has one message for every cause, so the devices are narrowed down here step by step."""
+
+from collections.abc import Callable, Iterator, Mapping
+from functools import cached_property
+from typing import Any
+
+from kubesim.api.meta import key_of
+from kubesim.observe.waits.wait import Lister
+from kubesim.scheduler.device_allocation import InUse, devices_in_use
+from kubesim.scheduler.device_capacity import consumed, fits, is_shared
+from kubesim.scheduler.devices import Device, DeviceError, current_slices, is_tolerated, pool_mistake, selected
+from kubesim.types import Object
+
+NO_SLICES = "No ResourceSlice has a device. A simulated driver publishes none, so add the slices to the input."
+NOT_TOGETHER = "Enough devices are free, but not on one node that suits the Pod, or not within the constraints and shared counters."
+Objection = Callable[[Device], str]  # why a device will not do, or ""
+
+
+class DeviceCauses:
+    """Explains the Pods among ``objects`` whose claims cannot be allocated. O(devices) for each distinct set of requests."""
+
+    def __init__(self, objects: Lister) -> None:
+        self._objects = objects
+        self._causes: dict[str, str] = {}
+        self._unusable: dict[str, str] = {}  # why, by pool
+
+    def of(self, pod: Object) -> str:
+        """Return the cause, in sentences that are equal for the Pods of one template."""
+        entries = (*pod["spec"].get("resourceClaims", ()), *pod["status"].get("resourceClaimStatuses", ()))
+        claims = (self._claims.get(f"{pod['metadata']['namespace']}/{each.get('resourceClaimName')}") for each in entries)
+        specs = [claim["spec"].get("devices", {}) for claim in claims if claim and not claim.get("status", {}).get("allocation")]
+        key = repr(specs)
+        if key not in self._causes:
+            shortages = (self._shortage(request) for spec in specs for request in spec.get("requests", ()))
+            self._causes[key] = next(filter(None, shortages), NOT_TOGETHER) if self._devices else NO_SLICES
+        return self._causes[key]
+
+    def _shortage(self, request: Object) -> str:
+        """Why the whole cluster has too few devices for a request, or ""."""
+        ways = {f"{request['name']}/{each['name']}": each for each in request.get("firstAvailable", ())}
+        causes = {name: self._narrow(body) for name, body in (ways or {request["name"]: request.get("exactly", {})}).items()}
+        return " ".join(f'Request "{name}": {cause}.' for name, cause in causes.items()) if all(causes.values()) else ""
+
+    def _narrow(self, body: Object) -> str:
+        name, count = body.get("deviceClassName"), body.get("count") or 1
+        of_class = _matching(self._devices, self._classes.get(name, {}).get("spec", {}))
+        if not of_class:
+            return f'no device is of the class "{name}"'
+        left = matching = _matching(of_class, body)
+        if len(matching) < count:
+            return f'{len(matching):,} of the {len(of_class):,} devices of the class "{name}" match, and it needs {count}'
+        for objection in self._objections(body):
+            reasons = [objection(device) for device in left]
+            left = [device for device, reason in zip(left, reasons) if not reason]
+            if len(left) < count:
+                return f"{len(left):,} of {len(matching):,} matching devices can be had, because {next(filter(None, reasons))}"
+        return ""
+
+    def _objections(self, body: Object) -> Iterator[Objection]:
+        yield self._missing_node
+        yield lambda device: self._unusable[f"{device.driver}/{device.pool}"]
+        yield lambda device: "" if consumed(device, body) is not None else "they lack the capacity that it asks for"
+        yield lambda device: "" if is_tolerated(device, body.get("tolerations", ())) else "it does not tolerate their taints"
+        yield lambda device: "" if body.get("adminAccess") or self._is_free(device, body) else "other claims have them"
+
+    def _missing_node(self, device: Device) -> str:
+        name = device.slice_.get("nodeName") or device.obj.get("nodeName")
+        return f'there is no node "{name}"' if name and name not in self._nodes else ""
+
+    def _is_free(self, device: Device, body: Object) -> bool:
+        if is_shared(device):
+            return fits(device, consumed(device, body) or {}, self._in_use.shares.get(device.id, ()))
+        return device.id not in self._whole
+
+    @cached_property
+    def _devices(self) -> list[Device]:
+        pools: dict[tuple[str, str], list[Mapping[str, Any]]] = {}
+        for each in self._objects("resourceslices.resource.k8s.io"):
+            pools.setdefault((each["spec"]["driver"], each["spec"]["pool"]["name"]), []).append(each["spec"])
+        found = []
+        for (driver, pool), specs in pools.items():
+            current = current_slices(specs)
+            self._unusable[f"{driver}/{pool}"] = _pool_problem(f"{driver}/{pool}", current)
+            found += [Device(driver, pool, obj["name"], obj, spec, {}) for spec in current for obj in spec.get("devices") or ()]
+        return found
+
+    @cached_property
+    def _claims(self) -> dict[str, Object]:
+        return {key_of(each): each for each in self._objects("resourceclaims.resource.k8s.io")}
+
+    @cached_property
+    def _classes(self) -> dict[str | None, Object]:
+        return {key_of(each): each for each in self._objects("deviceclasses.resource.k8s.io")}
+
+    @cached_property
+    def _nodes(self) -> set[str]:
+        return set(map(key_of, self._objects("nodes")))
+
+    @cached_property
+    def _in_use(self) -> InUse:
+        return devices_in_use(self._claims.values())
+
+    @cached_property
+    def _whole(self) -> set[str]:
+        return set(self._in_use.whole)
+
+
+def _pool_problem(pool: str, specs: list[Mapping[str, Any]]) -> str:
+    expected = specs[0]["pool"].get("resourceSliceCount")
+    if len(specs) != expected:
+        return f"the pool {pool} has resourceSliceCount {expected}, and the cluster has {len(specs)} of its slices"
+    mistake = pool_mistake(specs)
+    return mistake and f"the pool {pool} is invalid: {mistake}"
+
+
+def _matching(devices: list[Device], body: Object) -> list[Device]:
+    def matches(device: Device) -> bool:
+        try:
+            return selected(device, None, body.get("selectors") or (), "")
+        except DeviceError:  # on a device that the scheduler did not get to
+            return False
+
+    return list(filter(matches, devices))
