@@ -3,6 +3,7 @@
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 
+from kubesim._core.autoscaler.ledger import Follower
 from kubesim.api.node_labels import is_control_plane
 from kubesim.api.problems import Problem
 from kubesim.autoscaler.checks import is_too_large, useless
@@ -10,37 +11,40 @@ from kubesim.autoscaler.cloud import Cloud
 from kubesim.autoscaler.drain_rules import Stay
 from kubesim.autoscaler.environment import Environment
 from kubesim.autoscaler.fleet import Fleet
-from kubesim.autoscaler.history import ENDLESS, REMOVED
+from kubesim.autoscaler.history import ENDLESS, REMOVED, History
 from kubesim.autoscaler.records import DELETING, PROBE, UPCOMING, Node, Pod
 from kubesim.autoscaler.view import View, state_of
+from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import format_duration
 from kubesim.types import Object
 
 INTERRUPTED = "spot interruption"
 
 
-class Autoscaler(ABC):
+class Autoscaler(Follower, ABC):
     """A node autoscaler. The environment reports changes through the ``*_changed`` and ``*_removed`` methods.
 
     Attributes:
         history: Its launches and removals.
         warnings: Input that has no effect or cannot work, and endless loops.
+        told: The last message of a repeated Event, by the uid of a Pod or the name of a node.
+        changed_ns: When anything last changed.
+        is_awake: A Pod that comes to a node or leaves it need not call ``wake``. A subclass clears it when one of its timers has fired.
         adds_nodes: While False, nothing is launched.
         removes_healthy_nodes: While False, only nodes that are down are removed.
     """
 
     name: str
+    view: View
+    kernel: Kernel
+    history: History
     adds_nodes = removes_healthy_nodes = True
 
     def __init__(self, view: View, cloud: Cloud, environment: Environment, warnings: list[Problem]) -> None:
-        self.view, self.cloud, self.environment, self.kernel = view, cloud, environment, environment.kernel
         self.fleet = Fleet(view, cloud, environment)
-        self.history, self.warnings = self.fleet.history, warnings
-        self.stream = self.kernel.rng(self.name)
-        self.start_ns = self.changed_ns = self.kernel.now_ns
-        self.told: dict[str, str] = {}  # the last message of a repeated Event, by the uid of a Pod or the name of a node
-        self._pending_ns: dict[str, int] = {}  # since when, by uid
-        self._owed_count = 0  # Pods that we displaced and whose replacements have not come
+        super().__init__(view, self.fleet)
+        self.cloud, self.environment, self.warnings = cloud, environment, warnings
+        self.stream, self.start_ns = self.kernel.rng(self.name), self.kernel.now_ns
         self._checked_version, self._has_told_too_large = -1, False
         cloud.on_change.append(self._cloud_changed)
 
@@ -98,46 +102,6 @@ class Autoscaler(ABC):
             self.told.pop(name, None)
             self.changed()
 
-    def pod_changed(self, pod: Pod, node_name: str, is_unschedulable: bool = False, nominated: str = "") -> None:
-        """A Pod was added or changed. ``node_name`` is "" while it is not bound."""
-        now_ns, old = self.kernel.now_ns, self.view.pods.get(pod.uid)
-        if pod.moves and old is None:
-            self._arrived()
-        elif old is not None and old.moves and not pod.moves:
-            self._left(old)
-        self.view.put_pod(pod, node_name, is_unschedulable, nominated, now_ns)
-        is_new = pod.uid in self.view.pending and pod.uid not in self._pending_ns
-        if is_new:
-            self._pending_ns[pod.uid] = now_ns
-        elif node_name and (since_ns := self._pending_ns.pop(pod.uid, None)) and self.fleet.ready_ns.get(node_name, 0) >= since_ns:
-            self.history.waits_ns.append(now_ns - since_ns)
-        self.changed(is_new)
-
-    def pod_removed(self, uid: str) -> None:
-        """A Pod has ended or was deleted."""
-        old = self.view.pods.get(uid)
-        if old is not None:
-            if old.moves:
-                self._left(old)
-            self.view.remove_pod(uid, self.kernel.now_ns)
-            self._pending_ns.pop(uid, None)
-            self.told.pop(uid, None)
-            self.changed()
-
-    def _arrived(self) -> None:
-        """A replacement may be reported before the Pod that it replaces is reported as gone, so draining nodes excuse it too."""
-        if self._owed_count > 0 or self.fleet.drains:
-            self._owed_count -= 1
-        else:
-            self._owed_count = 0
-            self.history.restart()
-
-    def _left(self, pod: Pod) -> None:
-        if pod.node is not None and self.view.phase(pod.node) == DELETING:
-            self._owed_count += 1
-        else:
-            self.history.restart()
-
     def object_changed(self, resource: str, old: Object | None, new: Object | None) -> None:
         """An object of one of ``view.RESOURCES`` was added, changed or deleted."""
         if new is not None:
@@ -150,18 +114,11 @@ class Autoscaler(ABC):
         self.history.restart()
         self.changed()
 
-    def changed(self, has_new_pod: bool = False) -> None:
-        """Anything changed that a decision may depend on."""
-        self.changed_ns = self.kernel.now_ns
-        for drain in self.fleet.drains.values():
-            drain.wake()
-        self.wake(has_new_pod)
-
     # ---- reporting -----------------------------------------------------------------------------------------------------------
 
     def tell(self, key: str, subject: Pod | Node, type_: str, reason: str, message: str) -> None:
         """Record an Event, unless it repeats the last one about this Pod or node."""
-        if self.told.get(key) != message:
+        if self.environment.records_events and self.told.get(key) != message:
             self.told[key] = message
             self.environment.event(subject, type_, reason, message)
 

@@ -10,13 +10,12 @@ from typing import NamedTuple
 from kubesim.api.conditions import status_of
 from kubesim.api.meta import annotations_of
 from kubesim.autoscaler.options import DrainOptions
-from kubesim.autoscaler.records import CA_PREFIX, DO_NOT_DISRUPT, SAFE_TO_EVICT, Pod
+from kubesim.autoscaler.records import CA_PREFIX, DO_NOT_DISRUPT, SAFE_TO_EVICT, SCALE_DOWN_DISABLED, Pod
 from kubesim.autoscaler.view import View
 from kubesim.kernel.time import format_duration, parse_duration, parse_time
 from kubesim.kubelet.admission import tolerates
 from kubesim.types import Object
 
-SCALE_DOWN_DISABLED = f"{CA_PREFIX}scale-down-disabled"
 LOCAL_VOLUMES = f"{CA_PREFIX}safe-to-evict-local-volumes"
 REPLICATING = frozenset(("ReplicaSet", "ReplicationController", "StatefulSet", "Job"))
 NODE_REASONS = {SCALE_DOWN_DISABLED: "ScaleDownDisabledAnnotation", DO_NOT_DISRUPT: "DoNotDisrupt"}

@@ -25,6 +25,7 @@ class Fleet:
     """The nodes of a view as machines of a cloud.
 
     Attributes:
+        types: The index of each pool, by name.
         sizes: The nodes of each pool, with those that are starting or being removed.
         ready_ns: When each launched node became ready.
     """
@@ -32,6 +33,7 @@ class Fleet:
     def __init__(self, view: View, cloud: Cloud, environment: Environment) -> None:
         self.view, self.cloud, self.environment, self.kernel = view, cloud, environment, environment.kernel
         self.history = History()
+        self.types = {pool.name: index for index, pool in enumerate(cloud.pools)}
         self.sizes: Counter[str] = Counter()
         self.starting: set[str] = set()
         self.drains: dict[str, Drain] = {}
@@ -51,6 +53,7 @@ class Fleet:
         self.sizes[offering.pool.name if offering else ""] += 1
         self.view.columns.price_N[node.row] = offering.price if offering and (price is None or not self.cloud.has_prices) else price or 0
         self.view.columns.is_spot_N[node.row] = offering is not None and offering.capacity_type == SPOT
+        self.view.columns.type_N[node.row] = self.types[offering.pool.name] if offering else -1
         self._lifetimes[node.name] = Lifetime(self.kernel.now_ns, price)
 
     def forget(self, node: Node) -> None:

@@ -48,6 +48,7 @@ class History:
         lifetimes: Those of all nodes by name, also of the ones that are not autoscaled.
         waits_ns: Of each Pod that was bound to a node that became ready while it was unschedulable.
         diagnosis: Set while nodes are launched and removed without end; the autoscaler pauses then.
+        has_acted: Whether anything happened since ``restart``.
     """
 
     def __init__(self) -> None:
@@ -60,13 +61,13 @@ class History:
 
     def restart(self) -> None:
         """The workload or the cloud changed, so earlier launches and removals say nothing about a loop."""
-        self.diagnosis = ""
+        self.diagnosis, self.has_acted = "", False
         self._rounds, self._lowest = 0, (math.inf, math.inf)  # the fewest pending Pods and the lowest price at a launch
         self._removal, self._has_effect = "", False
 
     def took_effect(self) -> None:
         """A launched node became ready."""
-        self._has_effect = True
+        self._has_effect = self.has_acted = True
 
     def launched(self, change: Change, pending_count: int, total_price: float) -> None:
         """Record a launch. One after an action has taken effect begins a round, which should leave fewer Pods pending or cost less."""
@@ -87,7 +88,8 @@ class History:
         """Record a removal. ``is_chosen``: it was the autoscaler's choice, not an expiry or an interruption."""
         self.changes.append(change)
         if is_chosen:
-            self._removal, self._has_effect = f"{change.node} ({change.reason})", True
+            self._removal = f"{change.node} ({change.reason})"
+            self._has_effect = self.has_acted = True
         else:
             self.restart()
 

@@ -6,9 +6,7 @@ Upstream: cluster-autoscaler/estimator/binpacking_estimator.go, simulator/cluste
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
-import numpy as np
-
-from kubesim._core.scheduler.relocation import Search
+from kubesim._core.autoscaler.search import Search
 from kubesim.api.node_labels import HOSTNAME
 from kubesim.api.node_template import NodeTemplate
 from kubesim.api.resources import node_amounts
@@ -27,7 +25,7 @@ class Packing(NamedTuple):
 def fitting(trial: Trial, pods: Iterable[Pod], template: NodeTemplate) -> list[Pod]:
     """The Pods that pass the filters alone on a fresh node."""
     mark = trial.mark()
-    search = trial.search(np.array([trial.add_node(template)]))
+    search = trial.search([trial.add_node(template)])
     found = [pod for pod in pods if trial.find(pod, search) >= 0]
     trial.undo(mark)
     return found
@@ -42,7 +40,7 @@ def pack(trial: Trial, pods: Sequence[Pod], template: NodeTemplate, node_count_m
 
     rows: list[int] = []
     used: set[int] = set()
-    placed, search = [], trial.search(np.zeros(0, np.int64))
+    placed, search = [], trial.search([])
     for pod in sorted(pods, key=size, reverse=True):
         pod.hint = -1
         row = trial.find(pod, search)
@@ -50,7 +48,7 @@ def pack(trial: Trial, pods: Sequence[Pod], template: NodeTemplate, node_count_m
             row = _for_spread(trial, pod, rows[-1])
         if row < 0 and len(rows) < node_count_max and (not rows or rows[-1] in used):
             rows.append(trial.add_node(template))
-            search = trial.search(np.array(rows), True, search.cursor)
+            search = trial.search(rows, True, search.cursor)
             row = trial.find(pod, search)
         if row >= 0:
             trial.place(pod, row)
@@ -65,18 +63,7 @@ def _for_spread(trial: Trial, pod: Pod, last_row: int) -> int:
     if not any(each["topologyKey"] == HOSTNAME for each in pod.facts.spec.get("topologySpreadConstraints") or ()):
         return -1
     is_skewed = any("topology spread" in reason for reason in trial.rejections(pod, [last_row]))
-    return trial.find(pod, trial.search(trial.view.rows(READY, UPCOMING))) if is_skewed else -1
-
-
-def place_all(trial: Trial, pods: Iterable[Pod], search: Search) -> list[Pod]:
-    """Place each Pod that fits on a row of the search; return the others."""
-    left = []
-    for pod in pods:
-        if (row := trial.find(pod, search)) < 0:
-            left.append(pod)
-        else:
-            trial.place(pod, row)
-    return left
+    return trial.find(pod, trial.view.search(READY, UPCOMING)) if is_skewed else -1
 
 
 class Stuck(NamedTuple):
@@ -95,13 +82,10 @@ def relocate(trial: Trial, node: Node, search: Search, explains: bool = False, t
     mark, pods, was_open = trial.mark(), trial.movable(node), search.set_open(node.row, False)
     trial.lift(pods, node.row)
     trial.hide(node.row, taint)
-    for pod in pods:
-        row = trial.find(pod, search)
-        if row < 0:
-            reasons = summed(trial.rejections(pod, (each for each in trial.view.rows(READY) if each != node.row))) if explains else ""
-            trial.undo(mark)
-            search.set_open(node.row, was_open)
-            return Stuck(pod, reasons)
-        trial.place(pod, row)
-    trial.hide(node.row)
-    return None
+    if (pod := trial.place_until_stuck(pods, search)) is None:
+        trial.hide(node.row)
+        return None
+    reasons = summed(trial.rejections(pod, (each for each in trial.view.rows(READY) if each != node.row))) if explains else ""
+    trial.undo(mark)
+    search.set_open(node.row, was_open)
+    return Stuck(pod, reasons)

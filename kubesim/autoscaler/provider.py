@@ -27,7 +27,7 @@ class CloudProvider:
 
     def spot_nodes(self, pool: str, zone: str) -> list[str]:
         """The running spot nodes, by name."""
-        nodes = (self._view.at[row] for row in self._view.rows(READY, UNREADY).tolist())
+        nodes = (self._view.at[row] for row in self._view.rows(READY, UNREADY))
         of_pools = ((node, node.offering) for node in nodes if node.offering and _is_in(node.offering, pool, zone))
         return sorted(node.name for node, offering in of_pools if capacity_type_of(node.obj, offering.capacity_type) == SPOT)
 

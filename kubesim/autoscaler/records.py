@@ -5,9 +5,9 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from kubesim._core.scheduler.ledger import Tally
+from kubesim._core.autoscaler import records
+from kubesim._core.autoscaler.records import Host, Movable, Tally, eviction_cost
 from kubesim._core.scheduler.placement import Demand
-from kubesim._core.scheduler.relocation import Host, Movable, eviction_cost
 from kubesim.api.conditions import is_down
 from kubesim.api.gpus import DEVICES_ANNOTATION
 from kubesim.api.meta import annotations_of, controller_of, with_annotations, without_field
@@ -22,10 +22,13 @@ if TYPE_CHECKING:
 CA_PREFIX = "cluster-autoscaler.kubernetes.io/"
 SAFE_TO_EVICT = f"{CA_PREFIX}safe-to-evict"
 DO_NOT_DISRUPT = "karpenter.sh/do-not-disrupt"
+SCALE_DOWN_DISABLED = f"{CA_PREFIX}scale-down-disabled"
+NODE_ANNOTATIONS = frozenset((SCALE_DOWN_DISABLED, DO_NOT_DISRUPT))
 DELETION_COST = "controller.kubernetes.io/pod-deletion-cost"
 LONG_AGO_NS = -(2**62)
 # The phase of a row. A probe stands for a node that could be launched; an upcoming node was launched and is not ready yet.
-ABSENT, PROBE, UPCOMING, READY, UNREADY, DELETING = range(6)
+ABSENT, PROBE, UPCOMING = map(int, (records.ABSENT, records.PROBE, records.UPCOMING))
+READY, UNREADY, DELETING = map(int, (records.READY, records.UNREADY, records.DELETING))
 
 
 class Pod(Movable):
@@ -44,7 +47,6 @@ class Pod(Movable):
     owner = ("", "")
     annotations: Mapping[str, str] = {}
     is_daemon = is_mirror = is_checked = False
-    is_unguarded = True
     _unbound: Object | None = None
 
     @classmethod
@@ -88,19 +90,24 @@ class Node(Host):
     Attributes:
         offering: What it is in the cloud; None for a node that is not autoscaled.
         pods: All its Pods by uid, and ``movable`` those that would have to run elsewhere without it.
+        is_protected: It has an annotation of either autoscaler against its removal, whatever the value.
         expected: Stand-ins for the DaemonSet and static Pods that an upcoming node will get.
     """
 
-    __slots__ = ("created_ns", "obj", "offering")
+    __slots__ = ("created_ns", "is_protected", "obj", "offering")
     pods: dict[str, Pod]
     movable: dict[str, Pod]
 
     def __init__(self, obj: Object, row: int, now_ns: int) -> None:
         super().__init__(obj["metadata"]["name"], row)
-        self.obj = obj
+        self.update(obj)
         created = obj["metadata"].get("creationTimestamp")
         self.created_ns = parse_time(created) if created else now_ns
         self.offering: Offering | None = None
+
+    def update(self, obj: Object) -> None:
+        """Take the node's new state."""
+        self.obj, self.is_protected = obj, not NODE_ANNOTATIONS.isdisjoint(annotations_of(obj))
 
     @property
     def is_ready(self) -> bool:
@@ -116,19 +123,17 @@ class Columns(Tally):
 
     phase_N: Any
     group_N: Any  # the index of its node group or NodePool, or -1
+    type_N: Any  # the index of its pool in the cloud, or -1
     price_N: Any
     is_spot_N: Any
     movable_count_N: Any
     intricate_count_N: Any  # its movable Pods that are not simple
     cost_N: Any  # the sum of its movable Pods' costs
     changed_ns_N: Any  # when a movable Pod last came or went
-    since_ns_N: Any  # Cluster Autoscaler: since when it is unneeded
-    is_marked_N: Any  # Cluster Autoscaler: it has the taint of a deletion candidate
     held_ns_N: Any  # until when it is no candidate: after a failed trial (Cluster Autoscaler), or a nomination (Karpenter)
     BLANK = (
         ("phase_N", ABSENT), ("group_N", -1), ("price_N", 0.0), ("movable_count_N", 0), ("cost_N", 0.0),
-        ("is_spot_N", False), ("intricate_count_N", 0),
-        ("changed_ns_N", LONG_AGO_NS), ("since_ns_N", LONG_AGO_NS), ("is_marked_N", False), ("held_ns_N", LONG_AGO_NS),
+        ("type_N", -1), ("is_spot_N", False), ("intricate_count_N", 0), ("changed_ns_N", LONG_AGO_NS), ("held_ns_N", LONG_AGO_NS),
     )  # fmt: skip
 
     def __init__(self, capacity: int) -> None:
@@ -138,10 +143,10 @@ class Columns(Tally):
 
     def grow(self, capacity: int) -> None:
         """Have as many rows as the node table."""
-        missing = capacity - len(self.phase_N)
-        for name, blank in self.BLANK if missing else ():
-            setattr(self, name, np.append(getattr(self, name), np.full(missing, blank)))
-        self.bind(self.movable_count_N, self.intricate_count_N, self.changed_ns_N, self.cost_N)
+        if missing := capacity - len(self.phase_N):
+            for name, blank in self.BLANK:
+                setattr(self, name, np.append(getattr(self, name), np.full(missing, blank)))
+            self.bind()
 
     def clear(self, row: int) -> None:
         """Forget a row."""

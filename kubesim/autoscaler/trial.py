@@ -4,13 +4,12 @@ A move first changes only the amounts of its row, which is all that plain Pods c
 """
 
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
-from types import TracebackType
-from typing import Any, Self
+from typing import Any
 
-from kubesim._core.scheduler.ledger import DONE, HIDE, PLACE, Moves
-from kubesim._core.scheduler.relocation import Search
+from kubesim._core.autoscaler.moves import DONE, HIDE, PLACE, Moves
+from kubesim._core.autoscaler.search import Search
 from kubesim._core.scheduler.verdicts import Mask
 from kubesim.api.node_template import NodeTemplate
 from kubesim.autoscaler.records import Pod
@@ -26,12 +25,6 @@ class Trial(Moves):
         super().__init__(view.table)
         self.view, self._table = view, view.table
         self._added_count = 0
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
-        self.undo(0)
 
     # ---- changes -------------------------------------------------------------------------------------------------------------
 
@@ -85,8 +78,8 @@ class Trial(Moves):
 
     # ---- questions -----------------------------------------------------------------------------------------------------------
 
-    def search(self, rows: Any, wraps: bool = False, cursor: int = 0) -> Search:
-        """A first-fit search over these rows (int64), for ``find``."""
+    def search(self, rows: Sequence[int], wraps: bool = False, cursor: int = 0) -> Search:
+        """A first-fit search over these rows, for ``find``."""
         return Search(self._table.rows, rows, wraps, cursor)
 
     def _find(self, pod: Pod, search: Search) -> int:

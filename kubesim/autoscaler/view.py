@@ -4,8 +4,8 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import Any
 
-from kubesim._core.scheduler.ledger import Ledger
-from kubesim._core.scheduler.relocation import rows_in
+from kubesim._core.autoscaler.ledger import Ledger
+from kubesim._core.autoscaler.search import Search, search_in
 from kubesim.api import selectors
 from kubesim.api.conditions import get_condition
 from kubesim.api.meta import key_of, name_of, namespace_of
@@ -65,6 +65,7 @@ class View(Ledger):
     ) -> None:
         self.engine = SchedulingEngine(config and replace(config, extenders=()), plugins=plugins, copies_input=False)
         super().__init__(self.engine.table, Columns(self.engine.table.capacity), priority_min, counts_nominated)
+        self.rows = self.columns.rows
         self.filters = Filters(self.engine)
         self.daemons = Daemons(self.make_pod)
         self.at: dict[int, Node] = {}  # by row
@@ -85,13 +86,14 @@ class View(Ledger):
             self.set_pod(pod, now_ns)
         return self
 
-    def rows(self, *phases: int) -> Any:
-        """The rows in these phases: ascending within a phase, and the phases in the order given."""
-        return rows_in(self.columns.phase_N, phases)
+    def search(self, *phases: int, wraps: bool = False, order_K: Any = None) -> Search:
+        """A first-fit search over the rows in these phases, one phase after the other: ascending, or in the order given (int64)."""
+        return search_in(self.table.rows, self.columns, phases, wraps, order_K)
 
     def phase(self, node: Node) -> int:
         """The phase of a node."""
-        return int(self.columns.phase_N[node.row])
+        phase: int = self.columns.phase_N.item(node.row)
+        return phase
 
     # ---- nodes ---------------------------------------------------------------------------------------------------------------
 
@@ -125,7 +127,7 @@ class View(Ledger):
             self.columns.grow(self.table.capacity)
             node = Node(obj, self.table.find(name_of(obj)), now_ns)
             self.nodes[node.name] = self.at[node.row] = node
-        node.obj = obj
+        node.update(obj)
         return node
 
     def _drop_expected(self, node: Node) -> None:

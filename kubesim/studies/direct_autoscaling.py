@@ -1,10 +1,10 @@
 """A node autoscaler in a direct replay. It learns of each change after the watch latency, as it does in a cluster."""
 
 from collections.abc import Callable, Sequence
-from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from kubesim._core.replay.infos import Infos
+from kubesim._core.replay.observer import Observer
 from kubesim.api.gpus import DEVICES_ANNOTATION
 from kubesim.api.meta import annotations_of, name_of, with_annotations
 from kubesim.api.node_template import NodeTemplate
@@ -12,19 +12,17 @@ from kubesim.api.problems import Problem
 from kubesim.autoscaler.environment import with_taints
 from kubesim.autoscaler.records import Node, Pod
 from kubesim.cluster.config import ClusterConfig
-from kubesim.kernel.time import SECOND
 from kubesim.scheduler.pod_facts import PodInfo
 from kubesim.types import Object
 
 if TYPE_CHECKING:
     from kubesim.studies.player import Player
 
-AFTER_DELIVERY = 1  # a priority: the scheduler's watch of the same instant comes first
 NOT_READY, CORDONED = ({"key": f"node.kubernetes.io/{name}", "effect": "NoSchedule"} for name in ("not-ready", "unschedulable"))
 
 
 class DirectEnvironment:
-    """The ``Environment`` of ``autoscaler`` on a player. Pods are records without objects, as the scheduler's are."""
+    """The ``Environment`` of ``autoscaler`` on a player."""
 
     records_events = False
 
@@ -35,37 +33,17 @@ class DirectEnvironment:
         warnings: list[Problem] = []
         cloud = config.autoscaler.cloud(lambda resource: nodes if resource == "nodes" else (), warnings)
         self.autoscaler = config.autoscaler.make(cloud, self, warnings, config.scheduler, config.scheduler_plugins)
-        self._view = view = self.autoscaler.view
+        view = self.autoscaler.view
         resources = player.trace.resources
         columns = [(index, view.table.column(resources[index])) for index in range(len(resources))]
-        self._infos = Infos(player.trace, columns, lambda pod: view.engine.memo.info(player.pods.shown(pod, "")), player.pods)
-        self._records: dict[int, Pod] = {}  # by the Pod's index in the trace
-        self._count = 0
-        self._shows_devices = bool(config.scheduler_plugins)
+        infos = Infos(player.trace, columns, lambda pod: view.engine.memo.info(player.pods.shown(pod, "")), player.pods)
+        show = self._show_devices if config.scheduler_plugins else None
+        observer = Observer(self.kernel, self.autoscaler, infos, self._latency_ns, Pod, show)
         for node in nodes:
             self.autoscaler.node_changed(node)
-        player.on_bind.append(self._later(self._bound))
-        player.on_unschedulable.append(self._later(self._unschedulable))
-        player.on_end.append(self._later(self._ended))
-
-    def _later(self, function: Callable[..., object]) -> Callable[..., object]:
-        return partial(self.kernel.after, self._latency_ns, function, priority=AFTER_DELIVERY)
-
-    # ---- changes -------------------------------------------------------------------------------------------------------------
-
-    def _record(self, pod: int) -> Pod:
-        record = self._records.get(pod)
-        if record is None:
-            self._count += 1
-            info: Any = self._infos.info(pod, str(self._count))
-            record = self._records[pod] = Pod(info, info.facts.demand, self.kernel.now_ns // SECOND * SECOND, self._view.version)
-        return record
-
-    def _bound(self, pod: int, node_name: str) -> None:
-        record = self._record(pod)
-        if self._shows_devices:
-            self._show_devices(record.info, node_name)
-        self.autoscaler.pod_changed(record, node_name)
+        player.on_bind.append(observer.bound)
+        player.on_unschedulable.append(observer.unschedulable)
+        player.on_end.append(observer.ended)
 
     def _show_devices(self, info: PodInfo, node_name: str) -> None:
         """Copy the GPUs that the scheduler chose for a Pod."""
@@ -74,15 +52,6 @@ class DirectEnvironment:
         for other in table.pods[row].values() if row >= 0 else ():
             if other.key == info.key and (devices := annotations_of(other.obj).get(DEVICES_ANNOTATION)):
                 info.obj = with_annotations(info.obj, {DEVICES_ANNOTATION: devices})
-
-    def _unschedulable(self, pod: int, nominated: str) -> None:
-        record = self._records.get(pod)
-        if record is None or nominated or record.uid not in self._view.pending:
-            self.autoscaler.pod_changed(self._record(pod), "", True, nominated)
-
-    def _ended(self, pod: int, state: int) -> None:
-        if (record := self._records.pop(pod, None)) is not None:
-            self.autoscaler.pod_removed(record.uid)
 
     # ---- actions -------------------------------------------------------------------------------------------------------------
 

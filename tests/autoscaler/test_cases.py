@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from kubesim.api.resources import amounts_of
-from kubesim.autoscaler.ca.scale_down import Removals, eligible_N
+from kubesim.autoscaler.ca.scale_down import Removals, eligible_rows
 from kubesim.autoscaler.ca.scale_up import ScaleUp
 from kubesim.autoscaler.drain_rules import drain_blocker
 from kubesim.autoscaler.history import LAUNCHED, REMOVED
@@ -40,7 +40,7 @@ def scale_up(stage):
 
 
 def eligible(stage):
-    return {"eligible": [stage.view.at[row].name for row in eligible_N(stage.view, stage.autoscaler.options).nonzero()[0]]}
+    return {"eligible": [stage.view.at[row].name for row in eligible_rows(stage.view, stage.autoscaler.options)]}
 
 
 def unneeded(stage):

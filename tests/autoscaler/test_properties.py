@@ -10,7 +10,6 @@ from hypothesis import strategies as st
 
 import kubesim
 from kubesim.api.meta import labels_of, name_of
-from kubesim.autoscaler.karpenter.screen import Screen
 from kubesim.observe.recorder import is_removal
 from tests.autoscaler.objects import BOTH, CA, HOSTNAME, KARPENTER, ZONE, changes, node_pool, pending, pod_term, pool, spread
 from tests.snapshot.objects import budget, daemon_set, deployment
@@ -136,7 +135,6 @@ def test_karpenters_screen_changes_no_decision(seed):
     options = {"node-pools": node_pool(disruption={"budgets": [{"nodes": "50%"}], "consolidateAfter": rng.choice(["0s", "2m"])})}
     screened = kubesim.replay(trace, autoscaler=KARPENTER, pools=pools, autoscaler_options=options)
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(Screen, "allows", lambda self, nodes: True)
-        patch.setattr(Screen, "singles", lambda self, rows, explained: rows.tolist())
+        patch.setattr("kubesim.autoscaler.karpenter.consolidation.make_screen", lambda *arguments: None)
         plain = kubesim.replay(trace, autoscaler=KARPENTER, pools=pools, autoscaler_options=options)
     assert outcome(screened)[:2] == outcome(plain)[:2] and plain.metrics["nodes_removed"] > 0

@@ -6,10 +6,8 @@ import numpy as np
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kubesim._core.scheduler.relocation import Vacancy
-from kubesim._core.scheduler.verdicts import Mask
+from kubesim._core.autoscaler.vacancy import Choices, Vacancy
 from kubesim.api.node_template import NodeTemplate
-from kubesim.autoscaler.packing import place_all
 from kubesim.autoscaler.records import READY
 from kubesim.autoscaler.trial import Trial
 from kubesim.autoscaler.view import View
@@ -44,9 +42,9 @@ def test_a_search_finds_the_first_row_that_the_filters_allow(seed, wraps):
     for number in range(5):
         view.set_node(random_template(rng).named(f"n{number}"), 0)
     with Trial(view) as trial:
-        rows = [*view.rows(READY).tolist(), trial.add_node(random_template(rng))]
+        rows = [*view.rows(READY), trial.add_node(random_template(rng))]
         rng.shuffle(rows)
-        search, marks = trial.search(np.array(rows), wraps), [trial.mark()]
+        search, marks = trial.search(rows, wraps), [trial.mark()]
         for number in range(15):
             record, start = view.make_pod(random_pod(rng, f"p{number}")), search.cursor
             row = trial.find(record, search)
@@ -87,14 +85,15 @@ def test_the_screen_agrees_with_a_plain_first_fit_over_many_nodes():
             requests = {"cpu": f"{rng.randrange(1300, 2660)}m", "memory": f"{rng.randrange(1300, 2730)}Mi"}
             spec = {"nodeName": f"n{number}", "containers": [{"name": "main", "resources": {"requests": requests}}]}
             view.set_pod({"metadata": {"name": f"p{number}-{index}", "namespace": "default"}, "spec": spec}, 0)
-    rows, no_choices = np.array(rng.sample(sorted(view.at), 150)), (np.zeros((0, len(view.table.columns)), np.int64), np.zeros(0))
-    vacancy = Vacancy(view.table.node_log, Trial(view).search(rows), Trial(view).search(rows), [], Mask(np.zeros(0, bool)), *no_choices)
+    rows = np.array(rng.sample(sorted(view.at), 150))
+    no_choices = Choices(np.zeros((0, len(view.table.columns)), np.int64), np.zeros(0), np.zeros(0, np.int64))
+    vacancy = Vacancy(view, Trial(view).search(rows), Trial(view).search(rows), [], no_choices, False, None)
     answers = []
     for _ in range(200):
         nodes = rng.sample(list(view.nodes.values()), rng.randrange(1, 40))
         with Trial(view) as trial:
             pods = sorted((each for node in nodes for each in node.movable.values()), key=lambda each: each.order)
-            answers.append(not place_all(trial, pods, trial.search(rows[~np.isin(rows, [node.row for node in nodes])])))
-        assert vacancy.is_possible(nodes, 0) == answers[-1]
+            answers.append(not trial.place_all(pods, trial.search(rows[~np.isin(rows, [node.row for node in nodes])])))
+        assert vacancy.is_possible(nodes) == answers[-1]
     assert 20 < sum(answers) < 180
     view.table.check()

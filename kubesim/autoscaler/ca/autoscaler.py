@@ -40,7 +40,6 @@ class ClusterAutoscaler(Autoscaler):
         self.shrinking = Shrinking(self, options, self.groups, self.wake_at)
         self._alarm = Alarm(self.kernel, self.loop)
         self._loop_ns = whole_tick(self.kernel.now_ns)
-        self._is_awake = True
         self._alarm.set(self._loop_ns)
 
     def group_of(self, node: Node) -> int:
@@ -53,9 +52,8 @@ class ClusterAutoscaler(Autoscaler):
         """A new unschedulable Pod starts a loop at once; any other change waits for the next one."""
         if has_new_pod:
             self._alarm.set(self.kernel.now_ns)
-        elif not self._is_awake:
+        else:
             self.wake_at(self.kernel.now_ns)
-        self._is_awake = True
 
     def wake_at(self, time_ns: int, is_background: bool = False) -> None:
         """Run the first regular loop that is not before this time."""
@@ -66,7 +64,7 @@ class ClusterAutoscaler(Autoscaler):
 
     def loop(self) -> None:
         """Scale up if that helps any Pod; otherwise look for nodes to remove."""
-        self._loop_ns, self._is_awake = self.kernel.now_ns, False
+        self._loop_ns, self.is_awake = self.kernel.now_ns, False
         if not self._is_healthy():
             self.warn(UNHEALTHY)
             self.shrinking.reset()
@@ -100,7 +98,7 @@ class ClusterAutoscaler(Autoscaler):
         return old
 
     def _choose(self, trial: Trial, pods: list[Pod]) -> Option | None:
-        pods = self._old_enough(pods)
+        pods = pods and self._old_enough(pods)
         if not pods:
             return None
         limits = self._limits()

@@ -9,12 +9,12 @@ from typing import Any
 
 import numpy as np
 
-from kubesim._core.scheduler.relocation import largest_share
+from kubesim._core.autoscaler.records import largest_share
 from kubesim.api.gpus import GPU, SHARE_RESOURCE
-from kubesim.autoscaler.drain_rules import SCALE_DOWN_DISABLED, Stay, first_blocker, node_blocker
+from kubesim.autoscaler.drain_rules import Stay, first_blocker, node_blocker
 from kubesim.autoscaler.options import CaOptions
 from kubesim.autoscaler.packing import relocate
-from kubesim.autoscaler.records import READY, UNREADY, Node, Pod
+from kubesim.autoscaler.records import READY, SCALE_DOWN_DISABLED, UNREADY, Node, Pod
 from kubesim.autoscaler.trial import Trial
 from kubesim.autoscaler.view import View
 
@@ -41,7 +41,7 @@ def utilization(view: View, options: CaOptions) -> tuple[Any, Any]:
 
 def _uncounted(view: View, options: CaOptions) -> Iterator[tuple[int, Pod, bool]]:
     """(row, Pod, whether it is taken from the allocatable too). Pods cannot finish terminating on a node that is down."""
-    for row in view.rows(UNREADY).tolist():
+    for row in view.rows(UNREADY):
         yield from ((row, pod, False) for pod in view.at[row].pods.values() if pod.info.is_terminating and not pod.is_daemon)
     daemons, mirrors = options.ignore_daemonsets_utilization, options.ignore_mirror_pods_utilization
     for node in view.nodes.values() if daemons or mirrors else ():
@@ -49,11 +49,10 @@ def _uncounted(view: View, options: CaOptions) -> Iterator[tuple[int, Pod, bool]
             yield from ((node.row, pod, True) for pod in node.pods.values() if (daemons and pod.is_daemon) or (mirrors and pod.is_mirror))
 
 
-def eligible_N(view: View, options: CaOptions) -> Any:
+def eligible_rows(view: View, options: CaOptions, takes_ready: bool = True) -> list[int]:
     """The rows of autoscaled nodes that pass the utilisation test."""
-    phase_N, (share_N, threshold_N) = view.columns.phase_N, utilization(view, options)
-    is_candidate_N = (phase_N == READY) | (phase_N == UNREADY) if options.scale_down_unready_enabled else phase_N == READY
-    return is_candidate_N & (view.columns.group_N >= 0) & (share_N <= threshold_N)
+    share_N, threshold_N = utilization(view, options)
+    return view.columns.managed_rows(share_N <= threshold_N, takes_ready, options.scale_down_unready_enabled)
 
 
 class Removals:
@@ -61,13 +60,16 @@ class Removals:
 
     def __init__(self, trial: Trial, options: CaOptions, now_ns: int) -> None:
         self._trial, self._options, self._now_ns = trial, options, now_ns
-        self.search = trial.search(trial.view.rows(READY), wraps=True)
+        self.search = trial.view.search(READY, wraps=True)
         self._spent: Counter[str] = Counter()
 
     def attempt(self, node: Node, explains: bool = False) -> Stay | None:
         """Why the node is needed; None if it is not."""
         view, pods = self._trial.view, self._trial.movable(node)
-        if stay := node_blocker(node.obj, SCALE_DOWN_DISABLED) or first_blocker(view, pods, self._options, self._now_ns, self._spent):
+        guarded = pods if view.budgets else [pod for pod in pods if not pod.is_unguarded]
+        if node.is_protected and (stay := node_blocker(node.obj, SCALE_DOWN_DISABLED)):
+            return stay
+        if guarded and (stay := first_blocker(view, guarded, self._options, self._now_ns, self._spent)):
             return stay
         if stuck := relocate(self._trial, node, self.search, explains, DRAINING):
             return Stay("NoPlaceToMovePods", f"Pod {stuck.pod.info.key} fits on no other node" + (stuck.reasons and f": {stuck.reasons}"))

@@ -12,7 +12,7 @@ from kubesim.autoscaler.ca.expanders import Option
 from kubesim.autoscaler.ca.groups import Group, are_similar
 from kubesim.autoscaler.cloud import capacity_of
 from kubesim.autoscaler.options import UNLIMITED, CaOptions
-from kubesim.autoscaler.packing import fitting, pack, place_all
+from kubesim.autoscaler.packing import fitting, pack
 from kubesim.autoscaler.records import DELETING, READY, UNREADY, UPCOMING, Node, Pod
 from kubesim.autoscaler.trial import Trial
 from kubesim.autoscaler.view import View
@@ -24,13 +24,13 @@ def unhelped_pods(trial: Trial) -> list[Pod]:
     """Place the unschedulable Pods, and those of nodes being drained, on existing and upcoming nodes. Return those left over."""
     view = trial.view
     pods = list(view.pending.values())
-    for row in view.rows(DELETING).tolist():
+    for row in view.rows(DELETING):
         pods += view.at[row].movable.values()
         trial.lift(view.at[row].movable.values(), row)
     if not pods:
         return []
     pods.sort(key=lambda pod: (-pod.facts.priority, pod.order))
-    return place_all(trial, pods, trial.search(view.rows(READY, UPCOMING), wraps=True))
+    return trial.place_all(pods, view.search(READY, UPCOMING, wraps=True))
 
 
 def is_healthy(options: CaOptions, unready_count: int, node_count: int) -> bool:

@@ -1,18 +1,18 @@
 """The scale-down half of the loop: for how long each node has been unneeded, and its removal when that is long enough.
 
-Dimension key: N rows of the node table. Upstream: core/scaledown/{unneeded,budgets,actuation}.
+Upstream: core/scaledown/{unneeded,budgets,actuation}.
 """
 
 from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any
+from itertools import takewhile
 
 import numpy as np
 
 from kubesim.autoscaler.base import Autoscaler
 from kubesim.autoscaler.ca.groups import Group
-from kubesim.autoscaler.ca.scale_down import TO_BE_DELETED, Removals, eligible_N, utilization
+from kubesim.autoscaler.ca.scale_down import TO_BE_DELETED, Removals, eligible_rows, utilization
 from kubesim.autoscaler.ca.scale_up import resource_limits, total_capacity, unhelped_pods
 from kubesim.autoscaler.cloud import capacity_of
 from kubesim.autoscaler.drain import NEVER_NS, DrainPolicy
@@ -32,7 +32,9 @@ class Shrinking:
         self._autoscaler, self._options, self._groups, self._wake_at = autoscaler, options, groups, wake_at
         self._view, self._fleet, self._kernel = autoscaler.view, autoscaler.fleet, autoscaler.kernel
         self._columns = autoscaler.view.columns
-        self._unneeded: Any = np.zeros(0, np.int64)  # rows, in the order of their trials
+        self._unneeded: dict[Node, int] = {}  # since when, in the order of their trials
+        self._marked: dict[Node, None] = {}  # those with the taint of a deletion candidate
+        self._has_minimum = any(group.offering.pool.min for group in groups)
         self._paused_until_ns = LONG_AGO_NS
         self._lapses_ns: dict[int, int] = {}  # by row: when a blocker ends by itself
         self._draining: set[str] = set()
@@ -50,7 +52,7 @@ class Shrinking:
 
     def reset(self) -> None:
         """No node is unneeded."""
-        self._keep(np.zeros(0, np.int64))
+        self._unneeded = {}
 
     # ---- planning ------------------------------------------------------------------------------------------------------------
 
@@ -58,55 +60,48 @@ class Shrinking:
         """How many nodes each pool may lose."""
         sizes = self._fleet.sizes
         spare = Counter({group.offering.pool.name: sizes[group.offering.pool.name] - group.offering.pool.min for group in self._groups})
-        for row in self._view.rows(DELETING).tolist():
+        for row in self._view.rows(DELETING):
             offering = self._view.at[row].offering
             spare[offering.pool.name if offering else ""] -= 1
         spare.subtract(offering.pool.name for name in self._fleet.starting if (offering := self._view.nodes[name].offering))
         return spare
 
-    def _eligible_N(self) -> Any:
-        found_N = eligible_N(self._view, self._options)
-        if not self._autoscaler.removes_healthy_nodes:
-            found_N &= self._columns.phase_N == UNREADY
-        if any(group.offering.pool.min for group in self._groups):
-            spare = self._spare()
-            found_N &= np.array([spare[group.offering.pool.name] > 0 for group in self._groups])[self._columns.group_N]
-        return found_N
+    def _eligible_rows(self) -> list[int]:
+        rows = eligible_rows(self._view, self._options, self._autoscaler.removes_healthy_nodes)
+        if not (rows and self._has_minimum):
+            return rows
+        spare = self._spare()
+        return [row for row in rows if spare[self._groups[self._columns.group_N.item(row)].offering.pool.name] > 0]
 
-    def _in_order(self, rows: Any) -> Any:
+    def _rank(self, row: int) -> tuple[bool, int]:
         """Empty nodes first, then those that have been unneeded for the longest."""
-        since_ns, has_pods = self._columns.since_ns_N[rows], self._columns.movable_count_N[rows] > 0
-        return rows[np.lexsort((since_ns, since_ns == LONG_AGO_NS, has_pods))].tolist()
+        node = self._view.at[row]
+        return bool(node.movable), self._unneeded.get(node, NEVER_NS)
 
     def plan(self, trial: Trial) -> None:
         """Find the unneeded nodes."""
-        options, now_ns = self._options, self._kernel.now_ns
+        options, now_ns, before = self._options, self._kernel.now_ns, self._unneeded
         if not options.scale_down_enabled:
             return
-        rows = self._eligible_N().nonzero()[0]
-        if not len(rows) and not len(self._unneeded) and not self._lapses_ns:
+        rows = self._eligible_rows()
+        if not (rows or before or self._lapses_ns):
             return
-        due = rows[self._columns.held_ns_N[rows] <= now_ns]
+        held_ns = list(map(self._columns.held_ns_N.item, rows))
+        due = sorted([row for row, time_ns in zip(rows, held_ns) if time_ns <= now_ns], key=self._rank)
         parallelism, loops = options.max_scale_down_parallelism, max(options.scale_down_unneeded_time_ns // options.scan_interval_ns, 1)
-        count_max = min(len(self._unneeded) + 2 * parallelism, parallelism * (loops + 1))
-        unneeded, needed = Removals(trial, options, now_ns).attempt_all(self._in_order(due), count_max) if len(due) else ([], {})
-        if len(self._unneeded) < len(unneeded) == count_max:
+        count_max = min(len(before) + 2 * parallelism, parallelism * (loops + 1))
+        unneeded, needed = Removals(trial, options, now_ns).attempt_all(due, count_max) if due else ([], {})
+        if len(before) < len(unneeded) == count_max:
             self._wake_at(now_ns, False)
-        if unneeded or len(self._unneeded):
-            self._keep(np.array(unneeded, np.int64))
-        self._hold(rows, needed)
+        self._unneeded = {node: before.get(node, now_ns) for node in map(self._view.at.__getitem__, unneeded)}
+        self._hold(min([time_ns for time_ns in held_ns if time_ns > now_ns], default=NEVER_NS), needed)
 
-    def _keep(self, unneeded: Any) -> None:
-        since_ns_N = self._columns.since_ns_N
-        since_ns = since_ns_N[unneeded]
-        since_ns_N[self._unneeded] = LONG_AGO_NS
-        since_ns_N[unneeded] = np.where(since_ns == LONG_AGO_NS, self._kernel.now_ns, since_ns)
-        self._unneeded = unneeded
+    def _hold(self, first_ns: int, needed: dict[int, int]) -> None:
+        """A needed node is not tried for a while. After that it is worth a loop only if anything has changed since its trial.
 
-    def _hold(self, eligible: Any, needed: dict[int, int]) -> None:
-        """A needed node is not tried for a while. After that it is worth a loop only if anything has changed since its trial."""
+        ``first_ns`` is when the first of the earlier holds ends.
+        """
         now_ns, recheck_ns, held_ns_N = self._kernel.now_ns, self._options.unremovable_node_recheck_timeout_ns, self._columns.held_ns_N
-        first_ns = min((time_ns for time_ns in held_ns_N[eligible].tolist() if time_ns > now_ns), default=NEVER_NS)
         if first_ns <= self._autoscaler.changed_ns + recheck_ns:
             self._wake_at(first_ns, False)
         for row, until_ns in needed.items():
@@ -117,36 +112,36 @@ class Shrinking:
             self._lapses_ns = {row: time_ns for row, time_ns in self._lapses_ns.items() if time_ns > now_ns}
             self._wake_at(min(self._lapses_ns.values(), default=NEVER_NS), True)
 
-    def _due_ns(self, rows: Any) -> Any:
-        """When each of these unneeded nodes may go."""
-        options, is_unready = self._options, self._columns.phase_N[rows] == UNREADY
-        span_ns = np.where(is_unready, options.scale_down_unready_time_ns, options.scale_down_unneeded_time_ns)
-        return np.maximum(self._columns.since_ns_N[rows] + span_ns + 1, self._paused_until_ns)
+    def _due_ns(self, node: Node) -> int:
+        """When an unneeded node may go."""
+        options, is_unready = self._options, self._view.phase(node) == UNREADY
+        span_ns = options.scale_down_unready_time_ns if is_unready else options.scale_down_unneeded_time_ns
+        return max(self._unneeded[node] + span_ns + 1, self._paused_until_ns)
 
     # ---- acting --------------------------------------------------------------------------------------------------------------
 
     def act(self) -> bool:
         """Start the removals that are due, and update the candidates' taints. Returns whether a removal began."""
         removed = []
-        if len(self._unneeded) and self._autoscaler.may_act():
-            now_ns, due_ns = self._kernel.now_ns, self._due_ns(self._unneeded).tolist()
+        if self._unneeded and self._autoscaler.may_act():
+            now_ns, due_ns = self._kernel.now_ns, list(map(self._due_ns, self._unneeded))
             if later_ns := [time_ns for time_ns in due_ns if time_ns > now_ns]:
                 self._wake_at(min(later_ns), False)
             if len(later_ns) < len(due_ns):
-                removed = self._within_limits(self._unneeded[np.array(due_ns) <= now_ns])
+                removed = self._within_limits([node for node, time_ns in zip(self._unneeded, due_ns) if time_ns <= now_ns])
         for node in removed:
             self._remove(node)
-        if len(self._unneeded) or np.count_nonzero(self._columns.is_marked_N):
+        if self._unneeded.keys() != self._marked.keys():
             self._update_taints()
         return bool(removed)
 
-    def _within_limits(self, rows: Any) -> list[Node]:
-        view, spare, left = self._view, self._spare(), self._left_above_min()
+    def _within_limits(self, nodes: list[Node]) -> list[Node]:
+        spare, left = self._spare(), self._left_above_min()
         self._draining &= self._fleet.drains.keys()
         count = self._options.max_scale_down_parallelism - len(self._fleet.drains)
         drain_count = self._options.max_drain_parallelism - len(self._draining)
         chosen: list[Node] = []
-        for node in map(view.at.__getitem__, rows.tolist()):
+        for node in nodes:
             if len(chosen) >= count or (node.movable and drain_count <= 0):  # the empty nodes come first
                 break
             pool, capacity = self._groups[self._columns.group_N[node.row]].offering.pool.name, capacity_of(node.obj)
@@ -165,7 +160,7 @@ class Shrinking:
     def _remove(self, node: Node) -> None:
         now_ns, was_cordoned = self._kernel.now_ns, bool(node.obj.get("spec", {}).get("unschedulable"))
         state = "unready" if not node.is_ready else "underused" if node.movable else "empty"
-        reason = f"{state} for {format_duration((now_ns - int(self._columns.since_ns_N[node.row])) // SECOND * SECOND)}"
+        reason = f"{state} for {format_duration((now_ns - self._unneeded[node]) // SECOND * SECOND)}"
         self._fleet.close(node, {"key": TO_BE_DELETED, "value": str(now_ns // SECOND), "effect": "NoSchedule"}, cordons=True)
         self._fleet.drain(node, self._policy, reason, partial(self._failed, node, was_cordoned))
         self.pause(self._options.scale_down_delay_after_delete_ns)
@@ -187,12 +182,16 @@ class Shrinking:
         self._autoscaler.environment.event(node, "Warning", "ScaleDownFailed", "failed to drain the node, aborting ScaleDown")
 
     def _update_taints(self) -> None:
-        columns, count_max = self._columns, self._options.max_bulk_soft_taint_count
-        rows = ((columns.is_marked_N != (columns.since_ns_N != LONG_AGO_NS)) & (columns.phase_N != DELETING)).nonzero()[0].tolist()
-        for row in sorted(rows, key=lambda each: not columns.is_marked_N[each])[:count_max]:
+        view, unneeded = self._view, self._unneeded
+        self._marked = marked = {node: None for node in self._marked if view.at.get(node.row) is node}
+        stale = [node for node in (*marked, *unneeded) if (node in marked) != (node in unneeded) and view.phase(node) != DELETING]
+        for node in sorted(stale, key=lambda each: (each not in marked, each.row))[: self._options.max_bulk_soft_taint_count]:
             taint = {"key": CANDIDATE, "value": str(self._kernel.now_ns // SECOND), "effect": "PreferNoSchedule"}
-            columns.is_marked_N[row] ^= True
-            self._autoscaler.environment.update_node(self._view.at[row], [taint] * int(columns.is_marked_N[row]), [CANDIDATE])
+            if node in marked:
+                del marked[node]
+            else:
+                marked[node] = None
+            self._autoscaler.environment.update_node(node, [taint] * (node in marked), [CANDIDATE])
 
     # ---- explaining ----------------------------------------------------------------------------------------------------------
 
@@ -209,18 +208,19 @@ class Shrinking:
             share, threshold = share_N[node.row], np.broadcast_to(threshold_N, share_N.shape)[node.row]
             if share > threshold:
                 return Stay("NotUnderutilized", f"its Pods request {share:.0%} of it, and the threshold is {threshold:.0%}")
-            removals, before = Removals(trial, options, self._kernel.now_ns), self._unneeded.tolist()
-            before = before[: before.index(node.row)] if node.row in before else before
-            removals.attempt_all(np.array([row for row in before if row in self._view.at], np.int64), len(before))
+            earlier = takewhile(lambda each: each is not node, self._unneeded)
+            before = [each.row for each in earlier if self._view.at.get(each.row) is each]
+            removals = Removals(trial, options, self._kernel.now_ns)
+            removals.attempt_all(before, len(before))
             return removals.attempt(node, explains=True) or self._timer_stay(node)
 
     def _timer_stay(self, node: Node) -> Stay:
         now_ns = self._kernel.now_ns
         if short := [name for name, left in self._left_above_min().items() if capacity_of(node.obj).get(name, 0) > left]:
             return Stay("MinimalResourceLimitExceeded", f"the cluster would fall below its least {' and '.join(short)}")
-        if self._columns.since_ns_N[node.row] == LONG_AGO_NS:
+        if node not in self._unneeded:
             return Stay("NotUnneededYet", "it could go, and its timer starts when it is next tried")
-        due_ns = int(self._due_ns(node.row))
+        due_ns = self._due_ns(node)
         if due_ns <= now_ns:
             return Stay("Unneeded", "it is unneeded, and goes when the removals before it are done")
         return Stay("NotUnneededLongEnough", f"it is unneeded, and goes in {format_duration(round(due_ns - now_ns, -9))}", due_ns)

@@ -95,14 +95,14 @@ class Karpenter(Autoscaler):
             self.provision()
 
     def _solve(self, trial: Trial) -> Batch:
-        batch, search = self.state.batch(trial), trial.search(self.state.destination_rows())
+        batch, search = self.state.batch(trial), self.state.destinations()
         batch.solve([*self.view.pending.values(), *self.state.displaced_pods(trial)], lambda pod: search)
         return batch
 
     def provision(self) -> None:
         """Decide about one batch, and launch its claims."""
         state, now_ns = self.state, self.kernel.now_ns
-        self._batch_ns, self._window = now_ns, None
+        self._batch_ns, self._window, self.is_awake = now_ns, None, False
         if not (self.adds_nodes and self.may_act()):
             return
         state.refresh(now_ns)
@@ -128,7 +128,7 @@ class Karpenter(Autoscaler):
             if self.view.at.get(node.row) is node:
                 self.view.columns.held_ns_N[node.row] = self.kernel.now_ns + NOMINATION_NS
         self.state.planned = {pod.uid: node for pod, node in chosen.items() if pod.node is None}
-        for pod, node in chosen.items():
+        for pod, node in chosen.items() if self.environment.records_events else ():
             if pod.node is None:
                 self.tell(pod.uid, pod, "Normal", "Nominated", f"Pod should schedule on: node/{node.name}")
         self.disruption.wake()

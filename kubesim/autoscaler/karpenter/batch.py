@@ -9,7 +9,7 @@ from typing import Any
 
 import numpy as np
 
-from kubesim._core.scheduler.relocation import Search
+from kubesim._core.autoscaler.search import Search
 from kubesim.autoscaler.karpenter.catalogue import Catalogue
 from kubesim.autoscaler.karpenter.claims import Claim, narrowed, occupy_domains
 from kubesim.autoscaler.karpenter.preferences import Relaxations

@@ -4,21 +4,21 @@ Dimension key: N rows of the node table, C choices of a catalogue. Upstream: pkg
 """
 
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
-from functools import cached_property
 from itertools import chain, islice, zip_longest
 from typing import Any, NamedTuple
 
 import numpy as np
 
-from kubesim._core.scheduler.relocation import Search
+from kubesim._core.autoscaler.search import Search
+from kubesim._core.autoscaler.vacancy import Vacancy
 from kubesim.autoscaler.drain_rules import Stay, disruption_blocker, node_blocker
 from kubesim.autoscaler.karpenter.batch import Batch
 from kubesim.autoscaler.karpenter.claims import Claim
-from kubesim.autoscaler.karpenter.node_pools import BALANCED, EMPTY, NEVER, UNDERUTILIZED, WHEN_EMPTY
-from kubesim.autoscaler.karpenter.screen import Screen
+from kubesim.autoscaler.karpenter.node_pools import BALANCED, EMPTY, UNDERUTILIZED, WHEN_EMPTY
+from kubesim.autoscaler.karpenter.screen import make_screen
 from kubesim.autoscaler.karpenter.state import State
 from kubesim.autoscaler.options import SPOT_TO_SPOT
-from kubesim.autoscaler.records import DELETING, DO_NOT_DISRUPT, READY, UNREADY, UPCOMING, Node
+from kubesim.autoscaler.records import DO_NOT_DISRUPT, UPCOMING, Node
 from kubesim.autoscaler.trial import Trial
 from kubesim.workload.pools import SPOT
 
@@ -39,66 +39,49 @@ class Command(NamedTuple):
 class Consolidation:
     """The decisions at one moment. ``tell`` gets each single node that must stay, with the reason.
 
-    ``explained`` names the nodes that need no reason any more; None means all.
+    ``explained`` names the nodes that need no reason any more; None means all. Without ``takes_ready`` only unready nodes go.
     """
 
     def __init__(
-        self, state: State, now_ns: int, tell: Callable[[Node, Stay], object] = lambda *_: None, explained: Container[str] | None = None
+        self,
+        state: State,
+        now_ns: int,
+        tell: Callable[[Node, Stay], object] = lambda *_: None,
+        explained: Container[str] | None = None,
+        takes_ready: bool = True,
     ) -> None:
         self._state, self._view, self._now_ns, self._tell, self._explained = state, state.view, now_ns, tell, explained
-        self._columns = columns = state.view.columns
-        after_ns = np.array([*(each.pool.consolidate_after_ns for each in state.catalogues), 0])[columns.group_N]
-        self.settled_ns_N = columns.changed_ns_N + after_ns
-        self._is_waiting_N = (self.settled_ns_N > now_ns) & (after_ns != NEVER)
-        self.free_ns_N = np.where(after_ns == NEVER, NEVER, np.maximum(self.settled_ns_N, columns.held_ns_N))
-        self.free_ns_N[state.planned_rows()] = NEVER
-        self.is_managed_N = ((columns.phase_N == READY) | (columns.phase_N == UNREADY)) & (columns.group_N >= 0)
+        self._columns, self.survey = state.view.columns, state.survey(takes_ready, now_ns)
+        self._budgets: dict[str, list[int]] = {}
+        self._screens: list[Vacancy | None] = []  # made when it is first needed
 
-    @cached_property
-    def _destinations(self) -> tuple[Any, Any]:
+    def _searches(self) -> tuple[Search, Search]:
         """The rows for the candidates' Pods, and those for other Pods. A node within its consolidateAfter takes only the others."""
-        rows = self._state.destination_rows()
-        return rows[~self._is_waiting_N[rows]], rows
+        everywhere = self._state.destinations()
+        return self.survey.settled(everywhere), everywhere
 
-    def _searches(self) -> list[Search]:
-        return [Search(self._view.table.rows, rows) for rows in self._destinations]
-
-    @cached_property
-    def _screen(self) -> Screen:
-        return Screen(self._state, *self._searches())
-
-    @cached_property
-    def _phase_counts(self) -> list[list[int]]:
-        """How many nodes of each NodePool are in each phase."""
-        phase_N, group_N = self._columns.phase_N, self._columns.group_N
-        return [np.bincount(phase_N[group_N == each.index], minlength=DELETING + 1).tolist() for each in self._state.catalogues]
-
-    @cached_property
-    def _free_rows(self) -> Any:
-        return (self.is_managed_N & (self.free_ns_N <= self._now_ns)).nonzero()[0]
-
-    @cached_property
-    def _underused(self) -> Any:
-        return self.candidate_rows(UNDERUTILIZED)
+    def _screen(self) -> Vacancy | None:
+        if not self._screens:
+            self._screens.append(make_screen(self._state, *self._searches()))
+        return self._screens[0]
 
     # ---- candidates ----------------------------------------------------------------------------------------------------------
 
     def budgets(self, reason: str) -> list[int]:
         """How many more nodes of each NodePool may be disrupted for a reason."""
-        budgets = []
-        for each, counts in zip(self._state.catalogues, self._phase_counts):
-            disrupted = counts[UNREADY] + counts[DELETING]
-            budgets.append(max(each.pool.allowed_disruptions(reason, counts[READY] + disrupted, self._now_ns) - disrupted, 0))
-        return budgets
+        if reason not in self._budgets:
+            self._budgets[reason] = [
+                max(each.pool.allowed_disruptions(reason, ready + disrupted, self._now_ns) - disrupted, 0)
+                for each, (ready, disrupted) in zip(self._state.catalogues, self.survey.counts)
+            ]
+        return self._budgets[reason].copy()
 
-    def candidate_rows(self, reason: str) -> Any:
+    def candidate_rows(self, reason: str) -> list[int]:
         """The rows that may be disrupted unless ``blocker`` says otherwise: those that save most for their Pods' cost first."""
-        columns, rows, catalogues = self._columns, self._free_rows, self._state.catalogues
-        rows = rows[columns.cost_N[rows] <= 0 if reason == EMPTY else columns.cost_N[rows] > 0]
-        for each in catalogues if reason == UNDERUTILIZED else ():
-            if each.pool.policy == WHEN_EMPTY:
-                rows = rows[columns.group_N[rows] != each.index]
-        return rows[(columns.price_N[rows] / (-1 - columns.cost_N[rows])).argsort(kind="stable")] if len(rows) > 1 else rows
+        if reason == EMPTY:
+            return self.survey.empty
+        kept = [each.index for each in self._state.catalogues if each.pool.policy == WHEN_EMPTY]
+        return [row for row in self.survey.occupied if self._columns.group_N.item(row) not in kept] if kept else self.survey.occupied
 
     def blocker(self, node: Node, reason: str) -> Stay | None:
         """What on a node forbids its disruption."""
@@ -112,12 +95,13 @@ class Consolidation:
         return None
 
     def _unblocked(self, rows: Iterable[int], reason: str, budgets: list[int], spends: bool) -> Iterator[Node]:
+        at, group_of, has_rules = self._view.at, self._columns.group_N.item, bool(self._view.undisruptable or self._view.budgets)
         for row in rows:
-            node, pool = self._view.at[row], self._columns.group_N[row]
+            node, pool = at[row], group_of(row)
             if not budgets[pool]:
                 if not any(budgets):
                     return
-            elif stay := self.blocker(node, reason):
+            elif (has_rules or node.is_protected or node.offering is None) and (stay := self.blocker(node, reason)):
                 self._tell(node, stay)
             else:
                 budgets[pool] -= spends
@@ -127,18 +111,19 @@ class Consolidation:
 
     def emptiness(self) -> Command | None:
         """All empty nodes that the budgets allow."""
-        rows = self.candidate_rows(EMPTY).tolist()
+        rows = self.candidate_rows(EMPTY)
         nodes = list(self._unblocked(rows, EMPTY, self.budgets(EMPTY), spends=True)) if rows else []
         return Command(EMPTY, nodes) if nodes else None
 
     def multi_node(self) -> Command | None:
         """The longest prefix of the candidates, by binary search, that can go or become one cheaper node."""
-        rows = self._underused.tolist()
+        rows = self.candidate_rows(UNDERUTILIZED)
         nodes = list(islice(self._unblocked(rows, UNDERUTILIZED, self.budgets(UNDERUTILIZED), spends=True), SET_SIZE_MAX))
         low, high, best = 1, len(nodes) - 1, None
         while low <= high:
             middle = (low + high) // 2
-            outcome = self.consolidate(nodes[: middle + 1]) if self._screen.allows(nodes[: middle + 1]) else None
+            screen, prefix = self._screen(), nodes[: middle + 1]
+            outcome = self.consolidate(prefix) if screen is None or screen.is_possible(prefix) else None
             if isinstance(outcome, Command):
                 low, best = middle + 1, outcome
             else:
@@ -147,22 +132,31 @@ class Consolidation:
 
     def single_node(self) -> Command | None:
         """The first candidate that can go or become a cheaper node, taking the NodePools in turn."""
-        rows, budgets = self._underused, self.budgets(UNDERUTILIZED)
-        if not len(rows) or not any(budgets):
+        rows, budgets = self.candidate_rows(UNDERUTILIZED), self.budgets(UNDERUTILIZED)
+        if not rows or not any(budgets):
             return None
         if len(budgets) > 1:
-            by_pool = [rows[self._columns.group_N[rows] == each.index].tolist() for each in self._state.catalogues]
-            rows = np.array([row for row in chain.from_iterable(zip_longest(*by_pool)) if row is not None])
-        for node in self._unblocked(self._screen.singles(rows, self._explained), UNDERUTILIZED, budgets, spends=False):
+            by_pool: list[list[int]] = [[] for _ in budgets]
+            for row in rows:
+                by_pool[self._columns.group_N.item(row)].append(row)
+            rows = [row for row in chain.from_iterable(zip_longest(*by_pool)) if row is not None]
+        for node in self._unblocked(self._screened(rows), UNDERUTILIZED, budgets, spends=False):
             outcome = self.consolidate([node])
             if isinstance(outcome, Command):
                 return outcome
             self._tell(node, outcome)
         return None
 
+    def _screened(self, rows: list[int]) -> Iterator[int]:
+        """Those of the rows whose trial alone may succeed. Nodes that are not yet explained get a trial, for its Event."""
+        screen, index = self._screen(), 0
+        while (index := index if screen is None else screen.first_possible(rows, index, self._explained)) < len(rows):
+            yield rows[index]
+            index += 1
+
     def validated(self, command: Command) -> Command | None:
         """What is left of an earlier command now. Of empty nodes some may drop out; any other command must hold as a whole."""
-        rows = set(self.candidate_rows(command.reason).tolist())
+        rows = self.candidate_rows(command.reason)
         still = (node.row for node in command.nodes if node.row in rows and self._view.at[node.row] is node)
         nodes = list(self._unblocked(still, command.reason, self.budgets(command.reason), spends=True))
         if command.reason == EMPTY or len(nodes) < len(command.nodes):

@@ -56,10 +56,7 @@ class Disruption:
     def _decisions(self) -> Consolidation:
         self._state.refresh(self._kernel.now_ns)
         explained = self._autoscaler.told if self._autoscaler.environment.records_events else None
-        decisions = Consolidation(self._state, self._kernel.now_ns, self._tell, explained)
-        if not self._autoscaler.removes_healthy_nodes:
-            decisions.is_managed_N &= self._view.columns.phase_N == UNREADY
-        return decisions
+        return Consolidation(self._state, self._kernel.now_ns, self._tell, explained, self._autoscaler.removes_healthy_nodes)
 
     def _pool(self, node: Node) -> NodePool:
         return self._state.catalogues[self._view.columns.group_N[node.row]].pool
@@ -77,7 +74,7 @@ class Disruption:
         if self.proposed is not None:
             return
         now_ns = self._loop_ns = self._kernel.now_ns
-        decisions, self._is_awake = self._decisions(), False
+        decisions, self._is_awake, self._autoscaler.is_awake = self._decisions(), False, False
         self._watch_expiry()
         for index in range(first_method, len(METHODS)) if self._autoscaler.may_act() else ():
             if command := METHODS[index](decisions):
@@ -86,8 +83,7 @@ class Disruption:
                 return
         if first_method:
             self._wake_at(now_ns)
-        free_ns = decisions.free_ns_N[decisions.is_managed_N]
-        self._wake_at(int(free_ns.min(initial=NEVER, where=free_ns > now_ns)))
+        self._wake_at(decisions.survey.next_ns)
         for budget in (budget for each in self._state.catalogues for budget in each.pool.budgets):
             self._wake_at(budget.state(now_ns)[1], is_background=True)
 
@@ -182,9 +178,9 @@ class Disruption:
         outcome = None if reason == EMPTY else decisions.consolidate([node], explains=True)
         if isinstance(outcome, Stay):
             return outcome
-        if (settled_ns := int(decisions.settled_ns_N[node.row])) > now_ns:
+        if (settled_ns := self._view.columns.changed_ns_N.item(node.row) + pool.consolidate_after_ns) > now_ns:
             return Stay("NotConsolidatableYet", f"consolidateAfter ends in {format_duration(round(settled_ns - now_ns, -9))}", settled_ns)
-        if decisions.free_ns_N[node.row] > now_ns:
+        if node.row not in decisions.candidate_rows(reason):
             return Stay("Nominated", "it was just planned for other Pods")
         if not decisions.budgets(reason)[self._view.columns.group_N[node.row]]:
             return Stay("DisruptionBudget", f'the disruption budgets of NodePool "{pool.name}" allow no more {reason} nodes now')

@@ -6,13 +6,15 @@ from typing import Any
 
 import numpy as np
 
-from kubesim._core.scheduler.relocation import rows_in
+from kubesim._core.autoscaler.search import Search
+from kubesim._core.autoscaler.survey import Ranking, Survey
+from kubesim._core.autoscaler.vacancy import Choices
 from kubesim.api.meta import labels_of
 from kubesim.autoscaler.cloud import Offering, capacity_of
 from kubesim.autoscaler.fleet import Fleet
 from kubesim.autoscaler.karpenter.batch import Batch
 from kubesim.autoscaler.karpenter.catalogue import Catalogue, choices_of, open_keys
-from kubesim.autoscaler.karpenter.node_pools import DEFAULT_NODE_POOL, NODE_POOL_LABEL, NodePool
+from kubesim.autoscaler.karpenter.node_pools import DEFAULT_NODE_POOL, NEVER, NODE_POOL_LABEL, NodePool
 from kubesim.autoscaler.karpenter.preferences import Relaxations
 from kubesim.autoscaler.options import SPOT_TO_SPOT, KarpenterOptions
 from kubesim.autoscaler.records import DELETING, PROBE, READY, UPCOMING, Node, Pod
@@ -52,13 +54,16 @@ class State:
         self._limits: dict[str, Counter[str]] = {}
         self._ordered: tuple[int, Any] = (-1, None)
         self._fleet_version = -1
-        self._rooms: tuple[Any, Any] | None = None
+        self._choices: Choices | None = None
+        self._ranking, self._after_ns_G = Ranking(), np.zeros(0, np.int64)
+        self._open_keys: set[str] = set()
+        self._available: object = None
         self.keeps_spot_nodes = False  # no spot node can be replaced
 
     def set_node_pool(self, name: str, pool: NodePool | None) -> None:
         """Add, replace or remove a NodePool."""
         self.node_pools = {key: each for key, each in {**self.node_pools, name: pool}.items() if each is not None}
-        self.has_own_pools, self._built_for = True, None
+        self.has_own_pools, self._built_for, self._open_keys = True, None, open_keys(list(self.node_pools.values()))
 
     def group_of(self, node: Node) -> int:
         """The catalogue of a node's NodePool. The default NodePool takes every node of a pool.
@@ -75,36 +80,51 @@ class State:
 
     def refresh(self, now_ns: int) -> None:
         """Follow the NodePools, the DaemonSets, the nodes and the cloud."""
-        pools = list(self.node_pools.values()) if self.has_own_pools else [DEFAULT_NODE_POOL]
-        self._note_wanted(open_keys(pools))
+        if self._open_keys:
+            self._note_wanted(self._open_keys)
         if self._built_for != (version := (self.view.daemons.version, sum(map(len, self._wanted.values())))):
-            self._built_for, self._fleet_version, self._rooms, self._ordered = version, -1, None, (-1, None)
+            self._built_for, self._fleet_version, self._choices, self._ordered, self._available = version, -1, None, (-1, None), None
+            pools = list(self.node_pools.values()) if self.has_own_pools else [DEFAULT_NODE_POOL]
             self._build(sorted(pools, key=lambda pool: (pool.weight, pool.name), reverse=True), now_ns)
         if self._fleet_version != self._fleet.version or self.hidden_ns:
             self._fleet_version = self._fleet.version
             self.hidden_ns = {offering: until_ns for offering, until_ns in self.hidden_ns.items() if until_ns > now_ns}
             self._limits = {each.pool.name: self._left(each) for each in self.catalogues if each.pool.limits}
+            self._update_available()
+
+    def _update_available(self) -> None:
+        available = list(map(self.is_available, self._fleet.cloud.offerings))
+        if available != self._available:
+            self._available = available
             for catalogue in self.catalogues:
                 catalogue.available_C = np.array([self.is_available(each.offering) for each in catalogue.choices], bool)
                 catalogue.available_C &= not catalogue.pool.is_static
             self.keeps_spot_nodes = SPOT_TO_SPOT not in self.options.feature_gates and all(map(_is_all_spot_too, self.catalogues))
 
-    def rooms(self) -> tuple[Any, Any]:
-        """The free amounts (C, R) and the prices (C,) of all NodePools' choices, the cheapest first."""
-        width = len(self.view.table.columns)
-        if self._rooms is None or self._rooms[0].shape[1] != width:
-            rows = np.concatenate([np.zeros(0, np.int64), *(each.rows_C for each in self.catalogues)])
-            price_C = np.concatenate([np.zeros(0), *(each.price_C for each in self.catalogues)])
-            rows, table = rows[price_C.argsort(kind="stable")], self.view.table
-            self._rooms = (table.allocatable_NR[rows, :width] - table.used_NR[rows, :width], np.sort(price_C))
-        return self._rooms
+    def survey(self, takes_ready: bool, now_ns: int) -> Survey:
+        """The candidates for disruption. A node that a pending Pod is expected on is none."""
+        pending, at = self.view.pending, self.view.at
+        planned = {node.row for uid, node in self.planned.items() if uid in pending and at.get(node.row) is node}
+        return Survey(self.view.columns, self._ranking, self._after_ns_G, NEVER, planned, takes_ready, now_ns)
+
+    def choices(self) -> Choices:
+        """The choices of all NodePools."""
+        table, width = self.view.table, self.view.table.rows.column_count
+        if self._choices is None or self._choices.width != width:
+            offered = [(choice.offering, row) for each in self.catalogues for choice, row in zip(each.choices, each.rows_C.tolist())]
+            offered.sort(key=lambda pair: pair[0].price)
+            rows = np.array([row for _, row in offered], np.int64)
+            price_C = np.array([offering.price for offering, _ in offered], float)
+            type_C = np.array([self._fleet.types[offering.pool.name] for offering, _ in offered], np.int64)
+            self._choices = Choices(table.allocatable_NR[rows, :width] - table.used_NR[rows, :width], price_C, type_C)
+        return self._choices
 
     def is_available(self, offering: Offering) -> bool:
         """Whether Karpenter believes that it can launch an offering."""
         return offering not in self.hidden_ns and self._fleet.sizes[offering.pool.name] < offering.pool.max
 
     def _note_wanted(self, keys: set[str]) -> None:
-        for pod in self.view.pending.values() if keys else ():
+        for pod in self.view.pending.values():
             required = pod.facts.node_rules.required
             for each in (*required.labels, *(each for term in required.terms or () for each in term)):
                 if each.key in keys and each.operator == "In":
@@ -121,6 +141,7 @@ class State:
             Catalogue(self.view, pool, index, choices_of(pool, pools, offerings, self._wanted, self._warn), now_ns)
             for index, pool in enumerate(pools)
         ]
+        self._after_ns_G = np.array([pool.consolidate_after_ns for pool in pools], np.int64)
         for node in self.view.nodes.values():
             if self.view.phase(node) != PROBE:
                 self.view.columns.group_N[node.row] = self.group_of(node)
@@ -140,17 +161,17 @@ class State:
         """An empty batch."""
         return Batch(trial, self.catalogues, self._limits, self._relaxations)
 
-    def destination_rows(self) -> Any:
-        """The ready nodes by name, then the upcoming ones."""
+    def destinations(self) -> Search:
+        """A search over the ready nodes by name, then the upcoming ones."""
         view = self.view
         if self._ordered[0] != self._fleet.version:
             self._ordered = (self._fleet.version, np.array([view.nodes[name].row for name in sorted(view.nodes)], np.int64))
-        return rows_in(view.columns.phase_N, (READY, UPCOMING), self._ordered[1])
+        return view.search(READY, UPCOMING, order_K=self._ordered[1])
 
     def displaced_pods(self, trial: Trial, nodes: Iterable[Node] = ()) -> list[Pod]:
         """Take these nodes, and those being removed, out of a trial; return the Pods that need another node."""
         pods: list[Pod] = []
-        for node in (*nodes, *map(self.view.at.__getitem__, self.view.rows(DELETING).tolist())):
+        for node in (*nodes, *map(self.view.at.__getitem__, self.view.rows(DELETING))):
             pods += node.movable.values()
             trial.lift(node.movable.values(), node.row)
             trial.hide(node.row)
@@ -159,7 +180,3 @@ class State:
     def hopeful_pods(self) -> list[Pod]:
         """The pending Pods, without those that fit nowhere even with all nodes."""
         return [pod for uid, pod in self.view.pending.items() if uid not in self.hopeless]
-
-    def planned_rows(self) -> list[int]:
-        """The rows that pending Pods are expected on."""
-        return [node.row for uid, node in self.planned.items() if uid in self.view.pending and self.view.at.get(node.row) is node]

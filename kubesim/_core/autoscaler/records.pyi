@@ -1,0 +1,41 @@
+from typing import Any
+
+from kubesim._core.scheduler.placement import Demand
+from kubesim.scheduler.pod_facts import PodFacts, PodInfo
+
+ABSENT: int
+PROBE: int
+UPCOMING: int
+READY: int
+UNREADY: int
+DELETING: int
+
+class Host:
+    name: str
+    row: int
+    expected: list[PodInfo]
+    def __init__(self, name: str, row: int) -> None: ...
+
+class Movable:
+    demand: Demand
+    mask: Any
+    hint: int
+    order: tuple[int, ...]
+    info: PodInfo
+    facts: PodFacts
+    uid: str
+    created_ns: int
+    cost: float
+    moves: bool
+    is_simple: bool
+    is_unguarded: bool
+    def __init__(self, info: PodInfo, demand: Demand, created_ns: int, number: int) -> None: ...
+
+def eviction_cost(priority: float, deletion_cost: float) -> float: ...
+
+class Tally:
+    def bind(self) -> None: ...
+    def rows(self, *phases: int) -> list[int]: ...
+    def managed_rows(self, among_N: Any, takes_ready: bool, takes_unready: bool) -> list[int]: ...
+
+def largest_share(used_NR: Any, allocatable_NR: Any, columns: list[int]) -> Any: ...

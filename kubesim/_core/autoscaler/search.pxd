@@ -1,0 +1,33 @@
+from libc.stdint cimport int64_t, uint8_t
+
+from kubesim._core.autoscaler.records cimport Movable, Tally
+from kubesim._core.scheduler.placement cimport Demand, Rows
+from kubesim._core.scheduler.verdicts cimport Mask
+
+
+cdef class Search:
+    cdef Rows rows
+    cdef int64_t *order_K  # one allocation with ``open_N``
+    cdef uint8_t *open_N
+    cdef Py_ssize_t count, row_count
+    cdef bint wraps
+    cdef public Py_ssize_t cursor
+
+    cdef int allocate(self, Rows rows, Py_ssize_t count_max) except -1
+    cdef int append(self, Py_ssize_t row) except -1
+    cpdef Search copy(self)
+    cpdef bint set_open(self, Py_ssize_t row, bint is_open) except -1
+    cdef Py_ssize_t first(self, Movable pod, Mask mask, Demand demand) noexcept
+
+    cdef inline bint takes(self, Py_ssize_t row, Mask mask, Demand demand) noexcept:
+        cdef Py_ssize_t index, column
+        if not self.open_N[row]:
+            return False
+        if demand is not None:
+            for index in range(demand.size):
+                column = demand.columns[index]
+                if demand.amounts[index] > self.rows.allocatable_NR[row, column] - self.rows.used_NR[row, column]:
+                    return False
+            if self.rows.count_N[row] >= self.rows.count_max_N[row]:
+                return False
+        return mask.allows(row)

@@ -1,0 +1,96 @@
+"""The node autoscalers' search for room: the first of some rows that can take a Pod, by amounts and a mask of allowed rows.
+
+The reference implementation is in tests/autoscaler/test_search.py. Dimension key: N rows of the node table, K rows to search.
+"""
+
+from cpython.mem cimport PyMem_Free, PyMem_Malloc
+from libc.stdint cimport int64_t, uint8_t
+from libc.string cimport memcpy, memset
+
+from kubesim._core.autoscaler.records cimport Movable, Tally
+from kubesim._core.scheduler.placement cimport Demand, Rows
+from kubesim._core.scheduler.verdicts cimport Mask
+
+
+cdef class Search:
+    """First fit over a sequence of rows.
+
+    With ``wraps``, a Pod's hint is tried first, and a search starts at ``cursor``, after the previous match.
+    """
+
+    def __init__(self, Rows rows not None, order not None, bint wraps=False, Py_ssize_t cursor=0):
+        self.allocate(rows, len(order))
+        self.wraps, self.cursor = wraps, cursor
+        for index in range(len(order)):
+            self.append(order[index])
+
+    def __dealloc__(self):
+        PyMem_Free(self.order_K)
+
+    cdef int allocate(self, Rows rows, Py_ssize_t count_max) except -1:
+        PyMem_Free(self.order_K)
+        self.rows, self.count, self.row_count = rows, 0, rows.count_N.shape[0]
+        self.order_K = <int64_t *> PyMem_Malloc(count_max * sizeof(int64_t) + self.row_count)
+        if not self.order_K:
+            raise MemoryError()
+        self.open_N = <uint8_t *> (self.order_K + count_max)
+        memset(self.open_N, 0, self.row_count)
+        return 0
+
+    cdef int append(self, Py_ssize_t row) except -1:
+        self.set_open(row, True)
+        self.order_K[self.count] = row
+        self.count += 1
+        return 0
+
+    cpdef Search copy(self):
+        """The same rows, of which the same are open."""
+        cdef Search other = Search.__new__(Search)
+        other.allocate(self.rows, self.count)
+        other.count, other.wraps, other.cursor = self.count, self.wraps, self.cursor
+        memcpy(other.order_K, self.order_K, self.count * sizeof(int64_t))
+        memcpy(other.open_N, self.open_N, min(self.row_count, other.row_count))
+        return other
+
+    cpdef bint set_open(self, Py_ssize_t row, bint is_open) except -1:
+        """Leave a row out of searches or take it in again; return whether it was in."""
+        if row < 0 or row >= self.row_count:
+            raise IndexError(f"row {row} of {self.row_count}")
+        cdef bint was_open = self.open_N[row]
+        self.open_N[row] = is_open
+        return was_open
+
+    def find(self, Movable pod not None, Mask mask not None, bint checks_amounts=True):
+        """The row for a Pod, or -1. Nothing is taken from it."""
+        if pod.demand is None:
+            raise ValueError("pod: it has no demand")
+        return self.first(pod, mask, pod.demand if checks_amounts else None)
+
+    cdef Py_ssize_t first(self, Movable pod, Mask mask, Demand demand) noexcept:
+        cdef Py_ssize_t step, row, count = self.count
+        cdef Py_ssize_t index = self.cursor if self.wraps and 0 <= self.cursor < count else 0
+        if self.wraps and 0 <= pod.hint < self.row_count and self.takes(pod.hint, mask, demand):
+            return pod.hint
+        for step in range(count):
+            row = self.order_K[index]
+            index = index + 1 if index + 1 < count else 0
+            if self.takes(row, mask, demand):
+                if self.wraps:
+                    self.cursor, pod.hint = index, row
+                return row
+        return -1
+
+
+def search_in(Rows rows not None, Tally columns not None, tuple phases not None, bint wraps=False, const int64_t[::1] order_K=None):
+    """A search over the rows in some phases, one phase after the other: ascending, or in the order given."""
+    cdef Search search = Search.__new__(Search)
+    cdef Py_ssize_t index, row, size = columns.phase.shape[0] if order_K is None else order_K.shape[0]
+    cdef int64_t phase
+    search.allocate(rows, size * len(phases))
+    search.wraps = wraps
+    for phase in phases:
+        for index in range(size):
+            row = index if order_K is None else order_K[index]
+            if 0 <= row < columns.phase.shape[0] and columns.phase[row] == phase:
+                search.append(row)
+    return search

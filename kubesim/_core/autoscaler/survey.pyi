@@ -1,0 +1,16 @@
+from typing import Any
+
+from kubesim._core.autoscaler.records import Tally
+from kubesim._core.autoscaler.search import Search
+
+class Ranking: ...
+
+class Survey:
+    empty: list[int]
+    occupied: list[int]
+    counts: list[tuple[int, int]]
+    next_ns: int
+    def __init__(
+        self, columns: Tally, ranking: Ranking, after_ns_G: Any, never_ns: int, planned: set[int], takes_ready: bool, now_ns: int
+    ) -> None: ...
+    def settled(self, search: Search) -> Search: ...

@@ -1,0 +1,93 @@
+"""One pass over the nodes for Karpenter's disruption loop. The reference is tests/autoscaler/test_survey.py.
+
+Dimension key: N rows of the node table, G NodePools.
+"""
+
+from libc.stdint cimport int64_t
+
+from kubesim._core.autoscaler.records cimport DELETING, READY, Tally
+from kubesim._core.autoscaler.search cimport Search
+
+import numpy as np
+
+
+cdef class Ranking:
+    """The rows by price / (1 + cost), descending, and then ascending. Few Pods move between two loops, so it is kept and repaired."""
+
+    cdef int64_t[::1] row_N
+    cdef double[::1] key_N  # by position
+
+    def __init__(self):
+        self.row_N, self.key_N = np.zeros(0, np.int64), np.zeros(0)
+
+    cdef int update(self, Tally columns) except -1:
+        cdef Py_ssize_t index, place, size = columns.price.shape[0]
+        cdef int64_t row
+        cdef double key
+        if self.row_N.shape[0] != size:
+            self.row_N, self.key_N = (columns.price_N / (-1 - columns.cost_N)).argsort(kind="stable"), np.zeros(size)
+        cdef int64_t *rows = &self.row_N[0]
+        cdef double *keys = &self.key_N[0]
+        for index in range(size):
+            place, row = index, rows[index]
+            key = columns.price[row] / (-1 - columns.cost[row])
+            while place and (keys[place - 1] > key or (keys[place - 1] == key and rows[place - 1] > row)):
+                rows[place], keys[place] = rows[place - 1], keys[place - 1]
+                place -= 1
+            rows[place], keys[place] = row, key
+        return 0
+
+
+cdef class Survey:
+    """The nodes at one moment.
+
+    Args:
+        after_ns_G: Each NodePool's consolidateAfter; ``never_ns`` for never.
+        planned: The rows that pending Pods are expected on.
+        takes_ready: Whether nodes that are ready can be candidates.
+
+    Attributes:
+        empty: The candidates whose Pods cost nothing to move, in the order of the ranking; ``occupied`` are the others.
+        counts: For each NodePool, how many of its nodes are ready, and how many are unready or being removed.
+        next_ns: When the next node becomes a candidate, or ``never_ns``.
+    """
+
+    cdef readonly list empty, occupied, counts
+    cdef readonly int64_t next_ns
+    cdef list waiting  # the rows within their consolidateAfter
+
+    def __init__(
+        self, Tally columns not None, Ranking ranking not None, const int64_t[::1] after_ns_G not None, int64_t never_ns, set planned,
+        bint takes_ready, int64_t now_ns,
+    ):
+        cdef Py_ssize_t index, row, group, group_count = after_ns_G.shape[0]
+        cdef int64_t phase, free_ns, after_ns
+        cdef bytearray buffer = bytearray(2 * group_count * sizeof(int64_t))
+        cdef int64_t *counts = <int64_t *> <char *> buffer
+        ranking.update(columns)
+        self.empty, self.occupied, self.waiting, self.next_ns = [], [], [], never_ns
+        for index in range(ranking.row_N.shape[0]):
+            row = ranking.row_N[index]
+            phase, group = columns.phase[row], columns.group[row]
+            after_ns = after_ns_G[group] if 0 <= group < group_count else 0
+            free_ns = columns.changed_ns[row] + after_ns
+            if free_ns > now_ns and after_ns != never_ns:
+                self.waiting.append(row)
+            if not 0 <= group < group_count or phase < READY:
+                continue
+            counts[2 * group + (phase != READY)] += 1
+            if phase == DELETING or (phase == READY and not takes_ready) or after_ns == never_ns or (planned and row in planned):
+                continue
+            free_ns = max(free_ns, columns.held_ns[row])
+            if free_ns > now_ns:
+                self.next_ns = min(self.next_ns, free_ns)
+            else:
+                (self.occupied if columns.cost[row] > 0 else self.empty).append(row)
+        self.counts = [(counts[2 * group], counts[2 * group + 1]) for group in range(group_count)]
+
+    def settled(self, Search search not None):
+        """A copy of a search, without the nodes that are within their consolidateAfter."""
+        cdef Search other = search.copy()
+        for row in self.waiting:
+            other.set_open(row, False)
+        return other
