@@ -22,7 +22,7 @@ class Decision:
         unschedulable_plugins (tuple[str, ...]): The plugins that rejected it.
     """
 
-    __slots__ = ("diagnosis", "is_nominated", "message", "node_name", "pod", "post_filter", "result", "unschedulable_plugins")
+    __slots__ = ("awaits", "diagnosis", "is_nominated", "message", "node_name", "pod", "post_filter", "result", "unschedulable_plugins")
 
     def __init__(self, pod: PodInfo, result: str, node_name: str = "", message: str = "") -> None:
         self.pod = pod
@@ -33,12 +33,13 @@ class Decision:
         self.diagnosis: Diagnosis | None = None  # when it was unschedulable
         self.post_filter: PostFilterResult | None = None
         self.unschedulable_plugins: tuple[str, ...] = ()
+        self.awaits: tuple[str, ...] = ()  # after an error: it repeats until an event of these plugins
 
     def of(self, pod: PodInfo) -> "Decision":
         """The same decision about another Pod."""
         other = Decision(pod, self.result, self.node_name, self.message)
         other.diagnosis, other.post_filter = self.diagnosis, self.post_filter
-        other.unschedulable_plugins = self.unschedulable_plugins
+        other.unschedulable_plugins, other.awaits = self.unschedulable_plugins, self.awaits
         return other
 
     def __repr__(self) -> str:

@@ -179,7 +179,7 @@ class SchedulingEngine:
             return Decision(info, IGNORED)
         gate = framework.gate(info)
         if gate is not None:
-            return Decision(info, GATED, message=gate[1])
+            return Decision(info, GATED, message=str(gate[1]))
         decision = self.decide(info)
         if decision.node_name:
             self.cache.assume(info, decision.node_name)
@@ -297,7 +297,7 @@ class SchedulingEngine:
             row = self.placers[info.facts.scheduler_name].choose(info)
         except CycleError as error:
             decision = Decision(info, FAILED, message=str(error))
-            decision.unschedulable_plugins = error.plugins
+            decision.awaits = error.plugins
             return decision
         if row >= 0:
             return Decision(info, SCHEDULED, self.table.names[row] or "")

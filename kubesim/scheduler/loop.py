@@ -192,7 +192,7 @@ class SchedulingLoop(Batches):
     def _reject(self, queued: QueuedPod, decision: Decision) -> None:
         """The Pod fits nowhere: tell, and make room for it where preemption found some."""
         if decision.result == FAILED:
-            self._fail(queued, decision.message, REASON_ERROR, decision.unschedulable_plugins, "")
+            self._fail(queued, decision.message, REASON_ERROR, decision.awaits if self.config.backlog == SCREENED else (), "")
             return
         outcome = decision.post_filter
         nominated: str | None = None  # no change
