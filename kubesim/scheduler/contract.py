@@ -87,6 +87,13 @@ class CycleError(ValueError):
         self.plugins = plugins
 
 
+class UntilPodUpdate(str):
+    """A PreEnqueue message that holds until the Pod itself changes, so the queue asks no hint about it."""
+
+    __slots__ = ()
+    needs_pod_update = True
+
+
 class Skip:
     """A plugin's answer that it has nothing to say about this Pod."""
 

@@ -4,6 +4,7 @@ from typing import Any
 
 from kubesim.api.kinds import KINDS
 from kubesim.cluster.cluster import Cluster
+from kubesim.scheduler.plugins.dynamic_resources import DynamicResources
 
 CLASS = {"kind": "DeviceClass", "metadata": {"name": "gpu"}, "spec": {}}
 
@@ -63,3 +64,14 @@ def test_a_template_that_is_missing_is_said_and_waited_for() -> None:
     cluster.apply([template])
     cluster.run_until_converged()
     assert cluster.get("Pod", "early")["status"]["phase"] == "Succeeded"
+
+
+def test_pods_that_wait_for_their_claims_are_not_asked_about_each_other_claim(monkeypatch) -> None:
+    asked, hint = [], DynamicResources._may_serve
+    monkeypatch.setattr(DynamicResources, "_may_serve", lambda *arguments: asked.append(1) or hint(*arguments))
+    definition, template, slices = manifests()
+    slices["spec"]["devices"] = [{"name": f"gpu-{index}"} for index in range(40)]
+    cluster = Cluster(nodes=1)
+    cluster.apply([definition, template, slices, *(pod(f"p{index}", "1h") for index in range(40))])
+    assert {each["status"]["phase"] for each in cluster.run_for("1m").list("Pod")} == {"Running"}
+    assert len(asked) <= 40

@@ -13,7 +13,7 @@ class Queue:
     backoff: list[Any]
     error_backoff: list[Any]
     waiting: Unschedulable
-    gated: dict[str, dict[str, QueuedPod]]
+    gated: dict[str | None, dict[str, QueuedPod]]
     in_flight: dict[str, int]
     def __init__(self, config: Any, gate: Any, hints: Any, start_ns: int, sort_key: Any, screen: Backlog | None) -> None: ...
     def __len__(self) -> int: ...

@@ -20,6 +20,11 @@ cdef object WAITING = places.WAITING, GATED = places.GATED, IN_FLIGHT = places.I
 cdef object heappush = heapq.heappush, heappop = heapq.heappop, deque = collections.deque
 
 
+cdef object gate_group(QueuedPod queued):
+    """The plugin whose events may let a gated Pod in; None if only an update of the Pod can."""
+    return None if getattr(queued.gate[1], "needs_pod_update", False) else queued.gate[0]
+
+
 cdef class Queue:
     """``gate(info)`` returns (plugin, message) to keep a Pod out; None lets all in. Operations are O(log n) unless said otherwise."""
 
@@ -75,7 +80,7 @@ cdef class Queue:
             elif queued.place is IN_FLIGHT:
                 self.land(uid)
             elif queued.gate is not None:
-                del self.gated[queued.gate[0]][uid]
+                del self.gated[gate_group(queued)][uid]
             queued.place, queued.ticket = GONE, 0
 
     cpdef QueuedPod pop(self, int64_t now_ns):
@@ -196,7 +201,7 @@ cdef class Queue:
         happened = (event, old, new)
         if self.in_flight:
             self.recorded.append(("", happened))
-        for pods in list(self.gated.values()):  # O(gated Pods)
+        for pods in [pods for plugin, pods in self.gated.items() if plugin is not None]:  # O(these Pods)
             for queued in [each for each in pods.values() if self.hints.may_help(each, happened)]:
                 self.enter(queued)
                 moved += queued.place is ACTIVE
@@ -256,12 +261,12 @@ cdef class Queue:
     cdef int enter(self, QueuedPod queued) except -1:
         """Let the gates decide, then enter the active heap."""
         if queued.gate is not None:
-            self.gated[queued.gate[0]].pop(queued.info.uid, None)
+            self.gated[gate_group(queued)].pop(queued.info.uid, None)
         queued.gate = None if self.gate is None or type(queued) is Cohort else self.gate(queued.info)
         if queued.gate is None:
             return self.push(queued, ACTIVE)
         queued.place, queued.ticket, queued.plugins = GATED, 0, (queued.gate[0],)
-        self.gated.setdefault(queued.gate[0], {})[queued.info.uid] = queued
+        self.gated.setdefault(gate_group(queued), {})[queued.info.uid] = queued
         return 0
 
     cdef int requeue(self, QueuedPod queued, int64_t now_ns) except -1:

@@ -37,6 +37,7 @@ from kubesim.scheduler.contract import (
     Scope,
     Skip,
     Steps,
+    UntilPodUpdate,
     always,
 )
 from kubesim.scheduler.device_allocation import Allocator, devices_in_use
@@ -124,7 +125,7 @@ class DynamicResources(Plugin):
             name, is_made = entry.get("resourceClaimName"), False
             if name is None:
                 if entry["name"] not in statuses:
-                    return f'pod "{pod.key}": ResourceClaim not created yet'
+                    return UntilPodUpdate(f'pod "{pod.key}": ResourceClaim not created yet')
                 name, is_made = statuses[entry["name"]].get("resourceClaimName"), True
                 if name is None:
                     continue  # the Pod needs none
