@@ -31,6 +31,7 @@ nav:
 - alternatives.md
 - Guides:
   - guides/manifests.md
+  - guides/devices.md
   - guides/what-if.md
   - guides/autoscale.md
   - guides/benchmark.md
