@@ -48,6 +48,9 @@ class SchedulingQueue(Queue):
     def check(self) -> None:
         """Verify that every Pod is in exactly the place it says. Raises AssertionError. O(n)."""
         active = [(key, *entry) for key, _, entries in self.active for entry in entries]
+        if self.only is not None:
+            assert not active
+            active.append((self.only_ticket, self.only))
         entries: dict[str, list[Any]] = {ACTIVE: active, BACKOFF: self.backoff, ERROR_BACKOFF: self.error_backoff}
         live = {place: [entry[-1] for entry in heap if entry[-1].ticket == entry[-2]] for place, heap in entries.items()}
         for uid, queued in self.pods.items():

@@ -41,10 +41,10 @@ cdef class Wakeup:
     cdef Agenda agenda          # None: ask ``after`` and ``cancel_call``
     cdef object after
     cdef object cancel_call
-    cdef object fire_call       # the bound method, made once
     cdef int64_t handle         # of the pending call; 0: none
     cdef public object function
     cdef public int64_t delay_ns
     cdef public int32_t priority
 
     cpdef set(self)
+    cdef int run(self) except -1

@@ -336,7 +336,10 @@ cdef class Agenda:
                 release(self, index)
                 self.dispatched_count += 1
                 count += 1
-                function(*arguments)
+                if type(function) is Wakeup:
+                    (<Wakeup>function).run()
+                else:
+                    function(*<tuple>arguments)
                 if count % SIGNAL_INTERVAL == 0:
                     PyErr_CheckSignals()
         finally:
@@ -390,7 +393,6 @@ cdef class Wakeup:
         self.function = function
         self.delay_ns = delay_ns
         self.priority = priority
-        self.fire_call = self.fire
 
     @property
     def is_set(self):
@@ -403,12 +405,12 @@ cdef class Wakeup:
         if self.handle:
             return
         if self.agenda is None:
-            self.handle = self.after(self.delay_ns, self.fire_call, priority=self.priority)
+            self.handle = self.after(self.delay_ns, self, priority=self.priority)
             return
         delay = self.delay_ns if self.delay_ns > 0 else 0
         if delay > INT64_MAX - self.agenda.now_ns:
             raise OverflowError(f"delay_ns is {delay}; expected at most {INT64_MAX - self.agenda.now_ns} at time {self.agenda.now_ns}")
-        self.handle = self.agenda.insert(self.agenda.now_ns + delay, self.priority, self.fire_call, ())
+        self.handle = self.agenda.insert(self.agenda.now_ns + delay, self.priority, self, ())
 
     def cancel(self):
         """Take the pending call back, if there is one."""
@@ -418,6 +420,13 @@ cdef class Wakeup:
 
     def fire(self):
         """Call the function; the agenda does so."""
+        self.run()
+
+    def __call__(self):
+        self.run()
+
+    cdef int run(self) except -1:
         # Cleared first: a set() from inside the function is news that it has not seen.
         self.handle = 0
         self.function()
+        return 0

@@ -1,3 +1,4 @@
+cimport cython
 from libc.stdint cimport int64_t
 
 from kubesim._core.kernel.agenda cimport Agenda, Wakeup
@@ -15,6 +16,16 @@ cdef class Attempt:
     cdef int outcome                       # the state that its kubelet is about to report
 
 
+@cython.final
+cdef class Fifo:
+    cdef list items  # those before ``start`` and from ``end`` on are None
+    cdef Py_ssize_t start, end
+
+    cdef Py_ssize_t size(self) noexcept
+    cdef int push(self, item) except -1
+    cdef object pop(self)
+
+
 cdef class DirectPods(Feed):
     cdef list attempts  # by number, which is also the uid, until the scheduler has seen their end
     cdef dict current   # by Pod, until they end
@@ -22,7 +33,9 @@ cdef class DirectPods(Feed):
     cdef int64_t[:, ::1] log_FA
     cdef const int64_t[::1] duration_ns_J, deadline_ns_J
     cdef int64_t latency_ns
-    cdef list written, travelling, reporting
+    cdef Fifo writes    # three items each: the change, the attempt and a detail
+    cdef Py_ssize_t written_count, travelling_count  # the last writes wait for the next batch, and those before are in one
+    cdef Fifo reporting
     cdef Wakeup drain, flush
     cdef Agenda exits
     cdef int64_t next_exit_ns

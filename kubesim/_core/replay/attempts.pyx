@@ -24,6 +24,9 @@ cdef enum:  # the fields of the log, in the order of ``Attempts``
 cdef enum:  # writes
     CREATED, FAILED, BOUND, STARTED, ENDED
 
+cdef enum:
+    SPENT_MAX = 1024  # popped places that a queue keeps
+
 cdef int PRIORITY_LATE = 100
 cdef int64_t SECOND = 1_000_000_000
 
@@ -31,6 +34,37 @@ cdef int64_t SECOND = 1_000_000_000
 @cython.no_gc
 cdef class Attempt:
     """One Pod object, from its creation to its end."""
+
+
+@cython.final
+cdef class Fifo:
+    """A queue that keeps its memory. It is emptied several times for each Pod, and a list would be allocated again each time."""
+
+    def __cinit__(self):
+        self.items = []
+
+    cdef Py_ssize_t size(self) noexcept:
+        return self.end - self.start
+
+    cdef int push(self, item) except -1:
+        if self.end < len(self.items):
+            self.items[self.end] = item
+        else:
+            self.items.append(item)
+        self.end += 1
+        return 0
+
+    cdef object pop(self):
+        """The caller knows that there is one."""
+        item = self.items[self.start]
+        self.items[self.start] = None
+        self.start += 1
+        if self.start == self.end:
+            self.start = self.end = 0
+        elif self.start > SPENT_MAX and 2 * self.start > self.end:
+            del self.items[: self.start]
+            self.start, self.end = 0, self.end - self.start
+        return item
 
 
 cdef class DirectPods(Feed):
@@ -41,7 +75,7 @@ cdef class DirectPods(Feed):
         self.duration_ns_J, self.deadline_ns_J, self.latency_ns = integers(duration_ns_J), integers(deadline_ns_J), latency_ns
         self.log_FA = np.empty((FIELDS, trace.pod_count + 1), np.int64)
         self.attempts, self.current, self.node_numbers = [], {}, {}
-        self.written, self.travelling, self.reporting = [], [], []
+        self.writes, self.reporting = Fifo(), Fifo()
         self.drain, self.flush = Wakeup(kernel, self._drain), Wakeup(kernel, self._flush, priority=PRIORITY_LATE)
         self.exits, self.exits_call, self.next_exit_ns = Agenda(), self._run_exits, NEVER
         self.deliver_call, self.exit_call, self.settle_call = self._deliver, self._exit, (<object> self).settle
@@ -140,23 +174,29 @@ cdef class DirectPods(Feed):
     # ---- the watch -----------------------------------------------------------------------------------------------------------
 
     cdef int write(self, int change, Attempt attempt, detail) except -1:
-        if not self.written:
+        if not self.written_count:
             self.drain.set()
-        self.written.append((change, attempt, detail))
+        self.writes.push(change)
+        self.writes.push(attempt)
+        self.writes.push(detail)
+        self.written_count += 1
         return 0
 
     def _drain(self):
-        if not self.travelling:
+        if not self.travelling_count:
             self.kernel.insert(self.kernel.now_ns + self.latency_ns, 0, self.deliver_call, ())
-        self.travelling.extend(self.written)
-        del self.written[:]
+        self.travelling_count += self.written_count
+        self.written_count = 0
 
     def _deliver(self):
-        cdef list batch = self.travelling
+        cdef Py_ssize_t count = self.travelling_count
         cdef Attempt attempt
         cdef int change
-        self.travelling = []
-        for change, attempt, detail in batch:
+        self.travelling_count = 0
+        for _ in range(count):
+            change = self.writes.pop()
+            attempt = <Attempt> self.writes.pop()
+            detail = self.writes.pop()
             if change == CREATED:
                 attempt.info = self.watcher.created(attempt.pod, f"{attempt.number}")
             elif change == FAILED:
@@ -208,18 +248,18 @@ cdef class DirectPods(Feed):
             self.report(attempt, outcome)
 
     cdef int report(self, Attempt attempt, int outcome) except -1:
-        if not self.reporting:
+        if not self.reporting.size():
             self.flush.set()
         attempt.outcome = outcome
-        self.reporting.append(attempt)
+        self.reporting.push(attempt)
         return 0
 
     def _flush(self):
         cdef Attempt attempt
-        for attempt in self.reporting:
+        while self.reporting.size():
+            attempt = <Attempt> self.reporting.pop()
             if attempt.outcome != RUNNING:
                 self.end(attempt, attempt.outcome)
             elif self.log_FA[ENDED_NS, attempt.number] == NEVER:
                 self.log_FA[READY_NS, attempt.number], self.log_FA[STATE, attempt.number] = self.kernel.now_ns - self.origin_ns, RUNNING
                 self.write(STARTED, attempt, None)
-        del self.reporting[:]

@@ -89,9 +89,10 @@ cdef class DirectCycle(Shortcut):
             self.plans.clear()
             self.wordings.clear()
         key = <size_t> <void *> info.facts.node_rules
-        if key not in self.plans:
-            self.plans[key] = self.placer.fixed_steps(info)
-        return self.plans[key]
+        plan = self.plans.get(key, self)
+        if plan is self:
+            plan = self.plans[key] = self.placer.fixed_steps(info)
+        return plan
 
     cdef Py_ssize_t choose(self, PodInfo info, tuple plan) except -3:
         cdef Scan scan = plan[0]

@@ -1,4 +1,4 @@
-from libc.stdint cimport int32_t, int64_t, uint8_t
+from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t
 
 cdef enum:
     RING_SIZE = 4096
@@ -31,6 +31,7 @@ cdef class Demand:
     cdef int allocate(self, Py_ssize_t size) except -1
     cdef int64_t amount_of(self, Py_ssize_t column) noexcept
     cdef bytes key(self)
+    cdef uint32_t fingerprint(self) noexcept
 
 
 cdef class FitKernel:

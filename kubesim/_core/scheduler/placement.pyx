@@ -4,8 +4,9 @@
 The reference implementation of ``FitKernel`` is ``NodeResourcesFit.filter_row``.
 """
 
+cimport cython
 from cpython.mem cimport PyMem_Free, PyMem_Malloc
-from libc.stdint cimport int32_t, int64_t, uint8_t
+from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t, uint64_t
 from libc.string cimport memset
 
 import numpy as np
@@ -99,6 +100,15 @@ cdef class Demand:
     cdef bytes key(self):
         """Equal for demands that fit and score alike."""
         return (<char *> self.columns)[: (2 * self.size + 2) * sizeof(int64_t)]
+
+    @cython.overflowcheck(False)
+    cdef uint32_t fingerprint(self) noexcept:
+        """A hash of ``key``."""
+        cdef uint64_t mixed = 0
+        cdef Py_ssize_t index
+        for index in range(2 * self.size + 2):
+            mixed = (mixed ^ mixed >> 32 ^ <uint64_t> self.columns[index]) * 0x9E3779B97F4A7C15ULL
+        return mixed >> 32
 
     def items(self):
         """The (column, amount) pairs, in the order given; bit ``COLUMN_BIT + index`` of a fit code speaks of the index-th."""

@@ -4,6 +4,7 @@ The reference implementation of the sum is ``kubesim.api.resources``.
 """
 
 cimport cython
+from cpython.object cimport Py_TYPE, PyObject
 from libc.stdint cimport int64_t
 
 from kubesim._core.scheduler.placement cimport Demand
@@ -18,6 +19,7 @@ cdef enum:
     WHOLE_SECONDS = 19  # characters of an RFC 3339 time
     DIGITS_MAX = 7  # times the largest factor below, it stays under the cap of ``amount_of``
 
+cdef tuple NO_ARGUMENTS = ()
 cdef dict MILLICORE_FACTORS = {"m": 1, "": 1000}
 cdef dict UNIT_FACTORS = {"": 1, "k": 10**3, "M": 10**6, "G": 10**9, "Ki": 2**10, "Mi": 2**20, "Gi": 2**30}
 
@@ -30,7 +32,7 @@ cdef class Facts:
 
     cdef Facts derived(self, Demand demand, source, Py_ssize_t index):
         """The facts of the Pod ``index`` of ``source``, which differs from this one only in its requests."""
-        cdef Facts other = type(self).__new__(type(self))
+        cdef Facts other = Py_TYPE(self).tp_new(type(self), <PyObject *> NO_ARGUMENTS, NULL)  # ``__new__`` without its lookup
         other.host_ports, other.preemption_policy, other.scheduler_name = self.host_ports, self.preemption_policy, self.scheduler_name
         other.node_rules, other.gates, other.group, other.claims = self.node_rules, self.gates, self.group, self.claims
         other.priority, other.volume_count, other.features = self.priority, self.volume_count, self.features

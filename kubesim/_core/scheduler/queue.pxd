@@ -14,6 +14,8 @@ cdef class Queue:
     # A heap of bursts: (sort key, first ticket, deque of (ticket, Pod)). Only the latest burst is added to.
     cdef readonly list active
     cdef object latest_key, latest
+    cdef readonly QueuedPod only               # an active Pod that came while the heap was empty: most leave before the next comes
+    cdef readonly int64_t only_ticket
     cdef readonly list backoff, error_backoff  # heaps of (end, sort key, ticket, Pod)
     cdef readonly Unschedulable waiting
     cdef readonly dict gated                   # by the plugin that keeps them out, then by uid
@@ -36,6 +38,7 @@ cdef class Queue:
     cdef int enter(self, QueuedPod queued) except -1
     cdef int requeue(self, QueuedPod queued, int64_t now_ns) except -1
     cdef int push(self, QueuedPod queued, place) except -1
+    cdef int push_active(self, QueuedPod queued) except -1
     cdef QueuedPod first_active(self)
     cdef int64_t backoff_end_ns(self, QueuedPod queued) noexcept
     cdef int64_t flush_ns(self, QueuedPod queued) noexcept

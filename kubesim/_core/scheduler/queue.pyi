@@ -10,6 +10,8 @@ class Queue:
     hints: Any
     pods: dict[str, QueuedPod]
     active: list[Any]
+    only: QueuedPod | None
+    only_ticket: int
     backoff: list[Any]
     error_backoff: list[Any]
     waiting: Unschedulable

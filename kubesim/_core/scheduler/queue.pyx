@@ -276,19 +276,33 @@ cdef class Queue:
     cdef int push(self, QueuedPod queued, place) except -1:
         self.ticket += 1
         queued.place, queued.ticket = place, self.ticket
-        key = self.ordering.key(queued)
         if place is not ACTIVE:
-            heappush(self.backoff if place is BACKOFF else self.error_backoff, (self.backoff_end_ns(queued), key, self.ticket, queued))
+            entry = (self.backoff_end_ns(queued), self.ordering.key(queued), self.ticket, queued)
+            heappush(self.backoff if place is BACKOFF else self.error_backoff, entry)
             return 0
+        if self.only is not None and self.only.ticket == self.only_ticket:
+            self.push_active(self.only)
+        self.only = None
+        if self.active or self.ordering.sort_key is not None:  # a plugin's key may depend on when it is asked
+            return self.push_active(queued)
+        self.only, self.only_ticket = queued, queued.ticket
+        return 0
+
+    cdef int push_active(self, QueuedPod queued) except -1:
+        key = self.ordering.key(queued)
         if self.latest is None or self.latest_key != key:
             self.latest_key, self.latest = key, deque()
-            heappush(self.active, (key, self.ticket, self.latest))
-        self.latest.append((self.ticket, queued))
+            heappush(self.active, (key, queued.ticket, self.latest))
+        self.latest.append((queued.ticket, queued))
         return 0
 
     cdef QueuedPod first_active(self):
         """The next Pod to try, after dropping stale entries."""
         cdef tuple entry
+        if self.only is not None:
+            if self.only.ticket == self.only_ticket:
+                return self.only
+            self.only = None
         while self.active:
             entries = (<tuple> self.active[0])[2]
             while len(entries):

@@ -6,6 +6,9 @@ from kubesim._core.scheduler.counts cimport Counts, PodGroup
 from kubesim._core.scheduler.placement cimport Demand
 from kubesim._core.scheduler.pods cimport PodInfo
 
+cdef enum:
+    RECENT_MAX = 31
+
 
 cdef class Residents:
     """Updates a table's amounts, Pods, priorities, Pod index and log. Ports and volumes are left to the table."""
@@ -13,6 +16,7 @@ cdef class Residents:
     def __init__(self, table):
         self.rows, self.pods, self.priorities, self.log = table.rows, table.pods, table.priorities, table.pod_log
         self.index, self.groups = table.index_of_pods, table.index_of_pods.groups
+        self.recent = [None] * (2 * RECENT_MAX)
 
     cpdef int enter(self, PodInfo info, Py_ssize_t row) except -1:
         """Put a Pod, whose facts have their demand, on a row."""
@@ -36,8 +40,17 @@ cdef class Residents:
                 return True
         return False
 
+    cdef PodGroup group_of(self, key):
+        """The index's group, or None. Hashing the labels is saved for a recent key: a group stays in the index while it has Pods."""
+        cdef size_t place = 2 * (<size_t> <void *> key % RECENT_MAX)
+        cdef PodGroup group = <PodGroup> self.recent[place + 1]
+        if self.recent[place] is not key or group is None or not group.size:
+            group = self.groups.get(key)
+            self.recent[place], self.recent[place + 1] = key, group
+        return group
+
     cdef int count(self, PodInfo info, int sign) except -1:
-        cdef PodGroup group = self.groups.get(info.counted_as)
+        cdef PodGroup group = self.group_of(info.counted_as)
         priority = info.facts.priority
         self.rows.take(info.row, <Demand?> info.facts.demand, sign)
         if group is None or info.facts.has_pod_terms or (sign < 0 and group.size == 1):  # the index may gain or lose an entry

@@ -1,7 +1,10 @@
-from libc.stdint cimport int64_t
+from libc.stdint cimport int64_t, uint32_t
 
 from kubesim._core.scheduler.kernels cimport Kernels, Query, Term
 from kubesim._core.scheduler.placement cimport Demand, Rows
+
+cdef enum:
+    SEEN_MAX = 512
 
 
 cdef class Column:
@@ -29,6 +32,8 @@ cdef class ResourceScores:
     cdef Column slots, scratch, current, base
     cdef bytes scratch_key
     cdef dict recent, bases
+    cdef uint32_t seen[SEEN_MAX]  # fingerprints of recent requests
+    cdef uint32_t last_seen
     cdef bint is_exact
 
     cdef int sync(self) except -1
@@ -37,4 +42,4 @@ cdef class ResourceScores:
     cdef Resource set_term(self, Term *term, Py_ssize_t column, int64_t request, double limit)
     cdef int set_allocation(self, Demand demand) except -1
     cdef int set_balance(self, Demand demand) except -1
-    cdef Column column_for(self, bytes key, Column once)
+    cdef Column column_for(self, Demand demand, Column once)

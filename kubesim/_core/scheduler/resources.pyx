@@ -8,7 +8,7 @@ cimport cython
 from libc.float cimport DBL_MAX
 from libc.math cimport INFINITY
 from libc.stddef cimport ptrdiff_t
-from libc.stdint cimport int64_t, uint64_t
+from libc.stdint cimport int64_t, uint32_t, uint64_t
 
 from kubesim._core.scheduler.kernels cimport (
     BLOCK_ROWS, CAPACITY_RATIO, LANES_MAX, LEAST_ALLOCATED, MOST_ALLOCATED, SCORE_MAX, TERMS_MAX, Query, Term, choose_kernels,
@@ -23,7 +23,7 @@ cdef enum:
     NOMINAL_COLUMNS = 2    # cpu and memory
     FIXED_COLUMNS = 3      # and ephemeral storage: scored also for a Pod that does not request them
     RECENT_MAX = 128
-    RECURRING = 3          # requests that came so often while they were recent get a column
+    RECURRING = 2          # requests that came again so often while they were recent get a column
     CHANGED_SHARE = 16     # with more changes than one per this many rows, a full pass is cheaper
     LINE_BYTES = 64
 
@@ -81,7 +81,7 @@ cdef class ResourceScores:
             raise ValueError(f"rows: {self.capacity} is no multiple of {BLOCK_ROWS}")
         self.kernels = choose_kernels(is_portable)
         self.rows = rows
-        self.allocated, self.balanced, self.resources = list(allocated), list(balanced), []
+        self.allocated, self.balanced, self.resources = [(column, float(weight)) for column, weight in allocated], list(balanced), []
         self.slots, self.scratch = Column(self.capacity, -INFINITY), Column(self.capacity, -INFINITY)
         self.recent, self.bases = {}, {}
         self.query.slots = self.slots.values
@@ -149,7 +149,7 @@ cdef class ResourceScores:
         self.set_allocation(demand)
         self.set_balance(demand)
         if self.is_exact:
-            self.current = self.column_for(demand.key(), once)
+            self.current = self.column_for(demand, once)
             compute(self, self.base, self.kernels.base)
             compute(self, self.current, self.kernels.resources)
         return self.is_exact
@@ -205,8 +205,15 @@ cdef class ResourceScores:
         query.base = self.base.values
         return 0
 
-    cdef Column column_for(self, bytes key, Column once):
+    cdef Column column_for(self, Demand demand, Column once):
         """The requests' own column if they recur; the scratch column for consecutive Pods, or without ``once``."""
+        cdef uint32_t fingerprint = demand.fingerprint()
+        cdef bint is_new = self.seen[fingerprint % SEEN_MAX] != fingerprint, repeats = fingerprint == self.last_seen
+        self.last_seen = self.seen[fingerprint % SEEN_MAX] = fingerprint
+        if is_new and once is not None:
+            once.position = -1
+            return once
+        key = demand.key()
         if key == self.scratch_key:
             return self.scratch
         known = self.recent.get(key, 0)  # a column, or how often they came
@@ -218,7 +225,7 @@ cdef class ResourceScores:
         make_room(self.recent, RECENT_MAX)
         self.recent[key] = known + 1
         self.scratch_key, self.scratch.position = key, -1
-        if once is None:
+        if once is None or repeats:
             return self.scratch
         once.position = -1
         return once
