@@ -19,6 +19,7 @@ from kubesim.kernel.time import format_duration
 from kubesim.types import Object
 
 INTERRUPTED = "spot interruption"
+GOING = frozenset(("NotUnneededYet", "NotUnneededLongEnough", "Unneeded", "NotConsolidatableYet", "Nominated", "Consolidatable"))
 
 
 class Autoscaler(Follower, ABC):
@@ -165,7 +166,8 @@ class Autoscaler(Follower, ABC):
             return Stay("NotAutoscaled", "it is a node of the control plane")
         if self.view.columns.group_N[node.row] < 0:
             return Stay("NotAutoscaled", "it belongs to no pool" if node.offering is None else f"{self.name} does not manage it")
-        return Stay("Flapping", self.history.diagnosis) if self.history.diagnosis else self.managed_stay(node)
+        stay = self.managed_stay(node)
+        return Stay("Flapping", self.history.diagnosis) if self.history.diagnosis and stay.reason in GOING else stay
 
     def explain_pod(self, uid: str) -> str:
         """What is done for a Pod that waits for a node, or why nothing is; "" for any other Pod."""

@@ -1,12 +1,12 @@
 """An autoscaler as a component of a cluster: informers in, requests to the apiserver out, and kubelets for the machines."""
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any
 
 from kubesim.api.conditions import is_true
 from kubesim.api.errors import ApiError
-from kubesim.api.meta import name_of, namespace_of, uid_of
+from kubesim.api.meta import controller_of, name_of, namespace_of, uid_of
 from kubesim.api.node_labels import release_patch
 from kubesim.api.node_template import NodeTemplate, ObjectsOf
 from kubesim.api.problems import Problem
@@ -22,7 +22,7 @@ from kubesim.autoscaler.settings import AutoscalerSettings
 from kubesim.autoscaler.view import BUDGETS, RESOURCES, state_of
 from kubesim.client.contract import Link
 from kubesim.client.events import EventRecorder
-from kubesim.client.informer import InformerFactory, looks_at
+from kubesim.client.informer import Informer, InformerFactory, looks_at
 from kubesim.kubelet.kubelets import Kubelets
 from kubesim.scheduler import Plugin, SchedulerConfig
 from kubesim.scheduler.pod_facts import is_terminal
@@ -146,6 +146,7 @@ def start_autoscaler(
     warnings: list[Problem],
     scheduler: SchedulerConfig | None,
     plugins: Iterable[type[Plugin]],
+    absent_owners: Container[str] = (),
 ) -> Autoscaler:
     """Start an autoscaler in a running cluster, whose ``objects`` give the templates of new nodes. Raises ValueError for a bad pool."""
     environment = ApiEnvironment(link, kubelets, settings.name)
@@ -160,11 +161,19 @@ def start_autoscaler(
         _watch_node_pools(autoscaler, link, factory)
     elif isinstance(autoscaler, ClusterAutoscaler):
         controllers = {kind: factory.informer(resource) for kind, resource in CONTROLLERS.items()}
-        autoscaler.view.has_controller = lambda kind, namespace, name: f"{namespace}/{name}" in controllers[kind].objects
+        autoscaler.view.has_controller = partial(_has_controller, controllers, absent_owners)
         if "priority" in autoscaler.options.expander and not autoscaler.priorities:
             factory.informer("configmaps", field_selector=f"metadata.name={PRIORITIES}").add_handler(partial(_on_priorities, autoscaler))
     factory.start()
     return autoscaler
+
+
+def _has_controller(controllers: Mapping[str, Informer], absent_owners: Container[str], pod: Pod) -> bool:
+    """Owners that a dump lacks count as existing. Upstream takes a custom kind for the built-in one of its name, except a StatefulSet."""
+    (kind, name), reference = pod.owner, controller_of(pod.obj) or {}
+    if f"{pod.info.namespace}/{name}" in controllers[kind].objects:
+        return True
+    return reference["uid"] in absent_owners if reference["apiVersion"] in ("v1", "apps/v1", "batch/v1") else kind == "StatefulSet"
 
 
 def _on_node(autoscaler: Autoscaler, old: Object | None, new: Object | None) -> None:

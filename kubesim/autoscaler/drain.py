@@ -34,7 +34,7 @@ class Drain:
         self._alarm = Alarm(environment.kernel, self._step)
         self._uids: set[str] | None = None  # a Pod that tolerates the taints may come back; it is not evicted twice
         self._tried_ns = -NEVER_NS
-        self.evicted: dict[str, None] = {}
+        self.evicted: dict[str, Pod] = {}
         self._alarm.set(self._start_ns)
 
     def wake(self) -> None:
@@ -73,7 +73,7 @@ class Drain:
 
     def _answered(self, pod: Pod, is_accepted: bool) -> None:
         if is_accepted:
-            self.evicted[pod.uid] = None
+            self.evicted[pod.uid] = pod
             self._environment.event(pod, "Normal", *self._policy.event)
             self._alarm.set(self._environment.kernel.now_ns + POLL_NS)
 

@@ -10,9 +10,9 @@ from typing import NamedTuple
 from kubesim.api.conditions import status_of
 from kubesim.api.meta import annotations_of
 from kubesim.autoscaler.options import DrainOptions
-from kubesim.autoscaler.records import CA_PREFIX, DO_NOT_DISRUPT, SAFE_TO_EVICT, SCALE_DOWN_DISABLED, Pod
+from kubesim.autoscaler.records import CA_PREFIX, DO_NOT_DISRUPT, SAFE_TO_EVICT, SCALE_DOWN_DISABLED, Node, Pod
 from kubesim.autoscaler.view import View
-from kubesim.kernel.time import format_duration, parse_duration, parse_time
+from kubesim.kernel.time import SECOND, format_duration, parse_duration, parse_time
 from kubesim.kubelet.admission import tolerates
 from kubesim.types import Object
 
@@ -35,6 +35,14 @@ def node_blocker(node: Object, annotation: str) -> Stay | None:
     return Stay(NODE_REASONS[annotation], f'it has {annotation}: "true"') if annotations_of(node).get(annotation) == "true" else None
 
 
+def is_left_behind(pod: Pod, node: Node, now_ns: int) -> bool:
+    """Whether Cluster Autoscaler ignores a terminating Pod: it is long overdue, or will be, since its node is down."""
+    if pod.is_unguarded or not pod.info.is_terminating:
+        return False
+    grace_ns = pod.obj["spec"].get("terminationGracePeriodSeconds", 30) * SECOND
+    return not node.is_ready or now_ns > parse_time(pod.obj["metadata"]["deletionTimestamp"]) + grace_ns + 30 * SECOND
+
+
 def first_blocker(view: View, pods: Iterable[Pod], options: DrainOptions, now_ns: int, spent: Counter[str] | None = None) -> Stay | None:
     """Why Cluster Autoscaler cannot evict all of these Pods. ``spent`` counts other nodes' disruptions, by PodDisruptionBudget."""
     for pod in pods:
@@ -48,8 +56,8 @@ def drain_blocker(view: View, pod: Pod, options: DrainOptions, now_ns: int, spen
     if not pod.moves or (pod.is_unguarded and not view.budgets):
         return None
     (kind, owner), what, safe = pod.owner, f"Pod {pod.info.key}", pod.annotations.get(SAFE_TO_EVICT)
-    if kind in REPLICATING and options.skip_nodes_with_custom_controller_pods and not view.has_controller(kind, pod.info.namespace, owner):
-        return Stay("ControllerNotFound", f"{what} belongs to {kind} {owner}, which does not exist")
+    if kind in REPLICATING and options.skip_nodes_with_custom_controller_pods and not view.has_controller(pod):
+        return Stay("ControllerNotFound", f"{what} belongs to {kind} {owner}, but there is no built-in {kind} of that name")
     if safe == "true":
         return None
     if safe == "on-completion":
@@ -107,12 +115,14 @@ def do_not_disrupt(pod: Pod, now_ns: int) -> Stay | None:
 
 def disruption_blocker(view: View, pod: Pod, now_ns: int) -> Stay | None:
     """Why Karpenter cannot evict a Pod. Bare Pods, local storage and system Pods do not hold it back."""
-    stay = do_not_disrupt(pod, now_ns)
-    if stay or not view.budgets or pod.is_mirror or pod.info.is_terminating:
-        return stay
+    return do_not_disrupt(pod, now_ns) or (budget_blocker(view, pod) if view.budgets else None)
+
+
+def budget_blocker(view: View, pod: Pod) -> Stay | None:
+    """Why PodDisruptionBudgets refuse the eviction of a Pod now."""
     budgets, what = view.budgets_of(pod), f"Pod {pod.info.key}"
-    if not budgets or (pod.is_daemon and tolerates(pod.obj["spec"], DISRUPTED)):  # it is never evicted
-        return None
+    if not budgets or pod.is_mirror or pod.info.is_terminating or (pod.is_daemon and tolerates(pod.obj["spec"], DISRUPTED)):
+        return None  # it is not evicted
     if len(budgets) > 1:
         return Stay("SeveralPdbs", f"{what} is covered by several PodDisruptionBudgets ({', '.join(budgets)}), so it cannot be evicted")
     policy = view.budgets[next(iter(budgets))]["spec"].get("unhealthyPodEvictionPolicy")

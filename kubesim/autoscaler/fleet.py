@@ -10,7 +10,7 @@ from kubesim.autoscaler.cloud import Cloud, Offering
 from kubesim.autoscaler.drain import Drain, DrainPolicy
 from kubesim.autoscaler.environment import TICK_NS, Environment, whole_tick
 from kubesim.autoscaler.history import FAILED, LAUNCHED, REMOVED, Change, History, Lifetime
-from kubesim.autoscaler.records import DELETING, READY, UNREADY, Node
+from kubesim.autoscaler.records import DELETING, READY, UNREADY, Node, Pod
 from kubesim.autoscaler.view import View
 from kubesim.types import Object
 from kubesim.workload.node_pool import price_of
@@ -153,9 +153,15 @@ class Fleet:
         if is_empty:
             self.terminate(node, reason, is_chosen)
             return
-        self.history.eviction_count += len(self.drains.pop(node.name).evicted)
+        evicted = self.drains.pop(node.name).evicted
+        self.history.eviction_count += len(evicted)
+        self._note_lost(evicted)
         if failed is not None:
             failed()
+
+    def _note_lost(self, pods: dict[str, Pod]) -> None:
+        if not self.view.replaces_bare_pods:
+            self.history.lost_pods += (pod.info.key for pod in pods.values() if not pod.owner[0])
 
     def terminate(self, node: Node, reason: str, is_chosen: bool) -> None:
         """Stop a machine now, whatever runs on it."""
@@ -164,6 +170,7 @@ class Fleet:
         if drain:
             drain.cancel()
         self.history.eviction_count += len(evicted)
+        self._note_lost(evicted | node.movable)
         self.history.removed(self._change(REMOVED, node.name, node.offering, reason, len(evicted | node.movable)), is_chosen)
         self._lifetimes[node.name].end_ns = self.kernel.now_ns
         self.view.columns.phase_N[node.row] = DELETING

@@ -47,6 +47,7 @@ class History:
         changes: Launches and removals, in order.
         lifetimes: Those of all nodes by name, also of the ones that are not autoscaled.
         waits_ns: Of each Pod that was bound to a node that became ready while it was unschedulable.
+        lost_pods: The Pods without a controller that were evicted or went with their node.
         diagnosis: Set while nodes are launched and removed without end; the autoscaler pauses then.
         has_acted: Whether anything happened since ``restart``.
     """
@@ -55,6 +56,7 @@ class History:
         self.changes: list[Change] = []
         self.lifetimes: dict[str, Lifetime] = {}
         self.waits_ns: list[int] = []
+        self.lost_pods: list[str] = []
         self.eviction_count = 0
         self.diagnosis = ""
         self.restart()
@@ -81,7 +83,8 @@ class History:
             self.diagnosis = (
                 f"{ENDLESS}{' and removed' * bool(self._removal)} without end, while the workload stays the same. The last launch was "
                 f"{change.node}, {change.reason}{self._removal and f'; the last removal was {self._removal}'}. Pods do not land where the "
-                "autoscaler plans them: compare a new node's taints and labels with its pool, and look at the Pods' preferences"
+                "autoscaler plans them: the nodes are so full that the scheduler's choices matter, the Pods have preferences, or a new "
+                "node's taints and labels differ from its pool's"
             )
 
     def removed(self, change: Change, is_chosen: bool) -> None:

@@ -73,13 +73,15 @@ class Stuck(NamedTuple):
     reasons: str
 
 
-def relocate(trial: Trial, node: Node, search: Search, explains: bool = False, taint: Object | None = None) -> Stuck | None:
-    """Move the Pods of a node to other rows of a search, and take the node out of the search and of the trial.
+def relocate(
+    trial: Trial, node: Node, search: Search, explains: bool = False, taint: Object | None = None, pods: list[Pod] | None = None
+) -> Stuck | None:
+    """Move the Pods of a node, or only ``pods``, to other rows of a search, and take the node out of the search and of the trial.
 
     If a Pod fits nowhere, it is returned, and nothing is changed. With ``taint``, the node still counts as a topology domain
     while its Pods move, as it does during a real drain.
     """
-    mark, pods, was_open = trial.mark(), trial.movable(node), search.set_open(node.row, False)
+    mark, pods, was_open = trial.mark(), trial.movable(node) if pods is None else pods, search.set_open(node.row, False)
     trial.lift(pods, node.row)
     trial.hide(node.row, taint)
     if (pod := trial.place_until_stuck(pods, search)) is None:

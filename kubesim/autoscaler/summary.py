@@ -11,6 +11,7 @@ from kubesim.autoscaler.records import Pod
 from kubesim.kernel.time import SECOND
 from kubesim.report import Report, Section
 from kubesim.report.units import counted, duration, number, percent
+from kubesim.snapshot.model import some
 from kubesim.types import Object
 
 TITLES = {"cluster-autoscaler": "Cluster Autoscaler", "karpenter": "Karpenter"}
@@ -35,6 +36,7 @@ def summarize(autoscaler: Autoscaler) -> Object:
         "changes": [as_dict(change, autoscaler.start_ns) for change in history.changes],
         "stays": {name: {"reason": stay.reason, "message": stay.message} for name, stay in stays.items()},
         "pending": _pending(autoscaler),
+        "lost_pods": list(history.lost_pods),
     }
 
 
@@ -72,6 +74,8 @@ def _answer(summary: Object) -> str:
     launched, removed = summary["nodes_launched"], summary["nodes_removed"]
     text = f"{TITLES[summary['name']]} launched {counted(launched, 'node')} and removed {removed:,}"
     text += f", evicting {counted(summary['autoscaler_evictions'], 'Pod')}." if summary["autoscaler_evictions"] else "."
+    if lost := summary["lost_pods"]:
+        text += f" Nothing replaces {counted(len(lost), 'Pod')} without a controller: {some(lost)}."
     if summary["pods_waited_for_node"]:
         text += f" {counted(summary['pods_waited_for_node'], 'Pod')} waited up to {duration(summary['node_wait_max_seconds'])} for a node."
     before, after, saving = summary["cost_per_hour_before"], summary["cost_per_hour_after"], summary["saving_per_hour"]

@@ -71,7 +71,7 @@ class View(Ledger):
         self.at: dict[int, Node] = {}  # by row
         self.budgets: dict[str, Object] = {}
         self._budget_index: SelectorIndex[str] = SelectorIndex()
-        self.has_controller: Callable[[str, str, str], bool] = lambda kind, namespace, name: True
+        self.has_controller: Callable[[Pod], bool] = lambda pod: True
         self.replaces_bare_pods = False  # true in a replay, which submits an evicted Pod again
         self._companions: dict[str, list[tuple[str, Object]]] = {}
 

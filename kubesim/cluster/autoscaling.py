@@ -32,8 +32,8 @@ def start_autoscaler(config: ClusterConfig, parts: ControlPlane, objects: Object
 
     if settings.name == KARPENTER:
         _define_kinds(parts)
-    link = parts.link(settings.name)
-    return component.start_autoscaler(settings, link, parts.kubelets, objects, warnings, config.scheduler, config.scheduler_plugins)
+    link, absent = parts.link(settings.name), config.snapshot.absent_owners if config.snapshot else ()
+    return component.start_autoscaler(settings, link, parts.kubelets, objects, warnings, config.scheduler, config.scheduler_plugins, absent)
 
 
 def _define_kinds(parts: ControlPlane) -> None:

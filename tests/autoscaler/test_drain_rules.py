@@ -3,19 +3,23 @@
 import pytest
 
 from kubesim import Cluster
-from tests.autoscaler.objects import KARPENTER
-from tests.whatif.dumps import app, budget, node, obj, pod, spec, workload
+from kubesim.autoscaler.summary import summarize
+from tests.autoscaler.objects import CA, KARPENTER, pool, run
+from tests.whatif.dumps import app, budget, manifest, namespace, node, obj, pod, spec, workload
 
 
-def reason(autoscaler, *objects, options=None):
-    """Why node a is still there after the autoscaler's work. Node b has room for its Pods, and stays."""
+def converged(autoscaler, *objects):
+    """A dump after the autoscaler's work. Node b has room for the Pods of node a, and stays."""
     fixed = node("b")
     fixed["metadata"]["annotations"] = {
         "cluster-autoscaler.kubernetes.io/scale-down-disabled": "true",
         "karpenter.sh/do-not-disrupt": "true",
     }
-    cluster = Cluster.from_snapshot([node("a"), fixed, *objects], autoscaler=autoscaler, autoscaler_options=options)
-    return cluster.run_until_converged().autoscaler.why_stays("a").reason
+    return Cluster.from_snapshot([node("a"), fixed, *objects], autoscaler=autoscaler).run_until_converged()
+
+
+def reason(autoscaler, *objects):
+    return converged(autoscaler, *objects).autoscaler.why_stays("a").reason
 
 
 @pytest.mark.parametrize(("policy", "expected"), [("AlwaysAllow", "Removed"), ("IfHealthyBudget", "NotEnoughPdb")])
@@ -33,3 +37,40 @@ def test_karpenter_ignores_the_budget_of_a_daemon_that_it_never_evicts():
     del daemons["spec"]["replicas"]
     pods = [pod(f"agent-{name}", name, template, {"app": "agent"}, daemons) for name in "ab"]
     assert reason(KARPENTER, daemons, *pods, budget("agent", minAvailable=2)) == "Removed"
+
+
+@pytest.mark.parametrize(
+    ("version", "kind", "expected"),
+    [
+        ("apps/v1", "StatefulSet", "Removed"),
+        ("apps.kruise.io/v1beta1", "StatefulSet", "Removed"),
+        ("batch.volcano.sh/v1alpha1", "Job", "ControllerNotFound"),
+        ("argoproj.io/v1alpha1", "Workflow", "NotReplicated"),
+    ],
+)
+def test_an_owner_that_the_dump_lacks_counts_as_existing(version, kind, expected):
+    assert reason(CA, pod("db-0", "a", spec(), {"app": "db"}, obj(version, kind, "db", "shop"))) == expected
+
+
+def test_a_drain_that_a_budget_refuses_is_repeated_only_when_it_can_succeed():
+    *owners, evictable = app("web", ["a"], spec())
+    evictable["metadata"]["annotations"] = {"cluster-autoscaler.kubernetes.io/safe-to-evict": "true"}
+    cluster = converged(CA, *owners, evictable, budget("web", minAvailable=1))
+    stay = cluster.autoscaler.why_stays("a")
+    assert stay.reason == "ScaleDownFailed" and "PodDisruptionBudget shop/web" in stay.message
+    cluster.delete("PodDisruptionBudget", "web", "shop")
+    assert cluster.run_until_converged().autoscaler.why_stays("a").reason == "Removed"
+
+
+def test_an_evicted_pod_without_a_controller_is_named_as_lost():
+    cluster = converged(KARPENTER, pod("notebook", "a", spec()), *app("web", ["a"], spec()))
+    assert summarize(cluster.autoscaler)["lost_pods"] == ["shop/notebook"]
+
+
+def test_a_stateful_pod_that_is_stuck_on_a_dead_node_does_not_keep_it():
+    database = manifest("db", 1, spec("3"), "StatefulSet", serviceName="db")
+    cluster = run(CA, [pool("main", 4, count=2)], namespace(), database, manifest("web", 1, spec("3")), budget("db", minAvailable=1))
+    dead = cluster.get("Pod", "db-0", "shop")["spec"]["nodeName"]
+    cluster.fail_node(dead)
+    assert cluster.run_until_converged("2h").autoscaler.why_stays(dead).reason == "Removed"
+    assert cluster.get("Pod", "db-0", "shop")["status"]["phase"] == "Running"

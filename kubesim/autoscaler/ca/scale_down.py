@@ -11,7 +11,7 @@ import numpy as np
 
 from kubesim._core.autoscaler.records import largest_share
 from kubesim.api.gpus import GPU, SHARE_RESOURCE
-from kubesim.autoscaler.drain_rules import Stay, first_blocker, node_blocker
+from kubesim.autoscaler.drain_rules import Stay, first_blocker, is_left_behind, node_blocker
 from kubesim.autoscaler.options import CaOptions
 from kubesim.autoscaler.packing import relocate
 from kubesim.autoscaler.records import READY, SCALE_DOWN_DISABLED, UNREADY, Node, Pod
@@ -67,11 +67,13 @@ class Removals:
         """Why the node is needed; None if it is not."""
         view, pods = self._trial.view, self._trial.movable(node)
         guarded = pods if view.budgets else [pod for pod in pods if not pod.is_unguarded]
+        if guarded:
+            pods, guarded = ([pod for pod in each if not is_left_behind(pod, node, self._now_ns)] for each in (pods, guarded))
         if node.is_protected and (stay := node_blocker(node.obj, SCALE_DOWN_DISABLED)):
             return stay
         if guarded and (stay := first_blocker(view, guarded, self._options, self._now_ns, self._spent)):
             return stay
-        if stuck := relocate(self._trial, node, self.search, explains, DRAINING):
+        if stuck := relocate(self._trial, node, self.search, explains, DRAINING, pods):
             return Stay("NoPlaceToMovePods", f"Pod {stuck.pod.info.key} fits on no other node" + (stuck.reasons and f": {stuck.reasons}"))
         if view.budgets:
             self._spent.update(name for pod in pods for name in view.budgets_of(pod))

@@ -16,7 +16,7 @@ from kubesim.autoscaler.ca.scale_down import TO_BE_DELETED, Removals, eligible_r
 from kubesim.autoscaler.ca.scale_up import resource_limits, total_capacity, unhelped_pods
 from kubesim.autoscaler.cloud import capacity_of
 from kubesim.autoscaler.drain import NEVER_NS, DrainPolicy
-from kubesim.autoscaler.drain_rules import Stay, drain_blocker
+from kubesim.autoscaler.drain_rules import Stay, budget_blocker, drain_blocker
 from kubesim.autoscaler.options import CaOptions
 from kubesim.autoscaler.records import DELETING, LONG_AGO_NS, UNREADY, Node, Pod
 from kubesim.autoscaler.trial import Trial
@@ -38,6 +38,7 @@ class Shrinking:
         self._paused_until_ns = LONG_AGO_NS
         self._lapses_ns: dict[int, int] = {}  # by row: when a blocker ends by itself
         self._draining: set[str] = set()
+        self._undrained: set[str] = set()  # the nodes whose drain failed
         self._policy = DrainPolicy(
             self._protects,
             ("ScaleDown", "deleting pod for node scale down"),
@@ -68,10 +69,17 @@ class Shrinking:
 
     def _eligible_rows(self) -> list[int]:
         rows = eligible_rows(self._view, self._options, self._autoscaler.removes_healthy_nodes)
+        if self._undrained:
+            rows = [row for row in rows if not self._refusal(self._view.at[row])]
         if not (rows and self._has_minimum):
             return rows
         spare = self._spare()
         return [row for row in rows if spare[self._groups[self._columns.group_N.item(row)].offering.pool.name] > 0]
+
+    def _refusal(self, node: Node) -> Stay | None:
+        """Why another drain would fail like the last. Upstream tries again without end."""
+        stays = (budget_blocker(self._view, pod) for pod in node.movable.values()) if node.name in self._undrained else ()
+        return next((Stay("ScaleDownFailed", f"its drain failed: {stay.message}") for stay in stays if stay), None)
 
     def _rank(self, row: int) -> tuple[bool, int]:
         """Empty nodes first, then those that have been unneeded for the longest."""
@@ -178,6 +186,7 @@ class Shrinking:
 
     def _failed(self, node: Node, was_cordoned: bool) -> None:
         self._fleet.reopen(node, TO_BE_DELETED, was_cordoned)
+        self._undrained.add(node.name)
         self.pause(self._options.scale_down_delay_after_failure_ns)
         self._autoscaler.environment.event(node, "Warning", "ScaleDownFailed", "failed to drain the node, aborting ScaleDown")
 
@@ -202,6 +211,8 @@ class Shrinking:
             return Stay("ScaleDownDisabled", "the options switch its scale-down off")
         if self._spare()[pool.name] <= 0:
             return Stay("NodeGroupMinSizeReached", f"pool {pool.name} is at its min of {pool.min}")
+        if stay := self._refusal(node):
+            return stay
         with Trial(self._view) as trial:
             unhelped_pods(trial)
             share_N, threshold_N = utilization(self._view, options)
