@@ -37,7 +37,7 @@ CAUSES = {
     "resourceSliceCount 2, and the cluster has 1": ([slice_of("node-1", A, pool={"resourceSliceCount": 2})], request()),
     "they lack the capacity": ([slice_of("node-1", A)], request(capacity={"requests": {"memory": "50Gi"}})),
     "does not tolerate their taints": ([slice_of("node-1", TAINTED)], request()),
-    "not on one node": ([slice_of("node-1", A), slice_of("node-2", B)], request(count=2)),
+    "no node that suits the Pod": ([slice_of("node-1", A), slice_of("node-2", B)], request(count=2)),
 }
 
 

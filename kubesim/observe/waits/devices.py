@@ -12,7 +12,7 @@ from kubesim.scheduler.devices import Device, DeviceError, current_slices, is_to
 from kubesim.types import Object
 
 NO_SLICES = "No ResourceSlice has a device. A simulated driver publishes none, so add the slices to the input."
-NOT_TOGETHER = "Enough devices are free, but not on one node that suits the Pod, or not within the constraints and shared counters."
+NOT_TOGETHER = "Each request has enough free devices, but no node that suits the Pod meets all requests, constraints and counters."
 Objection = Callable[[Device], str]  # why a device will not do, or ""
 
 
