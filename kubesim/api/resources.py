@@ -12,7 +12,7 @@ identity of the containers, which a bound Pod still shares with its template.
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
-from kubesim.api import quantity
+from kubesim.api import names, quantity
 from kubesim.api.memo import IdentityMemo, make_room, module_cache
 from kubesim.types import Object
 
@@ -42,6 +42,16 @@ def amounts_of(values: Mapping[str, Any] | None) -> Amounts:
 
 
 node_amounts: IdentityMemo[Amounts] = IdentityMemo(amounts_of)  # the nodes of one template share their ``allocatable``; read-only
+
+
+def is_native(name: str) -> bool:
+    """A resource without a domain, or of kubernetes.io."""
+    return "/" not in name or "kubernetes.io/" in name
+
+
+def is_extended(name: str) -> bool:
+    """A device or the like: ``example.com/gpu``."""
+    return not is_native(name) and not name.startswith("requests.") and not names.check_qualified_name(f"requests.{name}")
 
 
 def is_pod_level(name: str) -> bool:

@@ -9,8 +9,8 @@ from functools import partial
 from typing import Any, Protocol
 
 from kubesim.api.errors import ApiError
-from kubesim.apiserver.outside import Outside, Suspended, answer, answer_later
-from kubesim.apiserver.requests import Request
+from kubesim.apiserver.outside import Outside, answer, answer_later
+from kubesim.apiserver.requests import Request, Suspended
 from kubesim.etcd.errors import EtcdError
 from kubesim.etcd.requests import READS
 

@@ -111,14 +111,6 @@ def answer_later(outside: Outside, asked: Asked, done: Callable[[Any], object]) 
         outside.ask_later(question, partial(put, index))
 
 
-class Suspended(Exception):
-    """A request waits for a webhook or for etcd. ``then(done)`` continues it; ``done`` gets the response or the ApiError."""
-
-    def __init__(self, then: Callable[[Callable[[Any], object]], None]) -> None:
-        super().__init__("the request waits for a webhook or for etcd")
-        self.then = then
-
-
 class Handler(NamedTuple):
     """A function that answers for a URL or a Service, and how long it takes."""
 

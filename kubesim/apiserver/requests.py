@@ -29,6 +29,7 @@ userInfo              {"username", "uid", "groups", "extra"} of whoever was auth
 The body ``obj`` is read-only from the moment it is sent: the server may store parts of it as they are.
 """
 
+from collections.abc import Callable
 from typing import Any
 
 from kubesim._core.support.delivery import Event as WatchEvent
@@ -36,8 +37,16 @@ from kubesim._core.support.requests import NO_OPTIONS, Request
 from kubesim.types import Object
 
 __all__ = [
-    "NO_OPTIONS", "Object", "Request", "WatchEvent", "bind", "create", "delete", "get", "list_", "patch", "update",
+    "NO_OPTIONS", "Object", "Request", "Suspended", "WatchEvent", "bind", "create", "delete", "get", "list_", "patch", "update",
 ]  # fmt: skip
+
+
+class Suspended(Exception):
+    """A request waits for a webhook or for etcd. ``then(done)`` continues it; ``done`` gets the response or the ApiError."""
+
+    def __init__(self, then: Callable[[Callable[[Any], object]], None]) -> None:
+        super().__init__("the request waits for a webhook or for etcd")
+        self.then = then
 
 
 def get(resource: str, namespace: str, name: str, **options: Any) -> Request:

@@ -12,8 +12,7 @@ from typing import Any, Protocol
 from kubesim._core.support.events import EventSink
 from kubesim._core.support.requests import RequestSender
 from kubesim.api.errors import ApiError
-from kubesim.apiserver.outside import Suspended
-from kubesim.apiserver.requests import Request, WatchEvent, get, update
+from kubesim.apiserver.requests import Request, Suspended, WatchEvent, get, update
 from kubesim.client.contract import Done, Subscriber
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import MILLISECOND, format_duration, format_micro_time

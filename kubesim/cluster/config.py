@@ -6,10 +6,8 @@ from dataclasses import dataclass, field, fields, replace
 from datetime import UTC, datetime
 from difflib import get_close_matches
 from inspect import signature
-from typing import Any, cast
+from typing import TYPE_CHECKING, Any, cast
 
-from kubesim.api.kinds import KINDS, KindRegistry
-from kubesim.api.kinds.registry import kinds_with
 from kubesim.api.problems import Problem
 from kubesim.autoscaler.settings import AutoscalerSettings, configure_autoscaler
 from kubesim.client.leader_election import ElectionSettings
@@ -22,11 +20,14 @@ from kubesim.proxy.modes import all_modes
 from kubesim.scheduler import Plugin, SchedulerConfig
 from kubesim.scheduler.extender import nobody
 from kubesim.scheduler.settings import SchedulerSource, Transport, configure_scheduler, scheduler_warnings
-from kubesim.snapshot.model import Snapshot
 from kubesim.types import Object
 from kubesim.workload.node_sources import Nodes, make_nodes
 from kubesim.workload.nodes import NODES_MAX, not_ready_warnings, with_zones
 from kubesim.workload.pools import PoolSource, holds_pools, pool_groups, read_pools, unfilled
+
+if TYPE_CHECKING:  # slow to import, and a direct replay needs neither
+    from kubesim.api.kinds import KindRegistry
+    from kubesim.snapshot.model import Snapshot
 
 DEFAULT_NODES = 10
 CONTROL_PLANES_MAX = 9
@@ -63,7 +64,7 @@ class ClusterConfig:
     scheduler_door: Transport = nobody
     record: bool = True
     start_ns: int = EPOCH_NS
-    snapshot: Snapshot | None = None
+    snapshot: "Snapshot | None" = None
     warnings: tuple[Problem, ...] = field(default=(), compare=False)  # from reading the options
     autoscaler: AutoscalerSettings | None = None
 
@@ -113,8 +114,11 @@ class ClusterConfig:
                 yield Problem(name, "has no effect without control_planes or etcd_members")
 
     @property
-    def kinds(self) -> KindRegistry:
+    def kinds(self) -> "KindRegistry":
         """What the apiserver serves, with the alpha kinds of the scheduler's plugins: a profile that has one is their gate."""
+        from kubesim.api.kinds import KINDS
+        from kubesim.api.kinds.registry import kinds_with
+
         has_gangs = self.scheduler is not None and self.scheduler.enables("GangScheduling")
         return kinds_with(KINDS, "GenericWorkload") if has_gangs else KINDS
 
@@ -171,7 +175,7 @@ def configure(
 
 
 def _nodes_and_autoscaler(
-    nodes: Nodes | None, dump: Snapshot | None, name: str | None, source: PoolSource | None, options: Any, warnings: list[Problem]
+    nodes: Nodes | None, dump: "Snapshot | None", name: str | None, source: PoolSource | None, options: Any, warnings: list[Problem]
 ) -> tuple[list[Object], AutoscalerSettings | None]:
     """Each pool adds its ``count`` of nodes, unless some of the other nodes belong to it."""
 

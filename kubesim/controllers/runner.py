@@ -162,12 +162,6 @@ class _Part(Generic[T]):
 class _Worker:
     """One controller with its queue, its expectations and its recorder."""
 
-    wakeup: _Part[Wakeup] = _Part(lambda self: Wakeup(self.kernel, self.process))
-    queue: _Part[WorkQueue] = _Part(lambda self: WorkQueue(self.kernel, self.wakeup.set))
-    recorder: _Part[EventRecorder] = _Part(lambda self: EventRecorder(self.link, self.controller.component or self.user, user=self.user))
-    expectations: _Part[Expectations] = _Part(lambda self: Expectations(self._watched_informer, patient=self.reads_own_writes))
-    ration: _Part[Ration] = _Part(lambda self: self.manager.new_ration())
-
     def __init__(self, manager: ControllerManager, controller: Controller) -> None:
         self.manager = manager
         self.controller = controller
@@ -180,6 +174,12 @@ class _Worker:
         self.reconcile_count = 0
         self._gathered: dict[str, int] = {}  # keys that wait for what else comes
         self._going = self._is_connected = False
+
+    wakeup: _Part[Wakeup] = _Part(lambda self: Wakeup(self.kernel, self.process))
+    queue: _Part[WorkQueue] = _Part(lambda self: WorkQueue(self.kernel, self.wakeup.set))
+    recorder: _Part[EventRecorder] = _Part(lambda self: EventRecorder(self.link, self.controller.component or self.user, user=self.user))
+    expectations: _Part[Expectations] = _Part(lambda self: Expectations(self._watched_informer, patient=self.reads_own_writes))
+    ration: _Part[Ration] = _Part(lambda self: self.manager.new_ration())
 
     def _watched_informer(self, resource: str) -> Informer | None:
         return self.manager.caches.cached(resource) if resource in self._watched else None

@@ -9,6 +9,7 @@ from typing import Any
 
 import numpy as np
 
+from kubesim.api.memo import IdentityMemo
 from kubesim.api.resources import amounts_of
 from kubesim.observe.pod_outcome import amounts
 from kubesim.observe.recorder import NodeState
@@ -122,5 +123,6 @@ def _begins_run(values: Any) -> Any:
 def _allocatable(versions: Sequence[NodeState], resources: Sequence[str]) -> Any:
     sizes = [((state.node or {}).get("status") or {}).get("allocatable") or {} for state in versions]
     numbers: dict[tuple[Any, ...], int] = {}
-    number_V = [numbers.setdefault(tuple(size.items()), len(numbers)) for size in sizes]
+    number_of = IdentityMemo(lambda size: numbers.setdefault(tuple(size.items()), len(numbers)))
+    number_V = list(map(number_of, sizes))
     return matrix([amounts(amounts_of(dict(size))) for size in numbers], resources)[number_V]

@@ -3,11 +3,10 @@
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 import numpy as np
 
-from kubesim.faults.injector import Entry
 from kubesim.observe.pod_outcome import PREEMPTED
 from kubesim.observe.recorder import NodeState, Recorder
 from kubesim.results.attempts import Attempts
@@ -23,6 +22,9 @@ from kubesim.results.table import Table
 from kubesim.types import Object
 from kubesim.workload.node_pool import pool_of, price_of
 from kubesim.workload.trace import NEVER, Trace
+
+if TYPE_CHECKING:
+    from kubesim.faults.injector import Entry
 
 ZONE_LABEL = "topology.kubernetes.io/zone"
 Nodes = Mapping[str, Sequence[NodeState]]
@@ -41,7 +43,7 @@ class Scaling(Protocol):
 def tabulate(
     recorder: Recorder,
     now_ns: int,
-    faults: Iterable[Entry],
+    faults: Iterable["Entry"],
     warnings: Iterable[object],
     trace: Trace | None = None,
     origin_ns: int | None = None,
@@ -177,7 +179,7 @@ def _costs(history: NodeHistory) -> dict[str, Any]:
     return columns
 
 
-def _faults(log: Iterable[Entry], start_ns: int) -> Table:
+def _faults(log: Iterable["Entry"], start_ns: int) -> Table:
     entries = list(log)
     begun = [entry for entry in entries if entry.what == "begins"]
     ended_ns = {entry.number: entry.time_ns for entry in entries if entry.what == "ends"}

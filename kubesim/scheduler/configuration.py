@@ -8,9 +8,9 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
-from kubesim.api.kinds.parts.resource_validation import is_extended
 from kubesim.api.names import check_qualified_name
 from kubesim.api.plain import Interner, NotJson
+from kubesim.api.resources import is_extended
 from kubesim.kernel.time import parse_duration
 from kubesim.scheduler.configuration_fields import CONFIGURATION, POINTS, argument_field_errors, field_errors
 from kubesim.scheduler.contract import Plugin

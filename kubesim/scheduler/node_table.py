@@ -79,6 +79,7 @@ class NodeTable:
         self.logs_every_update = False  # for custom plugins, which may read any field of a Node
         self._row_of: dict[str, int] = {}
         self._free: list[int] = []
+        self._last_size: tuple[Any, Any, int] = (None, (), 0)  # an ``allocatable``, its row and its Pod limit: a pool's nodes share them
         self._label_columns = LabelColumns()
         self._index = np.zeros(0, np.int64)  # all rows
         self._asked: tuple[int, ...] = ()
@@ -231,13 +232,12 @@ class NodeTable:
         known = ((old.get("status") or {}).get("allocatable") or {}) if old is not None else None
         if allocatable is known or allocatable == known:
             return False
-        amounts = node_amounts(allocatable)
-        self.allocatable_NR[row] = 0
-        for name, amount in amounts.items():
-            if name != PODS:
-                column = self.column(name)  # a new one may come with another array
-                self.allocatable_NR[row, column] = amount
-        self.pod_count_max_N[row] = amounts.get(PODS, 0)
+        if allocatable is not self._last_size[0] or len(self._last_size[1]) != self.allocatable_NR.shape[1]:
+            amounts = node_amounts(allocatable)
+            columns = {self.column(name): amount for name, amount in amounts.items() if name != PODS}  # it may widen the arrays
+            size_R = np.array([columns.get(column, 0) for column in range(self.allocatable_NR.shape[1])], np.int64)
+            self._last_size = (allocatable, size_R, amounts.get(PODS, 0))
+        _, self.allocatable_NR[row], self.pod_count_max_N[row] = self._last_size
         return True
 
     def _set_images(self, row: int, node: Object, old: Object | None) -> None:

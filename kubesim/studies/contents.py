@@ -3,15 +3,16 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Self
+from typing import TYPE_CHECKING, Any, Self
 
 from kubesim.api.files import read_text
-from kubesim.cluster.cluster import Cluster
 from kubesim.drive.render import render
-from kubesim.faults.scenario import parse_scenario
 from kubesim.types import Object
 from kubesim.workload import generators, sources
 from kubesim.workload.manifests import Manifest
+
+if TYPE_CHECKING:  # a direct replay imports nothing of a cluster
+    from kubesim.cluster.cluster import Cluster
 
 TIMEOUT = "24h"  # of a run that is given no length
 
@@ -39,11 +40,13 @@ class Contents:
         if self.manifest and any(item.object["kind"] == "Node" for item in self.manifest.items):
             self.warnings.append(f"--nodes: the manifests' Nodes are added to {count} generated ones; pass --nodes 0 to use only yours")
 
-    def apply(self, cluster: Cluster, nodes: Sequence[Object] = ()) -> None:
+    def apply(self, cluster: "Cluster", nodes: Sequence[Object] = ()) -> None:
         """Apply the objects, then schedule the faults, which may name a manifest's Nodes. Raises ValueError.
 
         Generated Pods are sized for ``nodes``, by default the cluster's.
         """
+        from kubesim.faults.scenario import parse_scenario
+
         if self.manifest is not None:
             namespaces = sources.missing_namespaces(self.manifest, cluster.objects("namespaces")) if self.create_namespaces else []
             cluster.apply(namespaces, self.manifest)

@@ -12,7 +12,6 @@ from kubesim._core.replay.watcher import Watcher
 from kubesim.api.errors import ApiError, not_found
 from kubesim.api.gpus import devices_of, share_of
 from kubesim.apiserver.requests import Request, create
-from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.config import ClusterConfig
 from kubesim.kernel.loop import Kernel
 from kubesim.results.attempts import State, cause
@@ -121,6 +120,8 @@ def _without_gang_plugin(config: SchedulerConfig) -> SchedulerConfig:
 
 def _admitted_specs(trace: Trace) -> list[Object]:
     """The spec of each Pod that was given as an object, as an apiserver would store it. Raises ValueError if it would not."""
+    from kubesim.cluster.cluster import Cluster  # slow to import
+
     cluster = Cluster(nodes=0, record=False)
     cluster.apply(prerequisites(trace))
     known: dict[tuple[int, int], Object] = {}

@@ -3,9 +3,8 @@
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.config import Duration
 from kubesim.results import Results
 from kubesim.studies.batch.quotas import QuotaSource
@@ -16,6 +15,9 @@ from kubesim.studies.workload import read_workload
 from kubesim.workload.csv_rows import Source
 from kubesim.workload.trace_options import Pairs
 from kubesim.workload.traces import Trace
+
+if TYPE_CHECKING:
+    from kubesim.cluster.cluster import Cluster
 
 
 def replay(
@@ -37,7 +39,7 @@ def replay(
     quotas: QuotaSource | None = None,
     borrowing: bool = False,
     policy: Policy | None = None,
-    progress: Callable[[Cluster], object] | None = None,
+    progress: Callable[["Cluster"], object] | None = None,
     **options: Any,
 ) -> Results:
     """Submit each Pod at its arrival, and run it for its duration once it has a node.

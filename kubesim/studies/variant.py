@@ -6,7 +6,8 @@ from ipaddress import IPv4Network
 from typing import Any
 
 from kubesim.api.gpus import GPU, SHARE_LABEL, SHARE_RESOURCE, WHOLE
-from kubesim.api.resources import PODS, amount_of, amounts_of
+from kubesim.api.memo import IdentityMemo
+from kubesim.api.resources import PODS, amounts_of, node_amounts
 from kubesim.cluster.config import ClusterConfig
 from kubesim.kubelet.models.contract import Image
 from kubesim.kubelet.models.default import DefaultModel, Latencies
@@ -49,8 +50,15 @@ def for_trace(config: ClusterConfig, trace: Trace | None = None) -> ClusterConfi
     model = config.model or (config.kubelet.model if config.kubelet else None) or InstantModel()
     is_pod_per_core = trace is not None and trace.is_pod_per_core
 
+    @IdentityMemo  # the nodes of one template share their status
+    def prepared_status(status: Object) -> Any:
+        node = {"status": status}
+        changed = with_share_resource(_with_pod_per_core(node) if is_pod_per_core else node)["status"]
+        return status if changed == status else changed
+
     def prepared(node: Object) -> Object:
-        return with_share_resource(_with_pod_per_core(node) if is_pod_per_core else node)
+        status = prepared_status(node["status"])
+        return node if status is node["status"] else {**node, "status": status}
 
     def prepared_pool(pool: Pool) -> Pool:
         if not pool.allocatable.keys() >= {"cpu", "memory"}:  # it copies existing nodes
@@ -76,8 +84,8 @@ def _with_addresses(nodes: Iterable[Object]) -> Iterator[Object]:
     """Give a larger Pod network to each node that may hold more Pods than the default one has addresses for."""
     address = LARGE_NETWORKS
     for node in nodes:
-        pods, spec = node["status"]["allocatable"].get(PODS, "0"), node.get("spec") or {}
-        if "podCIDR" in spec or (count := amount_of(PODS, pods)) <= ADDRESSES_DEFAULT:
+        count = node_amounts(node["status"]["allocatable"]).get(PODS, 0)
+        if count <= ADDRESSES_DEFAULT or "podCIDR" in (spec := node.get("spec") or {}):
             yield node
             continue
         bits = min((count + 2).bit_length(), NETWORK_BITS_MAX)

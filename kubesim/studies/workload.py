@@ -4,34 +4,35 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cache, partial
 from pathlib import Path
-from typing import Any, NamedTuple, cast
+from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from kubesim.api.meta import name_of
-from kubesim.cluster.cluster import Cluster, NotConverged
 from kubesim.cluster.config import DEFAULT_NODES, ClusterConfig, Duration, configure, duration_ns
-from kubesim.cluster.copies import lost_option_warnings
+from kubesim.collector import POSTPONEMENT
 from kubesim.kubelet.config import KubeletConfig
 from kubesim.results import Results
-from kubesim.snapshot import Snapshot, read_snapshot
-from kubesim.studies import dispatch, rescheduling, variant
+from kubesim.studies import dispatch, variant
 from kubesim.studies.contents import TIMEOUT, Contents
 from kubesim.studies.decisions import Decisions, Policy
 from kubesim.studies.direct_player import DirectPlayer
 from kubesim.studies.dispatch import ReplayConfig
-from kubesim.studies.modes import AUTO, DIRECT, choose_mode, cluster_needs
+from kubesim.studies.modes import AUTO, CLUSTER, DIRECT, choose_mode, cluster_needs
 from kubesim.studies.player import Player
 from kubesim.studies.saturation import saturating
-from kubesim.studies.trace_player import ClusterPlayer
 from kubesim.types import Object
 from kubesim.workload.node_pool import price_of
 from kubesim.workload.node_sources import make_nodes
 from kubesim.workload.traces import Trace, read_trace
 
+if TYPE_CHECKING:  # clusters and dumps are half of all modules, and a direct replay imports none of them
+    from kubesim.cluster.cluster import Cluster
+    from kubesim.snapshot import Snapshot
+
 
 class Run(NamedTuple):
     """A workload that is ready to run. It has a ``cluster`` unless the mode is direct, and a ``player`` if there is a trace."""
 
-    cluster: Cluster | None
+    cluster: "Cluster | None"
     until_ns: int | None
     player: Player | None
     warnings: Sequence[str]
@@ -46,12 +47,17 @@ class Run(NamedTuple):
 
     def finish(self, progress: Callable[[], object] | None = None) -> Results:
         """Run to the end and return the results."""
+        if self.cluster is None:
+            self._run(progress)
+            return self.results()
+        from kubesim.cluster.cluster import NotConverged
+
         warnings = []
         try:
             self._run(progress)
         except NotConverged as error:
             warnings.append(f"{str(error).splitlines()[0]}; set the length of the run with --until")
-        if self.cluster is not None and "faults" in vars(self.cluster):
+        if "faults" in vars(self.cluster):
             warnings += map(str, self.cluster.faults.without_effect())
         return self.results(warnings)
 
@@ -81,7 +87,7 @@ class Workload(Contents):
     """What every run of a study shares. ``compare`` describes the fields."""
 
     trace: Trace | None = None
-    snapshot: Snapshot | None = None
+    snapshot: "Snapshot | None" = None
     reschedule: bool = False
     saturate: float | None = None
     until_ns: int | None = None
@@ -92,6 +98,7 @@ class Workload(Contents):
         items = tuple(replace(item, document=None) for item in self.manifest.items) if self.manifest else ()
         return {**vars(self), "snapshot": None, "manifest": self.manifest and replace(self.manifest, items=items)}
 
+    @POSTPONEMENT.during_call()
     def configure(self, options: Mapping[str, Any]) -> ClusterConfig:
         """Return the configuration that these arguments of ``Cluster`` mean for this workload. Raises ValueError."""
         own = {name: options[name] for name in dispatch.OPTIONS if name in options}
@@ -101,7 +108,10 @@ class Workload(Contents):
         arguments |= {name: value for name, value in options.items() if name not in own}
         arguments |= self._machines(options.get("nodes"), options.get("pools") is not None)
         arguments |= variant.scheduler_arguments(options, self.trace, self.warnings.append)
-        self.warnings += lost_option_warnings(self.snapshot, options) if self.snapshot else []
+        if self.snapshot:
+            from kubesim.cluster.copies import lost_option_warnings
+
+            self.warnings += lost_option_warnings(self.snapshot, options)
         try:
             config = configure(**arguments)
         except TypeError as error:
@@ -116,6 +126,8 @@ class Workload(Contents):
         takes_own = nodes is None or isinstance(nodes, int)
         if (snapshot := self.snapshot) is not None:
             if self.reschedule:
+                from kubesim.studies import rescheduling
+
                 kept, nodes = (variant.part_of(snapshot.all("nodes"), nodes), 0) if takes_own else ([], nodes)
                 snapshot = rescheduling.unbound(snapshot, set(map(name_of, kept)))
             return {"nodes": 0 if nodes is None else nodes, "snapshot": snapshot, "start_ns": snapshot.now_ns}
@@ -156,13 +168,20 @@ class Workload(Contents):
         if trace is not None and mode == DIRECT:
             warnings = [*self.warnings, *map(str, config.all_warnings())]
             return Run(None, self.until_ns, DirectPlayer(config, trace), warnings, mode, reason)
+        return self._start_cluster(config, trace, nodes, reason)
+
+    def _start_cluster(self, config: ClusterConfig, trace: Trace | None, nodes: Sequence[Object], reason: str) -> Run:
+        from kubesim.cluster.cluster import Cluster
+        from kubesim.studies import rescheduling
+        from kubesim.studies.trace_player import ClusterPlayer
+
         if not self.cluster_need(config):  # a report of the trace's one image could only prolong the run
             config = replace(config, kubelet=KubeletConfig(report_images=False))
         cluster = Cluster(config=config)
         if self.reschedule:
             rescheduling.release(cluster)
         self.apply(cluster, nodes)
-        return Run(cluster, self.until_ns, None if trace is None else ClusterPlayer(cluster, trace), self.warnings, mode, reason)
+        return Run(cluster, self.until_ns, None if trace is None else ClusterPlayer(cluster, trace), self.warnings, CLUSTER, reason)
 
 
 def read_workload(
@@ -200,6 +219,9 @@ def read_workload(
     elif given := [name for name, value in reading.items() if value and (name, value) != ("load", 1)]:
         raise ValueError(f"{given[0]} applies to a trace, and there is none")
     if snapshot:
+        from kubesim.snapshot import Snapshot, read_snapshot
+        from kubesim.studies import rescheduling
+
         paths = snapshot if isinstance(snapshot, list | tuple) else [snapshot]
         workload.snapshot = snapshot if isinstance(snapshot, Snapshot) else read_snapshot(*paths)
         workload.reschedule = reschedule or not (manifests or pods or faults)

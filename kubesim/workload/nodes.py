@@ -10,8 +10,6 @@ from typing import Any
 from kubesim.api import schema
 from kubesim.api.checker import Record, check, whole
 from kubesim.api.conditions import is_down
-from kubesim.api.kinds import KINDS
-from kubesim.api.kinds.parts.judgement import create_errors
 from kubesim.api.problems import ManifestError, Problem
 from kubesim.kubelet.doors.cni import NODE_COUNT_MAX
 from kubesim.types import Object
@@ -91,7 +89,8 @@ def with_zones(nodes: Sequence[Object], zones: int) -> list[Object]:
 
 def not_ready_warnings(nodes: Iterable[Object]) -> list[Problem]:
     """A warning for each node that is given as unhealthy: it either stays down or starts healthy."""
-    return [Problem(f"Node {node['metadata'].get('name')}", text) for node in nodes if (text := _health_warning(node))]
+    suspects = (node for node in nodes if node.get("spec") or "conditions" in (node.get("status") or ()))
+    return [Problem(f"Node {node['metadata'].get('name')}", text) for node in suspects if (text := _health_warning(node))]
 
 
 def _health_warning(node: Object) -> str:
@@ -134,6 +133,8 @@ def _decoded(item: Item) -> Object:
     """Return a Node or a template as an apiserver decodes it. Raises ManifestError for unknown and mistyped fields."""
     if item.object.get("kind", "Node") != "Node":
         raise ManifestError([item.problem("kind", f'Invalid value: {shown(item.object["kind"])}: expected "Node"')])
+    from kubesim.api.kinds import KINDS  # slow to import, and generated nodes need no checks
+
     definition = KINDS.by_resource("nodes").schema
     if problems := field_problems(item, definition):
         raise ManifestError(problems)
@@ -142,6 +143,9 @@ def _decoded(item: Item) -> Object:
 
 def _valid(item: Item, node: Object) -> Object:
     """Return a Node that its kubelet can register. Raises ManifestError for any other."""
+    from kubesim.api.kinds import KINDS
+    from kubesim.api.kinds.parts.judgement import create_errors
+
     kind = KINDS.by_resource("nodes")
     if errors := create_errors(kind, kind.default(node)):
         raise ManifestError([item.problem(error.field, error.message) for error in errors])

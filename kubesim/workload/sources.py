@@ -6,7 +6,6 @@ from pathlib import Path
 from typing import Any
 
 from kubesim.api import files
-from kubesim.api.kinds import KINDS
 from kubesim.api.plain import Interner, is_object, to_json_type
 from kubesim.api.problems import Problem, refusal
 from kubesim.types import Object
@@ -73,6 +72,8 @@ def _flattened(sources: Iterable[Any]) -> Iterator[Any]:
 
 def _with_kind(model: Any) -> Any:
     """Complete a model of the official client, which needs no apiVersion and kind, from its class name (``V1Pod``)."""
+    from kubesim.api.kinds import KINDS  # slow to import
+
     for kind in KINDS:
         if type(model).__name__ == kind.api_version.rpartition("/")[2].capitalize() + kind.kind:
             return {"apiVersion": kind.api_version, "kind": kind.kind, **to_json_type(model)}

@@ -8,8 +8,8 @@ import orjson
 import pytest
 
 from kubesim.api.errors import ApiError
-from kubesim.apiserver.outside import Reply, Suspended
-from kubesim.apiserver.requests import Request, bind, create, delete, patch, update
+from kubesim.apiserver.outside import Reply
+from kubesim.apiserver.requests import Request, Suspended, bind, create, delete, patch, update
 from kubesim.kernel.time import SECOND
 
 from .builders import config_map, deployment, namespace, pod

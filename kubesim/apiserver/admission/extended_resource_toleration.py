@@ -3,8 +3,7 @@
 Upstream: plugin/pkg/admission/extendedresourcetoleration.
 """
 
-from kubesim.api.kinds.parts.resource_validation import is_extended
-from kubesim.api.resources import container_requests
+from kubesim.api.resources import container_requests, is_extended
 from kubesim.apiserver.admission.contract import CREATE, Attributes, Plugin, Policy
 from kubesim.types import Object
 

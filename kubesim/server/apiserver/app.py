@@ -13,8 +13,8 @@ from urllib.parse import unquote
 
 from kubesim.api.errors import ApiError, bad_request, too_large
 from kubesim.api.limits import BODY_BYTES_MAX
-from kubesim.apiserver.outside import Suspended
 from kubesim.apiserver.registry import no_such_resource
+from kubesim.apiserver.requests import Suspended
 from kubesim.apiserver.server import ApiServer
 from kubesim.faults.interceptor import Attempt
 from kubesim.server.apiserver.admitting import CONNECTIONS, connected

@@ -9,6 +9,7 @@ from typing import Any, Self
 
 import numpy as np
 
+from kubesim._core.support.columns import decimals
 from kubesim.workload.csv_rows import EMPTY
 
 JOINER = "\0"
@@ -104,6 +105,8 @@ def _text(value: Any) -> str:
 
 
 def _floats(chunk: str) -> Any:
+    if (numbers := decimals(chunk)) is not None:
+        return numbers
     if chunk.encode("ascii").translate(None, _NUMBER_BYTES):  # float() also takes "inf" and "1_000"
         raise ValueError
     cells = chunk.split(JOINER)

@@ -4,18 +4,29 @@ import csv
 import io
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from itertools import chain, islice
 from typing import Any, NamedTuple
 
 import numpy as np
 
+from kubesim._core.support.columns import skip_lines, split_columns
 from kubesim.workload.csv_rows import ROWS_MAX
 from kubesim.workload.tables.cells import CHUNK_ROWS, JOINER, Cells
 
 BLOCK_CHARACTERS = 1 << 14
 _TOTALS = r"(?i:(grand |sub-?)?totals?|sum|summe|gesamt|average)"
 _TOTAL = re.compile(rf"{_TOTALS}(:.*| .*)?")
-Chunk = tuple[Any, list[list[str]]]  # the line of each row, and its cells
+
+
+class _Columns(NamedTuple):
+    """Rows of one width, as each column's joined cells."""
+
+    joined: list[str]
+
+
+Rows = list[list[str]]
+Chunk = tuple[Any, Rows | _Columns]  # the line of each row, and its cells
 
 
 class Grid(NamedTuple):
@@ -29,11 +40,11 @@ class Grid(NamedTuple):
     separator: str = ","
 
 
-def text_lines(text: str) -> Iterator[str]:
-    """Yield the lines of a text with their ends, without holding them all."""
+def text_lines(text: str, first: int = 0) -> Iterator[str]:
+    """Yield the lines of a text with their ends, from a position on, without holding them all."""
 
     def blocks() -> Iterator[Iterable[str]]:
-        start = 0
+        start = first
         while start < len(text):
             end = text.find("\n", start + BLOCK_CHARACTERS) + 1 or len(text)
             yield io.StringIO(text[start:end])
@@ -44,8 +55,35 @@ def text_lines(text: str) -> Iterator[str]:
 
 def split_csv(text: str, source: str, separator: str, skipped: int, header: Sequence[str] | None = None) -> Grid:
     """Return the table that begins after ``skipped`` lines. Its first row is the header, unless one is given."""
-    reader = csv.reader(islice(text_lines(text), skipped, None), delimiter=separator, skipinitialspace=True, strict=True)
-    return from_chunks(_csv_chunks(reader, source, skipped), source, separator, header)
+    return from_chunks(_text_chunks(text, source, separator, skipped), source, separator, header)
+
+
+def _text_chunks(text: str, source: str, separator: str, skipped: int) -> Iterator[Chunk]:
+    """Regular lines are split by compiled code. From the first quote on, a row may have several lines."""
+    read = partial(csv.reader, delimiter=separator, skipinitialspace=True, strict=True)
+    start, _ = skip_lines(text, 0, skipped)
+    while start < len(text):
+        end, count = skip_lines(text, start, CHUNK_ROWS)
+        lines = text[start:end]
+        if '"' in lines:
+            yield from _csv_chunks(read(text_lines(text, start)), source, skipped)
+            return
+        if len(lines) <= csv.field_size_limit() and (joined := split_columns(lines, separator)):
+            yield skipped + 1 + np.arange(count), _Columns(joined)
+        else:
+            yield from _csv_chunks(read(text_lines(lines)), source, skipped)
+        start, skipped = end, skipped + count
+
+
+def _as_rows(rows: Rows | _Columns) -> Rows:
+    return list(map(list, zip(*(column.split(JOINER) for column in rows.joined)))) if isinstance(rows, _Columns) else rows
+
+
+def _as_columns(rows: Rows | _Columns) -> tuple[list[str], int]:
+    """The joined columns that all rows have, and the length of the longest row."""
+    if isinstance(rows, _Columns):
+        return rows.joined, len(rows.joined)
+    return list(map(JOINER.join, zip(*rows))), max(map(len, rows), default=0)
 
 
 def _csv_chunks(reader: Any, source: str, skipped: int) -> Iterator[Chunk]:
@@ -83,11 +121,10 @@ def from_chunks(chunks: Iterator[Chunk], source: str, separator: str, header: Se
     columns: list[list[str]] = [[] for _ in range(width)]
     lines = []
     for numbers, rows in chunks:
-        joined = list(map(JOINER.join, zip(*rows)))
-        is_usual = len(joined) == width == max(map(len, rows)) and not unusual.search(f"\0{joined[0]}\0")
-        if not is_usual:
-            numbers, rows = _data_rows(numbers, rows, source, header, width)
-            joined = list(map(JOINER.join, zip(*rows)))
+        joined, longest = _as_columns(rows)
+        if not len(joined) == width == longest or unusual.search(f"\0{joined[0]}\0"):
+            numbers, rows = _data_rows(numbers, _as_rows(rows), source, header, width)
+            joined, _ = _as_columns(rows)
         for column, chunk in zip(columns, joined):
             column.append(chunk)
         lines.append(numbers)
@@ -101,8 +138,10 @@ def _named_width(header: Sequence[str]) -> int:
 
 def _width(header: Sequence[str], chunks: Iterator[Chunk]) -> tuple[int, Iterator[Chunk]]:
     """Unnamed last columns count if the first rows all have them. Otherwise a cell there has been pushed out by a stray separator."""
+    if header[-1]:
+        return len(header), chunks
     first = list(islice(chunks, 2))
-    has_all = all(len(row) == len(header) for _, rows in first for row in rows if not _is_blank(row))
+    has_all = all(len(row) == len(header) for _, rows in first for row in _as_rows(rows) if not _is_blank(row))
     return len(header) if has_all else _named_width(header), chain(first, chunks)
 
 
@@ -111,14 +150,14 @@ def _is_blank(cells: list[str]) -> bool:
 
 
 def _take_header(chunks: Iterator[Chunk], source: str) -> tuple[int, list[str], Iterator[Chunk]]:
-    for numbers, rows in chunks:
-        for index, row in enumerate(rows):
+    for numbers, chunk in chunks:
+        for index, row in enumerate(rows := _as_rows(chunk)):
             if not _is_blank(cells := [cell.strip() for cell in row]):
                 return int(numbers[index]), cells, chain([(numbers[index + 1 :], rows[index + 1 :])], chunks)
     raise ValueError(f"{source}: there are no rows; expected a header and at least one row")
 
 
-def _data_rows(numbers: Any, rows: list[list[str]], source: str, header: Sequence[str], width: int) -> Chunk:
+def _data_rows(numbers: Any, rows: Rows, source: str, header: Sequence[str], width: int) -> Chunk:
     kept, named_width = [], _named_width(header)
     for index, row in enumerate(rows):
         cells = [cell.strip() for cell in row]

@@ -5,7 +5,7 @@ from collections.abc import Callable, Mapping, Sequence
 from kubesim.api import field, names, quantity
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.parts.checks import text_errors
-from kubesim.api.resources import container_requests, is_pod_level
+from kubesim.api.resources import container_requests, is_extended, is_native, is_pod_level
 from kubesim.types import Object
 
 _CONTAINER = frozenset(("cpu", "memory", "ephemeral-storage"))
@@ -36,16 +36,6 @@ NOT_INTEGER = "must be an integer"
 def is_standard(name: str) -> bool:
     """A resource that upstream knows by its bare name."""
     return name in _STANDARD or name.startswith(("hugepages-", "requests.hugepages-"))
-
-
-def is_native(name: str) -> bool:
-    """A resource without a domain, or of kubernetes.io."""
-    return "/" not in name or "kubernetes.io/" in name
-
-
-def is_extended(name: str) -> bool:
-    """A device or the like: ``example.com/gpu``."""
-    return not is_native(name) and not name.startswith("requests.") and not names.check_qualified_name(f"requests.{name}")
 
 
 def may_overcommit(name: str) -> bool:

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from kubesim.api.errors import ApiError
-from kubesim.apiserver.outside import Suspended
+from kubesim.apiserver.requests import Suspended
 from kubesim.apiserver.server import ApiServer
 from kubesim.server.apiserver.discovery.custom_routes import Converted
 from kubesim.types import Object

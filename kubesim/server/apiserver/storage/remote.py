@@ -18,9 +18,8 @@ import orjson
 from kubesim._core.store.records import KeyValue, record_of
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.driver import Hops
-from kubesim.apiserver.outside import Suspended
 from kubesim.apiserver.replica import Replica
-from kubesim.apiserver.requests import Request
+from kubesim.apiserver.requests import Request, Suspended
 from kubesim.apiserver.selection import compile_selection
 from kubesim.apiserver.server import ApiServer
 from kubesim.apiserver.standing import STANDING

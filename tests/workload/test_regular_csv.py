@@ -1,0 +1,45 @@
+"""The compiled reading of regular lines gives what the ``csv`` module and ``float`` give."""
+
+import numpy as np
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from kubesim._core.support.columns import decimals, split_columns
+from kubesim.workload.tables import grid
+
+CELLS = st.sampled_from(["", "1", " 2.5", "a b ", "  ", "#", "total", "x", "é", '"p,\nq"', '"', ";"])
+ROWS = st.lists(st.one_of(*[st.lists(CELLS, min_size=3, max_size=3)] * 6, st.lists(CELLS, max_size=4)), max_size=8)
+
+
+def outcome(split):
+    try:
+        table = split()
+    except ValueError as error:
+        return str(error)
+    return table.header, table.header_line, table.lines.tolist(), ["\0".join(column.chunks) for column in table.columns]
+
+
+@settings(max_examples=400)
+@given(ROWS, st.sampled_from(",;\t"), st.integers(0, 2), st.sampled_from(["", "\n"]))
+def test_a_table_is_split_as_by_the_csv_module(rows, separator, skipped, end):
+    text = "title\n" * skipped + "\n".join(map(separator.join, [["x", "y", "z"], *rows])) + end
+    reader = grid.csv.reader(text.splitlines(True)[skipped:], delimiter=separator, skipinitialspace=True, strict=True)
+    size, grid.CHUNK_ROWS = grid.CHUNK_ROWS, 2
+    try:
+        expected = outcome(lambda: grid.from_chunks(grid._csv_chunks(reader, "f", skipped), "f", separator))
+        assert outcome(lambda: grid.split_csv(text, "f", separator, skipped)) == expected
+    finally:
+        grid.CHUNK_ROWS = size
+
+
+def test_plain_lines_are_regular():
+    assert split_columns("a, b,\n,c d ,e", ",") == ["a\0", "b\0c d ", "\0e"]
+
+
+@given(st.lists(st.from_regex(r"(-?[0-9]{1,8}(\.[0-9]{0,7})?)?", fullmatch=True), min_size=1))
+def test_decimals_have_the_bits_of_float(cells):
+    assert decimals("\0".join(cells)).tobytes() == np.array([float(cell or "nan") for cell in cells]).tobytes()
+
+
+def test_other_numbers_are_left_to_float():
+    assert all(decimals(f"1\0{cell}") is None for cell in ("-", ".", "1.2.3", "1e3", " 1", "+1", "1-", "\u0661", "9007199254740993"))
