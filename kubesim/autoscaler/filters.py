@@ -4,27 +4,35 @@ A Pod is *plain* if only amounts and its node rules decide where it fits. Such P
 needs nothing else. All others go through every filter. Dimension key: N rows of the node table.
 """
 
+from collections.abc import Callable, Hashable
+from dataclasses import replace
 from typing import Any
 
 from kubesim.autoscaler.records import Pod
 from kubesim.scheduler.affinity_terms import REQUIRED_ANTI
+from kubesim.scheduler.contract import CycleError
 from kubesim.scheduler.cycle import States
 from kubesim.scheduler.diagnosis import FITS, Diagnosis
 from kubesim.scheduler.engine import SchedulingEngine
 from kubesim.scheduler.framework import Framework
 from kubesim.scheduler.node_verdicts import NodeVerdicts
+from kubesim.scheduler.pod_facts import DEVICES
+from kubesim.scheduler.profile import SchedulerConfig
 
 UNUSUAL_ARGUMENTS = frozenset(("ignoredResources", "ignoredResourceGroups", "defaultConstraints"))
 
 
 class Filters:
-    """The filters of an engine. A Pod of an unknown scheduler is tried with the first profile."""
+    """The filters of an engine. A Pod of an unknown scheduler is tried with the first profile. ``version`` moves with the objects."""
 
-    def __init__(self, engine: SchedulingEngine) -> None:
-        self._engine, self._table = engine, engine.table
+    def __init__(self, engine: SchedulingEngine, version: Callable[[], int]) -> None:
+        self._engine, self._table, self._version = engine, engine.table, version
         self._default = next(iter(engine.frameworks.values()))
         self._states = States()
-        self.has_plain_pods = all(map(_is_usual, engine.frameworks.values()))
+        self._known: dict[Hashable, Any] = {}
+        self._known_at: object = None
+        self.amounts_must_fit = all(map(_fits_all_amounts, engine.frameworks.values()))
+        self.has_plain_pods = self.amounts_must_fit and not any(map(_has_custom_filter, engine.frameworks.values()))
 
     def _framework(self, pod: Pod) -> Framework:
         return self._engine.frameworks.get(pod.facts.scheduler_name, self._default)
@@ -57,13 +65,39 @@ class Filters:
         return self._states.of(self._framework(pod), pod.elsewhere()).diagnosis()
 
     def feasible_N(self, pod: Pod) -> Any:
-        """The rows that pass all filters: a bool array (row_count,)."""
-        return self.diagnosis(pod).filter_N == FITS
+        """The rows that pass all filters: a read-only bool array (row_count,). Equal Pods share it until anything changes."""
+        if (key := self.likeness(pod)) is pod:
+            return self._feasible_N(pod)
+        if self._known_at != (state := (self._table.node_log.end, self._table.pod_log.end, self._version())):
+            self._known_at, self._known = state, {}
+        if key not in self._known:
+            self._known[key] = self._feasible_N(pod)
+        return self._known[key]
+
+    def likeness(self, pod: Pod) -> Hashable:
+        """A key that is equal for Pods which no filter can tell apart; the Pod itself if one may read its name."""
+        facts = pod.facts
+        is_alone = not self.has_plain_pods or facts.has_claims or facts.features & DEVICES
+        return pod if is_alone else (facts, pod.info.group_key(), pod.owner)
+
+    def _feasible_N(self, pod: Pod) -> Any:
+        try:
+            return self._engine.placers[self._framework(pod).profile.scheduler_name].feasible(pod.elsewhere())
+        except CycleError:  # a filter failed on some node, which only rules out that one
+            return self.diagnosis(pod).filter_N == FITS
 
 
-def _is_usual(framework: Framework) -> bool:
-    """Whether the profile filters by amounts as the default one does, and has no custom filter."""
-    if any(plugin in framework.filter or plugin in framework.pre_filter for plugin in framework.custom):
-        return False
+def filters_only(config: SchedulerConfig) -> SchedulerConfig:
+    """A configuration without extenders and scores."""
+    profiles = (replace(each, points={**each.points, "preScore": (), "score": ()}) for each in config.profiles)
+    return replace(config, extenders=(), profiles=tuple(profiles))
+
+
+def _has_custom_filter(framework: Framework) -> bool:
+    return any(plugin in framework.filter or plugin in framework.pre_filter for plugin in framework.custom)
+
+
+def _fits_all_amounts(framework: Framework) -> bool:
+    """Whether the profile filters by amounts as the default one does."""
     arguments = {name for plugin in framework.profile.plugins for name, value in plugin.arguments.items() if value}
     return any(plugin.name == "NodeResourcesFit" for plugin in framework.filter) and UNUSUAL_ARGUMENTS.isdisjoint(arguments)

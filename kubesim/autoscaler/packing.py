@@ -3,7 +3,7 @@
 Upstream: cluster-autoscaler/estimator/binpacking_estimator.go, simulator/cluster.go.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from kubesim._core.autoscaler.search import Search
@@ -22,13 +22,14 @@ class Packing(NamedTuple):
     pods: list[Pod]
 
 
-def fitting(trial: Trial, pods: Iterable[Pod], template: NodeTemplate) -> list[Pod]:
+def fitting(trial: Trial, pods: Sequence[Pod], template: NodeTemplate) -> list[Pod]:
     """The Pods that pass the filters alone on a fresh node."""
     mark = trial.mark()
     search = trial.search([trial.add_node(template)])
-    found = [pod for pod in pods if trial.find(pod, search) >= 0]
+    keys = list(map(trial.view.filters.likeness, pods))
+    fits = {key: trial.find(pod, search) >= 0 for key, pod in dict(zip(keys, pods)).items()}
     trial.undo(mark)
-    return found
+    return [pod for key, pod in zip(keys, pods) if fits[key]]
 
 
 def pack(trial: Trial, pods: Sequence[Pod], template: NodeTemplate, node_count_max: int) -> Packing:

@@ -83,8 +83,12 @@ class Trial(Moves):
         return Search(self._table.rows, rows, wraps, cursor)
 
     def _find(self, pod: Pod, search: Search) -> int:
-        mask = self.view.filters.plain_mask(pod)
-        return search.find(pod, Mask(self.feasible_N(pod)), False) if mask is None else search.find(pod, mask)
+        filters = self.view.filters
+        if (mask := filters.plain_mask(pod)) is not None:
+            return search.find(pod, mask)
+        if filters.amounts_must_fit and not search.has_room(pod):
+            return -1
+        return search.find(pod, Mask(self.feasible_N(pod)), False)
 
     def feasible_N(self, pod: Pod) -> Any:
         """The rows where a Pod passes all filters: a bool array (row_count,)."""

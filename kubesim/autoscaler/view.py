@@ -1,7 +1,6 @@
 """An autoscaler's view of a cluster: its nodes and Pods in a scheduling engine of its own, updated with each change."""
 
 from collections.abc import Callable, Iterable
-from dataclasses import replace
 from typing import Any
 
 from kubesim._core.autoscaler.ledger import Ledger
@@ -12,7 +11,7 @@ from kubesim.api.meta import key_of, name_of, namespace_of
 from kubesim.api.node_template import NodeTemplate, ObjectsOf
 from kubesim.api.selector_index import SelectorIndex
 from kubesim.autoscaler.daemons import Daemons
-from kubesim.autoscaler.filters import Filters
+from kubesim.autoscaler.filters import Filters, filters_only
 from kubesim.autoscaler.records import DELETING, DO_NOT_DISRUPT, PROBE, READY, UNREADY, UPCOMING, Columns, Node, Pod
 from kubesim.scheduler.contract import Plugin
 from kubesim.scheduler.engine import SchedulingEngine
@@ -63,10 +62,10 @@ class View(Ledger):
         priority_min: int = -(2**31),
         counts_nominated: bool = True,
     ) -> None:
-        self.engine = SchedulingEngine(config and replace(config, extenders=()), plugins=plugins, copies_input=False)
+        self.engine = SchedulingEngine(filters_only(config or SchedulerConfig()), plugins=plugins, copies_input=False)
         super().__init__(self.engine.table, Columns(self.engine.table.capacity), priority_min, counts_nominated)
         self.rows = self.columns.rows
-        self.filters = Filters(self.engine)
+        self.filters = Filters(self.engine, lambda: self.version)
         self.daemons = Daemons(self.make_pod)
         self.at: dict[int, Node] = {}  # by row
         self.budgets: dict[str, Object] = {}

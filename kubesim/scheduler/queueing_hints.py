@@ -8,12 +8,14 @@ from collections.abc import Mapping
 from kubesim._core.scheduler.hints import Listeners
 from kubesim.scheduler.contract import ClusterEvent, Hint
 from kubesim.scheduler.objects import key_of
-from kubesim.scheduler.pod_facts import DEVICES, PodInfo
+from kubesim.scheduler.pod_facts import DEVICES, PodFacts, PodInfo
+from kubesim.scheduler.pod_index import GroupKey
 from kubesim.scheduler.queued_pod import QueuedPod
 from kubesim.scheduler.volumes import OWN_CLAIM_HINTS, claim_keys
 from kubesim.types import Object
 
 Hints = Mapping[str, Mapping[ClusterEvent, list[tuple[str, Hint]]]]  # scheduler name -> event -> (plugin, hint)
+Group = tuple[PodFacts, tuple[str, ...], GroupKey, str]
 
 
 class HintGroups(Listeners):
@@ -21,6 +23,8 @@ class HintGroups(Listeners):
 
     An event calls each hint once per group, and only for the groups that its plugin rejected; an event of a claim, for those that use it.
     """
+
+    groups: dict[Group, dict[str, QueuedPod]]
 
     def __init__(self, hints: Hints) -> None:
         super().__init__(hints, OWN_CLAIM_HINTS, DEVICES)

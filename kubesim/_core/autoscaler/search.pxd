@@ -30,4 +30,4 @@ cdef class Search:
                     return False
             if self.rows.count_N[row] >= self.rows.count_max_N[row]:
                 return False
-        return mask.allows(row)
+        return mask is None or mask.allows(row)

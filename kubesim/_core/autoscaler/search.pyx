@@ -66,6 +66,14 @@ cdef class Search:
             raise ValueError("pod: it has no demand")
         return self.first(pod, mask, pod.demand if checks_amounts else None)
 
+    def has_room(self, Movable pod not None):
+        """Whether any row has the amounts for a Pod."""
+        cdef Py_ssize_t index
+        for index in range(self.count):
+            if self.takes(self.order_K[index], None, pod.demand):
+                return True
+        return False
+
     cdef Py_ssize_t first(self, Movable pod, Mask mask, Demand demand) noexcept:
         cdef Py_ssize_t step, row, count = self.count
         cdef Py_ssize_t index = self.cursor if self.wraps and 0 <= self.cursor < count else 0

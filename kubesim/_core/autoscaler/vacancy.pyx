@@ -10,6 +10,7 @@ from kubesim._core.autoscaler.records cimport UPCOMING, Host, Movable, Tally
 from kubesim._core.autoscaler.search cimport Search
 from kubesim._core.scheduler.placement cimport Rows
 from kubesim._core.scheduler.room cimport ChangeLog
+from kubesim._core.scheduler.verdicts cimport Mask
 
 cdef extern from *:
     int __builtin_ctzll(unsigned long long) nogil
@@ -64,7 +65,7 @@ cdef class Sieve:
         for index in range((LEVELS - 1) * words - 1, -1, -1):
             bits_LW[index] |= bits_LW[index + words]
 
-    cdef inline Py_ssize_t first(self, Search search, Movable pod) noexcept:
+    cdef inline Py_ssize_t first(self, Search search, Movable pod, Mask mask) noexcept:
         """The first row that a search over these rows, or over some of them in the same order, would find."""
         cdef int64_t cpu = max(pod.cpu, 0) >> self.shifts[0], memory = max(pod.memory, 0) >> self.shifts[1]
         cdef Py_ssize_t row, word, words = self.word_count
@@ -73,7 +74,7 @@ cdef class Sieve:
             bits = self.bits_2LW[cpu * words + word] & self.bits_2LW[(LEVELS + memory) * words + word]
             while bits:
                 row = self.order.order_K[64 * word + __builtin_ctzll(bits)]
-                if search.takes(row, pod.mask, pod.demand):
+                if search.takes(row, mask, pod.demand):
                     return row
                 bits &= bits - 1
         return -1
@@ -96,13 +97,14 @@ cdef class Choices:
 cdef class Vacancy:
     """Places Pods as a batch does, the largest first. What is left over of the removed nodes' Pods must fit one cheaper choice.
 
+    If other filters may decide about any of the Pods, only those count as left over that no row has the amounts for.
     It never rules out a trial that would succeed, and every call leaves the rows as they were.
 
     Args:
         view: The autoscaler's view.
         search: The rows for the removed nodes' Pods.
         others: The Pods that take part in every trial, the largest first. They use ``everywhere``, which has all rows of ``search``
-            in the same order.
+            in the same order. None if one of them is not plain.
         keeps_spot: No spot node can be replaced.
         is_plain: Says whether amounts and masks decide about a node's simple Pods; None if they do for all nodes.
     """
@@ -119,12 +121,13 @@ cdef class Vacancy:
     cdef int64_t *left_R
     # The set of nodes that is being tried:
     cdef Py_ssize_t node_count
+    cdef bint is_exact
     cdef Py_ssize_t rows[NODES_MAX]
     cdef Py_ssize_t next_pods[NODES_MAX]
     cdef void *pod_lists[NODES_MAX]  # the nodes keep them alive
 
     def __cinit__(
-        self, view, Search search not None, Search everywhere not None, list others not None, Choices choices not None, bint keeps_spot,
+        self, view, Search search not None, Search everywhere not None, list others, Choices choices not None, bint keeps_spot,
         is_plain,
     ):
         if choices.width != search.rows.column_count:
@@ -145,27 +148,28 @@ cdef class Vacancy:
         cdef Py_ssize_t index
         cdef Host node
         for index in range(start, len(rows)):
-            node, self.node_count = <Host?> self.at[rows[index]], 0
-            if (explained is not None and node.name not in explained) or not self.add(node) or self.tries():
+            node, self.node_count, self.is_exact = <Host?> self.at[rows[index]], 0, self.others is not None
+            self.add(node)
+            if (explained is not None and node.name not in explained) or self.tries():
                 return index
         return len(rows)
 
     def is_possible(self, list nodes not None):
         """Whether these nodes may be removable together."""
-        self.node_count = 0
+        if len(nodes) > NODES_MAX:
+            raise ValueError(f"nodes: at most {NODES_MAX}, got {len(nodes)}")
+        self.node_count, self.is_exact = 0, self.others is not None
         for node in nodes:
-            if not self.add(<Host?> node):
-                return True
+            self.add(<Host?> node)
         return self.tries()
 
-    cdef bint add(self, Host node) except -1:
-        """Add a node to the set; false if only a batch can tell."""
-        if self.columns.intricate_count[node.row] or self.node_count == NODES_MAX or (self.is_plain is not None and not self.is_plain(node)):
-            return False
+    cdef int add(self, Host node) except -1:
+        if self.is_exact and (self.columns.intricate_count[node.row] or (self.is_plain is not None and not self.is_plain(node))):
+            self.is_exact = False
         pods = node.largest_first()
         self.rows[self.node_count], self.next_pods[self.node_count], self.pod_lists[self.node_count] = node.row, 0, <void *> pods
         self.node_count += 1
-        return True
+        return 0
 
     cdef bint tries(self) except -1:
         cdef char flags[NODES_MAX]
@@ -203,11 +207,11 @@ cdef class Vacancy:
         for index in range(self.choices.width):
             self.left_R[index] = 0
         while pod is not None:
-            while other < len(self.others) and (<Movable?> self.others[other]).is_before(pod):
+            while self.is_exact and other < len(self.others) and (<Movable?> self.others[other]).is_before(pod):
                 self.take(self.everywhere, self.others[other])
                 other += 1
-            row = self.take(self.search, pod)
-            if row >= 0 and self.columns.phase[row] == UPCOMING:
+            row = self.take(self.search, pod) if self.is_exact else self.sieve.first(self.search, pod, None)
+            if self.is_exact and row >= 0 and self.columns.phase[row] == UPCOMING:
                 return False
             if row < 0:
                 for index in range(pod.demand.size):
@@ -222,7 +226,7 @@ cdef class Vacancy:
             raise ValueError("pods: each needs a mask")
         if pod.mask.position != self.node_log.end:
             pod.mask.refresh()
-        cdef Py_ssize_t row = self.sieve.first(search, pod)
+        cdef Py_ssize_t row = self.sieve.first(search, pod, pod.mask)
         if row >= 0:
             search.rows.take(row, pod.demand, 1)
             pod.screened_row = row

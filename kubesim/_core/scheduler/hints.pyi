@@ -5,7 +5,6 @@ from kubesim._core.scheduler.waiting import QueuedPod
 
 class Listeners:
     events: set[Any]
-    groups: dict[Hashable, dict[str, QueuedPod]]
     listening: dict[str, dict[Hashable, dict[str, QueuedPod]]]
     def __init__(self, hints: Any, own_claim_hints: tuple[Any, ...], devices: int) -> None: ...
     def group_of(self, queued: QueuedPod) -> Hashable: ...

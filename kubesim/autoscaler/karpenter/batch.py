@@ -37,15 +37,18 @@ class Batch:
         self.placed: dict[Pod, int] = {}
         self.failed: list[Pod] = []
 
-    def solve(self, pods: Iterable[Pod], search_of: Callable[[Pod], Search], claim_count_max: int = 2**31) -> None:
-        """Place the Pods, the largest first, on the rows of their searches or on claims. Stops once there are too many claims."""
+    def solve(self, pods: Iterable[Pod], search_of: Callable[[Pod], Search], gives_up: Callable[[list[Claim]], bool] | None = None) -> None:
+        """Place the Pods, the largest first, on the rows of their searches or on claims. Stops once it ``gives_up`` on the claims."""
         waiting = sorted(pods, key=attrgetter("order"))
         while waiting:
             self.failed = []
             for pod in waiting:
-                if not self._add(pod, search_of(pod)):
+                search = search_of(pod)
+                if pod.is_simple and (row := self._trial.fit(pod, search)) >= 0:
+                    self.placed[pod] = row
+                elif not self._add(pod, search):
                     self.failed.append(pod)
-                elif len(self.claims) > claim_count_max:
+                elif gives_up is not None and gives_up(self.claims):
                     return
             if len(self.failed) == len(waiting) or all(map(self._filters.plain_mask, self.failed)):  # others' places cannot help those
                 return

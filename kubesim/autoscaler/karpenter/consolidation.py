@@ -123,7 +123,7 @@ class Consolidation:
         while low <= high:
             middle = (low + high) // 2
             screen, prefix = self._screen(), nodes[: middle + 1]
-            outcome = self.consolidate(prefix) if screen is None or screen.is_possible(prefix) else None
+            outcome = self.consolidate(prefix, hurries=True) if screen is None or screen.is_possible(prefix) else None
             if isinstance(outcome, Command):
                 low, best = middle + 1, outcome
             else:
@@ -141,10 +141,12 @@ class Consolidation:
                 by_pool[self._columns.group_N.item(row)].append(row)
             rows = [row for row in chain.from_iterable(zip_longest(*by_pool)) if row is not None]
         for node in self._unblocked(self._screened(rows), UNDERUTILIZED, budgets, spends=False):
-            outcome = self.consolidate([node])
+            is_explained = self._explained is None or node.name in self._explained
+            outcome = self.consolidate([node], hurries=is_explained)
             if isinstance(outcome, Command):
                 return outcome
-            self._tell(node, outcome)
+            if not is_explained:
+                self._tell(node, outcome)
         return None
 
     def _screened(self, rows: list[int]) -> Iterator[int]:
@@ -161,7 +163,7 @@ class Consolidation:
         nodes = list(self._unblocked(still, command.reason, self.budgets(command.reason), spends=True))
         if command.reason == EMPTY or len(nodes) < len(command.nodes):
             return command._replace(nodes=nodes) if nodes and command.reason == EMPTY else None
-        outcome, old = self._simulate(nodes), command.replacement
+        outcome, old = self._simulate(nodes, lambda claims: len(claims) > 1), command.replacement
         if isinstance(outcome, Stay) or (outcome.replacement is None) != (old is None):
             return None
         new = outcome.replacement
@@ -171,16 +173,22 @@ class Consolidation:
 
     # ---- the trial of a set --------------------------------------------------------------------------------------------------
 
-    def consolidate(self, nodes: Sequence[Node], explains: bool = False) -> Command | Stay:
-        """The command that removes these nodes, or why there is none."""
-        outcome = self._simulate(nodes, explains)
+    def consolidate(self, nodes: Sequence[Node], explains: bool = False, hurries: bool = False) -> Command | Stay:
+        """The command that removes these nodes, or why there is none. With ``hurries``, the reason may not be the first that applies."""
+        price = sum(self._columns.price_N.item(node.row) for node in nodes)
+
+        def gives_up(claims: list[Claim]) -> bool:
+            return len(claims) > 1 or (hurries and bool(claims) and claims[0].catalogue.price_C[claims[0].choices_C.argmax()] >= price)
+
+        outcome = self._simulate(nodes, None if explains else gives_up)
         if isinstance(outcome, Stay):
             return outcome
         problem = self._keep_cheaper(outcome.replacement, nodes) if outcome.replacement else ""
         problem = problem or self._imbalance(outcome)
         return Stay("Unconsolidatable", problem) if problem else outcome
 
-    def _simulate(self, nodes: Sequence[Node], explains: bool = False) -> Command | Stay:
+    def _simulate(self, nodes: Sequence[Node], gives_up: Callable[[list[Claim]], bool] | None) -> Command | Stay:
+        """Without ``gives_up``, all Pods are tried and a failure is explained in full."""
         state, leaving = self._state, {node.row for node in nodes}
         with Trial(self._view) as trial:
             pods = state.displaced_pods(trial, nodes) + state.hopeful_pods()
@@ -189,8 +197,8 @@ class Consolidation:
                 everywhere.set_open(row, False)
                 settled.set_open(row, False)
             batch = state.batch(trial)
-            batch.solve(pods, lambda pod: settled if pod.node and pod.node.row in leaving else everywhere, 2**31 if explains else 1)
-            if problem := self._problem(batch, leaving, explains):
+            batch.solve(pods, lambda pod: settled if pod.node and pod.node.row in leaving else everywhere, gives_up)
+            if problem := self._problem(batch, leaving, gives_up is None):
                 return Stay("Unconsolidatable", problem)
         return Command(UNDERUTILIZED, nodes, next(iter(batch.claims), None), sorted(set(batch.placed.values())))
 

@@ -1,4 +1,4 @@
-"""Most consolidation trials fail. For nodes with only simple Pods, a compiled first fit says so without a batch."""
+"""Most consolidation trials fail. A compiled first fit says so without a batch: exactly for simple Pods, and often for others."""
 
 from operator import attrgetter
 
@@ -9,19 +9,20 @@ from kubesim.autoscaler.records import DELETING, Node
 
 
 def make_screen(state: State, settled: Search, everywhere: Search) -> Vacancy | None:
-    """The screen at this moment; None if a Pod that takes part in every trial is not simple.
+    """The screen at this moment; None if the scheduler lets Pods exceed the nodes' amounts.
 
     ``settled`` are the destinations of the candidates' Pods, ``everywhere`` those of other Pods.
     """
     view, others = state.view, state.hopeful_pods()
+    if not view.filters.amounts_must_fit:
+        return None
     for row in view.rows(DELETING):
         others += view.at[row].movable.values()
     has_carriers = bool(view.table.index_of_pods.carriers)
-    if not all(pod.is_simple and (not has_carriers or view.filters.plain_mask(pod)) for pod in others):
-        return None
+    are_plain = all(pod.is_simple and (not has_carriers or view.filters.plain_mask(pod)) for pod in others)
 
     def is_plain(node: Node) -> bool:
         return all(map(view.filters.plain_mask, node.movable.values()))
 
-    others.sort(key=attrgetter("order"))
-    return Vacancy(view, settled, everywhere, others, state.choices(), state.keeps_spot_nodes, is_plain if has_carriers else None)
+    in_order = sorted(others, key=attrgetter("order")) if are_plain else None
+    return Vacancy(view, settled, everywhere, in_order, state.choices(), state.keeps_spot_nodes, is_plain if has_carriers else None)
