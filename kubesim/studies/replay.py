@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from kubesim.cluster.config import Duration
+from kubesim.collector import POSTPONEMENT
 from kubesim.results import Results
 from kubesim.studies.batch.quotas import QuotaSource
 from kubesim.studies.batch.waiting import Order
@@ -20,6 +21,7 @@ if TYPE_CHECKING:
     from kubesim.cluster.cluster import Cluster
 
 
+@POSTPONEMENT.during_creation()
 def replay(
     trace: Trace | Source,
     nodes: Any = None,

@@ -82,6 +82,37 @@ def test_scores_are_exact_at_every_percent(kernels, strategy, bits):
         check(engine, pod("p", "1", memory))
 
 
+@pytest.mark.parametrize("seed", range(8))
+def test_the_search_by_bounds_chooses_as_the_full_pass(kernels, seed):
+    """Nodes fill up, run out of Pod slots and go; requests are round or not, so that there are many ties or few."""
+    rng, unit = random.Random(seed), 250 if seed % 3 else 1
+    arguments = {"scoringStrategy": {"type": "MostAllocated" if seed & 2 else "LeastAllocated"}}
+    weights = [rng.choice([1, 1, 7, 100]) for _ in range(2)]
+    plugins = (PluginConfig("NodeResourcesFit", weights[0], arguments), PluginConfig("NodeResourcesBalancedAllocation", weights[1]))
+    config = SchedulerConfig((Profile(plugins=(*plugins, PluginConfig("NodeAffinity"))),), tie_break="first" if seed & 1 else "seeded")
+    full, searching = engines = SchedulingEngine(config), SchedulingEngine(config)
+    for index in range(530):
+        made = node(f"n{index}", cpu=str(rng.choice([2, 4, 4, 8])), memory=f"{rng.choice([4, 16, 17])}Gi")
+        made["metadata"]["labels"] = {"pool": rng.choice("ab")}
+        made["status"]["allocatable"] = {**made["status"]["allocatable"], "pods": str(rng.choice([1, 110]))}
+        for engine in engines:
+            engine.add_node(made)
+    rows = []
+    for index in range(1200):
+        requests = f"{rng.randrange(250, 5000, unit)}m", f"{rng.randrange(250, 9000, unit)}Mi"
+        obj = pod(f"p{index}", *requests)
+        obj["spec"] |= rng.choice([{}, {"nodeSelector": {"pool": "a"}}])
+        info = searching.memo.info(obj)
+        scan, filters, later = searching.placers["default-scheduler"].fixed_steps(info)
+        rows.append(scan.choose(info.facts.demand, filters, later))
+        assert rows[-1] == full.placers["default-scheduler"].choose(full.memo.info(obj))
+        for engine in engines if rows[-1] >= 0 else ():
+            engine.add_pod(pod(f"p{index}", *requests, on=f"n{rows[-1]}"))
+            if index % 100 == 0:
+                engine.remove_node(f"n{rows[-1]}")
+    assert min(rows) == -1 and len(set(rows)) > 400
+
+
 @pytest.mark.parametrize("when", [REQUIRED, PREFERRED, "DoNotSchedule"])
 def test_one_application_on_hundreds_of_nodes(kernels, when):
     term = {"topologyKey": HOST, "labelSelector": {"matchLabels": {"app": "a"}}}

@@ -21,8 +21,7 @@ from kubesim._core.scheduler.wording cimport Wording
 from numpy import bool_ as BOOL, empty
 
 cdef enum:  # in place of a row
-    NO_FIT = -1
-    NO_SCAN = -2  # the amounts are too large for the compiled pass
+    NO_FIT = -1  # -2: the amounts are too large for the compiled pass
 
 
 cdef class DirectCycle(Shortcut):
@@ -95,12 +94,7 @@ cdef class DirectCycle(Shortcut):
         return plan
 
     cdef Py_ssize_t choose(self, PodInfo info, tuple plan) except -3:
-        cdef Scan scan = plan[0]
-        if not scan.start(info.facts.demand, info.facts.demand):
-            return NO_SCAN
-        scan.apply(plan[1])
-        scan.apply(plan[2])
-        return scan.select()
+        return (<Scan> plan[0]).choose(info.facts.demand, plan[1], plan[2])
 
     cdef bint reject(self, QueuedPod queued) except -1:
         """Requeue and report a Pod that fits nowhere, unless it could preempt."""

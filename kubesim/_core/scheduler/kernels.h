@@ -11,7 +11,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-enum { BLOCK_ROWS = 64, LANES_MAX = 4, TERMS_MAX = 60, SCORE_MAX = 100 };
+enum { BLOCK_ROWS = 64, LANES_MAX = 4, TERMS_MAX = 60, MASKS_MAX = 4, SCORE_MAX = 100 };
 enum { LEAST_ALLOCATED, MOST_ALLOCATED, CAPACITY_RATIO };
 
 /* One resource: its two node columns, and the Pod's request. */
@@ -32,6 +32,28 @@ typedef struct {
     double shape[SCORE_MAX + 1]; /* CAPACITY_RATIO: the score of each utilization */
 } Query;
 
+static inline int is_same(const Term *one, const Term *other) { return one->used == other->used && one->request == other->request; }
+
+/* Whether both scores see the same two amounts. */
+static inline int is_shared(const Query *query) {
+    return query->is_pair && is_same(query->allocation, query->balance) && is_same(query->allocation + 1, query->balance + 1);
+}
+
+/* Whether, in addition, exactly these must fit, and they have equal weights: as for most Pods under the default profile. */
+static inline int is_usual(const Query *query) {
+    return is_shared(query) && query->fit_count == 2 && is_same(query->fit, query->balance) && is_same(query->fit + 1, query->balance + 1)
+        && query->allocation[0].weight == query->allocation[1].weight && query->balance_weight > 0;
+}
+
+/* The search for the best rows of a usual query, by float32 upper bounds of their totals. */
+typedef struct {
+    const float *used[2];            /* in percent; INFINITY on rows that take no Pod */
+    const float *percent[2];         /* of one unit */
+    float *bounds;                   /* scratch space, one per row */
+    const uint8_t *masks[MASKS_MAX]; /* rejected rows */
+    int mask_count, needs_ties;
+} Search;
+
 /* weight * floor(outer * ((offset + slope * clamp(round(raw), low, high)) / divisor)) */
 typedef struct {
     double weight, outer, offset, slope, divisor, low, high;
@@ -40,6 +62,7 @@ typedef struct {
 typedef struct {
     const char *name;
     void (*resources)(const Query *, double *out, ptrdiff_t start, ptrdiff_t end);
+    void (*search)(const Query *, const Search *, double *totals, double *maxima, ptrdiff_t size);
     void (*base)(const Query *, double *out, ptrdiff_t start, ptrdiff_t end);
     void (*reject)(double *totals, const uint8_t *is_rejected, ptrdiff_t size);
     void (*keep_between)(double *totals, const double *values, double low, double high, ptrdiff_t size);
@@ -58,6 +81,9 @@ typedef struct {
 #define SPLAT(x) ((vec){(x), (x)})
 #define WIDEN(bytes) ((mask){(bytes)[0], (bytes)[1]})
 #define SELECT(m, a, b) ((vec)(((mask)(m) & (mask)(a)) | (~(mask)(m) & (mask)(b))))
+#define ANY(m) ((m)[0] | (m)[1] | (m)[2] | (m)[3])
+#define NARROW(bytes) ((fmask){(bytes)[0], (bytes)[1], (bytes)[2], (bytes)[3]})
+#define FHIGHER(a, b) ((fvec)((((a) > (b)) & (fmask)(a)) | (~((a) > (b)) & (fmask)(b))))
 #define SQRT(a) ((vec){sqrt((a)[0]), sqrt((a)[1])})
 #define LOWER(a, b) SELECT((a) < (b), a, b)
 #define HIGHER(a, b) SELECT((a) > (b), a, b)
@@ -75,6 +101,9 @@ typedef int32_t FourBytes __attribute__((aligned(1), may_alias));
 #define SPLAT(x) _mm256_set1_pd(x)
 #define WIDEN(bytes) ((mask)_mm256_cvtepu8_epi64(_mm_cvtsi32_si128(*(const FourBytes *)(bytes))))
 #define SELECT(m, a, b) _mm256_blendv_pd(b, a, (vec)(m))
+#define ANY(m) _mm256_movemask_ps((fvec)(m))
+#define NARROW(bytes) ((fmask)_mm256_cvtepu8_epi32(_mm_loadl_epi64((const __m128i *)(bytes))))
+#define FHIGHER(a, b) _mm256_max_ps(a, b)
 #define SQRT(a) _mm256_sqrt_pd(a)
 #define LOWER(a, b) _mm256_min_pd(a, b)
 #define HIGHER(a, b) _mm256_max_pd(a, b)

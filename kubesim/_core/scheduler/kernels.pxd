@@ -4,7 +4,7 @@ from libc.stdint cimport uint8_t
 
 cdef extern from "kernels.h":
     enum:
-        BLOCK_ROWS, LANES_MAX, TERMS_MAX, SCORE_MAX, LEAST_ALLOCATED, MOST_ALLOCATED, CAPACITY_RATIO
+        BLOCK_ROWS, LANES_MAX, TERMS_MAX, MASKS_MAX, SCORE_MAX, LEAST_ALLOCATED, MOST_ALLOCATED, CAPACITY_RATIO
 
     ctypedef struct Term:
         const double *allocatable
@@ -21,12 +21,20 @@ cdef extern from "kernels.h":
         Term *balance
         double *shape
 
+    ctypedef struct Search:
+        const float *used[2]
+        const float *percent[2]
+        float *bounds
+        const uint8_t **masks
+        int mask_count, needs_ties
+
     ctypedef struct Scale:
         double weight, outer, offset, slope, divisor, low, high
 
     ctypedef struct Kernels:
         const char *name
         void (*resources)(const Query *, double *, ptrdiff_t, ptrdiff_t) noexcept
+        void (*search)(const Query *, const Search *, double *, double *, ptrdiff_t) noexcept
         void (*base)(const Query *, double *, ptrdiff_t, ptrdiff_t) noexcept
         void (*reject)(double *, const uint8_t *, ptrdiff_t) noexcept
         void (*keep_between)(double *, const double *, double, double, ptrdiff_t) noexcept
@@ -36,4 +44,5 @@ cdef extern from "kernels.h":
         void (*block_maxima)(const double *, double *, ptrdiff_t) noexcept
         ptrdiff_t (*count_equal)(const double *, double, ptrdiff_t) noexcept
 
+    bint is_usual(const Query *query)
     const Kernels *choose_kernels(int is_portable)

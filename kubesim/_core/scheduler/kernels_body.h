@@ -93,7 +93,8 @@ static TARGET void NAME(any_resources)(const Query *query, double *restrict out,
 /* Two resources that every node has, with two divisions in place of five where both scores see the same amounts (is_shared).
  * 100 * fraction is within 2^-45 of the true value, and a true value that is no integer is at least 1 / allocatable > 2^-43 from the
  * next one. Adding 2^-44 before the floor therefore gives the integer quotient. */
-INLINE void NAME(two_resources)(const Query *query, int is_shared, int fit_count, double *restrict out, ptrdiff_t start, ptrdiff_t end) {
+INLINE void NAME(two_resources)(const Query *query, double *restrict out, ptrdiff_t start, ptrdiff_t end) {
+    const int shares = is_shared(query);
     const Term first = query->balance[0], second = query->balance[1], *scored = query->allocation;
     const int is_least = query->strategy == LEAST_ALLOCATED;
     const double slope = is_least ? -100.0 : 100.0, offset = (is_least ? 100.0 : 0.0) + 0x1p-44;
@@ -102,7 +103,7 @@ INLINE void NAME(two_resources)(const Query *query, int is_shared, int fit_count
     for (ptrdiff_t row = start; row < end; row += LANES) {
         vec one = NAME(fraction)(&first, first.request, row), other = NAME(fraction)(&second, second.request, row);
         vec after = (1.0 - (vec)((mask)(one - other) & INT64_MAX) * 0.5) * 100.0;
-        if (!is_shared) {
+        if (!shares) {
             one = NAME(fraction)(&scored[0], scored[0].request, row);
             other = NAME(fraction)(&scored[1], scored[1].request, row);
         }
@@ -110,20 +111,34 @@ INLINE void NAME(two_resources)(const Query *query, int is_shared, int fit_count
         other = other * slope + offset;
         vec mean = FLOOR(one) * share0 + (FLOOR(other) * share1 + margin); /* the margin absorbs the rounding of the shares */
         vec total = FLOOR(mean) * query->allocation_weight + NAME(balance_gain)(query, FLOOR(after), row);
-        AT(out, row) = SELECT(NAME(is_short)(query, fit_count, row), CLOSED, total);
+        AT(out, row) = SELECT(NAME(is_short)(query, query->fit_count, row), CLOSED, total);
+    }
+}
+
+/* The same for the usual Pod: both scores and the fit see the same two amounts, and the resources have equal weights.
+ * A fraction exceeds 1 exactly where the Pod does not fit, and an infinite base closes its row by itself. */
+INLINE void NAME(usual_resources)(const Query *query, double *restrict out, ptrdiff_t start, ptrdiff_t end) {
+    const Term first = query->balance[0], second = query->balance[1];
+    const int is_least = query->strategy == LEAST_ALLOCATED;
+    const double slope = is_least ? -100.0 : 100.0, offset = (is_least ? 100.0 : 0.0) + 0x1p-44;
+    for (ptrdiff_t row = start; row < end; row += LANES) {
+        vec one = (AT(first.used, row) + first.request) / AT(first.allocatable, row);
+        vec other = (AT(second.used, row) + second.request) / AT(second.allocatable, row);
+        vec after = (1.0 - (vec)((mask)(one - other) & INT64_MAX) * 0.5) * 100.0;
+        mask is_short = (mask)(HIGHER(one, other) > SPLAT(1.0));
+        one = one * slope + offset;
+        other = other * slope + offset;
+        vec mean = (FLOOR(one) + FLOOR(other)) * 0.5;
+        vec total = FLOOR(mean) * query->allocation_weight + NAME(balance_gain)(query, FLOOR(after), row);
+        AT(out, row) = SELECT(is_short, CLOSED, total);
     }
 }
 
 /* Fit and both resource scores. */
 static TARGET void NAME(resources)(const Query *restrict query, double *restrict out, ptrdiff_t start, ptrdiff_t end) {
-    int is_shared = query->is_pair;
-    for (int index = 0; is_shared && index < 2; index++) {
-        const Term *scored = &query->allocation[index], *balanced = &query->balance[index];
-        is_shared = scored->used == balanced->used && scored->request == balanced->request;
-    }
     if (!query->is_pair) NAME(any_resources)(query, out, start, end);
-    else if (is_shared && query->fit_count == 2) NAME(two_resources)(query, 1, 2, out, start, end); /* constants unroll the loop */
-    else NAME(two_resources)(query, is_shared, query->fit_count, out, start, end);
+    else if (is_usual(query)) NAME(usual_resources)(query, out, start, end);
+    else NAME(two_resources)(query, out, start, end);
 }
 
 /* The part of the resource pass that does not depend on the Pod's requests. */
@@ -194,8 +209,10 @@ static TARGET ptrdiff_t NAME(count_equal)(const double *totals, double value, pt
     return count;
 }
 
+#include "kernels_search.h"
+
 static const Kernels NAME(kernels) = {
-    LABEL, NAME(resources), NAME(base), NAME(reject), NAME(keep_between),
+    LABEL, NAME(resources), NAME(search), NAME(base), NAME(reject), NAME(keep_between),
     NAME(add), NAME(add_scaled), NAME(extremes), NAME(block_maxima), NAME(count_equal),
 };
 
@@ -212,6 +229,9 @@ static const Kernels NAME(kernels) = {
 #undef SPLAT
 #undef WIDEN
 #undef SELECT
+#undef ANY
+#undef NARROW
+#undef FHIGHER
 #undef SQRT
 #undef LOWER
 #undef HIGHER

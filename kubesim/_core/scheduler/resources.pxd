@@ -1,6 +1,6 @@
 from libc.stdint cimport int64_t, uint32_t
 
-from kubesim._core.scheduler.kernels cimport Kernels, Query, Term
+from kubesim._core.scheduler.kernels cimport Kernels, Query, Search, Term
 from kubesim._core.scheduler.placement cimport Demand, Rows
 
 cdef enum:
@@ -25,6 +25,8 @@ cdef class Resource:
 cdef class ResourceScores:
     cdef const Kernels *kernels
     cdef Query query
+    cdef Search search
+    cdef float[:, ::1] percents_5N  # the arrays of ``search``; None until the first one
     cdef Rows rows
     cdef Py_ssize_t capacity
     cdef Py_ssize_t size  # whole blocks up to the last row that ever had a node
@@ -38,7 +40,11 @@ cdef class ResourceScores:
 
     cdef int sync(self) except -1
     cdef void copy_row(self, Py_ssize_t row) noexcept
+    cdef void copy_percents(self, Py_ssize_t row) noexcept
     cdef int prepare(self, Demand demand, Demand fitted, Column once) except -1
+    cdef int set_query(self, Demand demand, Demand fitted, Column once) except -1
+    cdef void score(self) noexcept
+    cdef bint can_search(self) except -1
     cdef Resource set_term(self, Term *term, Py_ssize_t column, int64_t request, double limit)
     cdef int set_allocation(self, Demand demand) except -1
     cdef int set_balance(self, Demand demand) except -1

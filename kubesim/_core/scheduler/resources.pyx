@@ -12,6 +12,7 @@ from libc.stdint cimport int64_t, uint32_t, uint64_t
 
 from kubesim._core.scheduler.kernels cimport (
     BLOCK_ROWS, CAPACITY_RATIO, LANES_MAX, LEAST_ALLOCATED, MOST_ALLOCATED, SCORE_MAX, TERMS_MAX, Query, Term, choose_kernels,
+    is_usual,
 )
 from kubesim._core.scheduler.placement cimport RING_SIZE, Demand, Rows
 
@@ -25,6 +26,7 @@ cdef enum:
     RECENT_MAX = 128
     RECURRING = 2          # requests that came again so often while they were recent get a column
     CHANGED_SHARE = 16     # with more changes than one per this many rows, a full pass is cheaper
+    SEARCH_ROWS_MIN = 512  # with fewer, a full pass is about as cheap as a search
     LINE_BYTES = 64
 
 # The amounts up to which float64 gives upstream's int64 results: in sums, in products with 100, and in ``two_resources``.
@@ -83,7 +85,7 @@ cdef class ResourceScores:
         self.rows = rows
         self.allocated, self.balanced, self.resources = [(column, float(weight)) for column, weight in allocated], list(balanced), []
         self.slots, self.scratch = Column(self.capacity, -INFINITY), Column(self.capacity, -INFINITY)
-        self.recent, self.bases = {}, {}
+        self.recent, self.bases, self.percents_5N = {}, {}, None
         self.query.slots = self.slots.values
         self.query.strategy = strategy
         self.query.allocation_weight, self.query.balance_weight = allocation_weight, balance_weight
@@ -119,6 +121,7 @@ cdef class ResourceScores:
         cdef Py_ssize_t column
         if not rows.alive_N[row]:
             self.slots.values[row] = -INFINITY
+            self.copy_percents(row)
             return
         self.size = max(self.size, (row // BLOCK_ROWS + 1) * BLOCK_ROWS)
         self.slots.values[row] = rows.count_max_N[row] - rows.count_N[row]
@@ -130,16 +133,53 @@ cdef class ResourceScores:
             if column < NOMINAL_COLUMNS:
                 resource.store(resource.nominal, row, rows.nominal_used_N2[row, column])
                 resource.nominal_differs |= rows.nominal_used_N2[row, column] != rows.used_NR[row, column]
+        self.copy_percents(row)
+
+    cdef void copy_percents(self, Py_ssize_t row) noexcept:
+        cdef Py_ssize_t column
+        cdef bint is_open = self.slots.values[row] >= 1
+        for column in range(NOMINAL_COLUMNS if self.search.bounds else 0):
+            percent = 100.0 / max(self.rows.allocatable_NR[row, column], 1)
+            self.percents_5N[column, row] = self.rows.used_NR[row, column] * percent if is_open else INFINITY
+            self.percents_5N[NOMINAL_COLUMNS + column, row] = percent
+
+    cdef bint can_search(self) except -1:
+        """Whether ``Kernels.search`` applies to the query, and pays."""
+        cdef Py_ssize_t column, row
+        if self.size < SEARCH_ROWS_MIN or not is_usual(&self.query):
+            return False
+        for column in range(NOMINAL_COLUMNS):
+            if self.query.fit[column].used != (<Resource> self.resources[column]).used.values:
+                return False
+        if not self.search.bounds:
+            self.percents_5N = np.empty((2 * NOMINAL_COLUMNS + 1, self.capacity), np.float32)
+            for column in range(NOMINAL_COLUMNS):
+                self.search.used[column] = &self.percents_5N[column, 0]
+                self.search.percent[column] = &self.percents_5N[NOMINAL_COLUMNS + column, 0]
+            self.search.bounds = &self.percents_5N[2 * NOMINAL_COLUMNS, 0]
+            for row in range(self.capacity):
+                self.copy_percents(row)
+        return True
 
     cdef int prepare(self, Demand demand, Demand fitted, Column once) except -1:
         """Bring ``current`` up to date for a Pod; false when float64 would not be exact.
 
         ``fitted``: what must fit, None for nothing. ``once``: a column of the caller, used for requests that have not recurred.
         """
+        if self.set_query(demand, fitted, once):
+            self.score()
+        return self.is_exact
+
+    cdef void score(self) noexcept:
+        compute(self, self.current, self.kernels.resources)
+
+    cdef int set_query(self, Demand demand, Demand fitted, Column once) except -1:
+        """``prepare`` up to the pass itself."""
         cdef Query *query = &self.query
         cdef Py_ssize_t index
         self.sync()
         if max(len(self.allocated), len(self.balanced)) > TERMS_MAX:
+            self.is_exact = False
             return False
         self.is_exact = True
         query.slots_min = -DBL_MAX if fitted is None else 1
@@ -151,7 +191,6 @@ cdef class ResourceScores:
         if self.is_exact:
             self.current = self.column_for(demand, once)
             compute(self, self.base, self.kernels.base)
-            compute(self, self.current, self.kernels.resources)
         return self.is_exact
 
     @cython.boundscheck(True)

@@ -1,4 +1,4 @@
-from libc.stdint cimport int32_t
+from libc.stdint cimport int32_t, uint8_t
 
 from kubesim._core.kernel.random cimport Stream
 from kubesim._core.scheduler.counts cimport Counts, Tally, Topology
@@ -11,6 +11,7 @@ cdef class Step:
     cdef bint is_static  # a placement changes its result only by making the row infeasible
 
     cdef int apply(self, Scan scan) except -1
+    cdef const uint8_t *mask(self, Scan scan) except? NULL
 
 
 cdef class Scan:
@@ -28,6 +29,9 @@ cdef class Scan:
     cpdef bint start(self, Demand demand, Demand fitted, bint repeats=*) except -1
     cpdef int apply(self, tuple steps) except -1
     cpdef Py_ssize_t select(self) noexcept
+    cpdef Py_ssize_t choose(self, Demand demand, tuple filters, tuple later) except -3
+    cdef bint set_masks(self, tuple filters) except -1
+    cdef void take_totals(self) noexcept
     cdef Py_ssize_t draw(self) noexcept
     cdef int expect_rows(self, Py_ssize_t count) except -1
     cdef Tally tally(self, Counts counts, Topology topology)

@@ -5,12 +5,12 @@ differ from upstream's by a constant. The reference implementation is ``kubesim.
 """
 
 from libc.math cimport INFINITY
-from libc.stdint cimport int32_t
+from libc.stdint cimport int32_t, uint8_t
 from libc.string cimport memcpy, memset
 
 from kubesim._core.kernel.random cimport Stream
 from kubesim._core.scheduler.counts cimport Counts, Tally, Topology
-from kubesim._core.scheduler.kernels cimport BLOCK_ROWS
+from kubesim._core.scheduler.kernels cimport BLOCK_ROWS, MASKS_MAX, Search
 from kubesim._core.scheduler.placement cimport Demand
 from kubesim._core.scheduler.resources cimport Column, ResourceScores
 
@@ -25,6 +25,10 @@ cdef class Step:
 
     cdef int apply(self, Scan scan) except -1:
         raise NotImplementedError
+
+    cdef const uint8_t *mask(self, Scan scan) except? NULL:
+        """The rows that it closes, if that is all it does and they are known beforehand."""
+        return NULL
 
 
 cdef class Scan:
@@ -52,10 +56,13 @@ cdef class Scan:
             raise TypeError("demand: expected a Demand, got None")
         if not self.resources.prepare(demand, fitted, None if repeats else self.totals):
             return False
+        self.take_totals()
+        return True
+
+    cdef void take_totals(self) noexcept:
         self.size, self.tally_count = self.resources.size, 0
         if self.resources.current is not self.totals:
             memcpy(self.totals.values, self.resources.current.values, self.size * sizeof(double))
-        return True
 
     def start_with(self, feasible_rows):
         """Begin a cycle with these rows at zero."""
@@ -75,6 +82,39 @@ cdef class Scan:
         self.kernels.block_maxima(self.totals.values, self.maxima.values, self.size)
         memset(&self.ties[0], 0, self.ties.shape[0] * sizeof(int32_t))
         return self.draw()
+
+    cpdef Py_ssize_t choose(self, Demand demand, tuple filters, tuple later) except -3:
+        """``start``, the steps and ``select`` for a Pod whose requests must all fit; -2 if ``start`` would refuse it.
+
+        Where the resource scores alone decide, only the rows that may win are scored, so ``totals_N`` is undefined afterwards.
+        """
+        cdef ResourceScores resources = self.resources
+        if demand is None:
+            raise TypeError("demand: expected a Demand, got None")
+        if not resources.set_query(demand, demand, self.totals):
+            return -2
+        if not later and resources.current is self.totals and resources.can_search() and self.set_masks(filters):
+            self.size, resources.search.needs_ties = resources.size, self.stream is not None
+            self.kernels.search(&resources.query, &resources.search, self.totals.values, self.maxima.values, self.size)
+            memset(&self.ties[0], 0, self.ties.shape[0] * sizeof(int32_t))
+            return self.draw()
+        resources.score()
+        self.take_totals()
+        self.apply(filters)
+        self.apply(later)
+        return self.select()
+
+    cdef bint set_masks(self, tuple filters) except -1:
+        """Give the filters to the search; false unless they are a few masks."""
+        cdef Search *search = &self.resources.search
+        search.mask_count = 0
+        for step in filters:
+            mask = (<Step?> step).mask(self)
+            if not mask or search.mask_count == MASKS_MAX:
+                return False
+            search.masks[search.mask_count] = mask
+            search.mask_count += 1
+        return True
 
     cdef Py_ssize_t draw(self) noexcept:
         """One of the best rows, from the maxima of the blocks."""

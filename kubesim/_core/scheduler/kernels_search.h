@@ -1,0 +1,71 @@
+/* The search for the best rows, included by kernels_body.h. A cheap pass bounds every total from above, and only the rows whose bound
+ * reaches the best total so far are scored. The result is that of the full pass. */
+
+#define fvec NAME(fvec)
+#define fmask NAME(fmask)
+#define GROUP_ROWS (2 * LANES)
+#define FAT(array, row) (*(fvec *)((array) + (row)))
+#define FABS(a) ((fvec)((fmask)(a) & INT32_MAX))
+#define FSPLAT(x) ((fvec){0} + (float)(x))
+
+typedef float fvec __attribute__((vector_size(8 * LANES), aligned(4)));
+typedef int32_t fmask __attribute__((vector_size(8 * LANES), aligned(4)));
+
+/* The total of usual_resources without its floors, which only lower it. The floor of the base raises it by less than half a point, and
+ * float32 errs by less than a tenth of SLACK. Each block's highest bound goes to `maxima`. */
+INLINE void NAME(bound_totals)(const Query *query, const Search *given, double *maxima, ptrdiff_t size) {
+    const Search search = *given;
+    const float SLACK = 0x1p-10f, first = query->balance[0].request, second = query->balance[1].request;
+    const int is_least = query->strategy == LEAST_ALLOCATED;
+    const float slope = query->allocation_weight * (is_least ? -0.5 : 0.5), gain = query->balance_weight * 0.25;
+    const float offset = query->allocation_weight * ((is_least ? 100.0 : 0.0) + SLACK) + query->balance_weight * (0.5 + SLACK);
+    for (ptrdiff_t start = 0; start < size; start += BLOCK_ROWS) {
+        fvec high = FSPLAT(-INFINITY);
+        for (ptrdiff_t row = start; row < start + BLOCK_ROWS; row += GROUP_ROWS) {
+            fvec one = FAT(search.used[0], row), other = FAT(search.used[1], row), before = FABS(one - other);
+            one += FAT(search.percent[0], row) * first;
+            other += FAT(search.percent[1], row) * second;
+            fvec bound = (one + other) * slope + ((before - FABS(one - other)) * gain + offset);
+            fmask is_open = FHIGHER(one, other) < FSPLAT(100.0f + SLACK);
+            for (int index = 0; index < search.mask_count; index++) is_open &= NARROW(search.masks[index] + row) == 0;
+            FAT(search.bounds, row) = bound = (fvec)((fmask)bound | ~is_open); /* NaN loses every comparison */
+            high = FHIGHER(bound, high);
+        }
+        float maximum = high[0];
+        for (int lane = 1; lane < GROUP_ROWS; lane++) maximum = high[lane] > maximum ? high[lane] : maximum;
+        *maxima++ = maximum;
+    }
+}
+
+/* The totals of the rows in a block whose bound reaches `least`, -INFINITY on most others, and their maximum. */
+INLINE double NAME(score_block)(const Query *query, const Search *search, double *totals, ptrdiff_t start, double least) {
+    for (ptrdiff_t row = start; row < start + BLOCK_ROWS; row += GROUP_ROWS) {
+        if (ANY(FAT(search->bounds, row) >= FSPLAT(least))) NAME(usual_resources)(query, totals, row, row + GROUP_ROWS);
+        else AT(totals, row) = AT(totals, row + LANES) = CLOSED;
+    }
+    for (int index = 0; index < search->mask_count; index++) NAME(reject)(totals + start, search->masks[index] + start, BLOCK_ROWS);
+    double maximum;
+    NAME(block_maxima)(totals + start, &maximum, BLOCK_ROWS);
+    return maximum;
+}
+
+/* Leave `maxima` and `totals` such that the best rows are those of the full pass: all, or without needs_ties at least the first. */
+static TARGET void NAME(search)(const Query *query, const Search *search, double *totals, double *maxima, ptrdiff_t size) {
+    ptrdiff_t top = 0, block_count = size / BLOCK_ROWS;
+    NAME(bound_totals)(query, search, maxima, size);
+    for (ptrdiff_t block = 1; block < block_count; block++) top = maxima[block] > maxima[top] ? block : top;
+    if (maxima[top] == -INFINITY) return;
+    double least = NAME(score_block)(query, search, totals, top * BLOCK_ROWS, maxima[top]); /* some row has this total */
+    for (ptrdiff_t block = 0; block < block_count; block++) {
+        int is_candidate = maxima[block] >= least && maxima[block] > -INFINITY;
+        maxima[block] = is_candidate ? NAME(score_block)(query, search, totals, block * BLOCK_ROWS, least) : -INFINITY;
+        if (maxima[block] >= least) least = maxima[block] + !search->needs_ties; /* totals are integers */
+    }
+}
+
+#undef fvec
+#undef fmask
+#undef GROUP_ROWS
+#undef FAT
+#undef FABS
+#undef FSPLAT
