@@ -27,6 +27,7 @@ class Fleet:
     Attributes:
         types: The index of each pool, by name.
         sizes: The nodes of each pool, with those that are starting or being removed.
+        on_change: Called with each node that comes (True) or goes.
         ready_ns: When each launched node became ready.
     """
 
@@ -41,6 +42,7 @@ class Fleet:
         self.deleted: set[str] = set()  # by us, and not yet seen to be gone
         self._lifetimes = self.history.lifetimes
         self._name_count = 0
+        self.on_change: list[Callable[[Node, bool], object]] = []
         self.version = 0  # moves when a node comes or goes
 
     def adopt(self, node: Node, offering: Offering | None) -> None:
@@ -50,6 +52,8 @@ class Fleet:
             price = offering.price
         node.offering = offering
         self.version += 1
+        for listener in self.on_change:
+            listener(node, True)
         self.sizes[offering.pool.name if offering else ""] += 1
         self.view.columns.price_N[node.row] = offering.price if offering and (price is None or not self.cloud.has_prices) else price or 0
         self.view.columns.is_spot_N[node.row] = offering is not None and offering.capacity_type == SPOT
@@ -60,6 +64,8 @@ class Fleet:
         """A node is gone."""
         self.sizes[node.offering.pool.name if node.offering else ""] -= 1
         self.version += 1
+        for listener in self.on_change:
+            listener(node, False)
         lifetime = self._lifetimes[node.name]
         lifetime.end_ns = lifetime.end_ns or self.kernel.now_ns
         self.starting.discard(node.name)

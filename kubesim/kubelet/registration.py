@@ -28,6 +28,12 @@ INSTANTS_MAX = 16
 
 def complete_node(node: Object, index: int, capacity: Mapping[str, str], version: str, now_ns: int) -> Object:
     """A Node as its kubelet registers it: what ``node`` leaves open is filled in. Raises ValueError without a name."""
+    named = with_identity(node, index)
+    return {**named, "status": node_status(node.get("status") or {}, named["metadata"]["name"], index, capacity, version, now_ns)}
+
+
+def with_identity(node: Object, index: int) -> Object:
+    """``complete_node`` without the status."""
     metadata = node.get("metadata") or {}
     name = metadata.get("name")
     if not name:
@@ -39,8 +45,7 @@ def complete_node(node: Object, index: int, capacity: Mapping[str, str], version
         "beta.kubernetes.io/arch": "amd64", "beta.kubernetes.io/os": "linux", "kubernetes.io/arch": "amd64",
         "kubernetes.io/hostname": name, "kubernetes.io/os": "linux", **(metadata.get("labels") or {}),
     }  # fmt: skip
-    status = node_status(node.get("status") or {}, name, index, capacity, version, now_ns)
-    return {"apiVersion": "v1", "kind": "Node", "metadata": {**metadata, "labels": labels}, "spec": spec, "status": status}
+    return {"apiVersion": "v1", "kind": "Node", "metadata": {**metadata, "labels": labels}, "spec": spec}
 
 
 def node_status(known: Object, name: str, index: int, capacity: Mapping[str, str], version: str, now_ns: int) -> Object:

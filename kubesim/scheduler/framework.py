@@ -71,10 +71,10 @@ class Framework:
         self.pre_filter = self._of("preFilter")
         self.filter = with_stand_ins(self._of("filter"), self.pre_filter, FILTER_ERRORS)
         self.pre_filter += [plugin for plugin in self.filter if "preFilter" in plugin.extends and plugin not in self.pre_filter]
-        self.verdicts = SharedVerdicts(handle.table, self.filter)
         self.post_filter = self._of("postFilter")
         self.pre_score = self._of("preScore")
         self.score = with_stand_ins(self._of("score"), self.pre_score, SCORE_ERRORS)
+        self.verdicts = SharedVerdicts(handle.table, self.filter, {plugin: self.weights[plugin.name] for plugin in self.score})
         self.queue_sort = next(iter(self._of("queueSort")), None)
         self.reserve = self._of("reserve")
         self.permit = self._of("permit")

@@ -1,19 +1,20 @@
-"""What the filters that read only node rules and Node objects say about each row. All Pods with one set of rules share it.
+"""What the filters and scores that read only node rules and Node objects say about each row, for one set of rules.
 
 A changed node is judged alone, so a cluster whose nodes come and go does not pay for all of them each time. ``Placer.check`` compares
 the result with the plugins' numpy methods. Dimension key: N rows of the node table, up to its capacity.
 """
 
 from collections import Counter
-from collections.abc import Hashable, Iterable, Iterator
+from collections.abc import Hashable, Iterable, Iterator, Mapping
 from typing import Any
 
 import numpy as np
 
-from kubesim._core.scheduler.steps import Reject
+from kubesim._core.scheduler.scan import Step
+from kubesim._core.scheduler.steps import Reject, Score
 from kubesim._core.scheduler.verdicts import Mask
 from kubesim.api.memo import make_room
-from kubesim.scheduler.contract import Plugin, Prepared, Rejection
+from kubesim.scheduler.contract import Normalization, Plugin, Prepared, Rejection, Skip
 from kubesim.scheduler.node_table import NodeTable
 from kubesim.scheduler.plugins.node_affinity import NodeAffinity
 from kubesim.scheduler.plugins.node_unschedulable import NodeUnschedulable
@@ -27,18 +28,36 @@ CHANGED_ROWS_MAX = 16  # beyond this, one vector pass is cheaper than asking row
 OPEN, NO_NODE, CODES = 0, -1, 256
 
 
+class _RawScores:
+    """One plugin's scores before they are normalized."""
+
+    def __init__(self, plugin: Plugin, state: Any, weight: int, table: NodeTable) -> None:
+        self._plugin, self._state = plugin, state
+        self._raw_N = np.zeros(table.capacity)
+        self._raw_N[: table.row_count] = plugin.score(state, None)
+        self.nonzero_count = int(np.count_nonzero(self._raw_N))
+        self.step = Score(self._raw_N, -weight if plugin.normalization is Normalization.REVERSED else weight, True)
+
+    def update(self, row: int) -> None:
+        old, new = self._raw_N.item(row), self._plugin.score_row(self._state, row)
+        if old != new:
+            self._raw_N[row] = new
+            self.nonzero_count += bool(new) - bool(old)
+
+
 class NodeVerdicts(Mask):
     """The verdicts for one set of node rules, as of the last ``refresh``. The arrays change in place until the table grows.
 
     Attributes:
         open_N: The nodes that all of the filters allow.
         closed_count: The number of the other nodes.
-        step: Closes those in a compiled cycle.
     """
 
-    def __init__(self, table: NodeTable, plugins: Iterable[Plugin], pod: PodInfo) -> None:
+    def __init__(self, table: NodeTable, filters: Iterable[Plugin], weights: Mapping[Plugin, int], pod: PodInfo) -> None:
         self._table = table
-        prepared = [(plugin, plugin.pre_filter(pod)) for plugin in plugins]
+        states = [(plugin, plugin.pre_score(pod, table.index(None)), weight) for plugin, weight in weights.items()]
+        self._scoring = [each for each in states if not isinstance(each[1], Skip)]
+        prepared = [(plugin, plugin.pre_filter(pod)) for plugin in filters]
         self._filters = [(plugin, outcome.state) for plugin, outcome in prepared if isinstance(outcome, Prepared)]
         self._is_refused = any(isinstance(outcome, Rejection) for _, outcome in prepared)
         self._judge_all()
@@ -52,7 +71,9 @@ class NodeVerdicts(Mask):
         if rows is None or len(rows) > CHANGED_ROWS_MAX or len(self._verdicts) != table.capacity:
             self._judge_all()
             return
-        for row in rows:
+        for row in set(rows):
+            for scores in self._scores:
+                scores.update(row)
             old, new = self._verdicts[row], self._judge(row)
             if old != new:
                 self._verdicts[row], self.open_N[row], self._closed_N[row] = new, new == OPEN, new != OPEN
@@ -80,8 +101,12 @@ class NodeVerdicts(Mask):
         self._closed_N = ~self.open_N
         closed = verdict_N[verdict_N > OPEN].tolist()
         self._counts, self.closed_count = Counter(closed), len(closed)
-        self.step = Reject(self._closed_N)
+        self._reject, self._scores = Reject(self._closed_N), [_RawScores(*each, table) for each in self._scoring]
         self.bind(self.open_N)
+
+    def steps(self) -> tuple[tuple[Step, ...], tuple[Step, ...]]:
+        """The filters and the scores of a compiled cycle, without those that would change nothing."""
+        return (self._reject,) * bool(self.closed_count), tuple(each.step for each in self._scores if each.nonzero_count)
 
     def rejections(self) -> Iterator[tuple[str, Rejection, int]]:
         """Each rejection with its plugin and its number of nodes."""
@@ -92,11 +117,12 @@ class NodeVerdicts(Mask):
 
 
 class SharedVerdicts:
-    """The cache of one profile with these filters; at most ``RULES_MAX`` sets of rules, the oldest out first."""
+    """The cache of one profile with these filters and weights of scores; at most ``RULES_MAX`` sets of rules, the oldest out first."""
 
-    def __init__(self, table: NodeTable, filters: Iterable[Plugin]) -> None:
+    def __init__(self, table: NodeTable, filters: Iterable[Plugin], weights: Mapping[Plugin, int]) -> None:
         self._table = table
-        self.plugins = [plugin for plugin in filters if type(plugin) in BY_RULES]
+        self._filters = [plugin for plugin in filters if type(plugin) in BY_RULES]
+        self._weights = {plugin: weight for plugin, weight in weights.items() if type(plugin) in BY_RULES}
         self._known: dict[Hashable, NodeVerdicts] = {}
 
     def of(self, pod: PodInfo) -> NodeVerdicts:
@@ -104,7 +130,7 @@ class SharedVerdicts:
         table, found = self._table, self._known.get(pod.facts.node_rules)
         if found is None:
             make_room(self._known, RULES_MAX)
-            found = self._known[pod.facts.node_rules] = NodeVerdicts(table, self.plugins, pod)
+            found = self._known[pod.facts.node_rules] = NodeVerdicts(table, self._filters, self._weights, pod)
         elif found.position != table.node_log.end or len(found.open_N) != table.capacity:
             found.refresh()
         return found

@@ -3,7 +3,7 @@
 A plugin takes part in one of four ways:
 
 1. NodeResourcesFit and NodeResourcesBalancedAllocation are the fused resource pass.
-2. The plugins that read only ``NodeRules`` give steps that are cached per set of rules.
+2. The plugins that read only ``NodeRules`` give steps that are kept per set of rules (``node_verdicts``).
 3. A plugin with ``group_filters`` or ``group_scores`` gives its own steps, over sparse counts and cached domains. Those of spreading,
    Pod affinity and images are cached per Pod template.
 4. Any other plugin is called through its numpy methods, and its cached results become a mask or an addend.
@@ -112,8 +112,7 @@ class Planner:
     def _by_rules(self, pod: PodInfo, stage: Stage) -> Plan | None:
         if pod.facts.node_rules.names_nodes:  # PreFilter narrows the nodes, or rejects the Pod
             return self._extended(self._empty, pod, stage)
-        verdicts = self._framework.verdicts.of(pod)
-        return self._extended(Plan((verdicts.step,) if verdicts.closed_count else (), (), None), pod, Stage([], stage.scores))
+        return Plan(*self._framework.verdicts.of(pod).steps(), None)
 
     def _of_template(self, pod: PodInfo, by_rules: Stage | None, stage: Stage) -> Plan | None:
         plans = self._domains.plans

@@ -10,7 +10,7 @@ from kubesim.drive import virtual
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import MILLISECOND
 from kubesim.kubelet.config import KubeletConfig
-from kubesim.kubelet.registration import complete_node
+from kubesim.kubelet.registration import complete_node, with_identity
 from kubesim.observe.recorder import NodeState
 from kubesim.results import Results
 from kubesim.results.attempts import Attempts
@@ -81,7 +81,10 @@ class DirectPlayer(DirectPods, Player):
         return with_scaling(tabulate_replay(self.trace, attempts, history.billed(self._nodes, self.origin_ns), self.now_ns, notes), history)
 
     def _pods_on(self, node_name: str) -> list[int]:
-        return self.pods_on(self.node_numbers[node_name] if node_name else -1)
+        if not node_name:
+            return self.pods_on(-1)
+        row = self.engine.table.find(node_name)  # the scheduler assumes a Pod before it is bound
+        return self.pods_on(self.node_numbers[node_name], self.engine.table.pods[row] if row >= 0 else None)
 
     def _pod_of(self, info: PodInfo) -> int | None:
         return self.attempt(info.uid).pod
@@ -105,8 +108,11 @@ class DirectPlayer(DirectPods, Player):
 
     def set_node(self, node: Object) -> None:
         """Add a node, or replace its labels, taints and ``unschedulable``."""
-        old = self._stored(node["metadata"]["name"])
-        new = self._store_node(with_share_resource(node) if old is None else {**node, "status": old["status"]})
+        name = node["metadata"]["name"]
+        if (old := self._stored(name)) is None:
+            new = self._store_node(with_share_resource(node))
+        else:
+            new = self._store_node({**with_identity(node, self.node_numbers[name]), "status": old["status"]}, is_read=False)
         self.kernel.after(LATENCY_NS, self._scheduler.node_changed, old, new)
 
     def _remove_node(self, name: str) -> None:

@@ -1,16 +1,15 @@
 """What the compiled code of the autoscalers reads of nodes and Pods; ``kubesim.autoscaler.records`` documents the fields.
 
-The reference is tests/autoscaler/test_search.py. Dimension key: N rows of the node table, K some of them.
+The reference is tests/autoscaler/test_search.py. Dimension key: N rows of the node table, R resources.
 """
 
-from libc.stdint cimport int64_t, uint8_t
+cimport cython
+from libc.stdint cimport int64_t
 
 from kubesim._core.scheduler.placement cimport Demand
 from kubesim._core.scheduler.pods cimport PodInfo
 
 from operator import attrgetter
-
-import numpy as np
 
 cdef object order_of = attrgetter("order")
 
@@ -72,26 +71,54 @@ cdef class Tally:
         """The rows in these phases: ascending within a phase, and the phases in the order given."""
         cdef Py_ssize_t row
         cdef int64_t phase
-        return [row for phase in phases for row in range(self.phase.shape[0]) if self.phase[row] == phase]
+        cdef const int64_t *phase_N = &self.phase[0]
+        return [row for phase in phases for row in range(self.phase.shape[0]) if phase_N[row] == phase]
 
-    def managed_rows(self, const uint8_t[::1] among_N not None, bint takes_ready, bint takes_unready):
-        """Those of some rows that belong to a group and are ready or unready, ascending."""
+
+@cython.final
+cdef class Utilization:
+    """Cluster Autoscaler's share of a node: the larger of CPU and memory, or on a node with any of the columns ``gpus``, of those."""
+
+    cdef const int64_t[:, ::1] used_NR, allocatable_NR
+    cdef list gpus
+    cdef double threshold, gpu_threshold
+
+    def __init__(self, used_NR not None, allocatable_NR not None, list gpus not None, double threshold, double gpu_threshold):
+        self.used_NR, self.allocatable_NR, self.gpus = used_NR, allocatable_NR, gpus
+        self.threshold, self.gpu_threshold = threshold, gpu_threshold
+        if used_NR.shape != allocatable_NR.shape or (gpus and not 0 <= min(gpus) <= max(gpus) < self.used_NR.shape[1]):
+            raise ValueError("expected arrays of one shape, which have the columns of the GPUs")
+
+    def of(self, Py_ssize_t row):
+        """A row's share and its threshold."""
+        if not 0 <= row < self.used_NR.shape[0]:
+            raise IndexError(f"row {row} of {self.used_NR.shape[0]}")
+        cdef double gpu_share = self.gpu_share(row)
+        return (gpu_share, self.gpu_threshold) if gpu_share >= 0 else (max(self.share(row, 0), self.share(row, 1)), self.threshold)
+
+    def low_rows(self, Tally columns not None, bint takes_ready, bint takes_unready):
+        """The rows of the ready or unready nodes of any group whose share is at most their threshold, ascending."""
         cdef Py_ssize_t row
-        return [
-            row for row in range(min(among_N.shape[0], self.phase.shape[0]))
-            if among_N[row] and self.group[row] >= 0
-            and ((takes_ready and self.phase[row] == READY) or (takes_unready and self.phase[row] == UNREADY))
-        ]
+        cdef int64_t phase
+        cdef double gpu_share
+        cdef list found = []
+        cdef bint has_gpus = len(self.gpus) > 0
+        for row in range(min(self.used_NR.shape[0], columns.phase.shape[0])):
+            phase = columns.phase[row]
+            if ((takes_ready and phase == READY) or (takes_unready and phase == UNREADY)) and columns.group[row] >= 0:
+                gpu_share = self.gpu_share(row) if has_gpus else -1
+                if gpu_share <= self.gpu_threshold if gpu_share >= 0 else self.share(row, 0) <= self.threshold >= self.share(row, 1):
+                    found.append(row)
+        return found
 
+    cdef double gpu_share(self, Py_ssize_t row) except -2:
+        """-1 without GPUs."""
+        cdef Py_ssize_t column
+        cdef double share = 0
+        cdef bint has_gpus = False
+        for column in self.gpus:
+            share, has_gpus = max(share, self.share(row, column)), has_gpus or self.allocatable_NR[row, column] != 0
+        return share if has_gpus else -1
 
-def largest_share(const int64_t[:, ::1] used_NR not None, const int64_t[:, ::1] allocatable_NR not None, list columns not None):
-    """Each row's highest use over its allocatable, among some columns."""
-    cdef Py_ssize_t row, column
-    shares = np.zeros(min(used_NR.shape[0], allocatable_NR.shape[0]))
-    cdef double[::1] share_N = shares
-    for column in columns:
-        if not 0 <= column < min(used_NR.shape[1], allocatable_NR.shape[1]):
-            raise IndexError(f"column {column}")
-        for row in range(share_N.shape[0]):
-            share_N[row] = max(share_N[row], <double> used_NR[row, column] / max(allocatable_NR[row, column], 1))
-    return shares
+    cdef inline double share(self, Py_ssize_t row, Py_ssize_t column) noexcept:
+        return max(<double> self.used_NR[row, column] / max(self.allocatable_NR[row, column], 1), 0)

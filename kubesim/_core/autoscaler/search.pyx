@@ -96,9 +96,18 @@ def search_in(Rows rows not None, Tally columns not None, tuple phases not None,
     cdef int64_t phase
     search.allocate(rows, size * len(phases))
     search.wraps = wraps
+    cdef Py_ssize_t count = 0, row_count = min(columns.phase.shape[0], search.row_count)
+    cdef const int64_t *phase_N = &columns.phase[0]
+    cdef const int64_t *order = NULL
+    if order_K is not None and size:
+        order = &order_K[0]
+    cdef int64_t *found = search.order_K
+    cdef uint8_t *open_N = search.open_N
     for phase in phases:
         for index in range(size):
-            row = index if order_K is None else order_K[index]
-            if 0 <= row < columns.phase.shape[0] and columns.phase[row] == phase:
-                search.append(row)
+            row = order[index] if order else index
+            if <size_t> row < <size_t> row_count and phase_N[row] == phase:
+                found[count], open_N[row] = row, 1
+                count += 1
+    search.count = count
     return search

@@ -152,9 +152,14 @@ cdef class DirectPods(Feed):
         """Record the GPU that a Pod has a share of."""
         self.log_FA[SHARED_GPU, self.attempt(uid).number] = device
 
-    def pods_on(self, int64_t node):
-        """The Pods that exist on a node, by its number; for -1, the pending ones."""
-        return [pod for pod, attempt in self.current.items() if self.log_FA[NODE, (<Attempt> attempt).number] == node]
+    def pods_on(self, int64_t node, uids=None):
+        """The Pods that exist on a node, by its number; for -1, the pending ones. With ``uids``, only these attempts are looked at."""
+        cdef Attempt attempt
+        cdef list found = []
+        for attempt in self.current.values() if uids is None else [self.attempts[number] for number in sorted(map(int, uids))]:
+            if self.log_FA[NODE, attempt.number] == node and self.log_FA[ENDED_NS, attempt.number] == NEVER:
+                found.append(attempt.pod)
+        return found
 
     cpdef int interrupt(self, Py_ssize_t pod, int state) except -1:
         return self.end(self.current[pod], state) if pod in self.current else 0

@@ -7,7 +7,6 @@ The reference implementation of ``FitKernel`` is ``NodeResourcesFit.filter_row``
 cimport cython
 from cpython.mem cimport PyMem_Free, PyMem_Malloc
 from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t, uint64_t
-from libc.string cimport memset
 
 import numpy as np
 
@@ -163,16 +162,30 @@ cdef class FitKernel:
 
 cdef int count_shortages(Rows rows, Rows extra, Demand demand, const uint8_t[::1] open_N, int64_t *counts) except -1:
     """How many open rows lack each amount of a demand; after those, how many lack a Pod slot, and how many could never take it."""
-    cdef int64_t code
-    cdef Py_ssize_t row, index
-    memset(counts, 0, (demand.size + 2) * sizeof(int64_t))
-    for row in range(open_N.shape[0]):
-        if open_N[row]:
-            code = fit_code(rows, extra, demand, row)
-            for index in range(demand.size):
-                counts[index] += code >> (SHORTAGE_BIT + index) & 1
-            counts[demand.size] += code >> NO_PLACE_BIT & 1
-            counts[demand.size + 1] += code >> NEVER_BIT
+    cdef Py_ssize_t row, index, column, size = open_N.shape[0], width = rows.used_NR.shape[1]
+    cdef int64_t amount, lacking, full = 0, small = 0
+    cdef bint has_extra = extra is not None
+    if not 0 < size <= rows.count_N.shape[0]:
+        return no_such_row(rows, size - 1)
+    cdef const uint8_t *is_open = &open_N[0]
+    cdef const int64_t *allocatable
+    cdef const int64_t *used
+    cdef bytearray buffer = bytearray(size)
+    cdef uint8_t *is_small = <uint8_t *> <char *> buffer
+    for index in range(demand.size):
+        column, amount, lacking = demand.columns[index], demand.amounts[index], 0
+        allocatable, used = &rows.allocatable_NR[0, column], &rows.used_NR[0, column]
+        for row in range(size):
+            if is_open[row]:
+                lacking += amount > allocatable[row * width] - used[row * width] - (extra.used_NR[row, column] if has_extra else 0)
+                is_small[row] |= amount > allocatable[row * width]
+        counts[index] = lacking
+    cdef const int64_t *count = &rows.count_N[0]
+    cdef const int64_t *count_max = &rows.count_max_N[0]
+    for row in range(size):
+        full += is_open[row] & (count[row] + (extra.count_N[row] if has_extra else 0) >= count_max[row])
+        small += is_small[row]
+    counts[demand.size], counts[demand.size + 1] = full, small
     return 0
 
 

@@ -1,15 +1,12 @@
 """The scale-down decision: which nodes are little used, and which of them the cluster can do without. Nothing is changed.
 
-Dimension key: N rows of the node table. Upstream: core/scaledown/{eligibility,planner}, simulator/utilization.
+Dimension key: N rows of the node table, R resources. Upstream: core/scaledown/{eligibility,planner}, simulator/utilization.
 """
 
 from collections import Counter
 from collections.abc import Iterable, Iterator
-from typing import Any
 
-import numpy as np
-
-from kubesim._core.autoscaler.records import largest_share
+from kubesim._core.autoscaler.records import Utilization
 from kubesim.api.gpus import GPU, SHARE_RESOURCE
 from kubesim.autoscaler.drain_rules import Stay, first_blocker, is_left_behind, node_blocker
 from kubesim.autoscaler.options import CaOptions
@@ -23,20 +20,17 @@ GPUS = (GPU, "amd.com/gpu", SHARE_RESOURCE)
 DRAINING = {"key": TO_BE_DELETED, "effect": "NoSchedule"}
 
 
-def utilization(view: View, options: CaOptions) -> tuple[Any, Any]:
-    """Each row's requests over its allocatable (the larger of CPU and memory; GPUs alone on a GPU node), and its threshold."""
+def utilization(view: View, options: CaOptions) -> Utilization:
+    """The nodes' requests over their allocatable, as they are now."""
     table, uncounted = view.table, list(_uncounted(view, options))
     used_NR, allocatable_NR = (table.used_NR.copy(), table.allocatable_NR.copy()) if uncounted else (table.used_NR, table.allocatable_NR)
     for row, pod, shrinks in uncounted:
         for column, amount in pod.demand.items():
             used_NR[row, column] -= amount
             allocatable_NR[row, column] -= amount * shrinks
-    share_N, gpus = largest_share(used_NR, allocatable_NR, [0, 1]), [column for column in map(table.columns.find, GPUS) if column >= 0]
-    if not gpus:
-        return share_N, options.scale_down_utilization_threshold
-    has_gpu_N = allocatable_NR[:, gpus].any(axis=1)
-    threshold_N = np.where(has_gpu_N, options.scale_down_gpu_utilization_threshold, options.scale_down_utilization_threshold)
-    return np.where(has_gpu_N, largest_share(used_NR, allocatable_NR, gpus), share_N), threshold_N
+    gpus = [column for column in map(table.columns.find, GPUS) if column >= 0]
+    thresholds = (options.scale_down_utilization_threshold, options.scale_down_gpu_utilization_threshold)
+    return Utilization(used_NR, allocatable_NR, gpus, *thresholds)
 
 
 def _uncounted(view: View, options: CaOptions) -> Iterator[tuple[int, Pod, bool]]:
@@ -51,8 +45,7 @@ def _uncounted(view: View, options: CaOptions) -> Iterator[tuple[int, Pod, bool]
 
 def eligible_rows(view: View, options: CaOptions, takes_ready: bool = True) -> list[int]:
     """The rows of autoscaled nodes that pass the utilisation test."""
-    share_N, threshold_N = utilization(view, options)
-    return view.columns.managed_rows(share_N <= threshold_N, takes_ready, options.scale_down_unready_enabled)
+    return utilization(view, options).low_rows(view.columns, takes_ready, options.scale_down_unready_enabled)
 
 
 class Removals:

@@ -8,8 +8,6 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import takewhile
 
-import numpy as np
-
 from kubesim.autoscaler.base import Autoscaler
 from kubesim.autoscaler.ca.groups import Group
 from kubesim.autoscaler.ca.scale_down import TO_BE_DELETED, Removals, eligible_rows, utilization
@@ -215,8 +213,7 @@ class Shrinking:
             return stay
         with Trial(self._view) as trial:
             unhelped_pods(trial)
-            share_N, threshold_N = utilization(self._view, options)
-            share, threshold = share_N[node.row], np.broadcast_to(threshold_N, share_N.shape)[node.row]
+            share, threshold = utilization(self._view, options).of(node.row)
             if share > threshold:
                 return Stay("NotUnderutilized", f"its Pods request {share:.0%} of it, and the threshold is {threshold:.0%}")
             earlier = takewhile(lambda each: each is not node, self._unneeded)

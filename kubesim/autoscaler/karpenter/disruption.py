@@ -38,7 +38,9 @@ class Disruption:
         self.proposed: Command | None = None  # while it waits for its check
         self._replacing: list[tuple[Command, Node]] = []
         self._expiries: dict[Node, int] = {}  # the handles of their timers
-        self._expiry_version: object = None
+        self._unwatched: dict[Node, None] = {}  # those without a timer yet
+        self._catalogues: object = None  # when they were last looked at
+        self._fleet.on_change.append(self._node_came_or_went)
         self._alarm.set(self._loop_ns)
 
     def wake(self) -> None:
@@ -140,16 +142,20 @@ class Disruption:
         self._drain(node, reason, is_chosen=False)
         self._provision()
 
-    def _watch_expiry(self) -> None:
-        """Keep a background timer for the next node to expire. One that no given NodePool launched ages from the start of the run."""
-        view, version = self._view, (self._fleet.version, id(self._state.catalogues))
-        if version == self._expiry_version:
-            return
-        self._expiry_version = version
-        nodes, by_row = dict.fromkeys(view.at.values()).keys(), attrgetter("row")
-        for node in sorted(self._expiries.keys() - nodes, key=by_row):
+    def _node_came_or_went(self, node: Node, has_come: bool) -> None:
+        if has_come:
+            self._unwatched[node] = None
+        elif node in self._expiries:
             self._kernel.cancel(self._expiries.pop(node))
-        for node in sorted(nodes - self._expiries.keys(), key=by_row):
+        else:
+            self._unwatched.pop(node, None)
+
+    def _watch_expiry(self) -> None:
+        """Keep a background timer for each node that will expire. One that no given NodePool launched ages from the start of the run."""
+        view, nodes, self._unwatched = self._view, list(self._unwatched), {}
+        if self._catalogues is not self._state.catalogues:
+            self._catalogues, nodes = self._state.catalogues, list(view.at.values())
+        for node in sorted((each for each in nodes if each not in self._expiries), key=attrgetter("row")):
             if view.columns.group_N[node.row] >= 0 and self._pool(node).expire_after_ns < NEVER:
                 is_own = self._state.has_own_pools and NODE_POOL_LABEL in labels_of(node.obj)
                 born_ns = node.created_ns if is_own else max(node.created_ns, self._autoscaler.start_ns)

@@ -1,8 +1,9 @@
 """What Karpenter's decisions read beside the view: the NodePools with their catalogues, and what earlier decisions left behind."""
 
+from array import array
+from bisect import bisect_left
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
-from typing import Any
 
 import numpy as np
 
@@ -52,7 +53,9 @@ class State:
         self._wanted: dict[str, dict[str, None]] = {}  # the values that Pods ask of open labels
         self._built_for: object = None
         self._limits: dict[str, Counter[str]] = {}
-        self._ordered: tuple[int, Any] = (-1, None)
+        self._names: list[str] = []  # of the fleet's nodes, sorted
+        self._rows = array("q")  # in that order
+        fleet.on_change.append(self._keep_order)
         self._fleet_version = -1
         self._choices: Choices | None = None
         self._ranking, self._after_ns_G = Ranking(), np.zeros(0, np.int64)
@@ -83,7 +86,7 @@ class State:
         if self._open_keys:
             self._note_wanted(self._open_keys)
         if self._built_for != (version := (self.view.daemons.version, sum(map(len, self._wanted.values())))):
-            self._built_for, self._fleet_version, self._choices, self._ordered, self._available = version, -1, None, (-1, None), None
+            self._built_for, self._fleet_version, self._choices, self._available = version, -1, None, None
             pools = list(self.node_pools.values()) if self.has_own_pools else [DEFAULT_NODE_POOL]
             self._build(sorted(pools, key=lambda pool: (pool.weight, pool.name), reverse=True), now_ns)
         if self._fleet_version != self._fleet.version or self.hidden_ns:
@@ -163,10 +166,15 @@ class State:
 
     def destinations(self) -> Search:
         """A search over the ready nodes by name, then the upcoming ones."""
-        view = self.view
-        if self._ordered[0] != self._fleet.version:
-            self._ordered = (self._fleet.version, np.array([view.nodes[name].row for name in sorted(view.nodes)], np.int64))
-        return view.search(READY, UPCOMING, order_K=self._ordered[1])
+        return self.view.search(READY, UPCOMING, order_K=self._rows)
+
+    def _keep_order(self, node: Node, has_come: bool) -> None:
+        index = bisect_left(self._names, node.name)
+        if has_come:
+            self._names.insert(index, node.name)
+            self._rows.insert(index, node.row)
+        else:
+            del self._names[index], self._rows[index]
 
     def displaced_pods(self, trial: Trial, nodes: Iterable[Node] = ()) -> list[Pod]:
         """Take these nodes, and those being removed, out of a trial; return the Pods that need another node."""

@@ -39,7 +39,6 @@ from kubesim.types import Object
 
 REJECTION = Rejection(UNRESOLVABLE, ("node(s) had untolerated taint(s)",))
 REJECTING = (NO_SCHEDULE, NO_EXECUTE)
-FEW_ROWS = 4
 
 
 class Tolerations(NamedTuple):
@@ -111,8 +110,6 @@ class TaintToleration(Plugin):
     def _by_set(self, judge: Callable[[tuple[Taint, ...]], int], rows: Any) -> Any:
         """Only the sets in use are judged: taints with times in their values leave many others behind."""
         sets, ids = self.table.taint_sets, self.table.take(self.table.taint_set_N, rows)
-        if len(ids) <= FEW_ROWS:
-            return np.array([judge(sets[number]) for number in ids.tolist()], np.int64)
         judged = np.bincount(ids, minlength=1)
         for number in judged.nonzero()[0].tolist():
             judged[number] = judge(sets[number])
