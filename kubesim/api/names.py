@@ -289,6 +289,12 @@ def check_endpoint_ip(text: str) -> list[str]:
     return wrong
 
 
+@lru_cache(16)
+def network_of(cidr: str) -> ipaddress.IPv4Network | ipaddress.IPv6Network:
+    """``ip_network`` for the few ranges that every cluster has."""
+    return ipaddress.ip_network(cidr)
+
+
 def check_cidr(text: str) -> list[str]:
     """A network such as 10.0.0.0/24."""
     problem = "" if texts.is_plain_network(text) else _cidr_problem(text)

@@ -8,6 +8,7 @@ to Services that name their address or port, and fall back to a scan when they k
 
 import ipaddress
 from collections.abc import Generator, Iterable
+from functools import lru_cache
 from typing import Any
 
 from kubesim._core.kernel.random import Stream
@@ -31,11 +32,14 @@ def address_key(address: str) -> bytes:
     return f"{ADDRESSES_PREFIX}{address}".encode()
 
 
+_network_of = lru_cache(1)(ipaddress.IPv4Network)
+
+
 class AddressAllocator:
     """Addresses of one IPv4 network."""
 
     def __init__(self, stream: Stream, cidr: str = SERVICE_CIDR) -> None:
-        self._network = ipaddress.IPv4Network(cidr)
+        self._network = _network_of(cidr)
         self._stream = stream
         size = self._network.num_addresses - 2  # neither the network's address nor the broadcast's
         self._size = size

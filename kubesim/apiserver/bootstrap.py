@@ -4,8 +4,8 @@ Upstream: pkg/controlplane/controller/{systemnamespaces,kubernetesservice} and p
 """
 
 from collections.abc import Iterator
-from ipaddress import ip_network
 
+from kubesim.api.names import network_of
 from kubesim.apiserver.allocators import SERVICE_CIDR
 from kubesim.apiserver.requests import Request, create
 
@@ -33,7 +33,7 @@ def bootstrap_requests(service_cidr: str = SERVICE_CIDR) -> Iterator[Request]:
     for name, value, description in PRIORITY_CLASSES:
         priority_class = {"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "metadata": {"name": name}}
         yield _create("priorityclasses.scheduling.k8s.io", "", {**priority_class, "value": value, "description": description})
-    yield _create("services", "default", _kubernetes_service(str(ip_network(service_cidr)[1])))
+    yield _create("services", "default", _kubernetes_service(str(network_of(service_cidr)[1])))
 
 
 def _create(resource: str, namespace: str, obj: dict[str, object]) -> Request:

@@ -5,6 +5,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, fields, replace
 from datetime import UTC, datetime
 from difflib import get_close_matches
+from functools import cache
 from inspect import signature
 from typing import TYPE_CHECKING, Any, cast
 
@@ -29,6 +30,7 @@ if TYPE_CHECKING:  # slow to import, and a direct replay needs neither
     from kubesim.api.kinds import KindRegistry
     from kubesim.snapshot.model import Snapshot
 
+SHARED_NODES_MAX = 16
 DEFAULT_NODES = 10
 CONTROL_PLANES_MAX = 9
 ETCD_MEMBERS_MAX = 7
@@ -185,7 +187,8 @@ def _nodes_and_autoscaler(
     if name is not None and source is None and holds_pools(nodes):
         nodes, source = None, cast("PoolSource", nodes)
     pools = [] if source is None else read_pools(source)
-    made = make_nodes((0 if pools else DEFAULT_NODES) if nodes is None else nodes, warn)
+    nodes = (0 if pools else DEFAULT_NODES) if nodes is None else nodes
+    made = list(_default_nodes(nodes)) if type(nodes) is int and nodes <= SHARED_NODES_MAX else make_nodes(nodes, warn)
     dumped = dump.all("nodes") if dump else ()
     groups = pool_groups(unfilled(pools, [*made, *dumped])) if pools else []
     made += make_nodes(groups, warn) if groups else []
@@ -197,6 +200,8 @@ def _nodes_and_autoscaler(
     warnings += (Problem(option, "has no effect without an autoscaler") for option, is_unused in unused.items() if is_unused)
     return made, None
 
+
+_default_nodes = cache(make_nodes)  # read-only, so small clusters share them and all that is cached about them
 
 # The arguments of ``Cluster`` that describe it, with their defaults.
 OPTIONS: dict[str, Any] = {

@@ -1,7 +1,9 @@
 """What a person calls a kind: the resource behind ``Deployment``, ``deployments``, ``deploy`` or ``deployments.apps``."""
 
+from collections.abc import Mapping
 from difflib import get_close_matches
 
+from kubesim.api.memo import IdentityMemo
 from kubesim.apiserver.registry import Resource
 from kubesim.cluster.api_client import ApiClient
 from kubesim.workload.manifests import Item, Problem
@@ -14,10 +16,15 @@ GATED_KINDS = {
 }
 
 
+@IdentityMemo
+def _by_kind(resources: Mapping[str, Resource]) -> dict[str, Resource]:
+    return {resource.kind.kind: resource for resource in reversed(list(resources.values()))}
+
+
 def resource_of(apiserver: ApiClient, word: str) -> Resource:
     """The resource called ``word``, in any case; ValueError that names the nearest kinds when there is none."""
     registry = apiserver.registry
-    found = registry.by_name.get(word)
+    found = registry.by_name.get(word) or _by_kind(registry.built_in).get(word)
     if found is not None:
         return found
     lowered = word.lower()

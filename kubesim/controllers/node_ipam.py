@@ -5,9 +5,9 @@ not.
 """
 
 from collections.abc import Iterable, Mapping
-from ipaddress import ip_network
 from itertools import cycle, islice
 
+from kubesim.api.names import network_of
 from kubesim.apiserver.requests import patch
 from kubesim.client.informer import IndexFunction, looks_at
 from kubesim.controllers.contract import DONE, Burst, ControllerBase, EventIntent, Mapper, Result, View, own_key
@@ -39,7 +39,7 @@ class NodeIpamController(ControllerBase):
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {"nodes": {"range": range_of}}
 
     def __init__(self, cluster_cidr: str = CLUSTER_CIDR, node_prefix: int = NODE_PREFIX) -> None:
-        cluster = ip_network(cluster_cidr)
+        cluster = network_of(cluster_cidr)
         self._range_count = 2 ** (node_prefix - cluster.prefixlen)
         self._ranges = cycle(map(str, cluster.subnets(new_prefix=node_prefix)))  # none is made before it is asked for
         self._given: dict[str, str] = {}  # node -> range, also where the caches do not show it yet

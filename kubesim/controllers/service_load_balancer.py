@@ -7,9 +7,9 @@ Upstream: k8s.io/cloud-provider/controllers/service/controller.go, which runs in
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from ipaddress import ip_network
 
 from kubesim.api.meta import key_of
+from kubesim.api.names import network_of
 from kubesim.apiserver.requests import update
 from kubesim.client.informer import looks_at
 from kubesim.controllers.contract import DONE, Burst, ControllerBase, EventIntent, Intent, Mapper, Result, View
@@ -52,7 +52,7 @@ class ServiceLoadBalancer(ControllerBase):
     watches: Mapping[str, Mapper] = {"services": service_to_key}
 
     def __init__(self, pool: str = POOL) -> None:
-        self._pool = ip_network(pool)
+        self._pool = network_of(pool)
         self._next = 1
         self._given: dict[str, str] | None = None  # address -> Service, made of the cache once
         self._owned: dict[str, str] = {}  # the other way round

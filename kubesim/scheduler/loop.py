@@ -24,6 +24,7 @@ from kubesim.scheduler.preemption import Candidate
 from kubesim.scheduler.profile import SCREENED, SchedulerConfig
 from kubesim.scheduler.queue import SchedulingQueue
 from kubesim.scheduler.queued_pod import GONE, QueuedPod
+from kubesim.scheduler.queueing_hints import Hints
 from kubesim.types import Object
 
 REASON_UNSCHEDULABLE, REASON_ERROR = "Unschedulable", "SchedulerError"
@@ -50,7 +51,7 @@ class SchedulingLoop(Batches):
         self.engine = SchedulingEngine(config, stream=kernel.rng(f"{name}/ties"), plugins=plugins, door=door, copies_input=False)
         self.config = self.engine.config
         frameworks = self.engine.frameworks
-        hints = {scheduler_name: framework.hints() for scheduler_name, framework in frameworks.items()}
+        hints = self._hints() if any(framework.custom for framework in frameworks.values()) else self._hints  # a bad plugin fails now
         sort = next(iter(frameworks.values())).queue_sort  # all profiles have the same
         # When a cycle takes time, futile attempts delay other Pods, so none can be skipped.
         self.screen = Screen(self.engine) if self.config.backlog == SCREENED and not self.config.cycle_ns else None
@@ -67,6 +68,9 @@ class SchedulingLoop(Batches):
         """Start scheduling."""
         self.is_busy = False
         self.wakeup.set()
+
+    def _hints(self) -> Hints:
+        return {scheduler_name: framework.hints() for scheduler_name, framework in self.engine.frameworks.items()}
 
     def _gate(self, info: PodInfo) -> tuple[str, str] | None:
         return self.engine.frameworks[info.facts.scheduler_name].gate(info)

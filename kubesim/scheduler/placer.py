@@ -3,6 +3,7 @@
 Dimension key: N rows, F feasible rows. Upstream: pkg/scheduler/schedule_one.go (schedulePod).
 """
 
+from functools import cached_property
 from typing import Any
 
 import numpy as np
@@ -33,11 +34,15 @@ class Placer:
         self._planner = Planner(framework)
         self._states = states
         self._nominations = nominations
-        self.rejections = Rejections(framework, nominations)
         self._stream = stream
         self._sampler = sampler
         self._percentage = percentage
         self._new_scan()
+
+    @cached_property
+    def rejections(self) -> Rejections:
+        """Why Pods fit nowhere."""
+        return Rejections(self._framework, self._nominations)
 
     def _new_scan(self) -> None:
         self._layout = self._table.layout

@@ -37,7 +37,7 @@ class SchedulingQueue(Queue):
         self,
         config: SchedulerConfig,
         gate: Gate,
-        hints: Hints,
+        hints: Hints | Callable[[], Hints],
         start_ns: int = 0,
         sort_key: SortKey | None = None,
         screen: Backlog | None = None,

@@ -3,7 +3,7 @@
 Upstream: pkg/scheduler/backend/queue (isPodWorthRequeuing).
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 
 from kubesim._core.scheduler.hints import Listeners
 from kubesim.scheduler.contract import ClusterEvent, Hint
@@ -22,11 +22,12 @@ class HintGroups(Listeners):
     """Waiting Pods, grouped where no hint can tell them apart: one template, namespace, labels and set of rejecting plugins.
 
     An event calls each hint once per group, and only for the groups that its plugin rejected; an event of a claim, for those that use it.
+    ``hints`` may be a function, which is called when the first is needed.
     """
 
     groups: dict[Group, dict[str, QueuedPod]]
 
-    def __init__(self, hints: Hints) -> None:
+    def __init__(self, hints: Hints | Callable[[], Hints]) -> None:
         super().__init__(hints, OWN_CLAIM_HINTS, DEVICES)
 
     def _claims_of(self, info: PodInfo) -> tuple[str, ...]:

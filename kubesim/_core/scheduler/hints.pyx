@@ -10,15 +10,23 @@ from kubesim._core.scheduler.waiting cimport QueuedPod
 cdef class Listeners:
     """The base of ``HintGroups``, which documents it and defines ``_claims_of`` and ``_key_of_claim``."""
 
-    cdef readonly set events
+    cdef object given
     cdef readonly dict groups, listening  # the Pods by group and uid; the same by topic
-    cdef dict hints
+    cdef dict hints  # None until they are needed
     cdef tuple own_claim_hints
     cdef Py_ssize_t devices  # the feature
 
     def __init__(self, hints, tuple own_claim_hints, Py_ssize_t devices):
-        self.hints, self.own_claim_hints, self.devices = {name: dict(events) for name, events in hints.items()}, own_claim_hints, devices
-        self.events, self.groups, self.listening = {event for events in hints.values() for event in events}, {}, {}
+        self.given, self.own_claim_hints, self.devices, self.groups, self.listening = hints, own_claim_hints, devices, {}, {}
+
+    cdef dict by_scheduler(self):
+        if self.hints is None:
+            self.hints = {name: dict(events) for name, events in (self.given() if callable(self.given) else self.given).items()}
+        return self.hints
+
+    def events(self):
+        """The set of events that have a hint."""
+        return {event for events in self.by_scheduler().values() for event in events}
 
     cpdef tuple group_of(self, QueuedPod queued):
         """Claims that are made for a Pod bear its name: such a Pod is a group of its own."""
@@ -57,7 +65,7 @@ cdef class Listeners:
         """The Pods that an event may make schedulable. O(groups asked + these Pods)."""
         cdef dict pods, asked = {}
         cdef list found = []
-        for hints in self.hints.values():
+        for hints in self.by_scheduler().values():
             for plugin, hint in (<dict> hints).get(happened[0], ()):
                 asked.update(self.listening.get(self._key_of_claim(happened[2]) if hint in self.own_claim_hints else plugin, ()))
         for pods in asked.values():
@@ -67,7 +75,7 @@ cdef class Listeners:
 
     cpdef bint may_help(self, QueuedPod queued, tuple happened) except -1:
         """Whether a plugin that rejected the Pod says that the event may help."""
-        cdef dict hints = self.hints.get(queued.info.facts.scheduler_name)
+        cdef dict hints = self.by_scheduler().get(queued.info.facts.scheduler_name)
         for plugin, hint in () if hints is None else hints.get(happened[0], ()):
             if plugin in queued.plugins and hint(queued.info, happened[1], happened[2]):
                 return True

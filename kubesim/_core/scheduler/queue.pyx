@@ -29,7 +29,7 @@ cdef class Queue:
     """``gate(info)`` returns (plugin, message) to keep a Pod out; None lets all in. Operations are O(log n) unless said otherwise."""
 
     def __init__(self, config, gate, hints, int64_t start_ns, sort_key, screen):
-        self.gate, self.hints, self.hinted, self.start_ns = gate, hints, hints.events, start_ns
+        self.gate, self.hints, self.start_ns = gate, hints, start_ns
         self.flush_period_ns, self.waiting_max_ns = config.unschedulable_flush_ns, config.unschedulable_max_ns
         self.ordering = Ordering(sort_key, config.backoff_initial_ns, config.backoff_max_ns)
         self.waiting = Unschedulable(hints, screen, self.ordering)
@@ -196,7 +196,11 @@ cdef class Queue:
             self.waiting.remove(queued)
             self.requeue(queued, now_ns)
             moved += 1
-        if not (self.in_flight or self.gated) or event not in self.hinted:
+        if not (self.in_flight or self.gated):
+            return moved
+        if self.hinted is None:
+            self.hinted = self.hints.events()
+        if event not in self.hinted:
             return moved
         happened = (event, old, new)
         if self.in_flight:

@@ -11,6 +11,7 @@ from weakref import WeakValueDictionary
 cdef int retaining = 0  # open ``retained`` blocks
 cdef object memos = WeakValueDictionary()
 cdef list tables = []
+cdef object UNKNOWN = object()
 
 
 def module_cache():
@@ -63,16 +64,16 @@ cdef class IdentityMemo:
             raise ValueError(f"size_max: {size_max}: expected at least 1")
         self.function = function
         self.size_max = size_max
-        self.entries = {}
+        self.results, self.objects = {}, {}
         memos[id(self)] = self
 
     def __class_getitem__(cls, item):
         return cls
 
     def __call__(self, obj):
-        cdef tuple entry = self.entries.get(<Py_ssize_t> <void*> obj)
-        if entry is not None:
-            return entry[1]
+        value = self.results.get(<Py_ssize_t> <void*> obj, UNKNOWN)
+        if value is not UNKNOWN:
+            return value
         value = self.function(obj)
         self.remember(obj, value)
         return value
@@ -80,13 +81,16 @@ cdef class IdentityMemo:
     def remember(self, obj, value):
         """Set the result for ``obj`` from outside, for instance that a default of a default is itself."""
         cdef object address = <Py_ssize_t> <void*> obj
-        if address not in self.entries:
-            make_room(self.entries, self.size_max)
-        self.entries[address] = (obj, value)
+        if address not in self.results:
+            make_room(self.results, self.size_max)  # first, so that no result outlives its object
+            make_room(self.objects, self.size_max)
+        self.objects[address] = obj
+        self.results[address] = value
 
     def __len__(self):
-        return len(self.entries)
+        return len(self.results)
 
     def clear(self):
         """Forget everything."""
-        self.entries.clear()
+        self.results.clear()
+        self.objects.clear()

@@ -7,6 +7,7 @@ Upstream: pkg/kubelet/eviction/helpers.go (ParseThresholdConfig, thresholdsMet, 
 """
 
 from collections.abc import Iterable, Mapping, Sequence
+from functools import lru_cache
 from typing import NamedTuple
 
 from kubesim.api import quantity
@@ -48,6 +49,7 @@ class Observation(NamedTuple):
 Observations = Mapping[str, Observation]
 
 
+@lru_cache(64)  # every cluster parses the defaults
 def parse_amount(field: str, text: str) -> Amount:
     """A quantity or a percentage. Raises ValueError that names the field."""
     if text.endswith("%"):
