@@ -1,3 +1,4 @@
+cimport cython
 from libc.stdint cimport int64_t, uint8_t
 
 from kubesim._core.autoscaler.records cimport Movable, Tally
@@ -5,6 +6,7 @@ from kubesim._core.scheduler.placement cimport Demand, Rows
 from kubesim._core.scheduler.verdicts cimport Mask
 
 
+@cython.final
 cdef class Search:
     cdef Rows rows
     cdef int64_t *order_K  # one allocation with ``open_N``

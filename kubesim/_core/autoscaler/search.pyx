@@ -3,6 +3,7 @@
 The reference implementation is in tests/autoscaler/test_search.py. Dimension key: N rows of the node table, K rows to search.
 """
 
+cimport cython
 from cpython.mem cimport PyMem_Free, PyMem_Malloc
 from libc.stdint cimport int64_t, uint8_t
 from libc.string cimport memcpy, memset
@@ -12,6 +13,7 @@ from kubesim._core.scheduler.placement cimport Demand, Rows
 from kubesim._core.scheduler.verdicts cimport Mask
 
 
+@cython.final
 cdef class Search:
     """First fit over a sequence of rows.
 
@@ -79,10 +81,13 @@ cdef class Search:
         cdef Py_ssize_t index = self.cursor if self.wraps and 0 <= self.cursor < count else 0
         if self.wraps and 0 <= pod.hint < self.row_count and self.takes(pod.hint, mask, demand):
             return pod.hint
+        cdef const int64_t *allocatable = &self.rows.allocatable_NR[0, 0]
+        cdef const int64_t *used = &self.rows.used_NR[0, 0]
+        cdef int64_t cpu = 0 if demand is None else pod.cpu, width = self.rows.used_NR.shape[1]
         for step in range(count):
             row = self.order_K[index]
             index = index + 1 if index + 1 < count else 0
-            if self.takes(row, mask, demand):
+            if (not cpu or cpu <= allocatable[row * width] - used[row * width]) and self.takes(row, mask, demand):
                 if self.wraps:
                     self.cursor, pod.hint = index, row
                 return row

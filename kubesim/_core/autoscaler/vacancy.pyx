@@ -3,12 +3,13 @@
 Dimension key: C choices of a new node, R resources, L levels, W words.
 """
 
+cimport cython
 from cpython.mem cimport PyMem_Calloc, PyMem_Free
 from libc.stdint cimport int64_t, uint64_t
 
 from kubesim._core.autoscaler.records cimport UPCOMING, Host, Movable, Tally
 from kubesim._core.autoscaler.search cimport Search
-from kubesim._core.scheduler.placement cimport Rows
+from kubesim._core.scheduler.placement cimport Demand, Rows
 from kubesim._core.scheduler.room cimport ChangeLog
 from kubesim._core.scheduler.verdicts cimport Mask
 
@@ -27,6 +28,15 @@ cdef void *zeros(Py_ssize_t count, Py_ssize_t size) except NULL:
     return memory
 
 
+cdef inline void shift(Rows rows, Py_ssize_t row, Demand demand, int sign) noexcept:
+    """``Rows.take`` for a change that is taken back before anything but a search reads the row."""
+    cdef Py_ssize_t index
+    for index in range(demand.size):
+        rows.used_NR[row, demand.columns[index]] += sign * demand.amounts[index]
+    rows.count_N[row] += sign
+
+
+@cython.final
 cdef class Sieve:
     """A first fit that skips the rows with too little cpu or memory, 64 at a time. It holds while no row has more free than at first.
 
@@ -51,17 +61,17 @@ cdef class Sieve:
         cdef Py_ssize_t index, row, words = self.word_count
         cdef int64_t free, largest = 0
         cdef uint64_t *bits_LW = self.bits_2LW + column * LEVELS * words
-        cdef int shift = 0
+        cdef int bits = 0
         for index in range(self.order.count):
             row = self.order.order_K[index]
             largest = max(largest, rows.allocatable_NR[row, column] - rows.used_NR[row, column])
-        while largest >> shift >= LEVELS:
-            shift += 1
-        self.shifts[column] = shift
+        while largest >> bits >= LEVELS:
+            bits += 1
+        self.shifts[column] = bits
         for index in range(self.order.count):
             row = self.order.order_K[index]
             free = max(rows.allocatable_NR[row, column] - rows.used_NR[row, column], 0)
-            bits_LW[(free >> shift) * words + (index >> 6)] |= <uint64_t> 1 << (index & 63)
+            bits_LW[(free >> bits) * words + (index >> 6)] |= <uint64_t> 1 << (index & 63)
         for index in range((LEVELS - 1) * words - 1, -1, -1):
             bits_LW[index] |= bits_LW[index + words]
 
@@ -94,6 +104,7 @@ cdef class Choices:
         self.room_CR, self.price_C, self.type_C, self.width = room_CR, price_C, type_C, room_CR.shape[1]
 
 
+@cython.final
 cdef class Vacancy:
     """Places Pods as a batch does, the largest first. What is left over of the removed nodes' Pods must fit one cheaper choice.
 
@@ -181,7 +192,7 @@ cdef class Vacancy:
             return self.place()
         finally:
             for pod in self.taken:
-                self.search.rows.take(pod.screened_row, pod.demand, -1)
+                shift(self.search.rows, pod.screened_row, pod.demand, -1)
             del self.taken[:]
             for index in range(self.node_count - 1, -1, -1):
                 self.search.open_N[self.rows[index]], self.everywhere.open_N[self.rows[index]] = flags[index] & 1, flags[index] >> 1
@@ -228,7 +239,7 @@ cdef class Vacancy:
             pod.mask.refresh()
         cdef Py_ssize_t row = self.sieve.first(search, pod, pod.mask)
         if row >= 0:
-            search.rows.take(row, pod.demand, 1)
+            shift(search.rows, row, pod.demand, 1)
             pod.screened_row = row
             self.taken.append(pod)
         return row

@@ -66,16 +66,14 @@ class Batch:
         return any(each.soft_taints for each in self._catalogues) and self._add_to_claim(pod, version, heeds_soft_taints=False)
 
     def _add_to_claim(self, pod: Pod, version: Pod, heeds_soft_taints: bool) -> bool:
-        trial, mask, tolerations = self._trial, self._filters.plain_mask(version), pod.facts.spec.get("tolerations") or ()
+        trial, mask = self._trial, self._filters.plain_mask(version)
         if mask is None:
             for claim in self.claims:
                 claim.show(trial, claim.choices_C)
         alone_N = beside_N = trial.feasible_N(version) if mask is None else mask.open_N
         if mask is None and self.claims and (apart := self._relaxations.apart(version)) is not version:
             beside_N = trial.feasible_N(apart)
-        catalogues = [
-            each for each in self._catalogues if not heeds_soft_taints or all(tolerated(t, tolerations) for t in each.soft_taints)
-        ]
+        catalogues = [each for each in self._catalogues if not heeds_soft_taints or _tolerates(pod, each)]
         allowed = {catalogue: beside_N[catalogue.rows_C] for catalogue in catalogues} if self.claims else {}
         self.claims.sort(key=lambda claim: len(claim.pods))
         for claim in self.claims:
@@ -138,3 +136,7 @@ class Batch:
         if not np.any(fits_C & self._within_limits_C(catalogue)):
             return "all available instance types exceed its limits"
         return "too few instance types are left for its minValues"
+
+
+def _tolerates(pod: Pod, catalogue: Catalogue) -> bool:
+    return all(tolerated(taint, pod.facts.spec.get("tolerations") or ()) for taint in catalogue.soft_taints)
