@@ -16,7 +16,7 @@ from kubesim.client.informer import InformerFactory, only_for
 from kubesim.kernel.loop import Kernel
 from kubesim.kubelet.adoption import AdoptingAgent
 from kubesim.kubelet.config import KubeletConfig
-from kubesim.kubelet.doors.cni import pod_cidr
+from kubesim.kubelet.doors.cni import NODE_COUNT_MAX, pod_cidr
 from kubesim.kubelet.doors.volumes import File, Line
 from kubesim.kubelet.models.behaviors import RESOURCE as BEHAVIORS
 from kubesim.kubelet.models.behaviors import Behaviors
@@ -44,8 +44,8 @@ class Kubelets(Shared):
         super().__init__(kernel, link, config or KubeletConfig(), factory or InformerFactory(link))
         self.shutdown_periods = periods_of(self.config.shutdown_grace_ns, self.config.shutdown_critical_grace_ns)
         self.nodes: dict[str, NodeAgent] = {}
-        self._node_count = 0  # ever added: addresses are not given out again
-        self._taken_ranges: set[str | None] = set()  # by adopted nodes
+        self._node_count = 0  # the addresses of a removed node are given out again only when all were used
+        self._taken_ranges: set[str | None] = set()  # by adopted nodes, or by those that existed when all were used
         self._orphans: dict[str, dict[str, Object]] = {}  # Pods bound to nodes that are not here, by node and uid
         self.stages: Stages | None = None  # once the kind is served
         self._pods = self.factory.informer("pods")
@@ -98,8 +98,13 @@ class Kubelets(Shared):
                 agent.register()
 
     def _completed(self, node: Object) -> Object:
-        while self._taken_ranges and pod_cidr(self._node_count) in self._taken_ranges:
-            self._node_count += 1
+        while self._node_count >= NODE_COUNT_MAX or (self._taken_ranges and pod_cidr(self._node_count) in self._taken_ranges):
+            if self._node_count < NODE_COUNT_MAX:
+                self._node_count += 1
+            elif len(self.nodes) < NODE_COUNT_MAX:
+                self._node_count, self._taken_ranges = 0, {agent.node["spec"].get("podCIDR") for agent in self.nodes.values()}
+            else:
+                raise ValueError(f"node: a cluster has at most {NODE_COUNT_MAX:,} nodes")
         return complete_node(node, self._node_count, self.config.node_capacity, self.config.version, self.kernel.now_ns)
 
     def next_index(self) -> int:

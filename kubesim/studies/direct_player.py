@@ -10,6 +10,7 @@ from kubesim.drive import virtual
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import MILLISECOND
 from kubesim.kubelet.config import KubeletConfig
+from kubesim.kubelet.doors.cni import NODE_COUNT_MAX
 from kubesim.kubelet.registration import complete_node, with_identity
 from kubesim.observe.recorder import NodeState
 from kubesim.results import Results
@@ -102,7 +103,7 @@ class DirectPlayer(DirectPods, Player):
         name = node["metadata"]["name"]
         number = self.node_numbers.setdefault(name, len(self.node_numbers))
         if is_read:
-            node = complete_node(node, number, KUBELET.node_capacity, KUBELET.version, self.kernel.now_ns)
+            node = complete_node(node, number % NODE_COUNT_MAX, KUBELET.node_capacity, KUBELET.version, self.kernel.now_ns)
         self._nodes.setdefault(name, []).append(NodeState(self.now_ns, node, True))
         return node
 
@@ -112,7 +113,8 @@ class DirectPlayer(DirectPods, Player):
         if (old := self._stored(name)) is None:
             new = self._store_node(with_share_resource(node))
         else:
-            new = self._store_node({**with_identity(node, self.node_numbers[name]), "status": old["status"]}, is_read=False)
+            named = with_identity(node, self.node_numbers[name] % NODE_COUNT_MAX)
+            new = self._store_node({**named, "status": old["status"]}, is_read=False)
         self.kernel.after(LATENCY_NS, self._scheduler.node_changed, old, new)
 
     def _remove_node(self, name: str) -> None:
