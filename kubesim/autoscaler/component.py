@@ -186,7 +186,7 @@ def _on_node(autoscaler: Autoscaler, old: Object | None, new: Object | None) -> 
 def _on_pod(autoscaler: Autoscaler, old: Object | None, new: Object | None) -> None:
     """A Pod matters from the scheduler's first verdict to its end."""
     if old is not None and (new is None or is_terminal(new) or uid_of(old) != uid_of(new)):
-        autoscaler.pod_removed(uid_of(old))
+        autoscaler.pod_removed(uid_of(old), is_true(new if new and uid_of(new) == uid_of(old) else old, "DisruptionTarget"))
     if new is not None and not is_terminal(new) and any(state := state_of(new)):
         known = autoscaler.view.pods.get(uid_of(new))
         if known is not None and _is_same(known.obj, new) and state_of(known.obj) == state:

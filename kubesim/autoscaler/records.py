@@ -8,7 +8,7 @@ import numpy as np
 from kubesim._core.autoscaler import records
 from kubesim._core.autoscaler.records import Host, Movable, Tally, eviction_cost
 from kubesim._core.scheduler.placement import Demand
-from kubesim.api.conditions import is_down
+from kubesim.api.conditions import is_down, is_true
 from kubesim.api.gpus import DEVICES_ANNOTATION
 from kubesim.api.meta import annotations_of, controller_of, with_annotations, without_field
 from kubesim.api.node_template import MIRROR
@@ -38,6 +38,7 @@ class Pod(Movable):
         node: The node that it is bound or nominated to.
         owner: The (kind, name) of its controller.
         moves: Whether it would have to run elsewhere without its node.
+        is_disrupted: It is being preempted or evicted.
         is_unguarded: No drain rule can apply to it, apart from PodDisruptionBudgets.
         is_simple: It has a mask (see ``filters``), and no preferences or alternatives among nodes.
         order: Sorts the largest Pods first, and then the oldest.
@@ -46,7 +47,7 @@ class Pod(Movable):
     node: "Node | None"
     owner = ("", "")
     annotations: Mapping[str, str] = {}
-    is_daemon = is_mirror = is_checked = False
+    is_daemon = is_mirror = is_checked = is_disrupted = False
     _unbound: Object | None = None
 
     @classmethod
@@ -61,6 +62,7 @@ class Pod(Movable):
         pod.is_mirror = MIRROR in pod.annotations or pod.owner[0] == "Node"
         is_replaced = "deletionTimestamp" in metadata and pod.owner[0] != "StatefulSet"  # that one waits until its Pod is gone
         pod.moves = not (pod.is_daemon or pod.is_mirror or is_replaced)
+        pod.is_disrupted = is_true(obj, "DisruptionTarget")
         pod.cost = eviction_cost(facts.priority, _deletion_cost(pod.annotations.get(DELETION_COST, "")))
         return pod
 

@@ -17,7 +17,7 @@ from tests.snapshot.objects import budget, daemon_set, deployment
 PROTECTIONS = {"cluster-autoscaler.kubernetes.io/safe-to-evict": "false", "karpenter.sh/do-not-disrupt": "true"}
 CLOSING = {"ToBeDeletedByClusterAutoscaler", "karpenter.sh/disrupted"}
 SEEDS = st.integers(0, 2**32)
-FEW = settings(max_examples=settings.default.max_examples // 40, phases=[Phase.generate])  # a seed does not shrink
+FEW = settings(max_examples=settings.default.max_examples // 10, phases=[Phase.generate])  # a seed does not shrink
 
 
 def random_workload(rng, name):
@@ -138,3 +138,13 @@ def test_karpenters_screen_changes_no_decision(seed):
         patch.setattr("kubesim.autoscaler.karpenter.consolidation.make_screen", lambda *arguments: None)
         plain = kubesim.replay(trace, autoscaler=KARPENTER, pools=pools, autoscaler_options=options)
     assert outcome(screened)[:2] == outcome(plain)[:2] and plain.metrics["nodes_removed"] > 0
+
+
+@pytest.mark.parametrize("mode", ["direct", "cluster"])
+def test_a_loop_of_consolidation_and_preemption_ends_with_a_diagnosis(mode):
+    seed = 25425055
+    rng = random.Random(seed)
+    trace, pools = list(random_trace(rng, 20)), trace_pools(rng)
+    results = kubesim.replay(trace, seed=seed, mode=mode, autoscaler=KARPENTER, pools=pools, until="12h")
+    assert "without end" in str(results.warnings) and results.metrics["nodes_launched"] < 60
+    assert results.pods.array("finished").sum() == 20

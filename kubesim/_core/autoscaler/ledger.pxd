@@ -29,11 +29,11 @@ cdef class Follower:
     cdef public bint is_awake
     cdef dict drains, ready_ns
     cdef dict pending_ns    # since when, by uid
-    cdef int64_t owed_count  # Pods that we displaced and whose replacements have not come
+    cdef int64_t owed_count  # Pods that were displaced and whose replacements have not come
 
     cpdef pod_changed(self, Movable pod, node_name, bint is_unschedulable=*, nominated=*)
-    cpdef pod_removed(self, uid)
+    cpdef pod_removed(self, uid, bint is_disrupted=*)
     cdef int arrived(self) except -1
-    cdef int left(self, Movable pod) except -1
+    cdef int left(self, Movable pod, bint is_disrupted) except -1
     cdef int restart(self) except -1
     cdef int notify(self, int64_t now_ns, bint wakes, bint has_new_pod) except -1

@@ -107,7 +107,7 @@ cdef class Follower:
         if pod.moves and old is None:
             self.arrived()
         elif old is not None and old.moves and not pod.moves:
-            self.left(old)
+            self.left(old, pod.is_disrupted)
         self.view.put_pod(pod, node_name, is_unschedulable, nominated, now_ns)
         cdef bint is_pending = pod.uid in self.view.pending, is_new = is_pending and pod.uid not in self.pending_ns
         if is_new:
@@ -116,13 +116,13 @@ cdef class Follower:
             self.history.waits_ns.append(now_ns - since_ns)
         self.notify(now_ns, is_pending, is_new)
 
-    cpdef pod_removed(self, uid):
-        """A Pod has ended or was deleted."""
+    cpdef pod_removed(self, uid, bint is_disrupted=False):
+        """A Pod has ended or was deleted. One that was preempted or evicted comes back, and is no change of the workload."""
         cdef int64_t now_ns = self.kernel.now_ns
         cdef Movable old = self.view.pods.get(uid)
         if old is not None:
             if old.moves:
-                self.left(old)
+                self.left(old, is_disrupted)
             self.view.remove_pod(uid, now_ns)
             self.pending_ns.pop(uid, None)
             self.told.pop(uid, None)
@@ -140,8 +140,8 @@ cdef class Follower:
         self.owed_count = 0
         return self.restart()
 
-    cdef int left(self, Movable pod) except -1:
-        if pod.node is not None and self.view.columns.phase[pod.node.row] == DELETING:
+    cdef int left(self, Movable pod, bint is_disrupted) except -1:
+        if is_disrupted or (pod.node is not None and self.view.columns.phase[pod.node.row] == DELETING):
             self.owed_count += 1
             return 0
         return self.restart()

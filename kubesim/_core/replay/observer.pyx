@@ -5,6 +5,7 @@ from libc.stdint cimport int64_t
 from kubesim._core.autoscaler.ledger cimport Follower
 from kubesim._core.autoscaler.records cimport Movable
 from kubesim._core.kernel.agenda cimport Agenda
+from kubesim._core.replay.feed cimport EVICTED, PREEMPTED
 from kubesim._core.replay.infos cimport Infos
 from kubesim._core.scheduler.pods cimport PodInfo
 
@@ -41,9 +42,9 @@ cdef class Observer:
         """A Pod's failure or nomination changed."""
         self.kernel.insert(self.kernel.now_ns + self.latency_ns, AFTER_DELIVERY, self.unschedulable_call, (pod, nominated))
 
-    def ended(self, pod, state):
+    def ended(self, pod, int state):
         """An attempt has ended."""
-        self.kernel.insert(self.kernel.now_ns + self.latency_ns, AFTER_DELIVERY, self.ended_call, (pod,))
+        self.kernel.insert(self.kernel.now_ns + self.latency_ns, AFTER_DELIVERY, self.ended_call, (pod, state in (PREEMPTED, EVICTED)))
 
     cdef Movable record(self, pod):
         cdef Movable first, record = self.records.get(pod)
@@ -68,7 +69,7 @@ cdef class Observer:
         if record is None or nominated or record.uid not in self.autoscaler.view.pending:
             self.autoscaler.pod_changed(self.record(pod), "", True, nominated)
 
-    def _ended(self, pod):
+    def _ended(self, pod, bint is_disrupted):
         cdef Movable record = self.records.pop(pod, None)
         if record is not None:
-            self.autoscaler.pod_removed(record.uid)
+            self.autoscaler.pod_removed(record.uid, is_disrupted)
