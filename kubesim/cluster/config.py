@@ -29,6 +29,8 @@ from kubesim.workload.pools import PoolSource, holds_pools, pool_groups, read_po
 if TYPE_CHECKING:  # slow to import, and a direct replay needs neither
     from kubesim.api.kinds import KindRegistry
     from kubesim.snapshot.model import Snapshot
+else:
+    Snapshot = Any  # so that typing.get_type_hints resolves the fields
 
 SHARED_NODES_MAX = 16
 DEFAULT_NODES = 10
@@ -66,7 +68,7 @@ class ClusterConfig:
     scheduler_door: Transport = nobody
     record: bool = True
     start_ns: int = EPOCH_NS
-    snapshot: "Snapshot | None" = None
+    snapshot: Snapshot | None = None
     warnings: tuple[Problem, ...] = field(default=(), compare=False)  # from reading the options
     autoscaler: AutoscalerSettings | None = None
 
@@ -177,7 +179,7 @@ def configure(
 
 
 def _nodes_and_autoscaler(
-    nodes: Nodes | None, dump: "Snapshot | None", name: str | None, source: PoolSource | None, options: Any, warnings: list[Problem]
+    nodes: Nodes | None, dump: Snapshot | None, name: str | None, source: PoolSource | None, options: Any, warnings: list[Problem]
 ) -> tuple[list[Object], AutoscalerSettings | None]:
     """Each pool adds its ``count`` of nodes, unless some of the other nodes belong to it."""
 

@@ -17,8 +17,10 @@ from kubesim.workload.csv_rows import Source
 from kubesim.workload.trace_options import Pairs
 from kubesim.workload.traces import Trace
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # slow to import, and a direct replay does not need it
     from kubesim.cluster.cluster import Cluster
+else:
+    Cluster = Any  # so that typing.get_type_hints resolves the arguments
 
 
 @POSTPONEMENT.during_creation()
@@ -41,7 +43,7 @@ def replay(
     quotas: QuotaSource | None = None,
     borrowing: bool = False,
     policy: Policy | None = None,
-    progress: Callable[["Cluster"], object] | None = None,
+    progress: Callable[[Cluster], object] | None = None,
     **options: Any,
 ) -> Results:
     """Submit each Pod at its arrival, and run it for its duration once it has a node.

@@ -2,6 +2,10 @@
 
 import subprocess
 import sys
+import typing
+
+import kubesim
+from kubesim.testing import explore
 
 SCRIPT = """
 import sys, kubesim
@@ -14,3 +18,9 @@ def test_a_direct_replay_imports_no_cluster():
     modules = subprocess.run([sys.executable, "-c", SCRIPT], capture_output=True, text=True, check=True).stdout.split()
     unwanted = ("api.kinds", "apiserver.server", "cluster.cluster", "controllers", "etcd", "kubelet.kubelets", "snapshot")
     assert [name for name in unwanted if f"kubesim.{name}" in modules] == []
+
+
+def test_annotations_resolve_without_those_imports():
+    assert "progress" in typing.get_type_hints(kubesim.replay)
+    assert "snapshot" in typing.get_type_hints(kubesim.ClusterConfig)
+    assert "workers" in typing.get_type_hints(explore)

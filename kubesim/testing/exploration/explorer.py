@@ -17,6 +17,8 @@ from kubesim.testing.exploration.workers import open_runner
 
 if TYPE_CHECKING:
     from kubesim.studies.executors import ExecutorSpec
+else:
+    ExecutorSpec = Any  # so that typing.get_type_hints resolves the arguments
 
 
 def explore(
@@ -30,7 +32,7 @@ def explore(
     accept: Iterable[str] = (),
     faults: Iterable[str] = (),
     skip_faults: Iterable[str] = (),
-    workers: "ExecutorSpec" = 1,
+    workers: ExecutorSpec = 1,
     budget: int | None = None,
     max_runs: int = 2_000,
     max_writes: int = 1_000,
