@@ -38,7 +38,7 @@ class Place:
         self.manager = ControllerManager(self.kernel, DirectLink(self.kernel, self.server, "kube-controller-manager"), [controller])
         self.manager.start()
         self.data = data
-        self.pace = data.draw(st.sampled_from((1, 3, 10, 1000)), "steps between turns of the controller")
+        self.pace = data.draw(st.sampled_from((1, 3, 10, 1000)), label="steps between turns of the controller")
         self.steps = 0
 
     def choose(self, count: int) -> int:
@@ -141,7 +141,7 @@ def test_a15_evictions_leave_what_the_budget_asks_for(data: st.DataObject, count
 @given(data=st.data(), ready_count=st.integers(1, 4), late_count=st.integers(1, 3), phase=st.sampled_from(("Pending", "Running")))
 def test_a15_a_pod_that_becomes_ready_meanwhile_counts(data: st.DataObject, ready_count: int, late_count: int, phase: str) -> None:
     place = Place(DisruptionController(), data)
-    least = data.draw(st.integers(1, ready_count + late_count), "minAvailable")
+    least = data.draw(st.integers(1, ready_count + late_count), label="minAvailable")
     place.server.call(create("poddisruptionbudgets.policy", WHERE, {
         "apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": "b"},
         "spec": {"minAvailable": least, "selector": {"matchLabels": {"app": "web"}}},
