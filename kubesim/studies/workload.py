@@ -215,7 +215,8 @@ def read_workload(
     workload.saturate, workload.mode, workload.until_ns = saturate, mode, None if until is None else duration_ns("until", until)
     if trace is not None:
         target = nodes if nodes is None or isinstance(nodes, int) else cache(partial(make_nodes, nodes, lambda _: None))
-        workload.trace = read_trace(trace, warn=workload.warnings.append, limit=limit, target=target, **reading)
+        needs_times = saturate is None or reading.get("window") is not None
+        workload.trace = read_trace(trace, warn=workload.warnings.append, limit=limit, target=target, needs_times=needs_times, **reading)
     elif given := [name for name, value in reading.items() if value and (name, value) != ("load", 1)]:
         raise ValueError(f"{given[0]} applies to a trace, and there is none")
     if snapshot:

@@ -109,6 +109,7 @@ class Reading:
     mapped: Mapped = field(default_factory=Mapped)
     machine: Mapping[str, int] = field(default_factory=dict)
     target: Target = None
+    needs_times: bool = True
 
     @property
     def needs_nodes(self) -> bool:

@@ -55,6 +55,7 @@ def read_trace(
     load: float = 1,
     limit: int | None = None,
     target: Target = None,
+    needs_times: bool = True,
 ) -> Trace:
     """Read a trace in which each job runs for its duration, however long it has to wait.
 
@@ -69,6 +70,7 @@ def read_trace(
         load: Arrival times are divided by this.
         limit: Only the jobs that hold the first so many Pods.
         target: The nodes that the trace is to run on, which stand in for ``machine``: a number, or a function that returns them.
+        needs_times: If False, a table may lack arrivals and durations, which are then 0.
 
     Raises:
         ValueError: With the file, line, column and value.
@@ -86,7 +88,7 @@ def read_trace(
         trace = _part(pods.refreshed(), selection)
     else:
         mapped, gang = read_mapping(columns)
-        reading = Reading(warn, mapped, read_machine(machine), target if given is None else lambda: given)
+        reading = Reading(warn, mapped, read_machine(machine), target if given is None else lambda: given, needs_times)
         trace = _read(pods, trace_format, reading, selection, gang)
     if trace.job_count and trace.arrival_ns_J[-1] / load > 10 * SPAN_NS_MAX / 2:
         raise ValueError(f"load is {load:g}; expected one that keeps the arrivals within 50 years")

@@ -108,3 +108,11 @@ def test_a_slice_of_openb_queues_on_a_few_of_its_nodes():
     durations = recorded.deletion_time - recorded.scheduled_time.fillna(recorded.creation_time)
     assert len(pods) > 140 and results.metrics["wait_max_seconds"] > 3600 and results.metrics["gpu_peak"] <= 1
     assert list(pods.ended - pods.bound) == approx(list(durations[pods.index]), abs=LATENCY)
+
+
+def test_only_a_saturating_replay_takes_a_table_without_times():
+    pods = [{"name": "a", "cpu": 1}, {"name": "b", "cpu": 3}]
+    timed = [{**pod, "arrival": 5, "duration": 9} for pod in pods]
+    assert list(replay(pods, nodes=2, saturate=120).pods) == list(replay(timed, nodes=2, saturate=120).pods)
+    with pytest.raises(ValueError, match="'arrival' is missing"):
+        replay(pods, nodes=2)

@@ -8,6 +8,8 @@ from kubesim.workload.trace_rows import PODS
 
 FILES = ("pods", "openb_pod_list_default")
 NODE_FILES = ("nodes", "openb_node_list_all_node")
+TIMES = (("arrival",), ("duration", "end"))
+TIMELESS = PODS._replace(required=tuple(each for each in PODS.required if each not in TIMES))
 
 
 def matches(content: Content) -> bool:
@@ -24,6 +26,9 @@ def read(content: Content, reading: Reading) -> Jobs:
         grid = content.headless_grid([str(position) for position in range(1, len(first) + 1)])
     else:
         grid = content.grid([*PODS.headers(), *titles.values()])
-    frame = to_frame(grid, PODS, reading.warn, reading.mapped)
+    frame = to_frame(grid, PODS if reading.needs_times else TIMELESS, reading.warn, reading.mapped)
     refuse_sums(frame)
+    for field, *others in TIMES:
+        if not any(each in frame for each in (field, *others)):
+            frame.set(field, 0)
     return Jobs(frame)
