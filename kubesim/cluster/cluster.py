@@ -492,6 +492,7 @@ class Cluster(Operations, Copies, Hosting, Failing):
         kind, slash, node = name.partition("/")
         if slash and kind.lower() in ("node", "nodes", "no"):
             return why_stays(self.autoscaler, node)
+        name = node if slash and kind.lower() in ("pod", "pods", "po") else name
         return self.explanation(name, namespace).as_dict() | why_no_node(self.autoscaler, self.get("Pod", name, namespace))
 
     def explanation(self, name: str, namespace: str = "default") -> Explanation:

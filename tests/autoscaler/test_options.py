@@ -143,3 +143,9 @@ def test_compare_puts_each_autoscaler_beside_fixed_nodes(capsys):
     assert main(["compare", "examples/trace", "--limit", "10", "--seeds", "1", "--workers", "1", *autoscalers, "--json"]) == 0
     runs = {run["variant"]: run for run in json.loads(capsys.readouterr().out)["runs"]}
     assert list(runs) == ["fixed nodes", *BOTH] and all(runs[name]["node_hours"] < runs["fixed nodes"]["node_hours"] for name in BOTH)
+
+
+def test_explain_takes_a_pod_with_its_kind_as_it_takes_a_node():
+    cluster = kubesim.Cluster(nodes=1)
+    cluster.apply({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "image": "x"}]}})
+    assert cluster.run_for("5s").explain("pod/p")["best"] == cluster.explain("p")["best"]
