@@ -1,7 +1,7 @@
 """What both autoscalers share: they follow the changes of a cluster, and sleep while nothing changes."""
 
 from abc import ABC, abstractmethod
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from kubesim._core.autoscaler.ledger import Follower
 from kubesim.api.node_labels import is_control_plane
@@ -33,6 +33,7 @@ class Autoscaler(Follower, ABC):
         is_awake: A Pod that comes to a node or leaves it need not call ``wake``. A subclass clears it when one of its timers has fired.
         adds_nodes: While False, nothing is launched.
         removes_healthy_nodes: While False, only nodes that are down are removed.
+        on_expiry: Called with the name of a node before it expires, and the longest lifetime that any node may have.
     """
 
     name: str
@@ -47,6 +48,7 @@ class Autoscaler(Follower, ABC):
         self.cloud, self.environment, self.warnings = cloud, environment, warnings
         self.stream, self.start_ns = self.kernel.rng(self.name), self.kernel.now_ns
         self._checked_version, self._has_told_too_large = -1, False
+        self.on_expiry: list[Callable[[str, int], object]] = []
         cloud.on_change.append(self._cloud_changed)
 
     def __repr__(self) -> str:

@@ -108,7 +108,7 @@ class History:
                     own[at] = own[at]._replace(node=with_annotations(own[at].node or {}, price))
             if lifetime.starting is not None:
                 ended = [NodeState(lifetime.end_ns - origin_ns, None, False)] if lifetime.end_ns and not own else []
-                own[:0] = [NodeState(lifetime.start_ns - origin_ns, {**lifetime.starting, "status": {"allocatable": {}}}, False), *ended]
+                own[:0] = [NodeState(lifetime.start_ns - origin_ns, lifetime.starting, False), *ended]
         return {name: each for name, each in billed.items() if each}
 
     def metrics(self) -> dict[str, float | None]:

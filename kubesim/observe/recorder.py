@@ -143,10 +143,11 @@ class Recorder(WriteObserver):
     def _node_written(self, time_ns: int, node: Object) -> None:
         states = self.nodes.setdefault(node["metadata"]["name"], [])
         ready = condition_is_true(node, "Ready")
-        if not states or states[-1].node is None or states[-1].ready != ready or _traits(states[-1].node) != _traits(node):
+        if not states or states[-1].node is None or states[-1].ready != ready or traits(states[-1].node) != traits(node):
             states.append(NodeState(time_ns, node, ready))
 
 
-def _traits(node: Object) -> tuple[Any, ...]:
+def traits(node: Object) -> tuple[Any, ...]:
+    """What results read of a node."""
     metadata = node["metadata"]
     return (node.get("status") or {}).get("allocatable"), metadata.get("labels"), metadata.get("annotations")

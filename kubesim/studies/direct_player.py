@@ -12,7 +12,7 @@ from kubesim.kernel.time import MILLISECOND
 from kubesim.kubelet.config import KubeletConfig
 from kubesim.kubelet.doors.cni import NODE_COUNT_MAX
 from kubesim.kubelet.registration import complete_node, with_identity
-from kubesim.observe.recorder import NodeState
+from kubesim.observe.recorder import NodeState, traits
 from kubesim.results import Results
 from kubesim.results.attempts import Attempts
 from kubesim.results.tabulate import tabulate_replay, with_scaling
@@ -20,6 +20,7 @@ from kubesim.scheduler.pod_facts import PodInfo
 from kubesim.studies.direct_autoscaling import DirectEnvironment
 from kubesim.studies.direct_scheduler import DirectScheduler
 from kubesim.studies.player import TIMEOUT_NS, Player
+from kubesim.studies.stalled import Stalled
 from kubesim.studies.trace_pods import TracePods
 from kubesim.studies.variant import with_share_resource
 from kubesim.types import Object
@@ -41,7 +42,7 @@ class DirectPlayer(DirectPods, Player):
         self._scheduler = DirectScheduler(kernel, config, self, trace, self.pods)
         self.watcher = self._scheduler.watcher
         kernel.run_due(origin_ns)
-        DirectPods.__init__(self, kernel, trace, self.pods.duration_ns_J, self.pods.deadline_ns_J, LATENCY_NS)
+        DirectPods.__init__(self, kernel, trace, self.pods.duration_ns_J, self.pods.deadline_ns_J, self.pods.endless, LATENCY_NS)
         self._nodes: dict[str, list[NodeState]] = {name: [] for name in sorted(map(name_of, config.nodes))}  # as a cluster lists them
         self.node_numbers = {name: number for number, name in enumerate(self._nodes)}
         is_read = bool(config.scheduler_plugins) or any("beta.kubernetes.io" in repr(template.spec) for template in trace.templates)
@@ -49,6 +50,7 @@ class DirectPlayer(DirectPods, Player):
             self.engine.add_node(self._store_node(node, is_read))
         self._scheduler.begin()
         self.autoscaler = None if config.autoscaler is None else DirectEnvironment(self, config, self._stored_nodes()).autoscaler
+        self._stalled = None if self.autoscaler is None else Stalled(self, self.autoscaler)
 
     @property
     def scheduler(self) -> DirectScheduler:
@@ -76,12 +78,13 @@ class DirectPlayer(DirectPods, Player):
         """Return the run so far."""
         *columns, shared_gpu_A = self.columns() if self.done else self.columns().copy()
         attempts = Attempts._make((*columns, list(self._scheduler.wait_reasons), shared_gpu_A))
-        if self.autoscaler is None:
+        if self.autoscaler is None or self._stalled is None:
             return tabulate_replay(self.trace, attempts, self._nodes, self.now_ns, warnings)
-        history, notes = self.autoscaler.history, [*warnings, *self.autoscaler.warnings]
+        history, notes = self.autoscaler.history, [*warnings, *self.autoscaler.warnings, *self._stalled.warnings()]
         return with_scaling(tabulate_replay(self.trace, attempts, history.billed(self._nodes, self.origin_ns), self.now_ns, notes), history)
 
-    def _pods_on(self, node_name: str) -> list[int]:
+    def pods_of_node(self, node_name: str) -> list[int]:
+        """Return the Pods on a node, or for "" those without one."""
         if not node_name:
             return self.pods_on(-1)
         row = self.engine.table.find(node_name)  # the scheduler assumes a Pod before it is bound
@@ -104,7 +107,11 @@ class DirectPlayer(DirectPods, Player):
         number = self.node_numbers.setdefault(name, len(self.node_numbers))
         if is_read:
             node = complete_node(node, number % NODE_COUNT_MAX, KUBELET.node_capacity, KUBELET.version, self.kernel.now_ns)
-        self._nodes.setdefault(name, []).append(NodeState(self.now_ns, node, True))
+        states = self._nodes.setdefault(name, [])
+        if states and states[-1].node and traits(states[-1].node) == traits(node):
+            states[-1] = NodeState(states[-1].time_ns, node, True)
+        else:
+            states.append(NodeState(self.now_ns, node, True))
         return node
 
     def set_node(self, node: Object) -> None:

@@ -63,7 +63,7 @@ class Player(Feed):
 
     def pending(self) -> list[int]:
         """Return the Pods that exist and have no node, in order of creation."""
-        return self._pods_on("")
+        return self.pods_of_node("")
 
     def evict(self, pod: int) -> None:
         """End a Pod now; it is created again. Nothing happens if it does not exist."""
@@ -75,7 +75,7 @@ class Player(Feed):
 
     def remove_node(self, name: str) -> None:
         """Evict the Pods of a node, and remove it."""
-        for pod in self._pods_on(name):
+        for pod in self.pods_of_node(name):
             self.evict(pod)
         self._remove_node(name)
 
@@ -87,7 +87,8 @@ class Player(Feed):
         """Return the run so far."""
         raise NotImplementedError
 
-    def _pods_on(self, node_name: str) -> list[int]:
+    def pods_of_node(self, node_name: str) -> list[int]:
+        """Return the Pods on a node, or for "" those without one."""
         raise NotImplementedError
 
     def _remove_node(self, name: str) -> None:

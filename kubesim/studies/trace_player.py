@@ -17,6 +17,7 @@ from kubesim.results.tabulate import tabulate
 from kubesim.scheduler.loop import SchedulingLoop
 from kubesim.scheduler.pod_facts import PodInfo
 from kubesim.studies.player import TIMEOUT_NS, Player
+from kubesim.studies.stalled import Stalled
 from kubesim.studies.trace_pods import TracePods, prerequisites
 from kubesim.studies.variant import with_share_resource
 from kubesim.types import Object
@@ -45,6 +46,7 @@ class ClusterPlayer(Player):
         self._recorder.on_pod_end.append(lambda outcome: cluster.kernel.after(0, self._ended, outcome))
         cluster.apiserver.audit.append(self._written)
         super().__init__(cluster.kernel, trace)
+        self._stalled = None if cluster.autoscaler is None else Stalled(self, cluster.autoscaler)
 
     @property
     def scheduler(self) -> SchedulingLoop:
@@ -67,6 +69,7 @@ class ClusterPlayer(Player):
         """Return the run so far."""
         cluster = self.cluster
         faults, notes = cluster.faults.log if "faults" in vars(cluster) else (), [*warnings, *cluster.warnings]
+        notes += self._stalled.warnings() if self._stalled else ()
         if self._refused:
             notes.append(f"a ResourceQuota still refuses {len(self._refused):,} Pods, the first at {self._place(self._refused[0])}")
         scaling = cluster.autoscaler.history if cluster.autoscaler else None
@@ -148,7 +151,8 @@ class ClusterPlayer(Player):
     def _is_assumed(self, pod: Object) -> bool:
         return self.engine.cache.is_assumed(pod["metadata"]["uid"])
 
-    def _pods_on(self, node_name: str) -> list[int]:
+    def pods_of_node(self, node_name: str) -> list[int]:
+        """Return the Pods on a node, or for "" those without one."""
         stored = (record.state for record in self._recorder.pods.values() if record.ended_ns is None)
         return [self._existing[_key(obj)] for obj in stored if obj["spec"].get("nodeName", "") == node_name and _key(obj) in self._existing]
 

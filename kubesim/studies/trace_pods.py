@@ -6,6 +6,7 @@ from typing import Any
 
 import numpy as np
 
+from kubesim.api.meta import with_annotations
 from kubesim.api.resources import CPU, MEMORY
 from kubesim.kernel.time import SECOND, format_duration, format_time
 from kubesim.scheduler.pod_facts import DEFAULT_SCHEDULER_NAME
@@ -27,10 +28,15 @@ SPEC_DEFAULTS = {
 
 
 class TracePods:
-    """Builds objects on demand. They share parts, so they are read-only."""
+    """Builds objects on demand. They share parts, so they are read-only.
+
+    Attributes:
+        endless: The Pods whose further attempts have no duration.
+    """
 
     def __init__(self, trace: Trace, origin_ns: int) -> None:
         self._trace, self._origin_ns = trace, origin_ns
+        self.endless: set[int] = set()
 
     @cached_property
     def deadline_ns_J(self) -> Any:
@@ -64,6 +70,8 @@ class TracePods:
             annotations = {**obj["metadata"].get("annotations", {}), RUN_FOR: format_duration(int(self.duration_ns_J[job]))}
             spec = {**obj["spec"], "activeDeadlineSeconds": deadline_ns // SECOND}
             obj = {**obj, "metadata": {**obj["metadata"], "annotations": annotations}, "spec": spec}
+        if pod in self.endless:
+            obj = with_annotations(obj, {RUN_FOR: "never"})
         return obj
 
     # What ``PodInfo`` and ``PodFacts`` ask for when a plugin reads it.

@@ -32,6 +32,7 @@ cdef class DirectPods(Feed):
     cdef readonly Py_ssize_t attempt_count
     cdef int64_t[:, ::1] log_FA
     cdef const int64_t[::1] duration_ns_J, deadline_ns_J
+    cdef set endless    # Pods whose duration no longer counts
     cdef int64_t latency_ns
     cdef Fifo writes    # three items each: the change, the attempt and a detail
     cdef Py_ssize_t written_count, travelling_count  # the last writes wait for the next batch, and those before are in one

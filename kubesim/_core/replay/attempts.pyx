@@ -70,8 +70,9 @@ cdef class Fifo:
 cdef class DirectPods(Feed):
     """The base of ``DirectPlayer``. ``watcher`` passes each write to the scheduler, which knows a Pod as ``attempt.info``."""
 
-    def __init__(self, kernel, trace, duration_ns_J, deadline_ns_J, int64_t latency_ns):
+    def __init__(self, kernel, trace, duration_ns_J, deadline_ns_J, set endless not None, int64_t latency_ns):
         Feed.__init__(self, kernel, trace)
+        self.endless = endless
         self.duration_ns_J, self.deadline_ns_J, self.latency_ns = integers(duration_ns_J), integers(deadline_ns_J), latency_ns
         self.log_FA = np.empty((FIELDS, trace.pod_count + 1), np.int64)
         self.attempts, self.current, self.node_numbers = [], {}, {}
@@ -228,7 +229,7 @@ cdef class DirectPods(Feed):
         if self.log_FA[ENDED_NS, attempt.number] != NEVER:
             return 0
         self.report(attempt, RUNNING)
-        if self.duration_ns_J[job] != NEVER:
+        if self.duration_ns_J[job] != NEVER and not (self.endless and attempt.pod in self.endless):
             self.exits.insert(now_ns + self.duration_ns_J[job], 0, self.exit_call, (attempt, COMPLETED))
             self.await_exit(now_ns + self.duration_ns_J[job])
         if self.deadline_ns_J[job] != NEVER:

@@ -165,6 +165,8 @@ class Disruption:
     def _expire(self, node: Node) -> None:
         is_managed = self._view.at.get(node.row) is node and self._view.columns.group_N[node.row] >= 0
         if is_managed and self._view.phase(node) in (READY, UNREADY) and self._autoscaler.removes_healthy_nodes:
+            for listener in self._autoscaler.on_expiry:
+                listener(node.name, max(each.pool.expire_after_ns for each in self._state.catalogues))
             self.force(node, "expired")
 
     # ---- explaining ----------------------------------------------------------------------------------------------------------

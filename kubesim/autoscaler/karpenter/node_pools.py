@@ -21,7 +21,7 @@ NODE_POOLS, NODE_POOL_LABEL = "nodepools.karpenter.sh", "karpenter.sh/nodepool"
 INITIALIZED = "karpenter.sh/initialized"
 EMPTY, UNDERUTILIZED = "Empty", "Underutilized"
 WHEN_EMPTY, WHEN_UNDERUTILIZED, BALANCED = "WhenEmpty", "WhenEmptyOrUnderutilized", "Balanced"
-NEVER = 2**61
+NEVER = 2**62
 
 
 class Budget(NamedTuple):
