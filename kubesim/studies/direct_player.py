@@ -107,11 +107,7 @@ class DirectPlayer(DirectPods, Player):
         number = self.node_numbers.setdefault(name, len(self.node_numbers))
         if is_read:
             node = complete_node(node, number % NODE_COUNT_MAX, KUBELET.node_capacity, KUBELET.version, self.kernel.now_ns)
-        states = self._nodes.setdefault(name, [])
-        if states and states[-1].node and traits(states[-1].node) == traits(node):
-            states[-1] = NodeState(states[-1].time_ns, node, True)
-        else:
-            states.append(NodeState(self.now_ns, node, True))
+        self._nodes.setdefault(name, []).append(NodeState(self.now_ns, node, True))
         return node
 
     def set_node(self, node: Object) -> None:
@@ -121,7 +117,9 @@ class DirectPlayer(DirectPods, Player):
             new = self._store_node(with_share_resource(node))
         else:
             named = with_identity(node, self.node_numbers[name] % NODE_COUNT_MAX)
-            new = self._store_node({**named, "status": old["status"]}, is_read=False)
+            new, states = {**named, "status": old["status"]}, self._nodes[name]
+            is_same = traits(old) in (traits(new), traits({**node, "status": old["status"]}))  # then a cluster records no change
+            states.append(NodeState(states.pop().time_ns if is_same else self.now_ns, new, True))
         self.kernel.after(LATENCY_NS, self._scheduler.node_changed, old, new)
 
     def _remove_node(self, name: str) -> None:

@@ -123,6 +123,7 @@ def test_direct_and_cluster_mode_agree(autoscaler, seed, tie_break):
     trace, arguments = list(random_trace(rng, 20)), {"autoscaler": autoscaler, "pools": trace_pools(rng), "tie_break": tie_break}
     direct, cluster = (kubesim.replay(trace, seed=seed, mode=mode, **arguments) for mode in ("direct", "cluster"))
     assert outcome(direct)[:2] == outcome(cluster)[:2] and direct.metrics == outcome(cluster)[2]
+    assert list(direct.series) == list(cluster.series)
     assert direct.metrics["pods_unscheduled"] == 0 and direct.metrics["nodes_launched"] > 0
 
 

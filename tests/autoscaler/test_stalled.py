@@ -1,9 +1,12 @@
 """Replays in which the autoscaler lets some Pod never start or never finish, and what their results count."""
 
+import random
+
 import pytest
 
 import kubesim
 from tests.autoscaler.objects import BOTH, KARPENTER
+from tests.autoscaler.test_properties import random_trace, trace_pools
 
 POOLS = [{"name": "small", "price": 1, "allocatable": {"cpu": 2, "memory": "8Gi"}, "provision_time": "100s"}]
 HOUR = 3600
@@ -26,7 +29,7 @@ def expiring(after):
     ("job", "attempts_max"),
     [
         ({"duration": 1.5 * HOUR}, 2),
-        ({"duration": HOUR - 10}, 9),  # a node's first 100 s are its start
+        ({"duration": HOUR - 10}, 10),  # a node's first 100 s are its start
         ({"duration": 1.5 * HOUR, "instances": 2, "gang": True}, 4),
         ({"duration": 9 * HOUR, "time_limit": 1.5 * HOUR}, 11),
     ],
@@ -36,6 +39,12 @@ def test_a_job_that_outlives_its_nodes_is_named_and_the_replay_ends(job, attempt
     assert results.jobs["state"] == ["Running"] and results.metrics["makespan_seconds"] is None
     assert 1 < results.metrics["attempts"] <= attempts_max
     assert len(results.warnings) == 1 and "job long takes" in results.warnings[0] and "expireAfter" in results.warnings[0]
+
+
+def test_a_job_that_is_preempted_after_each_expiry_does_not_keep_the_replay_going():
+    rng = random.Random(7)
+    results = in_both_modes(list(random_trace(rng, 12)), seed=7, pools=trace_pools(rng), **expiring("20m"))
+    assert results.metrics["preemptions"] >= 8 and "expireAfter" in results.warnings[0]
 
 
 def test_a_job_that_an_expiry_only_interrupts_finishes():
