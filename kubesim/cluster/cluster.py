@@ -489,10 +489,10 @@ class Cluster(Operations, Copies, Hosting, Failing):
             ApiError: 404 for an unknown Pod.
             ValueError: The Pod names another scheduler; or the node is unknown, or there is no autoscaler to ask about it.
         """
-        kind, slash, node = name.partition("/")
+        kind, slash, bare_name = name.partition("/")
         if slash and kind.lower() in ("node", "nodes", "no"):
-            return why_stays(self.autoscaler, node)
-        name = node if slash and kind.lower() in ("pod", "pods", "po") else name
+            return why_stays(self.autoscaler, bare_name)
+        name = bare_name if slash and kind.lower() in ("pod", "pods", "po") else name
         return self.explanation(name, namespace).as_dict() | why_no_node(self.autoscaler, self.get("Pod", name, namespace))
 
     def explanation(self, name: str, namespace: str = "default") -> Explanation:

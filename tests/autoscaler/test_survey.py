@@ -4,8 +4,8 @@ import numpy as np
 import pytest
 
 import kubesim
+from kubesim.autoscaler.drain import NEVER_NS
 from kubesim.autoscaler.karpenter.consolidation import Command, Consolidation
-from kubesim.autoscaler.karpenter.node_pools import NEVER
 from kubesim.autoscaler.records import DELETING, READY, UNREADY
 
 
@@ -17,7 +17,7 @@ def plain_survey(state, now_ns):
     for row in view.rows(READY, UNREADY):
         if columns.group_N[row] >= 0 and view.at[row] not in planned:
             after_ns = state.catalogues[columns.group_N[row]].pool.consolidate_after_ns
-            free_ns[row] = NEVER if after_ns == NEVER else max(columns.changed_ns_N[row] + after_ns, columns.held_ns_N[row])
+            free_ns[row] = NEVER_NS if after_ns == NEVER_NS else max(columns.changed_ns_N[row] + after_ns, columns.held_ns_N[row])
     free = [row for row, time_ns in free_ns.items() if time_ns <= now_ns]
     free.sort(key=lambda row: (-columns.price_N[row] / (1 + columns.cost_N[row]), row))
     phases = [columns.phase_N[columns.group_N == each.index].tolist() for each in state.catalogues]
@@ -25,7 +25,7 @@ def plain_survey(state, now_ns):
         [row for row in free if not view.at[row].movable],
         [row for row in free if view.at[row].movable],
         [(each.count(READY), each.count(UNREADY) + each.count(DELETING)) for each in phases],
-        min((time_ns for time_ns in free_ns.values() if time_ns > now_ns), default=NEVER),
+        min((time_ns for time_ns in free_ns.values() if time_ns > now_ns), default=NEVER_NS),
     )
 
 

@@ -14,7 +14,7 @@ from kubesim.autoscaler.drain_rules import DISRUPTED, Stay, do_not_disrupt
 from kubesim.autoscaler.environment import Alarm, next_period, whole_tick
 from kubesim.autoscaler.karpenter.claims import Claim
 from kubesim.autoscaler.karpenter.consolidation import Command, Consolidation
-from kubesim.autoscaler.karpenter.node_pools import EMPTY, NEVER, NODE_POOL_LABEL, UNDERUTILIZED, WHEN_EMPTY, NodePool
+from kubesim.autoscaler.karpenter.node_pools import EMPTY, NODE_POOL_LABEL, UNDERUTILIZED, WHEN_EMPTY, NodePool
 from kubesim.autoscaler.karpenter.state import State
 from kubesim.autoscaler.records import READY, UNREADY, UPCOMING, Node, Pod
 from kubesim.kernel.loop import PRIORITY_STANDING
@@ -52,7 +52,7 @@ class Disruption:
             self._wake_at(self._kernel.now_ns)
 
     def _wake_at(self, time_ns: int, is_background: bool = False) -> None:
-        if time_ns < NEVER:
+        if time_ns < NEVER_NS:
             self._alarm.set(next_period(self._loop_ns, POLL_NS, time_ns), is_background)
 
     def _decisions(self) -> Consolidation:
@@ -125,8 +125,8 @@ class Disruption:
                     self._fleet.reopen(node, DISRUPTED["key"])
 
     def _drain(self, node: Node, reason: str, is_chosen: bool = True) -> None:
-        grace_ns = self._pool(node).termination_grace_ns if self._view.columns.group_N[node.row] >= 0 else NEVER
-        policy = DrainPolicy(self._protects, ("Evicted", f"Evicted pod: {reason}"), force_ns=NEVER_NS if grace_ns == NEVER else grace_ns)
+        grace_ns = self._pool(node).termination_grace_ns if self._view.columns.group_N[node.row] >= 0 else NEVER_NS
+        policy = DrainPolicy(self._protects, ("Evicted", f"Evicted pod: {reason}"), force_ns=grace_ns)
         self._autoscaler.environment.event(node, "Normal", "DisruptionTerminating", f"Disrupting Node: {reason}")
         self._fleet.drain(node, policy, reason, is_chosen=is_chosen)
 
@@ -156,7 +156,7 @@ class Disruption:
         if self._catalogues is not self._state.catalogues:
             self._catalogues, nodes = self._state.catalogues, list(view.at.values())
         for node in sorted((each for each in nodes if each not in self._expiries), key=attrgetter("row")):
-            if view.columns.group_N[node.row] >= 0 and self._pool(node).expire_after_ns < NEVER:
+            if view.columns.group_N[node.row] >= 0 and self._pool(node).expire_after_ns < NEVER_NS:
                 is_own = self._state.has_own_pools and NODE_POOL_LABEL in labels_of(node.obj)
                 born_ns = node.created_ns if is_own else max(node.created_ns, self._autoscaler.start_ns)
                 due_ns = whole_tick(max(born_ns + self._pool(node).expire_after_ns, self._kernel.now_ns))
@@ -179,7 +179,7 @@ class Disruption:
             return stay
         if pool.is_static:
             return Stay("Unconsolidatable", f'NodePool "{pool.name}" is static')
-        if pool.consolidate_after_ns == NEVER:
+        if pool.consolidate_after_ns == NEVER_NS:
             return Stay("Unconsolidatable", f'NodePool "{pool.name}" has consolidation disabled')
         if reason != EMPTY and pool.policy == WHEN_EMPTY:
             return Stay("Unconsolidatable", f'NodePool "{pool.name}" has consolidation policy WhenEmpty, but node is not empty')

@@ -12,6 +12,7 @@ from kubesim.api.meta import labels_of, name_of
 from kubesim.api.problems import ManifestError, Problem
 from kubesim.api.resources import amounts_of
 from kubesim.api.zones import zone
+from kubesim.autoscaler.drain import NEVER_NS
 from kubesim.controllers.cronjob.schedule import next_time
 from kubesim.kernel.time import HOUR, SECOND, read_duration
 from kubesim.scheduler.node_selector import Requirement, as_int64
@@ -21,7 +22,6 @@ NODE_POOLS, NODE_POOL_LABEL = "nodepools.karpenter.sh", "karpenter.sh/nodepool"
 INITIALIZED = "karpenter.sh/initialized"
 EMPTY, UNDERUTILIZED = "Empty", "Underutilized"
 WHEN_EMPTY, WHEN_UNDERUTILIZED, BALANCED = "WhenEmpty", "WhenEmptyOrUnderutilized", "Balanced"
-NEVER = 2**62
 
 
 class Budget(NamedTuple):
@@ -36,7 +36,7 @@ class Budget(NamedTuple):
         """Whether it is active, and the time at which that may change."""
         begin = self.schedule and next_time(self.schedule, (now_ns - self.duration) // SECOND, zone("UTC"))
         if not begin:
-            return self.schedule is None, NEVER
+            return self.schedule is None, NEVER_NS
         return (True, begin * SECOND + self.duration) if begin * SECOND <= now_ns else (False, begin * SECOND)
 
     def count(self, node_count: int) -> int:
@@ -46,7 +46,7 @@ class Budget(NamedTuple):
 
 @dataclass(frozen=True)
 class NodePool:
-    """What the model reads of a NodePool. Times are ``NEVER`` for never; ``limits`` may have ``nodes``."""
+    """What the model reads of a NodePool. Times are ``NEVER_NS`` for never; ``limits`` may have ``nodes``."""
 
     name: str
     weight: int = 0
@@ -60,7 +60,7 @@ class NodePool:
     policy: str = WHEN_UNDERUTILIZED
     consolidate_after_ns: int = 0
     expire_after_ns: int = 720 * HOUR
-    termination_grace_ns: int = NEVER
+    termination_grace_ns: int = NEVER_NS
     budgets: Sequence[Budget] = (Budget("10%"),)
     is_static: bool = False
 
@@ -81,7 +81,7 @@ DEFAULT_NODE_POOL = NodePool("default")
 
 
 def _duration_or_never(value: Any) -> int:
-    return NEVER if value == "Never" else read_duration(value)
+    return NEVER_NS if value == "Never" else read_duration(value)
 
 
 def _schedule(value: Any) -> cron.Schedule:
@@ -146,7 +146,7 @@ def read_node_pool(obj: Object, warnings: list[Problem]) -> NodePool:
         problem = checker.problem(f"spec.{path}", "not modelled" + (f"; {NOT_MODELLED[path]}" if path in NOT_MODELLED else ""))
         warnings += [problem] * (problem not in warnings)
     if is_static := spec.get("replicas") is not None:
-        found |= {"disruption.consolidateAfter": NEVER, "template.spec.expireAfter": NEVER}
+        found |= {"disruption.consolidateAfter": NEVER_NS, "template.spec.expireAfter": NEVER_NS}
     return NodePool(
         name_of(obj),
         is_static=is_static,

@@ -12,10 +12,11 @@ from kubesim._core.autoscaler.survey import Ranking, Survey
 from kubesim._core.autoscaler.vacancy import Choices
 from kubesim.api.meta import labels_of
 from kubesim.autoscaler.cloud import Offering, capacity_of
+from kubesim.autoscaler.drain import NEVER_NS
 from kubesim.autoscaler.fleet import Fleet
 from kubesim.autoscaler.karpenter.batch import Batch
 from kubesim.autoscaler.karpenter.catalogue import Catalogue, choices_of, open_keys
-from kubesim.autoscaler.karpenter.node_pools import DEFAULT_NODE_POOL, NEVER, NODE_POOL_LABEL, NodePool
+from kubesim.autoscaler.karpenter.node_pools import DEFAULT_NODE_POOL, NODE_POOL_LABEL, NodePool
 from kubesim.autoscaler.karpenter.preferences import Relaxations
 from kubesim.autoscaler.options import SPOT_TO_SPOT, KarpenterOptions
 from kubesim.autoscaler.records import DELETING, PROBE, READY, UPCOMING, Node, Pod
@@ -108,7 +109,7 @@ class State:
         """The candidates for disruption. A node that a pending Pod is expected on is none."""
         pending, at = self.view.pending, self.view.at
         planned = {node.row for uid, node in self.planned.items() if uid in pending and at.get(node.row) is node}
-        return Survey(self.view.columns, self._ranking, self._after_ns_G, NEVER, planned, takes_ready, now_ns)
+        return Survey(self.view.columns, self._ranking, self._after_ns_G, NEVER_NS, planned, takes_ready, now_ns)
 
     def choices(self) -> Choices:
         """The choices of all NodePools."""
