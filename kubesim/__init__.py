@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from kubesim.cluster.cluster import NotConverged as NotConverged
     from kubesim.cluster.config import ClusterConfig as ClusterConfig
     from kubesim.cluster.journal import ForkError as ForkError
+    from kubesim.errors import Error as Error
     from kubesim.faults.scenario import ScenarioError as ScenarioError
     from kubesim.results import Results as Results
     from kubesim.results import Table as Table
@@ -44,6 +45,7 @@ _HOMES = {
     "ApiError": "kubesim.api.errors",
     "Cluster": "kubesim.cluster.cluster",
     "ClusterConfig": "kubesim.cluster.config",
+    "Error": "kubesim.errors",
     "ForkError": "kubesim.cluster.journal",
     "ManifestError": "kubesim.workload.manifests",
     "NotConverged": "kubesim.cluster.cluster",
@@ -69,6 +71,7 @@ __all__ = [
     "ClusterConfig",
     "Comparison",
     "Decision",
+    "Error",
     "ForkError",
     "Job",
     "ManifestError",

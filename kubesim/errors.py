@@ -1,10 +1,14 @@
-"""The base class of exceptions that have a constructor of their own."""
+"""The base classes of kubesim's exceptions."""
 
 from typing import Any
 
 
-class PicklableError(Exception):
-    """An exception that survives ``pickle`` and ``copy``, so that it can return from a worker process.
+class Error(Exception):
+    """The base of kubesim's own exceptions. A wrong argument raises a plain ``ValueError`` or ``TypeError``."""
+
+
+class PicklableError(Error):
+    """An error with a constructor of its own that survives ``pickle`` and ``copy``, so that it can return from a worker process.
 
     By default Python calls the constructor again with ``args``, which holds only the formatted message.
     """
@@ -17,5 +21,5 @@ def _blank(cls: type[Exception]) -> Exception:
     return cls.__new__(cls)
 
 
-class PluginError(ValueError):
+class PluginError(Error, ValueError):
     """A user's scheduler plugin, policy or queue order returned something that has no meaning. The message names it."""

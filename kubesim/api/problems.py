@@ -4,6 +4,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from kubesim.errors import Error
+
 ALIKE_MAX = 3
 
 
@@ -27,7 +29,7 @@ class Problem:
         return ": ".join(filter(None, [self.source, ", ".join(where), self.message]))
 
 
-class ManifestError(ValueError):
+class ManifestError(Error, ValueError):
     """Input that cannot be read or applied; ``problems`` has every problem that was found, ``str()`` one per line."""
 
     def __init__(self, problems: Sequence[Problem]) -> None:

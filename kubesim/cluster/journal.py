@@ -10,6 +10,7 @@ from functools import partial, wraps
 from typing import Any, NamedTuple, TypeVar, cast
 
 from kubesim.cluster.callbacks import CALLER
+from kubesim.errors import Error
 from kubesim.kernel.loop import Kernel
 
 CALLS_MAX = 200_000
@@ -17,7 +18,7 @@ Method = TypeVar("Method", bound=Callable[..., Any])
 Part = TypeVar("Part")
 
 
-class ForkError(RuntimeError):
+class ForkError(Error, RuntimeError):
     """A cluster cannot be forked, or a callback of a fork acts on its parent."""
 
 

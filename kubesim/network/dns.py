@@ -8,6 +8,7 @@ Upstream: the DNS specification of Kubernetes (schema 1.1.0), pkg/kubelet/networ
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
+from kubesim.errors import Error
 from kubesim.types import ReadOnlyObject
 
 DOMAIN = "cluster.local"
@@ -25,7 +26,7 @@ class Answer:
     cname: str = ""
 
 
-class NameNotFound(LookupError):
+class NameNotFound(Error, LookupError):
     """NXDOMAIN: no such name, whichever suffix of the search list is put behind it."""
 
 

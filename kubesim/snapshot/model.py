@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from kubesim.api.kinds import KINDS
 from kubesim.api.meta import key, key_of
 from kubesim.apiserver.allocators import SERVICE_CIDR
+from kubesim.errors import Error
 from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import EPOCH_NS, format_time
 from kubesim.types import Object
@@ -15,7 +16,7 @@ STAND_IN = "kubesim.dev/stand-in"
 EXAMPLES_MAX = 3
 
 
-class SnapshotError(ValueError):
+class SnapshotError(Error, ValueError):
     """A dump or a saved cluster cannot be read or written; the message is one sentence."""
 
 

@@ -3,13 +3,14 @@
 from collections import deque
 from collections.abc import Callable
 
+from kubesim.errors import Error
 from kubesim.kernel.time import MINUTE
 
 TIMER_NS_MAX = 10 * MINUTE  # convergence does not wait for a longer timer, such as an hourly resync
 LOG_LINES_MAX = 10_000
 
 
-class OperatorError(RuntimeError):
+class OperatorError(Error, RuntimeError):
     """An operator did not start, exited or hangs. The message ends with its output."""
 
 
