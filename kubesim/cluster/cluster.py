@@ -41,7 +41,7 @@ from kubesim.cluster.selecting import select_nodes, stored_object, stored_object
 from kubesim.drive import virtual
 from kubesim.drive.render import render
 from kubesim.errors import PicklableError
-from kubesim.kernel.time import EPOCH_NS, MILLISECOND, MINUTE, SECOND, format_duration, format_time
+from kubesim.kernel.time import EPOCH_NS, MILLISECOND, MINUTE, SECOND, format_duration, format_time, read_duration
 from kubesim.kubelet.config import KubeletConfig
 from kubesim.kubelet.models.contract import Model
 from kubesim.observe.flow import Flow
@@ -154,7 +154,7 @@ class Cluster(Operations, Copies, Hosting, Failing):
         zones: int = 0,
         start_time: str | datetime | None = None,
         start_ns: int = EPOCH_NS,
-        watch_latency: Duration = MILLISECOND,
+        watch_latency: Duration = "1ms",
         scheduler_config: SchedulerSource | None = None,
         scheduler_plugins: Iterable[type[Plugin]] = (),
         tie_break: Literal["seeded", "first"] | None = None,
@@ -388,14 +388,14 @@ class Cluster(Operations, Copies, Hosting, Failing):
         """Advance virtual time, and return the cluster.
 
         Args:
-            duration: A string such as ``"30s"``, a ``timedelta``, or integer nanoseconds.
+            duration: A string such as ``"30s"`` or a ``timedelta``. An integer is nanoseconds, and raises a ``UnitWarning``.
             progress: Called without arguments from time to time, as in the other ``run_*`` methods.
 
         Raises:
             ValueError: The duration is invalid, negative or too long.
         """
         until_ns = self._after("duration", duration)
-        if until_ns < self.kernel.now_ns + duration_ns("duration", duration):
+        if until_ns < self.kernel.now_ns + read_duration(duration, unit_ns=1):
             raise ValueError(f"the duration is too long; a cluster runs for at most {YEARS_MAX} years of virtual time")
         self._drive(until_ns, progress)
         return self
@@ -465,7 +465,7 @@ class Cluster(Operations, Copies, Hosting, Failing):
         return self.callbacks.drive(self, run)
 
     def _not_reached(self, what: str, timeout: Duration, hint: str = "") -> NotConverged:
-        span = format_duration(duration_ns("timeout", timeout))
+        span = format_duration(read_duration(timeout, unit_ns=1))
         waiting = sorted(self.waits(), key=lambda wait: not wait.object.startswith("CronJob "))  # the message shows only the first
         return NotConverged(f"{what} was not reached within {span} of virtual time{self.supervisor.errors()}{hint}", waiting)
 

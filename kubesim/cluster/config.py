@@ -138,7 +138,7 @@ def configure(
     *,
     zones: int = 0,
     start_time: str | datetime | None = None,
-    watch_latency: Duration = MILLISECOND,
+    watch_latency: Duration = "1ms",
     scheduler_config: SchedulerSource | None = None,
     scheduler_plugins: Iterable[type[Plugin]] = (),
     tie_break: str | None = None,
@@ -157,7 +157,7 @@ def configure(
     """
     _check_names(rest)
     warnings: list[Problem] = []
-    if isinstance(watch_latency, int) and watch_latency < MICROSECOND:  # a fraction of a millisecond may be meant
+    if isinstance(watch_latency, int) and 0 < watch_latency < MICROSECOND:  # a fraction of a millisecond may be meant
         warnings += filter(None, [unit_warning("watch_latency", watch_latency)])
     rest = {name: _plain(value) for name, value in rest.items()}
     if start_time is not None:

@@ -16,6 +16,7 @@ from kubesim.cluster.control_plane import ControlPlane
 from kubesim.cluster.custom.reconciler import Reconciler
 from kubesim.cluster.custom.supervisor import Supervisor
 from kubesim.cluster.journal import ForkError, Journal
+from kubesim.kernel.durations import Nanoseconds
 from kubesim.scheduler import SchedulerConfig
 from kubesim.snapshot.archives import BYTES_MAX
 from kubesim.snapshot.model import Snapshot, SnapshotError
@@ -73,7 +74,8 @@ class Copies:
             snapshot = paths[0]
         else:
             snapshot = read_snapshot(*sources, hold=hold, replace_pods=replace_pods, bytes_max=bytes_max, progress=progress)
-        config = configure(**{"nodes": 0, "start_ns": snapshot.now_ns, **snapshot.options, **options}, snapshot=snapshot)
+        saved = {name: Nanoseconds(value) if name == "watch_latency" else value for name, value in snapshot.options.items()}
+        config = configure(**{"nodes": 0, "start_ns": snapshot.now_ns, **saved, **options}, snapshot=snapshot)
         if progress is not None:
             progress(f"starting {len(snapshot.all('nodes')):,} nodes with {len(snapshot.all('pods')):,} Pods")
         with malformed_as_error(snapshot):

@@ -13,6 +13,7 @@ from kubesim.api import selectors
 from kubesim.api.errors import ApiError
 from kubesim.api.meta import controller_of, is_terminating, key_of, labels_of, name_of, namespace_of, uid_of
 from kubesim.cluster.control_plane import ControlPlane
+from kubesim.kernel.durations import Nanoseconds
 from kubesim.kernel.time import SECOND
 from kubesim.kubelet.static_pods import is_mirror
 from kubesim.types import Object
@@ -96,7 +97,7 @@ def _evict_all(cluster: Evictor, pods: list[Object], timeout_ns: int, is_patient
             deadline_ns, count = parts.kernel.now_ns + timeout_ns, len(pods)
         if (was_idle and not accepted) or parts.kernel.now_ns >= deadline_ns:
             break
-        cluster.run_for(min(RETRY_NS, deadline_ns - parts.kernel.now_ns))
+        cluster.run_for(Nanoseconds(min(RETRY_NS, deadline_ns - parts.kernel.now_ns)))
     return pods
 
 

@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from kubesim.cluster.config import Duration, duration_ns
+from kubesim.kernel.durations import Nanoseconds
 from kubesim.kernel.network import LinkProfile, Network
 from kubesim.kernel.time import MICROSECOND
 
@@ -163,7 +164,7 @@ class Hosts(Mapping[str, Host]):
         self.isolated.clear()
         self.network.heal()
         for host in self._hosts.values():
-            host.slow(self.usual.latency_ns)
+            host.slow(Nanoseconds(self.usual.latency_ns))
             host.resume()
             host.restart()
 

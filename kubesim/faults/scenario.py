@@ -22,6 +22,7 @@ from kubesim.api.problems import ManifestError, Problem
 from kubesim.faults import api
 from kubesim.faults.contract import SEED_MAX, Fault, Kind, Target, span, text
 from kubesim.faults.registry import all_kinds
+from kubesim.kernel.durations import is_bare_integer, unit_advice, warn_of_unit
 from kubesim.kernel.time import MILLISECOND, format_duration, read_duration
 
 API_VERSION, KIND = "kubesim.dev/v1alpha1", "FaultScenario"
@@ -162,8 +163,10 @@ def make_fault(target: Target, kind: str, *, seed: int = 0, **fields: Any) -> Fa
     reader.entry("", {"fault": kind, **fields, **{name: format_duration(value) for name, value in in_ns.items()}}, seed)
     [fault] = reader.result()
     for name, value in in_ns.items():
-        if 0 < value < MILLISECOND:
-            target.warn(Problem(name, f'{value} means {value}ns, since integers are nanoseconds; write "{value}s" for seconds'))
+        if is_bare_integer(fields[name]):
+            warn_of_unit(name, value)
+            if value < MILLISECOND:
+                target.warn(Problem(name, unit_advice(value)))
     for name in (each.name for each in fault.kind.parameters if each.read is span and each.name not in in_ns):
         if _is_integer(fields.get(name)) and fields[name] >= MILLISECOND:
             target.warn(Problem(name, f'{fields[name]} means seconds here; write "{format_duration(fields[name])}" for nanoseconds'))

@@ -6,6 +6,7 @@ from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import Request
 from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.ha import HAControlPlane
+from kubesim.kernel.durations import Nanoseconds
 from kubesim.kernel.time import SECOND
 from kubesim.report import Report, Section
 
@@ -44,7 +45,7 @@ class Prober:
         """Send ``count`` at this pace."""
         for _ in range(count):
             self.write()
-            self.cluster.run_for(pause_ns)
+            self.cluster.run_for(Nanoseconds(pause_ns))
 
     def recovery_ns(self, begin_ns: int, end_ns: int) -> int:
         """From ``begin_ns`` to the first answer after which no write that was sent until ``end_ns`` failed; all of it if there is none."""

@@ -10,6 +10,7 @@ from kubesim.cluster.cluster import Cluster
 from kubesim.controllers import all_controllers
 from kubesim.controllers.contract import Controller
 from kubesim.controllers.runner import ControllerManager
+from kubesim.kernel.durations import Nanoseconds
 from kubesim.kernel.time import SECOND
 from kubesim.kubelet.models.recorded import RecordedModel
 from kubesim.selftest.link import UNTIL_RELEASED_NS, InterceptedLink
@@ -122,11 +123,11 @@ class Lab:
 
     def run(self, seconds: float) -> None:
         """Let virtual time pass."""
-        self.cluster.run_for(int(seconds * SECOND))
+        self.cluster.run_for(Nanoseconds(seconds * SECOND))
 
     def run_until(self, predicate: Callable[[], bool], seconds: float = 60) -> None:
         """Run until something holds. Raises NotConverged."""
-        self.cluster.run_until(lambda _: predicate(), int(seconds * SECOND))
+        self.cluster.run_until(lambda _: predicate(), Nanoseconds(seconds * SECOND))
 
 
 def template(app: str, annotations: dict[str, str] | None = None, **spec: Any) -> Object:

@@ -13,6 +13,7 @@ from kubesim.cluster.cluster import Cluster, NotConverged
 from kubesim.cluster.config import Duration
 from kubesim.cluster.journal import ForkError
 from kubesim.drive.child_process import Progress, Result, in_child
+from kubesim.kernel.durations import Nanoseconds
 
 LEAD_IN = "1m"
 ENDPOINT_CONTROLLERS = ("endpoints-controller", "endpointslice-controller")
@@ -69,4 +70,4 @@ class Trials:
 def settle(cluster: Cluster, timeout: Duration) -> None:
     """Run until the cluster is idle, or for ``timeout``."""
     with suppress(NotConverged):
-        cluster.run_until_converged(timeout)
+        cluster.run_until_converged(Nanoseconds(timeout) if isinstance(timeout, int) else timeout)

@@ -75,6 +75,7 @@ def test_a_condition_on_time_needs_no_write_and_does_not_change_the_run():
     assert cluster.summary() == Cluster(nodes=1).run_for(timedelta(seconds=1234)).summary()
 
 
+@pytest.mark.filterwarnings("ignore:.* integers are nanoseconds")
 def test_a_small_integer_is_nanoseconds_with_one_warning():
     cluster = Cluster(nodes=0).run_for(30).run_for(30)
     (warning,) = cluster.warnings
@@ -109,3 +110,26 @@ def test_a_state_that_an_object_never_has_is_named():
     cluster.apply(builders.deployment())
     with pytest.raises(NotConverged, match='no state "ready"; its states are available, complete, progressing'):
         cluster.run_until("Deployment web ready")
+
+
+@pytest.mark.parametrize("number", [30, 2_592_000, 10**9])
+@pytest.mark.parametrize(
+    "call",
+    [
+        lambda cluster, number: cluster.run_for(number),
+        lambda cluster, number: cluster.run_until_converged(number),
+        lambda cluster, number: cluster.at(number, print),
+        lambda cluster, number: cluster.every(number, print),
+        lambda cluster, number: cluster.inject("fail-node", node="node-1", duration=number),
+        lambda cluster, number: Cluster(nodes=0, watch_latency=number),
+    ],
+)
+def test_an_integer_duration_warns_at_the_callers_line(call, number):
+    with pytest.warns(UserWarning, match=f'nanoseconds; write .*"{number}s" for seconds') as caught:
+        call(Cluster(nodes=1), number)
+    assert [each.filename for each in caught] == [__file__]
+
+
+def test_a_float_duration_is_refused_with_the_spelling_that_works():
+    with pytest.raises(ValueError, match=r'"1\.5s"'):
+        Cluster(nodes=0).run_for(1.5)

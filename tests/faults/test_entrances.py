@@ -37,6 +37,7 @@ def test_a_delay_in_nanoseconds_keeps_its_released_meaning_with_a_warning():
     assert [str(each) for each in cluster.warnings] == ['delay: 2000000000 is read as nanoseconds; write "2s"']
 
 
+@pytest.mark.filterwarnings("ignore:.* integers are nanoseconds")
 def test_an_integer_argument_in_a_doubtful_unit_is_reported():
     cluster = Cluster(nodes=2)
     cluster.inject("slow-link", **{"from": "node-1", "to": "node-2"}, latency=50_000_000, at=np.int64(30), duration=30 * SECOND)

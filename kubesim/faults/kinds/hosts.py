@@ -6,6 +6,7 @@ from typing import Any
 
 from kubesim.api.checker import satisfying
 from kubesim.faults.contract import End, Kind, Parameter, Parameters, Target, for_each, host, shaped, span, text
+from kubesim.kernel.durations import Nanoseconds
 from kubesim.kernel.rng import Stream
 
 
@@ -19,7 +20,7 @@ def _slow(target: Target, parameters: Parameters, stream: Stream) -> End:
     machine = target.host(parameters["host"])
     others = [other for other in target.hosts() if other != machine.name and parameters["to"] in (None, other)]
     for other in others:
-        machine.slow_link(other, parameters["latency"])
+        machine.slow_link(other, Nanoseconds(parameters["latency"]))
     return for_each(machine.mend, others)
 
 

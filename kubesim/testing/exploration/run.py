@@ -15,7 +15,8 @@ from kubesim.cluster.custom.progress import NOISE
 from kubesim.faults.api import Fault
 from kubesim.faults.contract import End
 from kubesim.faults.interceptor import CATCH_UP_NS, Attempt
-from kubesim.kernel.time import HOUR, MINUTE, SECOND
+from kubesim.kernel.durations import Nanoseconds
+from kubesim.kernel.time import MINUTE, SECOND
 from kubesim.testing.exploration import timeline
 from kubesim.testing.exploration.fields import Ignore
 from kubesim.testing.exploration.plan import Injection, Plan
@@ -73,11 +74,11 @@ class ExploredCluster(Cluster):
                 with suppress(NotConverged):
                     super().run_until(lambda _: run.is_held or self.converged, timeout)
                 if run.is_held:
-                    return super().run_for(SECOND)  # convergence would wait for the held cache
+                    return super().run_for("1s")  # convergence would wait for the held cache
             return super().run_until_converged(self._extended(timeout), progress)
 
     def _extended(self, timeout: Duration) -> int:
-        return duration_ns("timeout", timeout) + (RECOVERY_NS if self._explored.plan else 0)
+        return Nanoseconds(duration_ns("timeout", timeout) + (RECOVERY_NS if self._explored.plan else 0))
 
 
 class Run:
@@ -143,7 +144,7 @@ class Run:
         with self._judged():
             for controller in self._supervisor.controllers.values():
                 controller.linger()
-            Cluster.run_for(self.cluster, HOUR)
+            Cluster.run_for(self.cluster, "1h")
             self._settle()
 
     def state(self) -> State:
@@ -228,7 +229,7 @@ class Run:
         elif fault.lag:
             was_converged = self.cluster.converged
             self.cluster.inject(fault.kind, component=fault.user, lag=fault.lag)
-            Cluster.run_for(self.cluster, 2 * CATCH_UP_NS)
+            Cluster.run_for(self.cluster, Nanoseconds(2 * CATCH_UP_NS))
             if was_converged:
                 self._settle()
         else:
