@@ -1,9 +1,52 @@
-"""Raft as a pure library: step(message), tick(), ready() as data; no I/O, no clock, its own random stream.
+"""Raft as a pure library: ``step``, ``tick`` and ``ready`` take and return data, with no I/O and no clock.
 
-``messages`` the vocabulary · ``quorum`` majorities and joint majorities · ``progress`` what a leader knows of one follower ·
-``membership`` configurations and how they change · ``log`` the stable and the unstable log · ``reads`` linearizable reads ·
-``core`` the state machine · ``roles`` what each role does with a message · ``node`` the contract with storage and network (Ready).
-
-The behaviour is that of go.etcd.io/raft/v3 (pre-vote, check-quorum, joint consensus, learners, leadership transfer, read index and
-lease reads, flow control, asynchronous storage writes), held to its data-driven tests.
+It behaves as go.etcd.io/raft/v3 does and is tested against that library's data-driven cases: pre-vote, check-quorum, joint consensus,
+learners, leadership transfer, ReadIndex and lease reads, flow control, and asynchronous storage writes.
 """
+
+from kubesim.etcd.raft import messages, quorum
+from kubesim.etcd.raft.core import CANDIDATE, FOLLOWER, LEADER, PRE_CANDIDATE, Raft, Settings
+from kubesim.etcd.raft.log import EMPTY_SNAPSHOT, Compacted, MemoryStorage, RaftLog, Unavailable
+from kubesim.etcd.raft.messages import (
+    CONF_CHANGE,
+    CONF_CHANGE_V2,
+    NONE,
+    NORMAL,
+    ConfChange,
+    ConfState,
+    Entry,
+    HardState,
+    Message,
+    RaftError,
+    Snapshot,
+)
+from kubesim.etcd.raft.node import Node, Ready
+
+__all__ = [
+    "CANDIDATE",
+    "CONF_CHANGE",
+    "CONF_CHANGE_V2",
+    "EMPTY_SNAPSHOT",
+    "FOLLOWER",
+    "LEADER",
+    "NONE",
+    "NORMAL",
+    "PRE_CANDIDATE",
+    "Compacted",
+    "ConfChange",
+    "ConfState",
+    "Entry",
+    "HardState",
+    "MemoryStorage",
+    "Message",
+    "Node",
+    "Raft",
+    "RaftError",
+    "RaftLog",
+    "Ready",
+    "Settings",
+    "Snapshot",
+    "Unavailable",
+    "messages",
+    "quorum",
+]
