@@ -34,6 +34,16 @@ def all_stamped(found: list[Any]) -> list[Object]:
     return [stamped(each) for each in found]
 
 
+def as_read(resource: Resource, found: Any) -> Object:
+    """``stamped``, with the defaults that a custom resource's definition has now. Upstream applies them whenever it decodes from etcd."""
+    return resource.kind.default(stamped(found)) if resource.kind.defaults_on_read else stamped(found)
+
+
+def all_as_read(resource: Resource, found: list[Any]) -> list[Object]:
+    """The same for many."""
+    return list(map(resource.kind.default, all_stamped(found))) if resource.kind.defaults_on_read else all_stamped(found)
+
+
 def stamp(obj: Object, revision: int) -> None:
     """Write the revision of its own write into a fresh object, frozen or not."""
     dict.__setitem__(obj["metadata"], "resourceVersion", str(revision))

@@ -75,6 +75,8 @@ class Pipeline:
     ) -> Generator[Any, Any, Object | None]:
         """Create ``obj``, or put it in place of the etcd record ``found``. Return it as stored, or None if ``found`` is stale."""
         old = None if found is None else found.value
+        if old is not None and resource.kind.defaults_on_read:
+            old = resource.kind.default(old)
         written = _as_written(resource, request) if resource.kind.is_custom else resource
         obj = self._prepare(written, request, obj, old)
         name = request.name if old else obj["metadata"].get("name") or obj["metadata"].get("generateName") or ""

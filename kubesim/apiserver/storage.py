@@ -9,7 +9,7 @@ from typing import Any
 from kubesim._core.store.revision_store import RevisionStore
 from kubesim._core.support.commit import CommitLog
 from kubesim.apiserver.frozen import freeze
-from kubesim.apiserver.metadata import all_stamped, stamped
+from kubesim.apiserver.metadata import all_as_read, as_read
 from kubesim.apiserver.registry import Registry, Resource
 from kubesim.apiserver.requests import Request
 from kubesim.kernel.loop import Kernel
@@ -37,12 +37,12 @@ class Storage:
         """An object as this server's store has it, or None."""
         found = self.registry.by_name.get(resource)
         record = None if found is None else self.store.get(found.key(namespace, name))
-        return None if record is None else stamped(record)
+        return None if found is None or record is None else as_read(found, record)
 
     def peek_all(self, resource: str, namespace: str = "") -> list[Object]:
         """All objects of a resource as this server's store has them, in key order."""
         found = self.registry.by_name.get(resource)
-        return [] if found is None else all_stamped(self.store.range(*found.range(namespace)).kvs)
+        return [] if found is None else all_as_read(found, self.store.range(*found.range(namespace)).kvs)
 
     def put(
         self, request: Request, resource: Resource, key: bytes, obj: Object, mod_revision: int, lease: int = 0

@@ -6,7 +6,7 @@ from typing import Any
 from kubesim._core.store.revision_store import RevisionStore
 from kubesim.api.errors import ApiError
 from kubesim.api.kinds import KINDS
-from kubesim.apiserver.metadata import all_stamped, stamped
+from kubesim.apiserver.metadata import all_as_read, as_read
 from kubesim.apiserver.outside import Outside
 from kubesim.apiserver.registry import Registry
 from kubesim.apiserver.requests import Request
@@ -71,12 +71,12 @@ class HAClient:
         """An object as etcd has it, or None."""
         found = self.registry.by_name.get(resource)
         kv = None if found is None else self._store().get(found.key(namespace, name))
-        return None if kv is None else stamped(kv)
+        return None if found is None or kv is None else as_read(found, kv)
 
     def peek_all(self, resource: str, namespace: str = "") -> list[Object]:
         """All objects of a resource as etcd has them, in key order."""
         found = self.registry.by_name.get(resource)
-        return [] if found is None else all_stamped(self._store().range(*found.range(namespace)).kvs)
+        return [] if found is None else all_as_read(found, self._store().range(*found.range(namespace)).kvs)
 
 
 ApiClient = ApiServer | HAClient

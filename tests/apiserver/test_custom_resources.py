@@ -110,3 +110,25 @@ def test_a_bad_definition_says_what_was_expected(change: Object, why: str) -> No
     with Cluster(nodes=0) as cluster, pytest.raises(ApiError) as caught:
         cluster.apiserver.call(Request("create", "customresourcedefinitions.apiextensions.k8s.io", "", obj=bad))
     assert why in caught.value.message
+
+
+def with_schema(**properties):
+    made = definition()
+    made["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"] |= properties
+    return made
+
+
+def test_a_new_object_has_the_default_status_instead_of_the_given_one(cluster):
+    cluster.apply(with_schema(status={**STATUS, "default": {"replicas": 7}}))
+    created = cluster.apiserver.call(Request("create", "widgets.example.com", "default", obj={**widget(), "status": {"replicas": 1}}))
+    assert created["status"] == cluster.get("Widget", "one")["status"] == {"replicas": 7}
+
+
+def test_a_default_that_a_definition_gets_later_applies_on_read(cluster):
+    (stored,) = cluster.apply(widget())
+    cluster.apply(with_schema(spec={**SPEC, "properties": {**SPEC["properties"], "color": {"type": "string", "default": "red"}}}))
+    expected = {**stored, "spec": {"size": 2, "color": "red"}}
+    assert cluster.get("Widget", "one") == cluster.apiserver.call(Request("get", "widgets.example.com", "default", "one")) == expected
+    assert cluster.list("Widget") == cluster.apiserver.call(Request("list", "widgets.example.com", "default"))["items"] == [expected]
+    labelled = cluster.patch("Widget", "one", {"metadata": {"labels": {"a": "b"}}})
+    assert (labelled["spec"], labelled["metadata"]["generation"]) == (expected["spec"], 1)

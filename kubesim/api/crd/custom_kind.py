@@ -47,6 +47,7 @@ def kind_of(definition: Object, version: Object | None = None) -> Kind:
     namespaced = spec["scope"] == "Namespaced"
     schema = {**given, "properties": {**SELF_TYPES, **(given.get("properties") or {})}}
     rules = compile_rules(given)
+    default_status = defaults.default({}, given).get("status")
     return Kind(
         group=spec["group"],
         version=version["name"],
@@ -59,7 +60,7 @@ def kind_of(definition: Object, version: Object | None = None) -> Kind:
         schema=define(given),
         subresources=tuple(name for name in ("status", "scale") if subresources.get(name) is not None),
         default=lambda obj: defaults.default(obj, given),
-        prepare_create=_without_status if has_status else _same,
+        prepare_create=partial(_prepare_create, default_status) if has_status else _same,
         prepare_update=_prepare_update if has_status else _same_of_two,
         prepare_status=_prepare_status,
         validate=lambda obj: metadata_errors(obj, namespaced=namespaced, is_custom=True),
@@ -71,6 +72,7 @@ def kind_of(definition: Object, version: Object | None = None) -> Kind:
         allow_unconditional_update=False,
         scale=subresources.get("scale"),
         is_custom=True,
+        defaults_on_read=default_status is not None or definition["metadata"].get("generation", 1) > 1,
         in_version=cache(partial(_in_version, definition)),
     )
 
@@ -95,6 +97,11 @@ def _same_of_two(new: Object, old: Object) -> Object:
 
 def _without_status(obj: Object) -> Object:
     return {key: value for key, value in obj.items() if key != "status"} if "status" in obj else obj
+
+
+def _prepare_create(default_status: Object | None, obj: Object) -> Object:
+    """Upstream drops the given status, and its reads then show the default one."""
+    return _without_status(obj) if default_status is None else {**obj, "status": default_status}
 
 
 def _prepare_update(new: Object, old: Object) -> Object:

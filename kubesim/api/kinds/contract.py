@@ -76,6 +76,7 @@ class Kind:
     verbatim_fields: tuple[str, ...] = ()  # that upstream keeps as bytes (``kubesim.api.verbatim``)
     refuses_create: str = ""  # why no object may be created now
     is_custom: bool = False  # defined by a CustomResourceDefinition
+    defaults_on_read: bool = False  # a stored object may lack defaults, such as those that its definition got later
     in_version: Callable[[str], "Kind | None"] | None = None  # (apiVersion): with the defaults and validation of another served version
     prepare_delete: Callable[[Object, str], Object] | None = None  # (obj, now): what a first delete makes of it, instead of deleting it
     default_grace_period_seconds: Callable[[Object], int] | None = None  # Pods only: graceful deletion

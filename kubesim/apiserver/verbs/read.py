@@ -15,7 +15,7 @@ import orjson
 from kubesim.api import field
 from kubesim.api.errors import ApiError, FieldError, bad_request, gone, invalid, not_found
 from kubesim.api.json_text import loads
-from kubesim.apiserver.metadata import stamped
+from kubesim.apiserver.metadata import all_as_read, as_read
 from kubesim.apiserver.pipeline import Pipeline
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
@@ -45,7 +45,7 @@ def get(api: Pipeline, resource: Resource, request: Request) -> Generator[Any, A
         raise not_found(resource.name, request.name)
     if resource.name in STANDING:
         return (yield from renew(api.storage, resource, found))
-    return stamped(found)
+    return as_read(resource, found)
 
 
 def list_(api: Pipeline, resource: Resource, request: Request) -> Generator[Any, Any, Object]:
@@ -64,7 +64,7 @@ def list_(api: Pipeline, resource: Resource, request: Request) -> Generator[Any,
     while True:
         page = yield from _page(api, request, cursor, end, revision, limit - len(items) if limit else 0)
         revision = revision or page.revision
-        items += [obj for obj in map(stamped, page.kvs) if matches is None or matches(obj)]
+        items += [obj for obj in all_as_read(resource, page.kvs) if matches is None or matches(obj)]
         if not page.more or (limit and len(items) >= limit):
             break
         cursor = page.kvs[-1].key + b"\0"

@@ -90,7 +90,7 @@ def transform(
         found = yield ("get", key)
         if found is None:
             raise not_found(resource.name, request.name)
-        old = meta.stamped(found)
+        old = meta.as_read(resource, found)
         new = change(old)
         may_retry = check_version(resource, key, new, old, is_patch)
         new = {**new, "metadata": meta.for_update(new["metadata"], old["metadata"])}
