@@ -2,10 +2,10 @@
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from kubesim.api.documents import value_at
-from kubesim.api.meta import labels_of, name_of
+from kubesim.api.meta import annotations_of, labels_of, name_of
 from kubesim.types import Object
 
 HOSTNAME, ZONE, OLD_ZONE = "kubernetes.io/hostname", "topology.kubernetes.io/zone", "failure-domain.beta.kubernetes.io/zone"
@@ -16,6 +16,8 @@ PASSING_TAINTS = (
     "ToBeDeletedByClusterAutoscaler", "DeletionCandidateOfClusterAutoscaler", "aws-node-termination-handler/", "weave.works/kured",
     "cloud.google.com/impending-node-termination", *(f"{each}-taint.cluster-autoscaler." for each in ("startup", "status", "ignore")),
 )  # fmt: skip
+KWOK = "kwok.x-k8s.io/node"  # an annotation, whose value is "fake"
+OLD_LABELS = {"kubernetes.io/os": "beta.kubernetes.io/os", "kubernetes.io/arch": "beta.kubernetes.io/arch"}
 TERMINATION = "karpenter.sh/termination"  # a finalizer, which Karpenter removes when the machine is gone
 _PLACE = re.compile(r"(^|[/.-])(zone|zone-?id|region)$", re.IGNORECASE)
 _IDENTITY = re.compile(r"(^|[/._-])(hostname|(node|host|machine|instance|server)[._-]?(id|name|ip)|serial|uuid)$", re.IGNORECASE)
@@ -25,6 +27,17 @@ def zone_of(node: Object) -> str:
     """The zone of a node, or the empty string."""
     labels = labels_of(node)
     return labels.get(ZONE) or labels.get(OLD_ZONE, "")
+
+
+def registered_labels(labels: Mapping[str, str]) -> dict[str, str]:
+    """The labels of a registered node, apart from its hostname: the given ones, and its platform under the current and the old keys."""
+    full = {"kubernetes.io/arch": "amd64", "kubernetes.io/os": "linux", **labels}
+    return full | {old: full[new] for new, old in OLD_LABELS.items()}
+
+
+def is_for_kwok(node: Object) -> bool:
+    """Whether a Node asks kwok to stand in for its kubelet."""
+    return annotations_of(node).get(KWOK) == "fake"
 
 
 def is_control_plane(node: Object) -> bool:

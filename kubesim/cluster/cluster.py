@@ -195,6 +195,7 @@ class Cluster(Operations, Copies, Hosting, Failing):
         self.kernel = self.parts.kernel
         self.apiserver = self.parts.apiserver
         self.apiserver.outside.functions.simulated.listeners.append(self.warnings.append)
+        self.parts.kubelets.on_warning.append(self.warnings.append)
         self._intern = Interner()
         self._applier = Applier(self.apiserver, self.parts.kubelets)
         self.supervisor = Supervisor(self.parts)

@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 
 from kubesim.api.errors import ApiError
 from kubesim.api.memo import IdentityMemo
+from kubesim.api.node_labels import OLD_LABELS
 from kubesim.apiserver.requests import Request, patch, update
 from kubesim.client.informer import looks_at
 from kubesim.client.link import STANDING_ANNOTATION
@@ -37,7 +38,6 @@ CONDITION_TAINTS = {
     ("PIDPressure", "True"): "node.kubernetes.io/pid-pressure",
 }
 UNSCHEDULABLE = "node.kubernetes.io/unschedulable"
-OLD_LABELS = {"kubernetes.io/os": "beta.kubernetes.io/os", "kubernetes.io/arch": "beta.kubernetes.io/arch"}
 OWN_NO_SCHEDULE = frozenset((*CONDITION_TAINTS.values(), UNSCHEDULABLE))
 OWN_NO_EXECUTE = frozenset((NOT_READY, UNREACHABLE))
 

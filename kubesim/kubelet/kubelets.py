@@ -10,10 +10,14 @@ from collections.abc import Callable, Container
 from typing import Any
 
 from kubesim.api.conditions import is_down, is_true
+from kubesim.api.meta import name_of, without_field
+from kubesim.api.node_labels import KWOK, is_for_kwok
+from kubesim.api.problems import Problem
 from kubesim.apiserver.requests import delete
 from kubesim.client.contract import Link
 from kubesim.client.informer import InformerFactory, only_for
 from kubesim.kernel.loop import Kernel
+from kubesim.kernel.time import SECOND
 from kubesim.kubelet.adoption import AdoptingAgent
 from kubesim.kubelet.config import KubeletConfig
 from kubesim.kubelet.doors.cni import NODE_COUNT_MAX, pod_cidr
@@ -31,13 +35,15 @@ from kubesim.kubelet.stages.player import Stages
 from kubesim.types import Object
 
 NO_ADDRESS = "no IP address is left in the node's spec.podCIDR (a /24 holds 253 Pods)"
+NO_KUBELET = f'no simulated kubelet runs it, so Pods do not start there; give it the annotation {KWOK}: "fake" to get one'
+KUBELET_WAIT_NS = SECOND  # ``Cluster.apply`` starts a kubelet just after it has created the Node
 DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
 
 
 class Kubelets(Shared):
     """The kubelets of a cluster. ``start()``, then ``add_node`` as often as there are nodes; also the other way round.
 
-    ``nodes`` are the agents by name, in the order they were added.
+    ``nodes`` are the agents by name, in the order they were added. ``on_warning`` are told of each Node that gets no kubelet.
     """
 
     def __init__(self, kernel: Kernel, link: Link, config: KubeletConfig | None = None, factory: InformerFactory | None = None) -> None:
@@ -48,6 +54,8 @@ class Kubelets(Shared):
         self._taken_ranges: set[str | None] = set()  # by adopted nodes, or by those that existed when all were used
         self._orphans: dict[str, dict[str, Object]] = {}  # Pods bound to nodes that are not here, by node and uid
         self.stages: Stages | None = None  # once the kind is served
+        self.on_warning: list[Callable[[Problem], object]] = []
+        self._has_listed = False  # the owner decides about the Nodes that exist at the start
         self._pods = self.factory.informer("pods")
         self._pods.add_handler(self._on_pod)
         self.factory.informer("nodes").add_handler(self._on_node)
@@ -56,6 +64,7 @@ class Kubelets(Shared):
     def start(self) -> None:
         """Begin to listen."""
         self.factory.start()
+        self._has_listed = True
 
     # Nodes
 
@@ -168,10 +177,27 @@ class Kubelets(Shared):
             self._orphans[node_name].pop(uid, None)
 
     def _on_node(self, old: Object | None, new: Object | None) -> None:
-        if new is not None:
-            agent = self.nodes.get(new["metadata"]["name"])
-            if agent is not None and agent.connected and agent.alive:
+        if new is None:
+            if old is not None and is_for_kwok(old) and name_of(old) in self.nodes:
+                self.remove(name_of(old), delete_object=False)
+        elif (agent := self.nodes.get(new["metadata"]["name"])) is not None:
+            if agent.connected and agent.alive:
                 agent.observe_node(new)
+        elif self._has_listed and not (self.stages and self.stages.plays_nodes):
+            self._on_foreign_node(old, new)
+
+    def _on_foreign_node(self, old: Object | None, new: Object) -> None:
+        """A Node that a client has created. One that is marked for kwok gets a kubelet, which reports it ready as kwok would."""
+        if is_for_kwok(new) and not (old and is_for_kwok(old)):
+            spec = {} if ":" in new["spec"].get("podCIDR", "") else new["spec"]  # the Pod network is IPv4
+            self.add_node({**without_field(new, ("status", "conditions")), "spec": spec}, is_stored=True)
+        elif old is None:
+            self.kernel.after(KUBELET_WAIT_NS, self._warn_if_unattended, name_of(new))
+
+    def _warn_if_unattended(self, name: str) -> None:
+        if name not in self.nodes and name in self.factory.informer("nodes").objects:
+            for listener in self.on_warning:
+                listener(Problem(f"Node {name}", NO_KUBELET))
 
     def _on_definition(self, old: Object | None, new: Object | None) -> None:
         """Behaviors and Stages count as soon as they are served."""

@@ -8,6 +8,7 @@ from functools import lru_cache
 from hashlib import blake2b
 from typing import Any
 
+from kubesim.api.node_labels import HOSTNAME, registered_labels
 from kubesim.kernel.time import format_micro_time, format_time
 from kubesim.kubelet.doors.cni import node_address, pod_cidr
 from kubesim.kubelet.doors.cri import ImageService
@@ -41,10 +42,7 @@ def with_identity(node: Object, index: int) -> Object:
     spec = dict(node.get("spec") or {})
     spec.setdefault("podCIDR", pod_cidr(index))
     spec.setdefault("podCIDRs", [spec["podCIDR"]])
-    labels = {
-        "beta.kubernetes.io/arch": "amd64", "beta.kubernetes.io/os": "linux", "kubernetes.io/arch": "amd64",
-        "kubernetes.io/hostname": name, "kubernetes.io/os": "linux", **(metadata.get("labels") or {}),
-    }  # fmt: skip
+    labels = registered_labels({HOSTNAME: name, **(metadata.get("labels") or {})})
     return {"apiVersion": "v1", "kind": "Node", "metadata": {**metadata, "labels": labels}, "spec": spec}
 
 

@@ -74,6 +74,11 @@ class Stages:
         """Whether there is a Stage about Pods."""
         return bool(self._by_resource.get("pods"))
 
+    @property
+    def plays_nodes(self) -> bool:
+        """Whether there is a Stage about Nodes."""
+        return bool(self._by_resource.get("nodes"))
+
     def _watch(self, resource: str, handler: Callable[[Object | None, Object | None], None]) -> None:
         informer = self._kubelets.factory.informer(resource)
         informer.start()

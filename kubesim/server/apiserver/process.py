@@ -249,6 +249,8 @@ class Process:
             self._publish_credentials(worker.controller for worker in controllers.workers)
         scheduler = start_scheduler(config, kernel, server, links) if "scheduler" in chosen else None
         kubelets = self._start_kubelets(config, server, links) if "kubelet" in chosen else None
+        if kubelets is not None:
+            kubelets.on_warning.append(lambda warning: _warn([str(warning)]))
         if controllers is not None and scheduler is not None and kubelets is not None and remote is None:
             link = partial(link_of, config, kernel, server, links=links)
             self.cluster_parts = config, LocalControlPlane(kernel, etcd, server, controllers, scheduler, kubelets, link, links, config)

@@ -5,14 +5,16 @@ from collections.abc import Iterator, Sequence
 from kubesim.api.conditions import is_down
 from kubesim.api.kinds.parts.shape import get_in
 from kubesim.api.meta import name_of
+from kubesim.api.node_labels import is_for_kwok
 from kubesim.apiserver.standing import ANNOTATION as LAZY_RENEWAL
 from kubesim.kubelet.kubelets import Kubelets
 from kubesim.types import Object
 
 
 def simulated_nodes(nodes: Sequence[Object], leases: Sequence[Object]) -> list[Object]:
-    """The nodes that a simulated kubelet has registered, as opposed to a real kubelet or a client."""
+    """The nodes that a simulated kubelet has registered or is asked to run, as opposed to a real kubelet or a client."""
     renewed = {name_of(lease) for lease in leases if get_in(lease, "metadata", "annotations", LAZY_RENEWAL)}
+    renewed.update(name_of(node) for node in nodes if is_for_kwok(node))
     return [node for node in nodes if name_of(node) in renewed or get_in(node, "status", "nodeInfo", "osImage") == "kubesim"]
 
 
