@@ -10,7 +10,7 @@ import numpy as np
 
 import kubesim
 from bench.peers import simpy_model
-from kubesim.studies.synthetic import generate_trace
+from kubesim.studies.replay.synthetic import generate_trace
 
 ALIBABA_MACHINE = {"cpu": 64, "memory": "256Gi"}  # the trace gives memory as a fraction of a machine
 

@@ -10,9 +10,9 @@ from typing import Any
 import numpy as np
 
 from kubesim.api.gpus import WHOLE
-from kubesim.scheduler.contract import SKIP
-from kubesim.scheduler.pod_facts import PodInfo
-from kubesim.studies.gpu_devices import GpuDevices, demand
+from kubesim.scheduler.framework.contract import SKIP
+from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.studies.replay.gpu_devices import GpuDevices, demand
 
 SPARE_GPUS_MAX = 8
 

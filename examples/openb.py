@@ -24,8 +24,8 @@ from kubesim.api import quantity
 from kubesim.apiserver.requests import Request
 from kubesim.observe.allocation import Allocation, totals_of
 from kubesim.scheduler import PluginConfig, Profile, SchedulerConfig
-from kubesim.scheduler.profile import DEFAULT_PLUGINS
-from kubesim.workload.traces import GPU, SHARE_LABEL, WHOLE, Trace, read_openb, replay
+from kubesim.scheduler.config.profile import DEFAULT_PLUGINS
+from kubesim.workload.traces.reading import GPU, SHARE_LABEL, WHOLE, Trace, read_openb, replay
 
 COLUMNS = ("cpu_milli", "memory_mib", "gpu_milli")
 Object = dict[str, Any]

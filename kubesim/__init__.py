@@ -27,17 +27,17 @@ if TYPE_CHECKING:
     from kubesim.results import Results as Results
     from kubesim.results import Table as Table
     from kubesim.snapshot.model import SnapshotError as SnapshotError
-    from kubesim.studies.batch.waiting import Job as Job
-    from kubesim.studies.compare import compare as compare
-    from kubesim.studies.comparison import Comparison as Comparison
-    from kubesim.studies.decisions import Decision as Decision
-    from kubesim.studies.dispatch import BatchQueue as BatchQueue
-    from kubesim.studies.replay import replay as replay
-    from kubesim.studies.stepping import SteppedReplay as SteppedReplay
-    from kubesim.studies.sweep import load_sweep as load_sweep
-    from kubesim.studies.sweep import sweep as sweep
+    from kubesim.studies.compare.comparison import Comparison as Comparison
+    from kubesim.studies.compare.run import compare as compare
+    from kubesim.studies.replay.batch.waiting import Job as Job
+    from kubesim.studies.replay.decisions import Decision as Decision
+    from kubesim.studies.replay.dispatch import BatchQueue as BatchQueue
+    from kubesim.studies.replay.run import replay as replay
+    from kubesim.studies.replay.stepping import SteppedReplay as SteppedReplay
+    from kubesim.studies.sweep.run import load_sweep as load_sweep
+    from kubesim.studies.sweep.run import sweep as sweep
     from kubesim.workload.manifests import ManifestError as ManifestError
-    from kubesim.workload.traces import read_trace as read_trace
+    from kubesim.workload.traces.reading import read_trace as read_trace
 
 sys.meta_path[:0] = [MovedModules(), MovedNames()]
 
@@ -53,16 +53,16 @@ _HOMES = {
     "SnapshotError": "kubesim.snapshot.model",
     "Results": "kubesim.results",
     "Table": "kubesim.results",
-    "BatchQueue": "kubesim.studies.dispatch",
-    "Decision": "kubesim.studies.decisions",
-    "Job": "kubesim.studies.batch.waiting",
-    "SteppedReplay": "kubesim.studies.stepping",
-    "Comparison": "kubesim.studies.comparison",
-    "compare": "kubesim.studies.compare",
-    "replay": "kubesim.studies.replay",
-    "sweep": "kubesim.studies.sweep",
-    "load_sweep": "kubesim.studies.sweep",
-    "read_trace": "kubesim.workload.traces",
+    "BatchQueue": "kubesim.studies.replay.dispatch",
+    "Decision": "kubesim.studies.replay.decisions",
+    "Job": "kubesim.studies.replay.batch.waiting",
+    "SteppedReplay": "kubesim.studies.replay.stepping",
+    "Comparison": "kubesim.studies.compare.comparison",
+    "compare": "kubesim.studies.compare.run",
+    "replay": "kubesim.studies.replay.run",
+    "sweep": "kubesim.studies.sweep.run",
+    "load_sweep": "kubesim.studies.sweep.run",
+    "read_trace": "kubesim.workload.traces.reading",
 }
 __all__ = [
     "ApiError",

@@ -12,9 +12,9 @@ from typing import Any
 import numpy as np
 
 from kubesim.api.gpus import WHOLE
-from kubesim.scheduler.contract import Handle
-from kubesim.scheduler.pod_facts import PodInfo
-from kubesim.studies.gpu_devices import GpuDevices, demand
+from kubesim.scheduler.framework.contract import Handle
+from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.studies.replay.gpu_devices import GpuDevices, demand
 
 MILLI_PER_POINT = 40
 NO_FIT = 10**15

@@ -9,15 +9,15 @@ from dataclasses import replace
 from typing import Any
 
 from kubesim.autoscaler.records import Pod
-from kubesim.scheduler.affinity_terms import REQUIRED_ANTI
-from kubesim.scheduler.contract import CycleError
-from kubesim.scheduler.cycle import States
-from kubesim.scheduler.diagnosis import FITS, Diagnosis
+from kubesim.scheduler.config.profile import SchedulerConfig
 from kubesim.scheduler.engine import SchedulingEngine
-from kubesim.scheduler.framework import Framework
-from kubesim.scheduler.node_verdicts import NodeVerdicts
-from kubesim.scheduler.pod_facts import DEVICES
-from kubesim.scheduler.profile import SchedulerConfig
+from kubesim.scheduler.framework.contract import CycleError
+from kubesim.scheduler.framework.diagnosis import FITS, Diagnosis
+from kubesim.scheduler.runtime.cycle import States
+from kubesim.scheduler.runtime.framework import Framework
+from kubesim.scheduler.runtime.node_verdicts import NodeVerdicts
+from kubesim.scheduler.state.affinity_terms import REQUIRED_ANTI
+from kubesim.scheduler.state.pod_facts import DEVICES
 
 UNUSUAL_ARGUMENTS = frozenset(("ignoredResources", "ignoredResourceGroups", "defaultConstraints"))
 

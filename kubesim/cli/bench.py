@@ -55,7 +55,7 @@ def scheduling(workload: str, path: str | None, labels: str, only_list: bool, as
       kubesim bench scheduling SchedulingBasic --json
       kubesim bench scheduling --file misc/performance-config.yaml --labels integration-test
     """
-    from kubesim.workload.scheduling.cases import find
+    from kubesim.workload.scheduler_perf.cases import find
 
     if not 0 < settings["scale"] <= SCALE_MAX:
         raise BadInput(f"--scale is {settings['scale']}; expected a number above 0, at most {SCALE_MAX}")
@@ -81,7 +81,7 @@ def scheduling(workload: str, path: str | None, labels: str, only_list: bool, as
 
 def _read(path: str | None, workload: str) -> list[Any]:
     """The usable cases. One that is not is an error if ``workload`` names it, and otherwise a warning."""
-    from kubesim.workload.scheduling.cases import read_cases, shipped
+    from kubesim.workload.scheduler_perf.cases import read_cases, shipped
 
     refused: dict[str, list[Any]] = {}
     with bad_input():
@@ -128,7 +128,7 @@ def _in_process(case: Any, size: Any, path: str | None, is_cpu: bool, **numbers:
 
 def _measure(case: Any, size: Any, scale: float, batch: int, seed: int, is_cpu: bool) -> Row:
     from kubesim.scheduler import SchedulerConfig
-    from kubesim.workload.scheduling.run import FEATURE_GATES, run
+    from kubesim.workload.scheduler_perf.run import FEATURE_GATES, run
 
     gc.disable()  # a collection goes through every object of the cluster and finds nothing
     clock_ns = time.process_time_ns if is_cpu else time.perf_counter_ns

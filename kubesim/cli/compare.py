@@ -71,7 +71,7 @@ def compare(
     """
     if workers is not None and dask is not None:
         raise BadInput("--workers and --dask are both given; expected one of them")
-    from kubesim.studies.compare import compare as run_comparison
+    from kubesim.studies.compare.run import compare as run_comparison
 
     try:
         with shared.bad_input():
@@ -94,7 +94,7 @@ def compare(
 
 
 def _sources(workload: Sequence[str]) -> dict[str, Any]:
-    from kubesim.workload.traces import is_trace
+    from kubesim.workload.traces.reading import is_trace
 
     traces = list(filter(is_trace, workload))
     if len(traces) > 1:

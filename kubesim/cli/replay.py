@@ -49,7 +49,7 @@ def replay(
         raise BadInput("expected either a TRACE or --generate N")
     shared.check_output(output, table_format)
     from kubesim.drive.session import steady_collector
-    from kubesim.studies.synthetic import generate_trace
+    from kubesim.studies.replay.synthetic import generate_trace
     from kubesim.studies.workload import read_workload
 
     click.get_current_context().with_resource(steady_collector())

@@ -28,8 +28,8 @@ def schedule(path: str) -> None:
     """
     import orjson
 
-    from kubesim.scheduler.scenario_checks import ignored_fields
-    from kubesim.scheduler.scenarios import run_scenario
+    from kubesim.scheduler.scenarios.checks import ignored_fields
+    from kubesim.scheduler.scenarios.run import run_scenario
 
     wrong: list[str] = []
     for number, scenario in _scenarios(path):

@@ -51,10 +51,10 @@ from kubesim.observe.report import summary_report
 from kubesim.observe.summary import summarize
 from kubesim.observe.timeline import Entry, Timeline
 from kubesim.observe.waits import Lister, Wait, waits
-from kubesim.scheduler.contract import Plugin
-from kubesim.scheduler.explanation import Explanation
-from kubesim.scheduler.profile import SchedulerConfig
-from kubesim.scheduler.settings import SchedulerSource, Transport
+from kubesim.scheduler.config.profile import SchedulerConfig
+from kubesim.scheduler.config.settings import SchedulerSource, Transport
+from kubesim.scheduler.framework.contract import Plugin
+from kubesim.scheduler.runtime.explanation import Explanation
 from kubesim.snapshot.model import Snapshot
 from kubesim.types import Object
 from kubesim.workload.manifests import Manifest, Problem

@@ -19,8 +19,8 @@ from kubesim.kubelet.config import KubeletConfig
 from kubesim.kubelet.models.contract import Model
 from kubesim.proxy.modes import all_modes
 from kubesim.scheduler import Plugin, SchedulerConfig
-from kubesim.scheduler.extender import nobody
-from kubesim.scheduler.settings import SchedulerSource, Transport, configure_scheduler, scheduler_warnings
+from kubesim.scheduler.config.settings import SchedulerSource, Transport, configure_scheduler, scheduler_warnings
+from kubesim.scheduler.framework.extender import nobody
 from kubesim.types import Object
 from kubesim.workload.node_sources import Nodes, make_nodes
 from kubesim.workload.nodes import NODES_MAX, not_ready_warnings, with_zones

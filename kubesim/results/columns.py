@@ -8,7 +8,7 @@ import numpy as np
 import orjson
 
 from kubesim.api.resources import CPU
-from kubesim.workload.trace import NEVER
+from kubesim.workload.traces.trace import NEVER
 
 FORMULA_STARTS = ("=", "+", "-", "@", "\t", "\r")
 

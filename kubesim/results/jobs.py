@@ -16,7 +16,7 @@ from kubesim.results.columns import Coded, in_units, seconds
 from kubesim.results.metrics import statistics, total
 from kubesim.results.pod_columns import PodColumns, trace_amounts
 from kubesim.results.table import Table
-from kubesim.workload.trace import NEVER, Trace
+from kubesim.workload.traces.trace import NEVER, Trace
 
 SLOWDOWN_BOUND_SECONDS = 10  # shorter jobs count as this long, as in Feitelson's bounded slowdown
 STATES = ("Pending", "Running", "Completed", "TimedOut", "Failed", "Deleted")

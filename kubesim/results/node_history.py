@@ -15,7 +15,7 @@ from kubesim.observe.pod_outcome import amounts
 from kubesim.observe.recorder import NodeState
 from kubesim.results.pod_columns import PodColumns, matrix
 from kubesim.workload.node_pool import price_of
-from kubesim.workload.trace import NEVER
+from kubesim.workload.traces.trace import NEVER
 
 PRICE_SCALE = 10**9  # prices are summed as integers, so that a series returns to exactly zero
 

@@ -14,7 +14,7 @@ from kubesim.report.units import counted
 from kubesim.results.pod_columns import trace_amounts
 from kubesim.results.table import Table
 from kubesim.types import Object
-from kubesim.workload.trace import PODS_MAX, Trace, memory_text
+from kubesim.workload.traces.trace import PODS_MAX, Trace, memory_text
 
 
 def oversized(trace: Trace, jobs: Table, nodes: Iterable[Object]) -> list[str]:

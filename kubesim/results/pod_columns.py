@@ -14,7 +14,7 @@ from kubesim.observe.pod_outcome import pod_amounts
 from kubesim.observe.recorder import PodRecord
 from kubesim.results.attempts import STATES, Attempts, State
 from kubesim.results.columns import Coded, Column
-from kubesim.workload.trace import NEVER, Trace
+from kubesim.workload.traces.trace import NEVER, Trace
 
 TIMES = ("created_ns", "bound_ns", "ready_ns", "ended_ns")
 

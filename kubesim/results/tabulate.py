@@ -21,7 +21,7 @@ from kubesim.results.stranded import stranded
 from kubesim.results.table import Table
 from kubesim.types import Object
 from kubesim.workload.node_pool import pool_of, price_of
-from kubesim.workload.trace import NEVER, Trace
+from kubesim.workload.traces.trace import NEVER, Trace
 
 if TYPE_CHECKING:
     from kubesim.faults.injector import Entry

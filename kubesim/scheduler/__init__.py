@@ -1,14 +1,14 @@
 """kube-scheduler as a library (``SchedulingEngine``) and in a cluster (``Scheduler``)."""
 
-from kubesim.scheduler.contract import SKIP, UNSIGNABLE, Normalization, Plugin, Prepared, Rejection, Scope
+from kubesim.scheduler.config.profile import PluginConfig, Profile, SchedulerConfig
+from kubesim.scheduler.config.settings import scheduler_config
 from kubesim.scheduler.engine import Decision, SchedulingEngine
-from kubesim.scheduler.explanation import Explanation
-from kubesim.scheduler.node_table import NodeTable
-from kubesim.scheduler.pod_facts import PodInfo
-from kubesim.scheduler.profile import PluginConfig, Profile, SchedulerConfig
-from kubesim.scheduler.scalar_plugin import NodeView, ScalarPlugin
+from kubesim.scheduler.framework.contract import SKIP, UNSIGNABLE, Normalization, Plugin, Prepared, Rejection, Scope
+from kubesim.scheduler.framework.scalar_plugin import NodeView, ScalarPlugin
+from kubesim.scheduler.runtime.explanation import Explanation
 from kubesim.scheduler.scheduler import Scheduler
-from kubesim.scheduler.settings import scheduler_config
+from kubesim.scheduler.state.node_table import NodeTable
+from kubesim.scheduler.state.pod_facts import PodInfo
 
 __all__ = [
     "SKIP",

@@ -22,26 +22,26 @@ from kubesim.api.problems import Problem
 from kubesim.api.resizes import held_spec
 from kubesim.collector import POSTPONEMENT
 from kubesim.kernel.rng import Stream
-from kubesim.scheduler.cache import NOTHING, Cache
-from kubesim.scheduler.contract import CycleError, Handle, Plugin
-from kubesim.scheduler.cycle import SignatureState, States
-from kubesim.scheduler.decision import FAILED, GATED, IGNORED, SCHEDULED, UNSCHEDULABLE, WAITING, Decision, unschedulable
-from kubesim.scheduler.diagnosis import fit_message
-from kubesim.scheduler.explanation import Explanation
-from kubesim.scheduler.extender import named_plugin, nobody
-from kubesim.scheduler.framework import Framework
-from kubesim.scheduler.gangs import Gangs
-from kubesim.scheduler.node_table import NodeTable
-from kubesim.scheduler.nominations import Nominations
-from kubesim.scheduler.nominator import Nominator
-from kubesim.scheduler.objects import Objects
-from kubesim.scheduler.placer import Placer
-from kubesim.scheduler.pod_facts import HOST_PORTS, STORAGE, FactsMemo, PodInfo
-from kubesim.scheduler.profile import SEEDED
-from kubesim.scheduler.runs import is_alike
-from kubesim.scheduler.sampling import ALL, Sampler
-from kubesim.scheduler.settings import SchedulerSource, Transport, configure_scheduler, scheduler_warnings
-from kubesim.scheduler.waiting_pods import WaitingPod, WaitingPods
+from kubesim.scheduler.config.profile import SEEDED
+from kubesim.scheduler.config.settings import SchedulerSource, Transport, configure_scheduler, scheduler_warnings
+from kubesim.scheduler.framework.contract import CycleError, Handle, Plugin
+from kubesim.scheduler.framework.diagnosis import fit_message
+from kubesim.scheduler.framework.extender import named_plugin, nobody
+from kubesim.scheduler.placement.placer import Placer
+from kubesim.scheduler.placement.runs import is_alike
+from kubesim.scheduler.placement.sampling import ALL, Sampler
+from kubesim.scheduler.preemption.nominations import Nominations
+from kubesim.scheduler.runtime.cycle import SignatureState, States
+from kubesim.scheduler.runtime.decision import FAILED, GATED, IGNORED, SCHEDULED, UNSCHEDULABLE, WAITING, Decision, unschedulable
+from kubesim.scheduler.runtime.explanation import Explanation
+from kubesim.scheduler.runtime.framework import Framework
+from kubesim.scheduler.state.cache import NOTHING, Cache
+from kubesim.scheduler.state.gangs import Gangs
+from kubesim.scheduler.state.node_table import NodeTable
+from kubesim.scheduler.state.nominator import Nominator
+from kubesim.scheduler.state.objects import Objects
+from kubesim.scheduler.state.pod_facts import HOST_PORTS, STORAGE, FactsMemo, PodInfo
+from kubesim.scheduler.state.waiting_pods import WaitingPod, WaitingPods
 from kubesim.types import Object
 
 CHECKED_PODS_MAX = 16

@@ -15,15 +15,15 @@ from kubesim.client.events import SeriesRecorder
 from kubesim.client.informer import ADDED, FIRST_SIGNAL, GONE, Informer, InformerFactory, looks_at, told_by
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import format_time
-from kubesim.scheduler.changes import assigned_pod_changes, waiting_pod_changes
-from kubesim.scheduler.contract import ASSIGNED_POD_ADD, ASSIGNED_POD_DELETE, POD_ADD, ClusterEvent, Plugin
-from kubesim.scheduler.eviction import evictions, nomination_cleared, preempted_message
-from kubesim.scheduler.extender import Door, nobody
-from kubesim.scheduler.loop import SchedulingLoop
-from kubesim.scheduler.objects import SIGNATURE_RESOURCES, key_of
-from kubesim.scheduler.pod_facts import PodInfo, is_terminal
-from kubesim.scheduler.profile import SchedulerConfig
-from kubesim.scheduler.queued_pod import QueuedPod
+from kubesim.scheduler.config.profile import SchedulerConfig
+from kubesim.scheduler.framework.contract import ASSIGNED_POD_ADD, ASSIGNED_POD_DELETE, POD_ADD, ClusterEvent, Plugin
+from kubesim.scheduler.framework.extender import Door, nobody
+from kubesim.scheduler.loop.changes import assigned_pod_changes, waiting_pod_changes
+from kubesim.scheduler.loop.eviction import evictions, nomination_cleared, preempted_message
+from kubesim.scheduler.loop.scheduling_loop import SchedulingLoop
+from kubesim.scheduler.queue.queued_pod import QueuedPod
+from kubesim.scheduler.state.objects import SIGNATURE_RESOURCES, key_of
+from kubesim.scheduler.state.pod_facts import PodInfo, is_terminal
 from kubesim.types import Object
 
 EVENT_MESSAGE_BYTES_MAX = 1024

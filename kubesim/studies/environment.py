@@ -11,8 +11,8 @@ import numpy as np
 
 from kubesim.kernel.time import HOUR, SECOND
 from kubesim.results.table import require
-from kubesim.studies.decisions import Decision
-from kubesim.studies.stepping import SteppedReplay
+from kubesim.studies.replay.decisions import Decision
+from kubesim.studies.replay.stepping import SteppedReplay
 
 require("gymnasium", "gym")
 

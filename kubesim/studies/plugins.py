@@ -9,8 +9,8 @@ from types import ModuleType
 from typing import Any
 
 from kubesim.scheduler import Plugin, SchedulerConfig
-from kubesim.scheduler.settings import SchedulerSource, configure_scheduler, with_plugin
-from kubesim.studies.gpu_devices import GpuDevices
+from kubesim.scheduler.config.settings import SchedulerSource, configure_scheduler, with_plugin
+from kubesim.studies.replay.gpu_devices import GpuDevices
 
 
 def load_plugin(spec: str) -> type[Plugin]:

@@ -11,17 +11,17 @@ from kubesim.api.resources import PODS, amounts_of, node_amounts
 from kubesim.cluster.config import ClusterConfig
 from kubesim.kubelet.models.contract import Image
 from kubesim.kubelet.models.default import DefaultModel, Latencies
+from kubesim.scheduler.config.settings import with_plugin
 from kubesim.scheduler.plugins.gang_scheduling import GangScheduling
-from kubesim.scheduler.pod_facts import DEFAULT_SCHEDULER_NAME
-from kubesim.scheduler.settings import with_plugin
-from kubesim.studies.gpu_devices import GpuDevices
+from kubesim.scheduler.state.pod_facts import DEFAULT_SCHEDULER_NAME
 from kubesim.studies.plugins import with_plugins
+from kubesim.studies.replay.gpu_devices import GpuDevices
 from kubesim.types import Object
-from kubesim.workload.csv_rows import Warn
 from kubesim.workload.nodes import CAPACITY, from_template
 from kubesim.workload.pools import Pool
-from kubesim.workload.trace_rows import IMAGE
-from kubesim.workload.traces import Trace
+from kubesim.workload.traces.csv_rows import Warn
+from kubesim.workload.traces.reading import Trace
+from kubesim.workload.traces.rows import IMAGE
 
 ADDRESSES_DEFAULT, NETWORK_BITS_MAX = 253, 17  # of a node's Pod network
 LARGE_NETWORKS = 11 << 24  # 11.0.0.0

@@ -11,18 +11,19 @@ from kubesim.cluster.config import DEFAULT_NODES, ClusterConfig, Duration, confi
 from kubesim.collector import POSTPONEMENT
 from kubesim.kubelet.config import KubeletConfig
 from kubesim.results import Results
-from kubesim.studies import dispatch, variant
+from kubesim.studies import variant
 from kubesim.studies.contents import TIMEOUT, Contents
-from kubesim.studies.decisions import Decisions, Policy
-from kubesim.studies.direct_player import DirectPlayer
-from kubesim.studies.dispatch import ReplayConfig
-from kubesim.studies.modes import AUTO, CLUSTER, DIRECT, choose_mode, cluster_needs
-from kubesim.studies.player import Player
-from kubesim.studies.saturation import saturating
+from kubesim.studies.replay import dispatch
+from kubesim.studies.replay.decisions import Decisions, Policy
+from kubesim.studies.replay.direct.player import DirectPlayer
+from kubesim.studies.replay.dispatch import ReplayConfig
+from kubesim.studies.replay.modes import AUTO, CLUSTER, DIRECT, choose_mode, cluster_needs
+from kubesim.studies.replay.player import Player
+from kubesim.studies.replay.saturation import saturating
 from kubesim.types import Object
 from kubesim.workload.node_pool import price_of
 from kubesim.workload.node_sources import make_nodes
-from kubesim.workload.traces import Trace, read_trace
+from kubesim.workload.traces.reading import Trace, read_trace
 
 if TYPE_CHECKING:  # clusters and dumps are half of all modules, and a direct replay imports none of them
     from kubesim.cluster.cluster import Cluster
@@ -173,7 +174,7 @@ class Workload(Contents):
     def _start_cluster(self, config: ClusterConfig, trace: Trace | None, nodes: Sequence[Object], reason: str) -> Run:
         from kubesim.cluster.cluster import Cluster
         from kubesim.studies import rescheduling
-        from kubesim.studies.trace_player import ClusterPlayer
+        from kubesim.studies.replay.trace_player import ClusterPlayer
 
         if not self.cluster_need(config):  # a report of the trace's one image could only prolong the run
             config = replace(config, kubelet=KubeletConfig(report_images=False))

@@ -10,8 +10,8 @@ from kubesim.api.resizes import held_spec
 from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.draining import stays_with_node
 from kubesim.scheduler.engine import SchedulingEngine
-from kubesim.scheduler.objects import RESOURCES, key_of
-from kubesim.scheduler.pod_facts import PodInfo, is_terminal
+from kubesim.scheduler.state.objects import RESOURCES, key_of
+from kubesim.scheduler.state.pod_facts import PodInfo, is_terminal
 from kubesim.types import Object
 from kubesim.whatif.pods import is_active, node_of, without_preemption
 

@@ -13,11 +13,11 @@ from kubesim.api.meta import name_of
 from kubesim.api.plain import Interner, is_object
 from kubesim.api.problems import ManifestError, refusal
 from kubesim.types import Object
-from kubesim.workload.csv_rows import Warn
 from kubesim.workload.manifests import Item
 from kubesim.workload.nodes import GROUP, NODES_MAX, entry_nodes, from_count
 from kubesim.workload.pools import check_pools, pool_groups
-from kubesim.workload.traces import is_trace, read_node_csv
+from kubesim.workload.traces.csv_rows import Warn
+from kubesim.workload.traces.reading import is_trace, read_node_csv
 
 Nodes = int | str | Path | Mapping[str, Any] | Sequence[Mapping[str, Any]]
 FORMS = 'Node objects, groups with a count, rows with cpu and memory, or "pools:"'

@@ -19,7 +19,7 @@ from kubesim.controllers.runner import ControllerManager
 from kubesim.drive import virtual
 from kubesim.etcd.local import LocalEtcd
 from kubesim.kernel import EPOCH_NS, MILLISECOND, MINUTE, SECOND, Kernel, parse_time
-from kubesim.scheduler.profile import SchedulerConfig
+from kubesim.scheduler.config.profile import SchedulerConfig
 from kubesim.scheduler.scheduler import Scheduler
 from kubesim.types import Object
 from tests.fidelity.recorded_kubelets import RecordedKubelets

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from kubesim.scheduler.scenarios import ScenarioRun
+from kubesim.scheduler.scenarios.run import ScenarioRun
 from tests.recordings import RECORDED
 
 RECORDINGS = RECORDED / "scheduler"

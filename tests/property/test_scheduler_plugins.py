@@ -7,11 +7,11 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from kubesim.scheduler import PluginConfig, Profile, SchedulerConfig, SchedulingEngine
-from kubesim.scheduler.contract import Plugin, Prepared, Skip
-from kubesim.scheduler.framework import Framework
-from kubesim.scheduler.pod_facts import PodInfo
-from kubesim.scheduler.profile import DEFAULT_PLUGINS, FIRST
-from kubesim.scheduler.scored import normalized
+from kubesim.scheduler.config.profile import DEFAULT_PLUGINS, FIRST
+from kubesim.scheduler.framework.contract import Plugin, Prepared, Skip
+from kubesim.scheduler.framework.scored import normalized
+from kubesim.scheduler.runtime.framework import Framework
+from kubesim.scheduler.state.pod_facts import PodInfo
 from tests.scheduler.strategies import clusters, expressions, pods
 from tests.scheduler.twins import replay
 

@@ -5,9 +5,9 @@ from typing import Any
 import pytest
 
 from kubesim.kernel.rng import Stream
-from kubesim.scheduler.cycle import SignatureState
+from kubesim.scheduler.config.profile import SchedulerConfig
 from kubesim.scheduler.engine import SchedulingEngine
-from kubesim.scheduler.profile import SchedulerConfig
+from kubesim.scheduler.runtime.cycle import SignatureState
 from tests.scheduler.builders import node, pod
 
 NODES = ("n0", "n1", "n2")

@@ -9,9 +9,9 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 
 from kubesim.kernel.time import MINUTE, SECOND
 from kubesim.scheduler import SchedulerConfig
-from kubesim.scheduler.contract import NODE_ADD, NODE_LABEL, POD_LABEL, ClusterEvent
-from kubesim.scheduler.pod_facts import FactsMemo
-from kubesim.scheduler.queue import SchedulingQueue
+from kubesim.scheduler.framework.contract import NODE_ADD, NODE_LABEL, POD_LABEL, ClusterEvent
+from kubesim.scheduler.queue.scheduling_queue import SchedulingQueue
+from kubesim.scheduler.state.pod_facts import FactsMemo
 from tests.scheduler.builders import pod
 
 EVENTS = (NODE_ADD, NODE_LABEL)

@@ -1,7 +1,7 @@
 """Seeded nodes, Pod templates and profiles in which most Pods fit on many nodes, so that every score matters."""
 
 from kubesim.scheduler import PluginConfig, Profile
-from kubesim.scheduler.profile import DEFAULT_PLUGINS
+from kubesim.scheduler.config.profile import DEFAULT_PLUGINS
 from tests.scheduler.builders import node, pod
 
 HOST, ZONE, GPU = "kubernetes.io/hostname", "topology.kubernetes.io/zone", "example.com/gpu"

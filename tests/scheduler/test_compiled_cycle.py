@@ -6,10 +6,10 @@ import pytest
 
 from kubesim.api.resources import pod_requests, pod_scored_requests
 from kubesim.scheduler import PluginConfig, Profile, SchedulerConfig, SchedulingEngine
-from kubesim.scheduler.placer import Placer
-from kubesim.scheduler.plan import Planner
-from kubesim.scheduler.requests import requests_of
-from kubesim.scheduler.trial import Trial
+from kubesim.scheduler.placement.placer import Placer
+from kubesim.scheduler.placement.plan import Planner
+from kubesim.scheduler.preemption.node_check import Trial
+from kubesim.scheduler.state.requests import requests_of
 from tests.scheduler.builders import node, pod
 from tests.scheduler.random_clusters import APPS, HOST, PREFERRED, REQUIRED, random_node, random_profile, random_template
 
@@ -160,7 +160,7 @@ def test_the_compiled_sum_of_requests_reads_quantities_as_the_api_does(number):
 
 @pytest.mark.parametrize("is_spread", [False, True])
 def test_counts_of_finished_jobs_are_dropped_and_made_again(is_spread, monkeypatch):
-    monkeypatch.setattr("kubesim.scheduler.pod_index.SWEEP_MIN", 8)
+    monkeypatch.setattr("kubesim.scheduler.state.pod_index.SWEEP_MIN", 8)
     engine = SchedulingEngine()
     engine.add_node(node("n1"))
     for number in range(60):

@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from kubesim.scheduler.configuration import ConfigurationError, read_configuration
-from kubesim.scheduler.profile import DEFAULT_PLUGINS
+from kubesim.scheduler.config.configuration import ConfigurationError, read_configuration
+from kubesim.scheduler.config.profile import DEFAULT_PLUGINS
 
 Object = dict[str, Any]
 SCORING = ("TaintToleration", "NodeAffinity", "NodeResourcesFit")

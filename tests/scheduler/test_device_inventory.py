@@ -3,7 +3,7 @@
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kubesim.scheduler.contract import CycleError, Prepared
+from kubesim.scheduler.framework.contract import CycleError, Prepared
 from tests.scheduler.builders import node
 from tests.scheduler.test_dynamic_resources import CLASS, DRIVER, A, B, C, claim, engine_with, request, slice_of, user
 

@@ -6,9 +6,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kubesim.scheduler import device_allocation
-from kubesim.scheduler.device_allocation import Allocator, InUse
-from kubesim.scheduler.devices import DeviceError, pools_of
+from kubesim.scheduler.plugins.devices import allocation as device_allocation
+from kubesim.scheduler.plugins.devices.allocation import Allocator, InUse
+from kubesim.scheduler.plugins.devices.slices import DeviceError, pools_of
 from tests.scheduler.test_dynamic_resources import CLASS, DRIVER, A, B, claim, device, devices_of, engine_with, request, slice_of, user
 
 NUMA, FAST = f"{DRIVER}/numa", f'device.attributes["{DRIVER}"].fast'

@@ -6,7 +6,7 @@ import pytest
 
 from kubesim.apiserver.requests import create, get, patch
 from kubesim.scheduler import SchedulingEngine
-from kubesim.scheduler.profile import FIRST, SchedulerConfig
+from kubesim.scheduler.config.profile import FIRST, SchedulerConfig
 from tests.scheduler.builders import node, pod
 from tests.scheduler.test_scheduler import World
 

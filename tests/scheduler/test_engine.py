@@ -7,9 +7,9 @@ import pytest
 
 from kubesim.kernel.rng import Stream
 from kubesim.scheduler import PluginConfig, Profile, SchedulerConfig, SchedulingEngine
-from kubesim.scheduler.contract import UNSCHEDULABLE, Normalization, Plugin, Prepared, Rejection, Scope
-from kubesim.scheduler.cycle import STATES_MAX
-from kubesim.scheduler.profile import DEFAULT_PLUGINS, FIRST
+from kubesim.scheduler.config.profile import DEFAULT_PLUGINS, FIRST
+from kubesim.scheduler.framework.contract import UNSCHEDULABLE, Normalization, Plugin, Prepared, Rejection, Scope
+from kubesim.scheduler.runtime.cycle import STATES_MAX
 from tests.scheduler.builders import node, pod
 
 Object = dict[str, Any]

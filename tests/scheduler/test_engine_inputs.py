@@ -3,7 +3,7 @@
 import pytest
 
 from kubesim.scheduler import ScalarPlugin, SchedulingEngine
-from kubesim.scheduler.configuration import read_configuration
+from kubesim.scheduler.config.configuration import read_configuration
 from tests.scheduler.builders import node, pod
 
 

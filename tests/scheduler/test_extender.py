@@ -11,7 +11,7 @@ from kubesim import Cluster
 from kubesim.apiserver.requests import bind
 from kubesim.drive.extender_http import post_json
 from kubesim.scheduler import SchedulingEngine
-from kubesim.scheduler.configuration import ConfigurationError, read_configuration
+from kubesim.scheduler.config.configuration import ConfigurationError, read_configuration
 from tests.scheduler.builders import node, pod
 
 Object = dict[str, Any]

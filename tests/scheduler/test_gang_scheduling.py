@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from kubesim import Cluster
 from kubesim.apiserver.requests import create, delete
 from kubesim.scheduler import PluginConfig, Profile, SchedulerConfig, SchedulingEngine
-from kubesim.scheduler.profile import DEFAULT_PLUGINS, FIRST
+from kubesim.scheduler.config.profile import DEFAULT_PLUGINS, FIRST
 from tests.scheduler.builders import node, pod
 
 Object = dict[str, Any]

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from kubesim.scheduler import SchedulingEngine
-from kubesim.scheduler.contract import ClusterEvent
+from kubesim.scheduler.framework.contract import ClusterEvent
 from tests.scheduler.builders import node, pod
 
 Object = dict[str, Any]

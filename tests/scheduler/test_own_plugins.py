@@ -8,10 +8,10 @@ from kubesim.api.errors import ApiError, conflict
 from kubesim.apiserver.requests import bind, delete, patch
 from kubesim.kernel import MINUTE, SECOND
 from kubesim.scheduler import ScalarPlugin, SchedulingEngine
-from kubesim.scheduler.contract import ERROR, UNSCHEDULABLE, UNSIGNABLE, Rejection, Scope, Until, Wait
+from kubesim.scheduler.config.profile import FIRST, SchedulerConfig, default_profile
 from kubesim.scheduler.engine import SCHEDULED, WAITING
 from kubesim.scheduler.engine import UNSCHEDULABLE as RESULT_UNSCHEDULABLE
-from kubesim.scheduler.profile import FIRST, SchedulerConfig, default_profile
+from kubesim.scheduler.framework.contract import ERROR, UNSCHEDULABLE, UNSIGNABLE, Rejection, Scope, Until, Wait
 from tests.scheduler.builders import node, pod
 from tests.scheduler.test_scheduler import World
 
@@ -176,7 +176,7 @@ def test_queue_sort_and_bind_are_plugins_too() -> None:
         "queueSort": {"enabled": plugins[0], "disabled": plugins[1]},
         "bind": {"enabled": [{"name": "OwnBinder"}, {"name": "DefaultBinder"}], "disabled": [{"name": "*"}]},
     }
-    from kubesim.scheduler.configuration import read_configuration
+    from kubesim.scheduler.config.configuration import read_configuration
 
     config = read_configuration({"profiles": [{"plugins": sets}]}, plugins={"Backwards": Backwards, "OwnBinder": OwnBinder})
     world = World(config, plugins=[Backwards, OwnBinder])

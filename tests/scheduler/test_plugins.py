@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from kubesim.scheduler import PluginConfig, Profile, SchedulerConfig, SchedulingEngine
+from kubesim.scheduler.config.profile import DEFAULT_PLUGINS, FIRST
 from kubesim.scheduler.plugins import registry
-from kubesim.scheduler.profile import DEFAULT_PLUGINS, FIRST
 from tests.scheduler.builders import node, pod
 
 Object = dict[str, Any]

@@ -8,9 +8,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kubesim.scheduler import Profile, SchedulerConfig, SchedulingEngine
-from kubesim.scheduler.configuration import read_configuration
-from kubesim.scheduler.profile import FIRST
-from kubesim.scheduler.sampling import NodeOrder, wanted_count
+from kubesim.scheduler.config.configuration import read_configuration
+from kubesim.scheduler.config.profile import FIRST
+from kubesim.scheduler.placement.sampling import NodeOrder, wanted_count
 from tests.scheduler.builders import node, pod
 
 ZONE = "topology.kubernetes.io/zone"

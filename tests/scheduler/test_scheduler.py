@@ -13,7 +13,7 @@ from kubesim.drive import virtual
 from kubesim.etcd.local import LocalEtcd
 from kubesim.kernel import MILLISECOND, MINUTE, SECOND, Kernel
 from kubesim.scheduler import Scheduler, SchedulerConfig
-from kubesim.scheduler.contract import Plugin
+from kubesim.scheduler.framework.contract import Plugin
 from kubesim.scheduler.scheduler import truncated
 from tests.scheduler.builders import node, pod
 

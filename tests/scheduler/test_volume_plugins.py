@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from kubesim.scheduler.scenarios import run_scenario
+from kubesim.scheduler.scenarios.run import run_scenario
 from tests.scheduler.builders import node, pod
 
 Object = dict[str, Any]

@@ -6,7 +6,7 @@ import pytest
 
 from kubesim.apiserver.requests import create, delete, get, patch
 from kubesim.kernel import MINUTE, SECOND
-from kubesim.scheduler.volumes import BIND_COMPLETED, SELECTED_NODE
+from kubesim.scheduler.plugins.volumes.claims import BIND_COMPLETED, SELECTED_NODE
 from tests.scheduler.builders import pod
 from tests.scheduler.test_scheduler import World
 

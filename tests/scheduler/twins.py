@@ -12,7 +12,7 @@ from typing import Any
 
 import numpy as np
 
-from kubesim.scheduler.contract import Plugin
+from kubesim.scheduler.framework.contract import Plugin
 from kubesim.scheduler.plugins import registry
 
 
@@ -45,7 +45,7 @@ def twins() -> list[type[Plugin]]:
 
 def replay(families: tuple[str, ...]) -> int:
     """Put recorded families through the twins; how many decisions were right. Raises AssertionError at the first that is not."""
-    from kubesim.scheduler.scenarios import ScenarioRun
+    from kubesim.scheduler.scenarios.run import ScenarioRun
     from tests.fidelity.test_scheduler_recordings import cases
 
     count = 0

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 import kubesim
 from kubesim.cli.main import main
 from kubesim.scheduler import ScalarPlugin
-from kubesim.studies.batch import backfill
+from kubesim.studies.replay.batch import backfill
 from tests.studies.modes import assert_equal_results
 
 PROCESSORS = 6

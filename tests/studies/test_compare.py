@@ -10,7 +10,7 @@ from pytest import approx
 
 from kubesim import Cluster, Comparison, Results, Table, compare, load_sweep, replay
 from kubesim.cli.main import main
-from kubesim.studies.intervals import t_critical
+from kubesim.studies.compare.intervals import t_critical
 from kubesim.studies.plugins import load_plugin
 from kubesim.workload.generators import deployment
 

@@ -9,8 +9,8 @@ import kubesim
 from kubesim.cli.replay import replay as command
 from kubesim.kernel.time import SECOND
 from kubesim.scheduler import ScalarPlugin
-from kubesim.studies.synthetic import generate_trace
-from kubesim.workload.traces import Stay, Trace
+from kubesim.studies.replay.synthetic import generate_trace
+from kubesim.workload.traces.reading import Stay, Trace
 from tests.studies.modes import assert_equal_results
 
 ONE = [{"arrival": 0, "duration": 10, "cpu": 1}]

@@ -5,7 +5,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kubesim._core.support.columns import decimals, split_columns
-from kubesim.workload.tables import grid
+from kubesim.workload.traces.tables import grid
 
 CELLS = st.sampled_from(["", "1", " 2.5", "a b ", "  ", "#", "total", "x", "é", '"p,\nq"', '"', ";"])
 ROWS = st.lists(st.one_of(*[st.lists(CELLS, min_size=3, max_size=3)] * 6, st.lists(CELLS, max_size=4)), max_size=8)

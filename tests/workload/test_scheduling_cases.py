@@ -8,8 +8,8 @@ import pytest
 
 from kubesim.scheduler import SchedulerConfig
 from kubesim.workload.manifests import ManifestError
-from kubesim.workload.scheduling import Case, Outcome, Workload, read_cases, run, shipped
-from kubesim.workload.scheduling.cases import find
+from kubesim.workload.scheduler_perf import Case, Outcome, Workload, read_cases, run, shipped
+from kubesim.workload.scheduler_perf.cases import find
 
 UPSTREAM = Path(__file__).resolve().parents[3] / "shared" / "inputs" / "scheduler_perf"
 SMOKE = 0.004

@@ -4,7 +4,7 @@ import itertools
 
 import pytest
 
-from kubesim.workload.scheduling import read_cases, run
+from kubesim.workload.scheduler_perf import read_cases, run
 
 
 def pod(metadata="", spec="", container=""):

@@ -8,10 +8,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kubesim.api import quantity
-from kubesim.workload import trace_cells
-from kubesim.workload.formats.common import new_frame
-from kubesim.workload.tables import values
-from kubesim.workload.traces import Stay, Trace, read_trace
+from kubesim.workload.traces import cells as trace_cells
+from kubesim.workload.traces.formats.common import new_frame
+from kubesim.workload.traces.reading import Stay, Trace, read_trace
+from kubesim.workload.traces.tables import values
 
 numbers = st.builds("{}{}".format, st.integers(0, 10**6), st.sampled_from(["", ".5", ".001", ".125", ".07", ".000000000000001"]))
 stamps = st.datetimes().filter(lambda moment: 1980 < moment.year < 2100).map(lambda moment: moment.isoformat(" "))

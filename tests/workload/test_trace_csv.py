@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from kubesim.workload.traces import read_node_csv, read_trace
+from kubesim.workload.traces.reading import read_node_csv, read_trace
 
 CLEAN = "name,arrival,duration,cpu,memory\na,0,1500,0.5,1Gi\nb,90,60,2,512Mi\n"
 SAME = {

@@ -12,7 +12,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kubesim.scheduler import SchedulingEngine
-from kubesim.workload.traces import read_openb
+from kubesim.workload.traces.reading import read_openb
 
 ROOT = Path(__file__).resolve().parents[2]
 OPENB = ROOT.parent / "shared" / "inputs" / "traces" / "openb"

@@ -1,7 +1,7 @@
 from typing import Any
 
 from kubesim._core.scheduler.placement import Demand
-from kubesim.scheduler.pod_facts import PodFacts, PodInfo
+from kubesim.scheduler.state.pod_facts import PodFacts, PodInfo
 
 ABSENT: int
 PROBE: int

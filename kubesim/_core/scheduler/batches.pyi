@@ -2,7 +2,7 @@ from typing import Any
 
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.wake import Wakeup
-from kubesim.scheduler.queue import SchedulingQueue
+from kubesim.scheduler.queue.scheduling_queue import SchedulingQueue
 
 class Shortcut:
     def feasible(self, queued: Any) -> Any: ...

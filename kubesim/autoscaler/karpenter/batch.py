@@ -15,7 +15,7 @@ from kubesim.autoscaler.karpenter.claims import Claim, narrowed, occupy_domains
 from kubesim.autoscaler.karpenter.preferences import Relaxations
 from kubesim.autoscaler.records import Pod
 from kubesim.autoscaler.trial import Trial, summed
-from kubesim.scheduler.toleration import tolerated
+from kubesim.scheduler.state.toleration import tolerated
 
 Limits = Mapping[str, Mapping[str, int]]  # what is left of each NodePool's limits
 

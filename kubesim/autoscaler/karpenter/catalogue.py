@@ -19,7 +19,7 @@ from kubesim.autoscaler.cloud import Offering, capacity_of
 from kubesim.autoscaler.karpenter.node_pools import DEFAULT_NODE_POOL, NODE_POOL_LABEL, NodePool
 from kubesim.autoscaler.records import PROBE
 from kubesim.autoscaler.view import View
-from kubesim.scheduler.node_selector import Requirement
+from kubesim.scheduler.state.node_selector import Requirement
 from kubesim.snapshot.model import some
 from kubesim.types import Object
 from kubesim.workload import instance_types

@@ -11,8 +11,8 @@ from kubesim.api.node_labels import HOSTNAME
 from kubesim.autoscaler.karpenter.catalogue import Catalogue
 from kubesim.autoscaler.records import Pod
 from kubesim.autoscaler.trial import Trial
-from kubesim.scheduler.affinity_terms import REQUIRED_AFFINITY, REQUIRED_ANTI
-from kubesim.scheduler.spread_constraints import HARD, compiled
+from kubesim.scheduler.state.affinity_terms import REQUIRED_AFFINITY, REQUIRED_ANTI
+from kubesim.scheduler.state.spread_constraints import HARD, compiled
 
 
 class Claim:

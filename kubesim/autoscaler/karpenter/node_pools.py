@@ -15,7 +15,7 @@ from kubesim.api.zones import zone
 from kubesim.autoscaler.drain import NEVER_NS
 from kubesim.controllers.cronjob.schedule import next_time
 from kubesim.kernel.time import HOUR, SECOND, read_duration
-from kubesim.scheduler.node_selector import Requirement, as_int64
+from kubesim.scheduler.state.node_selector import Requirement, as_int64
 from kubesim.types import Object
 
 NODE_POOLS, NODE_POOL_LABEL = "nodepools.karpenter.sh", "karpenter.sh/nodepool"

@@ -9,9 +9,9 @@ from kubesim.api.memo import make_room
 from kubesim.api.node_labels import HOSTNAME
 from kubesim.autoscaler.records import Pod
 from kubesim.autoscaler.view import View
-from kubesim.scheduler.node_rules import PREFERRED, REQUIRED
-from kubesim.scheduler.pod_facts import FACTS_MAX, PodFacts
-from kubesim.scheduler.spread_constraints import HARD, SOFT
+from kubesim.scheduler.state.node_rules import PREFERRED, REQUIRED
+from kubesim.scheduler.state.pod_facts import FACTS_MAX, PodFacts
+from kubesim.scheduler.state.spread_constraints import HARD, SOFT
 from kubesim.types import Object
 
 SPREADS, POD_KINDS = "topologySpreadConstraints", ("podAffinity", "podAntiAffinity")

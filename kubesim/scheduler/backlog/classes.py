@@ -14,13 +14,13 @@ import numpy as np
 from kubesim._core.scheduler.backlog import RETRY, Backlog
 from kubesim._core.scheduler.room import AFTER_PREEMPTION, FREE
 from kubesim.api.selector_index import SelectorIndex
-from kubesim.scheduler.arrays import grown
 from kubesim.scheduler.backlog.topology import Topology
-from kubesim.scheduler.contract import Plugin, Scope
-from kubesim.scheduler.node_table import NodeTable
-from kubesim.scheduler.pod_facts import PodInfo
-from kubesim.scheduler.pod_index import AffinityTerm
-from kubesim.scheduler.profile_filters import Filters, passes
+from kubesim.scheduler.framework.contract import Plugin, Scope
+from kubesim.scheduler.runtime.profile_filters import Filters, passes
+from kubesim.scheduler.state.arrays import grown
+from kubesim.scheduler.state.node_table import NodeTable
+from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state.pod_index import AffinityTerm
 from kubesim.types import Object
 
 IDLE_CLASSES_MAX = 16

@@ -12,11 +12,11 @@ from typing import Any
 from kubesim._core.scheduler.backlog import NO_SLOT, RETRY, Backlog
 from kubesim.scheduler.backlog.classes import PodClass, PodClasses
 from kubesim.scheduler.backlog.topology import Topology
-from kubesim.scheduler.contract import ASSIGNED_POD_DELETE, ASSIGNED_POD_SCALE_DOWN, NODE_CONDITION, ClusterEvent, Handle
 from kubesim.scheduler.engine import SchedulingEngine
-from kubesim.scheduler.pod_facts import DEVICES, POD_TERMS, SPREAD, PodInfo
-from kubesim.scheduler.preemption import awaits_victims
-from kubesim.scheduler.profile_filters import Filters
+from kubesim.scheduler.framework.contract import ASSIGNED_POD_DELETE, ASSIGNED_POD_SCALE_DOWN, NODE_CONDITION, ClusterEvent, Handle
+from kubesim.scheduler.preemption.candidates import awaits_victims
+from kubesim.scheduler.runtime.profile_filters import Filters
+from kubesim.scheduler.state.pod_facts import DEVICES, POD_TERMS, SPREAD, PodInfo
 
 REPORTED_PODS_MAX = 100  # up to this many Pods are all retried after a change of a node, so that their messages count the nodes right
 

@@ -10,13 +10,13 @@ import numpy as np
 
 from kubesim._core.scheduler.room import RowChanges
 from kubesim.api.selectors import Selector
-from kubesim.scheduler.affinity_terms import REQUIRED_ANTI, own_required
-from kubesim.scheduler.arrays import grown
-from kubesim.scheduler.contract import Handle, Plugin
-from kubesim.scheduler.pod_facts import PodInfo
-from kubesim.scheduler.pod_index import AffinityTerm
-from kubesim.scheduler.profile_filters import POD_AFFINITY, SPREAD, Filters, passes
-from kubesim.scheduler.spread_constraints import HARD, compiled
+from kubesim.scheduler.framework.contract import Handle, Plugin
+from kubesim.scheduler.runtime.profile_filters import POD_AFFINITY, SPREAD, Filters, passes
+from kubesim.scheduler.state.affinity_terms import REQUIRED_ANTI, own_required
+from kubesim.scheduler.state.arrays import grown
+from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state.pod_index import AffinityTerm
+from kubesim.scheduler.state.spread_constraints import HARD, compiled
 
 
 class Topology:

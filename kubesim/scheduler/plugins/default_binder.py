@@ -4,8 +4,8 @@ Upstream: plugins/defaultbinder/default_binder.go.
 """
 
 from kubesim.apiserver.requests import Request, bind
-from kubesim.scheduler.contract import Plugin
-from kubesim.scheduler.pod_facts import PodInfo
+from kubesim.scheduler.framework.contract import Plugin
+from kubesim.scheduler.state.pod_facts import PodInfo
 
 
 class DefaultBinder(Plugin):

@@ -8,7 +8,7 @@ from typing import Any
 
 import numpy as np
 
-from kubesim.scheduler.contract import (
+from kubesim.scheduler.framework.contract import (
     ASSIGNED_POD_DELETE,
     ERROR,
     UNRESOLVABLE,
@@ -20,13 +20,13 @@ from kubesim.scheduler.contract import (
     Rejection,
     always,
 )
-from kubesim.scheduler.diagnosis import Diagnosis, fit_message, histogram_of
-from kubesim.scheduler.dry_runs import DryRuns, Preemption
-from kubesim.scheduler.evictable import Evictable
-from kubesim.scheduler.extender_preemption import ExtenderFailed, asked, through_extenders
-from kubesim.scheduler.nominator import Nominator
-from kubesim.scheduler.pod_facts import PodInfo
-from kubesim.scheduler.preemption import NO_VICTIMS, awaits_victims
+from kubesim.scheduler.framework.diagnosis import Diagnosis, fit_message, histogram_of
+from kubesim.scheduler.preemption.candidates import NO_VICTIMS, awaits_victims
+from kubesim.scheduler.preemption.dry_runs import DryRuns, Preemption
+from kubesim.scheduler.preemption.evictable import Evictable
+from kubesim.scheduler.preemption.extenders import ExtenderFailed, asked, through_extenders
+from kubesim.scheduler.state.nominator import Nominator
+from kubesim.scheduler.state.pod_facts import PodInfo
 
 NOT_HELPFUL = Rejection(UNRESOLVABLE, ("Preemption is not helpful for scheduling",))
 PERCENTAGE_DEFAULT, ABSOLUTE_DEFAULT = 10, 100

@@ -16,7 +16,7 @@ import numpy as np
 
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import update
-from kubesim.scheduler.contract import (
+from kubesim.scheduler.framework.contract import (
     ERROR,
     NODE_ADD,
     NODE_ALLOCATABLE,
@@ -40,11 +40,11 @@ from kubesim.scheduler.contract import (
     UntilPodUpdate,
     always,
 )
-from kubesim.scheduler.device_allocation import Allocator, devices_in_use
-from kubesim.scheduler.device_inventory import FAILED, DeviceInventory, classes_of, preference
-from kubesim.scheduler.devices import DeviceError, NodeFailure, pools_of
-from kubesim.scheduler.node_selector import compile_terms, term_matches, term_matches_rows
-from kubesim.scheduler.pod_facts import DEVICES, PodInfo
+from kubesim.scheduler.plugins.devices.allocation import Allocator, devices_in_use
+from kubesim.scheduler.plugins.devices.inventory import FAILED, DeviceInventory, classes_of, preference
+from kubesim.scheduler.plugins.devices.slices import DeviceError, NodeFailure, pools_of
+from kubesim.scheduler.state.node_selector import compile_terms, term_matches, term_matches_rows
+from kubesim.scheduler.state.pod_facts import DEVICES, PodInfo
 from kubesim.types import Object
 
 RESERVATIONS_MAX = 256

@@ -10,9 +10,9 @@ import numpy as np
 
 from kubesim._core.scheduler.scan import Step
 from kubesim._core.scheduler.steps import Locality
-from kubesim.scheduler.contract import SCORE_MAX, Plugin, Scope
-from kubesim.scheduler.domains import Domains
-from kubesim.scheduler.pod_facts import IMAGES, PodInfo
+from kubesim.scheduler.framework.contract import SCORE_MAX, Plugin, Scope
+from kubesim.scheduler.state.domains import Domains
+from kubesim.scheduler.state.pod_facts import IMAGES, PodInfo
 
 MEBIBYTE = 1024 * 1024
 SUM_MIN = 23 * MEBIBYTE

@@ -15,15 +15,7 @@ from kubesim._core.scheduler.counts import Carrier, Counter
 from kubesim._core.scheduler.scan import Step
 from kubesim._core.scheduler.steps import Apart, Attraction, Together
 from kubesim.api.memo import make_room
-from kubesim.scheduler.affinity_terms import (
-    REQUIRED_AFFINITY,
-    REQUIRED_ANTI,
-    WEIGHTED,
-    OwnTerm,
-    as_own,
-    carried_terms,
-)
-from kubesim.scheduler.contract import (
+from kubesim.scheduler.framework.contract import (
     ASSIGNED_POD_ADD,
     ASSIGNED_POD_DELETE,
     ASSIGNED_POD_LABEL,
@@ -45,9 +37,17 @@ from kubesim.scheduler.contract import (
     Skip,
     always,
 )
-from kubesim.scheduler.domains import Domains
-from kubesim.scheduler.pod_facts import NO_LABELS, POD_TERMS, PodInfo
-from kubesim.scheduler.pod_index import AffinityTerm, Question
+from kubesim.scheduler.state.affinity_terms import (
+    REQUIRED_AFFINITY,
+    REQUIRED_ANTI,
+    WEIGHTED,
+    OwnTerm,
+    as_own,
+    carried_terms,
+)
+from kubesim.scheduler.state.domains import Domains
+from kubesim.scheduler.state.pod_facts import NO_LABELS, POD_TERMS, PodInfo
+from kubesim.scheduler.state.pod_index import AffinityTerm, Question
 from kubesim.types import ReadOnlyObject
 
 AFFINITY, ANTI, EXISTING = 1, 2, 3

@@ -8,7 +8,7 @@ from typing import Any
 
 import numpy as np
 
-from kubesim.scheduler.contract import (
+from kubesim.scheduler.framework.contract import (
     NODE_ADD,
     NODE_LABEL,
     SKIP,
@@ -22,15 +22,15 @@ from kubesim.scheduler.contract import (
     Rejection,
     Skip,
 )
-from kubesim.scheduler.node_rules import REQUIRED, Preferred, Required, preferred_of
-from kubesim.scheduler.node_selector import (
+from kubesim.scheduler.state.node_rules import REQUIRED, Preferred, Required, preferred_of
+from kubesim.scheduler.state.node_selector import (
     NAME_FIELD,
     Term,
     compile_terms,
     term_matches,
     term_matches_rows,
 )
-from kubesim.scheduler.pod_facts import PodInfo
+from kubesim.scheduler.state.pod_facts import PodInfo
 from kubesim.types import Object
 
 POD, ENFORCED = 1, 2

@@ -8,8 +8,8 @@ from typing import Any
 
 import numpy as np
 
-from kubesim.scheduler.contract import NODE_ADD, SKIP, UNRESOLVABLE, ClusterEvent, Hint, Plugin, Prepared, Rejection, Skip
-from kubesim.scheduler.pod_facts import NODE_NAME, PodInfo
+from kubesim.scheduler.framework.contract import NODE_ADD, SKIP, UNRESOLVABLE, ClusterEvent, Hint, Plugin, Prepared, Rejection, Skip
+from kubesim.scheduler.state.pod_facts import NODE_NAME, PodInfo
 
 REJECTION = Rejection(UNRESOLVABLE, ("node(s) didn't match the requested node name",))
 

@@ -10,7 +10,7 @@ import numpy as np
 
 from kubesim._core.scheduler.scan import Step
 from kubesim._core.scheduler.steps import Apart
-from kubesim.scheduler.contract import (
+from kubesim.scheduler.framework.contract import (
     ASSIGNED_POD_DELETE,
     NODE_ADD,
     SKIP,
@@ -24,9 +24,9 @@ from kubesim.scheduler.contract import (
     Skip,
     always,
 )
-from kubesim.scheduler.domains import Domains
-from kubesim.scheduler.node_columns import collides
-from kubesim.scheduler.pod_facts import HOST_PORTS, PodInfo, PortKey, host_ports
+from kubesim.scheduler.state.domains import Domains
+from kubesim.scheduler.state.node_columns import collides
+from kubesim.scheduler.state.pod_facts import HOST_PORTS, PodInfo, PortKey, host_ports
 from kubesim.types import Object
 
 REJECTION = Rejection(UNSCHEDULABLE, ("node(s) didn't have free ports for the requested pod ports",))

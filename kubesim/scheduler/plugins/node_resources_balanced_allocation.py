@@ -9,9 +9,9 @@ from typing import Any
 
 import numpy as np
 
-from kubesim.scheduler.contract import SCORE_MAX, SKIP, Handle, Plugin, Scope, Skip
-from kubesim.scheduler.pod_facts import PodInfo
-from kubesim.scheduler.resource_columns import ResourceColumns, columns_for, use_after, use_of_rows, weighted_resources
+from kubesim.scheduler.framework.contract import SCORE_MAX, SKIP, Handle, Plugin, Scope, Skip
+from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state.resource_columns import ResourceColumns, columns_for, use_after, use_of_rows, weighted_resources
 
 
 class NodeResourcesBalancedAllocation(Plugin):

@@ -12,7 +12,7 @@ import numpy as np
 
 from kubesim._core.scheduler.placement import COLUMN_BIT, COUNT_BIT, HOPELESS_BIT, Demand, FitKernel
 from kubesim._core.scheduler.resources import LEAST, MOST, RATIO
-from kubesim.scheduler.contract import (
+from kubesim.scheduler.framework.contract import (
     ASSIGNED_POD_DELETE,
     ASSIGNED_POD_SCALE_DOWN,
     NODE_ADD,
@@ -31,9 +31,9 @@ from kubesim.scheduler.contract import (
     Skip,
     always,
 )
-from kubesim.scheduler.pod_facts import PodInfo
-from kubesim.scheduler.requests import PODS, amounts_of, requests_of
-from kubesim.scheduler.resource_columns import ResourceColumns, columns_for, use_after, use_of_rows, weighted_resources
+from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state.requests import PODS, amounts_of, requests_of
+from kubesim.scheduler.state.resource_columns import ResourceColumns, columns_for, use_after, use_of_rows, weighted_resources
 from kubesim.types import Object
 
 STRATEGIES = {"LeastAllocated": LEAST, "MostAllocated": MOST, "RequestedToCapacityRatio": RATIO}

@@ -9,7 +9,7 @@ from typing import Any
 import numpy as np
 
 from kubesim.api.memo import make_room
-from kubesim.scheduler.contract import (
+from kubesim.scheduler.framework.contract import (
     NODE_ADD,
     NODE_TAINT,
     POD_TOLERATION,
@@ -22,8 +22,8 @@ from kubesim.scheduler.contract import (
     Rejection,
     Skip,
 )
-from kubesim.scheduler.pod_facts import FACTS_MAX, PodInfo
-from kubesim.scheduler.toleration import UNSCHEDULABLE_TAINT, tolerated
+from kubesim.scheduler.state.pod_facts import FACTS_MAX, PodInfo
+from kubesim.scheduler.state.toleration import UNSCHEDULABLE_TAINT, tolerated
 from kubesim.types import Object
 
 REJECTION = Rejection(UNRESOLVABLE, ("node(s) were unschedulable",))

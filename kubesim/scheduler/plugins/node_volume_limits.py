@@ -11,7 +11,7 @@ from typing import Any
 import numpy as np
 
 from kubesim._core.scheduler.scan import Step
-from kubesim.scheduler.contract import (
+from kubesim.scheduler.framework.contract import (
     ASSIGNED_POD_DELETE,
     CLAIM_ADD,
     CSI_NODE_ADD,
@@ -30,10 +30,10 @@ from kubesim.scheduler.contract import (
     Skip,
     always,
 )
-from kubesim.scheduler.domains import Domains
-from kubesim.scheduler.objects import NOTHING
-from kubesim.scheduler.pod_facts import STORAGE, PodInfo
-from kubesim.scheduler.volumes import claim_of, claim_uses, handles_of, has_storage, migrated, not_found, uses_claim
+from kubesim.scheduler.plugins.volumes.claims import claim_of, claim_uses, handles_of, has_storage, migrated, not_found, uses_claim
+from kubesim.scheduler.state.domains import Domains
+from kubesim.scheduler.state.objects import NOTHING
+from kubesim.scheduler.state.pod_facts import STORAGE, PodInfo
 
 ATTACHMENT_DELETE = ClusterEvent("volumeattachments", "Delete")
 NO_LIMIT = 2**62

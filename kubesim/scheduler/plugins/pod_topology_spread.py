@@ -16,7 +16,7 @@ from kubesim._core.scheduler.counts import Counts
 from kubesim._core.scheduler.scan import Step
 from kubesim.api.memo import make_room
 from kubesim.api.selectors import Selector
-from kubesim.scheduler.contract import (
+from kubesim.scheduler.framework.contract import (
     ASSIGNED_POD_ADD,
     ASSIGNED_POD_DELETE,
     ASSIGNED_POD_LABEL,
@@ -40,13 +40,13 @@ from kubesim.scheduler.contract import (
     Scope,
     Skip,
 )
-from kubesim.scheduler.domains import Domains
 from kubesim.scheduler.plugins.taint_toleration import REJECTING, taints_of
-from kubesim.scheduler.pod_facts import SPREAD, PodInfo
-from kubesim.scheduler.pod_index import PodSelector, Question
-from kubesim.scheduler.spread_constraints import HARD, OWNERS, SOFT, SYSTEM_DEFAULTS, Constraint, compiled, defaults
-from kubesim.scheduler.spread_steps import HOSTNAME, Counted, eligible_N, filter_steps, score_step, with_keys_N
-from kubesim.scheduler.toleration import first_untolerated
+from kubesim.scheduler.state.domains import Domains
+from kubesim.scheduler.state.pod_facts import SPREAD, PodInfo
+from kubesim.scheduler.state.pod_index import PodSelector, Question
+from kubesim.scheduler.state.spread_constraints import HARD, OWNERS, SOFT, SYSTEM_DEFAULTS, Constraint, compiled, defaults
+from kubesim.scheduler.state.spread_steps import HOSTNAME, Counted, eligible_N, filter_steps, score_step, with_keys_N
+from kubesim.scheduler.state.toleration import first_untolerated
 
 SKEWED, UNLABELLED = 1, 2
 REJECTIONS = {

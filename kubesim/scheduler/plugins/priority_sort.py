@@ -5,8 +5,8 @@ Upstream: plugins/queuesort/priority_sort.go.
 
 from typing import Any
 
-from kubesim.scheduler.contract import Plugin
-from kubesim.scheduler.pod_facts import PodInfo
+from kubesim.scheduler.framework.contract import Plugin
+from kubesim.scheduler.state.pod_facts import PodInfo
 
 
 class PrioritySort(Plugin):

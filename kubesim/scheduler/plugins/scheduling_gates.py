@@ -5,8 +5,8 @@ Upstream: plugins/schedulinggates/scheduling_gates.go.
 
 from collections.abc import Mapping
 
-from kubesim.scheduler.contract import POD_GATES_ELIMINATED, ClusterEvent, Hint, Plugin, always
-from kubesim.scheduler.pod_facts import PodInfo
+from kubesim.scheduler.framework.contract import POD_GATES_ELIMINATED, ClusterEvent, Hint, Plugin, always
+from kubesim.scheduler.state.pod_facts import PodInfo
 
 
 class SchedulingGates(Plugin):

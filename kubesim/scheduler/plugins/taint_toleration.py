@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from kubesim.api.memo import make_room
-from kubesim.scheduler.contract import (
+from kubesim.scheduler.framework.contract import (
     NODE_ADD,
     NODE_TAINT,
     POD_TOLERATION,
@@ -25,8 +25,8 @@ from kubesim.scheduler.contract import (
     Skip,
     always,
 )
-from kubesim.scheduler.pod_facts import FACTS_MAX, PodInfo
-from kubesim.scheduler.toleration import (
+from kubesim.scheduler.state.pod_facts import FACTS_MAX, PodInfo
+from kubesim.scheduler.state.toleration import (
     NO_EXECUTE,
     NO_SCHEDULE,
     PREFER_NO_SCHEDULE,

@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from kubesim._core.scheduler.scan import Step
-from kubesim.scheduler.contract import (
+from kubesim.scheduler.framework.contract import (
     CLAIM_ADD,
     CLAIM_UPDATE,
     CLASS_ADD,
@@ -35,11 +35,7 @@ from kubesim.scheduler.contract import (
     Steps,
     always,
 )
-from kubesim.scheduler.domains import Domains
-from kubesim.scheduler.node_selector import requirements_match_rows
-from kubesim.scheduler.pod_facts import STORAGE, PodInfo
-from kubesim.scheduler.volume_writes import VolumeWrites
-from kubesim.scheduler.volumes import (
+from kubesim.scheduler.plugins.volumes.claims import (
     SELECTED_NODE,
     Reach,
     capacity_reach,
@@ -61,6 +57,10 @@ from kubesim.scheduler.volumes import (
     volumes_for,
     waits_for_consumer,
 )
+from kubesim.scheduler.plugins.volumes.writes import VolumeWrites
+from kubesim.scheduler.state.domains import Domains
+from kubesim.scheduler.state.node_selector import requirements_match_rows
+from kubesim.scheduler.state.pod_facts import STORAGE, PodInfo
 from kubesim.types import Object
 
 CONFLICT, NO_VOLUME, NO_SPACE, GONE = 1, 2, 4, 8

@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from kubesim.scheduler.contract import (
+from kubesim.scheduler.framework.contract import (
     ASSIGNED_POD_DELETE,
     CLAIM_ADD,
     NODE_ADD,
@@ -25,8 +25,8 @@ from kubesim.scheduler.contract import (
     Skip,
     always,
 )
-from kubesim.scheduler.pod_facts import STORAGE, PodInfo
-from kubesim.scheduler.volumes import EXCLUSIVE, claim_of, claim_uses, has_storage, names_claim, not_found
+from kubesim.scheduler.plugins.volumes.claims import EXCLUSIVE, claim_of, claim_uses, has_storage, names_claim, not_found
+from kubesim.scheduler.state.pod_facts import STORAGE, PodInfo
 
 DISK, CLAIM = 1, 2
 IN_USE = "node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode already in-use by another pod"

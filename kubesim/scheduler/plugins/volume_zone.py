@@ -9,7 +9,7 @@ from typing import Any
 import numpy as np
 
 from kubesim._core.scheduler.scan import Step
-from kubesim.scheduler.contract import (
+from kubesim.scheduler.framework.contract import (
     CLAIM_ADD,
     CLAIM_UPDATE,
     CLASS_ADD,
@@ -29,10 +29,7 @@ from kubesim.scheduler.contract import (
     Skip,
     always,
 )
-from kubesim.scheduler.domains import Domains
-from kubesim.scheduler.node_selector import Requirement, requirements_match_rows
-from kubesim.scheduler.pod_facts import STORAGE, PodInfo
-from kubesim.scheduler.volumes import (
+from kubesim.scheduler.plugins.volumes.claims import (
     WAIT_FOR_CONSUMER,
     claim_of,
     claim_uses,
@@ -42,6 +39,9 @@ from kubesim.scheduler.volumes import (
     not_found,
     waits_for_consumer,
 )
+from kubesim.scheduler.state.domains import Domains
+from kubesim.scheduler.state.node_selector import Requirement, requirements_match_rows
+from kubesim.scheduler.state.pod_facts import STORAGE, PodInfo
 
 ZONE_REJECTION = Rejection(UNRESOLVABLE, ("node(s) had no available volume zone",))
 GENERAL_KEY = {

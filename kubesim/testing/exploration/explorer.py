@@ -16,7 +16,7 @@ from kubesim.testing.exploration.state import VOLATILE
 from kubesim.testing.exploration.workers import open_runner
 
 if TYPE_CHECKING:
-    from kubesim.studies.executors import ExecutorSpec
+    from kubesim.studies.sweep.executors import ExecutorSpec
 else:
     ExecutorSpec = Any  # so that typing.get_type_hints resolves the arguments
 

@@ -14,7 +14,7 @@ from kubesim.testing.exploration.trial import Outcome, Trials
 from kubesim.version import VERSION
 
 if TYPE_CHECKING:
-    from kubesim.studies.executors import ExecutorSpec
+    from kubesim.studies.sweep.executors import ExecutorSpec
 
 IN_FLIGHT_MAX = 256
 CHUNKS_MIN = 32  # of a batch, before a task takes more than one plan
@@ -28,8 +28,8 @@ def open_runner(judge: Judge, workers: "ExecutorSpec") -> Iterator[Runner]:
     if workers in (1, "serial"):
         yield partial(map, Trials(judge))
         return
-    from kubesim.studies.executors import open_executor
-    from kubesim.studies.packing import pack
+    from kubesim.studies.sweep.executors import open_executor
+    from kubesim.studies.sweep.packing import pack
 
     packed = pack(judge.setup)
     running: deque[Future[list[Outcome]]] = deque()
@@ -62,6 +62,6 @@ def _try_plans(version: str, packed: bytes, plans: Sequence[Plan]) -> list[Outco
 @lru_cache(maxsize=1)
 def _trials(packed: bytes) -> Trials:
     """A worker makes the runs without faults once for each exploration."""
-    from kubesim.studies.packing import unpack
+    from kubesim.studies.sweep.packing import unpack
 
     return Trials(Judge(unpack(packed)))

@@ -17,7 +17,7 @@ import pyarrow as pa
 import pytest
 
 from kubesim import replay
-from kubesim.workload.traces import is_trace, read_trace
+from kubesim.workload.traces.reading import is_trace, read_trace
 
 GI = 2**30
 SWF = """; MaxNodes: 2

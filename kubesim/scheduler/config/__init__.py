@@ -1,0 +1,1 @@
+"""Profiles, and the reader of KubeSchedulerConfiguration."""

@@ -1,0 +1,262 @@
+"""KubeSchedulerConfiguration v1 (kubescheduler.config.k8s.io), read, defaulted and validated into a ``SchedulerConfig``.
+
+Upstream: pkg/scheduler/apis/config/{v1/default_plugins.go,v1/defaults.go,validation}, framework/runtime (expandMultiPointPlugins).
+"""
+
+import re
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from typing import Any
+
+from kubesim.api.names import check_qualified_name
+from kubesim.api.plain import Interner, NotJson
+from kubesim.api.resources import is_extended
+from kubesim.kernel.time import parse_duration
+from kubesim.scheduler.config.fields import CONFIGURATION, POINTS, argument_field_errors, field_errors
+from kubesim.scheduler.config.plugin_arguments import argument_errors
+from kubesim.scheduler.config.profile import DEFAULT_PLUGINS, SEEDED, PluginConfig, Profile, SchedulerConfig
+from kubesim.scheduler.framework.contract import Plugin
+from kubesim.scheduler.framework.extender import TIMEOUT_NS, Extender
+from kubesim.scheduler.plugins import registry
+from kubesim.scheduler.state.pod_facts import DEFAULT_SCHEDULER_NAME
+from kubesim.types import ReadOnlyObject
+
+API_VERSION, KIND = "kubescheduler.config.k8s.io/v1", "KubeSchedulerConfiguration"
+ALL = "*"
+WITHOUT_FILE = frozenset({"NodeDeclaredFeatures"})  # it concerns Pods that are resized in place only
+WEIGHT_MAX = 2**63 - 1
+Known = Mapping[str, type[Plugin]]
+
+
+_PATH = re.compile(r'unknown field "([^"]+)"|^([\w.\[\]]+): ')
+
+
+class ConfigurationError(ValueError):
+    """What is wrong with a configuration, one sentence per line."""
+
+    def at_lines(self, source: str, line_of: Callable[[str], int]) -> "ConfigurationError":
+        """The same with the place in front of each sentence; ``line_of`` knows the line of a field, 0 where it does not."""
+        placed = []
+        for text in str(self).splitlines():
+            found = _PATH.search(text)
+            line = line_of(found[1] or found[2]) if found else 0
+            placed.append(f"{source}:{line}: {text}" if line else f"{source}: {text}")
+        return ConfigurationError("\n".join(placed))
+
+
+def read_configuration(document: Any, tie_break: str = SEEDED, plugins: Mapping[str, type[Plugin]] | None = None) -> SchedulerConfig:
+    """Make a SchedulerConfig of a configuration object; ``plugins`` are the user's own.
+
+    Raises:
+        ConfigurationError: with upstream's messages, where it has them.
+    """
+    known: Known = {**registry(), **(plugins or {}), **dict.fromkeys(WITHOUT_FILE, Plugin)}
+    with suppress(NotJson):  # the arguments of a custom plugin may be any Python objects
+        document = Interner()(document)
+    errors = _errors(document, known)
+    if errors:
+        raise ConfigurationError("\n".join(errors))
+    given: Sequence[ReadOnlyObject] = document.get("profiles") or ({},)
+    ignored = [resource["name"] for resource in _managed(document) if resource.get("ignoredByScheduler")]
+    profiles = tuple(_profile(profile, known, ignored) for profile in given)
+    errors = _point_errors(profiles)
+    if errors:
+        raise ConfigurationError("\n".join(errors))
+    second = 1_000_000_000
+    try:
+        return SchedulerConfig(
+            profiles=profiles,
+            extenders=tuple(map(_extender, document.get("extenders") or ())),
+            tie_break=tie_break,
+            percentage=document.get("percentageOfNodesToScore") or 0,
+            backoff_initial_ns=(document.get("podInitialBackoffSeconds") or 1) * second,
+            backoff_max_ns=(document.get("podMaxBackoffSeconds") or 10) * second,
+        )
+    except ValueError as error:
+        raise ConfigurationError(str(error)) from error
+
+
+def _managed(document: ReadOnlyObject) -> Iterable[ReadOnlyObject]:
+    """The resources that extenders manage."""
+    return (resource for entry in document.get("extenders") or () for resource in entry.get("managedResources") or ())
+
+
+def _profile(profile: ReadOnlyObject, known: Known, ignored: Sequence[str]) -> Profile:
+    """``ignored``: resources that extenders count and NodeResourcesFit does not."""
+    sets = profile.get("plugins") or {}
+    arguments = {entry["name"]: entry.get("args") or {} for entry in profile.get("pluginConfig") or ()}
+    if ignored:
+        fit = arguments.get("NodeResourcesFit") or {}
+        arguments["NodeResourcesFit"] = {**fit, "ignoredResources": [*(fit.get("ignoredResources") or ()), *ignored]}
+    multi_point = merged(sets.get("multiPoint") or {})
+    points = {
+        point: tuple(name for name in expanded(multi_point, sets.get(point) or {}) if point in known[name].extends) for point in POINTS
+    }
+    weights = _weights([*((sets.get("score") or {}).get("enabled") or ()), *multi_point])
+    names = dict.fromkeys(entry["name"] for entry in multi_point)
+    names.update(dict.fromkeys(name for enabled in points.values() for name in enabled))
+    kept = [name for name in names if name not in WITHOUT_FILE]
+    enabled = tuple(PluginConfig(name, weights.get(name, 1), arguments.get(name, {})) for name in kept)
+    return Profile(profile.get("schedulerName") or DEFAULT_SCHEDULER_NAME, enabled, points, profile.get("percentageOfNodesToScore"))
+
+
+def merged(custom: ReadOnlyObject) -> list[ReadOnlyObject]:
+    """The default multi-point plugins with a user's own set: replaced in place, disabled, or appended."""
+    disabled = {entry["name"] for entry in custom.get("disabled") or ()}
+    own = {entry["name"]: entry for entry in custom.get("enabled") or ()}
+    replaced: set[str] = set()
+    found: list[ReadOnlyObject] = []
+    for default in DEFAULT_PLUGINS if ALL not in disabled else ():
+        if default.name in disabled:
+            continue
+        if default.name in own:
+            replaced.add(default.name)
+        found.append(own.get(default.name, {"name": default.name, "weight": default.weight}))
+    return found + [entry for entry in custom.get("enabled") or () if entry["name"] not in replaced]
+
+
+def expanded(multi_point: Sequence[ReadOnlyObject], point: ReadOnlyObject) -> tuple[str, ...]:
+    """The plugins of one extension point: explicit ones that are multi-point too, the other multi-point ones, the other explicit ones."""
+    explicit = [entry["name"] for entry in point.get("enabled") or ()]
+    disabled = {entry["name"] for entry in point.get("disabled") or ()}
+    if ALL in disabled:
+        return tuple(explicit)
+    general = [entry["name"] for entry in multi_point if entry["name"] not in disabled]
+    first = [name for name in explicit if name in general]
+    return (*first, *[name for name in general if name not in explicit], *[name for name in explicit if name not in first])
+
+
+def _weights(entries: Iterable[ReadOnlyObject]) -> dict[str, int]:
+    """The first mention counts; 0 means 1."""
+    weights: dict[str, int] = {}
+    for entry in entries:
+        weights.setdefault(entry["name"], entry.get("weight") or 1)
+    return weights
+
+
+# ---- validation ------------------------------------------------------------------------------------------------------------------
+
+
+def _errors(document: Any, known: Known) -> list[str]:
+    if not isinstance(document, Mapping):
+        return [f"configuration: expected an object, got {type(document).__name__}"]
+    if document.get("apiVersion", API_VERSION) != API_VERSION or document.get("kind", KIND) != KIND:
+        kind, version = document.get("kind"), document.get("apiVersion")
+        return [f'no kind "{kind}" is registered for version "{version}": expected {KIND} of {API_VERSION}']
+    if errors := list(field_errors(document, CONFIGURATION)):
+        return errors
+    errors += _percentage_errors(document, "percentageOfNodesToScore")
+    initial, longest = document.get("podInitialBackoffSeconds"), document.get("podMaxBackoffSeconds")
+    if initial is not None and initial <= 0:
+        errors.append(f"podInitialBackoffSeconds: Invalid value: {initial}: must be greater than 0")
+    if longest is not None and longest < (initial or 1):
+        errors.append(f"podMaxBackoffSeconds: Invalid value: {longest}: must be greater than or equal to PodInitialBackoffSeconds")
+    errors += _extender_errors(document.get("extenders") or ())
+    seen: dict[str, int] = {}
+    for index, profile in enumerate(document.get("profiles") or ()):
+        errors += _profile_errors(profile, f"profiles[{index}]", known)
+        name = profile.get("schedulerName") or DEFAULT_SCHEDULER_NAME
+        if name in seen:
+            errors.append(f'profiles[{index}].schedulerName: Duplicate value: "{name}"')
+        seen[name] = index
+    return errors
+
+
+def _extender(entry: ReadOnlyObject) -> Extender:
+    return Extender(
+        url=entry.get("urlPrefix") or "",
+        filter_verb=entry.get("filterVerb") or "",
+        prioritize_verb=entry.get("prioritizeVerb") or "",
+        bind_verb=entry.get("bindVerb") or "",
+        preempt_verb=entry.get("preemptVerb") or "",
+        weight=entry.get("weight") or 1,
+        timeout_ns=parse_duration(entry["httpTimeout"]) if entry.get("httpTimeout") else TIMEOUT_NS,
+        knows_nodes=bool(entry.get("nodeCacheCapable")),
+        is_ignorable=bool(entry.get("ignorable")),
+        resources=tuple(resource["name"] for resource in entry.get("managedResources") or ()),
+    )
+
+
+def _extender_errors(entries: Sequence[ReadOnlyObject]) -> list[str]:
+    errors = []
+    managed: set[str] = set()
+    for index, entry in enumerate(entries):
+        path = f"extenders[{index}]"
+        if entry.get("prioritizeVerb") and (entry.get("weight") or 0) <= 0:
+            errors.append(f"{path}.weight: Invalid value: {entry.get('weight') or 0}: must have a positive weight applied to it")
+        for place, resource in enumerate(entry.get("managedResources") or ()):
+            name, where = resource.get("name") or "", f"{path}.managedResources[{place}].name"
+            wrong = check_qualified_name(name) or ([] if is_extended(name) else ["is an invalid extended resource name"])
+            wrong += ["duplicate extender managed resource name"] if name in managed else []
+            errors += [f'{where}: Invalid value: "{name}": {text}' for text in wrong]
+            managed.add(name)
+        if not str(entry.get("urlPrefix") or "").startswith(("http://", "https://")):
+            errors.append(f'{path}.urlPrefix: Invalid value: "{entry.get("urlPrefix") or ""}": expected a URL')
+        try:
+            parse_duration(entry.get("httpTimeout") or "5s")
+        except ValueError:
+            errors.append(f'{path}.httpTimeout: Invalid value: "{entry["httpTimeout"]}": expected a duration such as "5s"')
+    binders = sum(bool(entry.get("bindVerb")) for entry in entries)
+    if binders > 1:
+        errors.append(f'extenders: Invalid value: "found {binders} extenders implementing bind": only one extender can implement bind')
+    return errors
+
+
+def _point_errors(profiles: Sequence[Profile]) -> list[str]:
+    """Every profile sorts its queue with one plugin, all profiles with the same; and every profile can bind."""
+    errors = []
+    sorts = [profile.points["queueSort"] for profile in profiles]
+    for profile, sort in zip(profiles, sorts):
+        name = f'profile with scheduler name "{profile.scheduler_name}"'
+        if not sort:
+            errors.append(f"at least one queue sort plugin is required for {name}")
+        elif len(sort) > 1:
+            errors.append(f"only one queue sort plugin required for {name}, but got {len(sort)}")
+        elif sort != sorts[0]:
+            errors.append(f'different queue sort plugins for profile "{profile.scheduler_name}": "{sort[0]}", first: "{sorts[0][0]}"')
+        if not profile.points["bind"]:
+            errors.append(f"at least one bind plugin is needed for {name}")
+    return errors
+
+
+def _percentage_errors(where: ReadOnlyObject, path: str) -> list[str]:
+    value = where.get("percentageOfNodesToScore")
+    if value is None or (isinstance(value, int) and 0 <= value <= 100):
+        return []
+    return [f"{path}: Invalid value: {value}: not in valid range [0-100]"]
+
+
+def _profile_errors(profile: ReadOnlyObject, path: str, known: Known) -> list[str]:
+    errors = _percentage_errors(profile, f"{path}.percentageOfNodesToScore")
+    for point, entries in (profile.get("plugins") or {}).items():
+        errors += _plugin_errors(entries or {}, f"{path}.plugins.{point}", point, known)
+    seen: set[str] = set()
+    for index, entry in enumerate(profile.get("pluginConfig") or ()):
+        name = entry.get("name") or ""
+        if name in seen:
+            errors.append(f'{path}.pluginConfig[{index}]: Duplicate value: "{name}"')
+        seen.add(name)
+        where = f"{path}.pluginConfig[{index}].args"
+        if name in known:
+            arguments = entry.get("args") or {}
+            errors += argument_field_errors(name, arguments, where) or [f"{where}.{error}" for error in argument_errors(name, arguments)]
+        else:
+            errors.append(f'{where}: Invalid value: "{name}": plugin does not exist')
+    return errors
+
+
+def _plugin_errors(entries: ReadOnlyObject, path: str, point: str, known: Known) -> list[str]:
+    errors = []
+    seen: set[str] = set()
+    for entry in entries.get("enabled") or ():
+        name, weight = entry.get("name") or "", entry.get("weight", 0)
+        if name not in known:
+            errors.append(f'{path}: plugin "{name}" does not exist')
+        elif point in POINTS and point not in known[name].extends and name not in WITHOUT_FILE:
+            errors.append(f'{path}: plugin "{name}" does not extend {point[0].upper()}{point[1:]}Plugin plugin')
+        if name in seen:
+            errors.append(f'{path}: plugin "{name}" already registered')
+        seen.add(name)
+        if not isinstance(weight, int) or not 0 <= weight <= WEIGHT_MAX // 100:
+            errors.append(f'{path}: score plugin "{name}" has an invalid weight {weight}')
+    return errors

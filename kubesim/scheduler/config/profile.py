@@ -1,0 +1,121 @@
+"""What is configured: profiles (which plugins, in which order, with which weights and arguments) and the scheduler around them.
+
+The default profile is upstream's at v1.36.
+"""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any
+
+from kubesim.kernel.time import MINUTE, SECOND
+from kubesim.scheduler.state.pod_facts import DEFAULT_SCHEDULER_NAME
+
+if TYPE_CHECKING:
+    from kubesim.scheduler.framework.contract import Plugin
+
+FIRST, SEEDED = "first", "seeded"
+SCREENED, UPSTREAM = "screened", "upstream"
+
+
+@dataclass(frozen=True, slots=True)
+class PluginConfig:
+    """An enabled plugin, with the weight of its score (0 means 1) and its arguments."""
+
+    name: str
+    weight: int = 1
+    arguments: Mapping[str, Any] = field(default_factory=dict)
+
+
+DEFAULT_PLUGINS = (
+    PluginConfig("SchedulingGates"),
+    PluginConfig("PrioritySort"),
+    PluginConfig("NodeUnschedulable"),
+    PluginConfig("NodeName"),
+    PluginConfig("TaintToleration", weight=3),
+    PluginConfig("NodeAffinity", weight=2),
+    PluginConfig("NodePorts"),
+    PluginConfig("NodeResourcesFit", weight=1),
+    PluginConfig("VolumeRestrictions"),
+    PluginConfig("NodeVolumeLimits"),
+    PluginConfig("VolumeBinding"),
+    PluginConfig("VolumeZone"),
+    PluginConfig("PodTopologySpread", weight=2),
+    PluginConfig("InterPodAffinity", weight=2),
+    PluginConfig("DynamicResources", weight=2),
+    PluginConfig("DefaultPreemption"),
+    PluginConfig("NodeResourcesBalancedAllocation", weight=1),
+    PluginConfig("ImageLocality", weight=1),
+    PluginConfig("DefaultBinder"),
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Profile:
+    """The plugins that schedule the Pods with one ``spec.schedulerName``.
+
+    Attributes:
+        scheduler_name: That name.
+        plugins: The enabled plugins, in order.
+        points: Plugin names by extension point, where they differ from ``plugins``.
+        percentage: Overrides ``SchedulerConfig.percentage``.
+    """
+
+    scheduler_name: str = DEFAULT_SCHEDULER_NAME
+    plugins: tuple[PluginConfig, ...] = DEFAULT_PLUGINS
+    points: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    percentage: int | None = None
+
+
+def default_profile(own: Iterable[type["Plugin"]] = ()) -> Profile:
+    """The default profile, and a user's own plugins after its plugins."""
+    return Profile(plugins=(*DEFAULT_PLUGINS, *[PluginConfig(plugin.name, plugin.weight) for plugin in own]))
+
+
+@dataclass(frozen=True, slots=True)
+class SchedulerConfig:
+    """The settings of a scheduler. An invalid value raises ValueError.
+
+    Attributes:
+        profiles: One per scheduler name.
+        extenders: ``kubesim.scheduler.framework.extender.Extender`` entries.
+        tie_break: Which of equally good nodes wins: ``"seeded"`` for a random one, or ``"first"``.
+        tries_all_nodes: Preemption considers all candidate nodes, instead of upstream's 10 % (at least 100).
+        percentage: ``percentageOfNodesToScore``: 100 scores all nodes, 0 uses upstream's adaptive formula.
+        cycle_ns: The virtual time that one scheduling cycle takes.
+        batch_max: The most Pods scheduled in one simulation event when ``cycle_ns`` is 0.
+        backoff_initial_ns: A Pod's back-off after its first failed attempt.
+        backoff_max_ns: The longest back-off.
+        unschedulable_max_ns: An unschedulable Pod is retried after this time even without an event.
+        unschedulable_flush_ns: The interval of the check for such Pods.
+        backlog: As for ``Cluster``.
+    """
+
+    profiles: tuple[Profile, ...] = (Profile(),)
+    extenders: tuple[Any, ...] = ()
+    tie_break: str = SEEDED
+    tries_all_nodes: bool = False
+    percentage: int = 100
+    cycle_ns: int = 0
+    batch_max: int = 256
+    backoff_initial_ns: int = SECOND
+    backoff_max_ns: int = 10 * SECOND
+    unschedulable_max_ns: int = 5 * MINUTE
+    unschedulable_flush_ns: int = 30 * SECOND
+    backlog: str = SCREENED
+
+    def __post_init__(self) -> None:
+        names = [profile.scheduler_name for profile in self.profiles]
+        if not names or len(set(names)) != len(names):
+            raise ValueError(f"profiles: one per scheduler name, at least one, got {names}")
+        if self.tie_break not in (FIRST, SEEDED):
+            raise ValueError(f"tie_break: must be {FIRST!r} or {SEEDED!r}, got {self.tie_break!r}")
+        if self.backlog not in (SCREENED, UPSTREAM):
+            raise ValueError(f"backlog: must be {SCREENED!r} or {UPSTREAM!r}, got {self.backlog!r}")
+        if not 0 <= self.percentage <= 100:
+            raise ValueError(f"percentage: must be from 0 to 100, got {self.percentage}")
+        if self.cycle_ns < 0 or self.batch_max < 1:
+            raise ValueError(f"cycle_ns must not be negative and batch_max at least 1, got {self.cycle_ns} and {self.batch_max}")
+
+    def enables(self, plugin: str) -> bool:
+        """Whether any profile has this plugin."""
+        return any(config.name == plugin for profile in self.profiles for config in profile.plugins)

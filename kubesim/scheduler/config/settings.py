@@ -1,0 +1,80 @@
+"""From the scheduler's arguments to a ``SchedulerConfig``: the one reader for engines, clusters, studies and commands."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
+from functools import reduce
+from pathlib import Path
+from typing import Any
+
+from kubesim.api.files import load_document
+from kubesim.api.problems import ManifestError, Problem
+from kubesim.scheduler.config.configuration import ConfigurationError, read_configuration
+from kubesim.scheduler.config.profile import PluginConfig, Profile, SchedulerConfig
+from kubesim.scheduler.framework.contract import Plugin
+from kubesim.scheduler.framework.extender import Door, nobody
+from kubesim.scheduler.framework.plugin_checks import unused_parts
+
+SchedulerSource = SchedulerConfig | Mapping[str, Any] | str | Path
+Transport = Door  # (url, body, timeout_ns) -> the decoded response; raises OSError
+_DEFAULT = SchedulerConfig()
+
+
+def scheduler_config(source: SchedulerSource | None, plugins: Iterable[type[Plugin]] = ()) -> SchedulerConfig | None:
+    """A SchedulerConfig of a KubeSchedulerConfiguration (an object, or the path of a YAML or JSON file); None stays None.
+
+    Raises ConfigurationError (a ValueError) with every problem; those of a file with file and line.
+    """
+    if source is None or isinstance(source, SchedulerConfig):
+        return source
+    own = {plugin.name: plugin for plugin in plugins}
+    if isinstance(source, Mapping):
+        return read_configuration(source, plugins=own)
+    if not isinstance(source, str | Path):
+        kind = type(source).__name__
+        raise ConfigurationError(f"scheduler_config: expected a KubeSchedulerConfiguration or a file of one, got {kind}")
+    try:
+        document = load_document(source)
+    except ManifestError as error:
+        raise ConfigurationError(str(error)) from error
+    try:
+        return read_configuration(document.value, plugins=own)
+    except ConfigurationError as error:
+        raise error.at_lines(str(source), document.line_of) from error
+
+
+def configure_scheduler(
+    source: SchedulerSource | None, plugins: Sequence[type[Plugin]] = (), tie_break: str | None = None, backlog: str | None = None
+) -> SchedulerConfig:
+    """Return the configuration of ``source``, or the default profile with ``plugins``, and the settings that are not None."""
+    for plugin in plugins:
+        if not (isinstance(plugin, type) and issubclass(plugin, Plugin)):
+            raise ValueError(f"the scheduler plugin is {plugin!r}; expected a subclass of Plugin or ScalarPlugin")
+    config = scheduler_config(source, plugins) or reduce(with_plugin, plugins, _DEFAULT)
+    if not tie_break and not backlog:
+        return config
+    return replace(config, tie_break=tie_break or config.tie_break, backlog=backlog or config.backlog)
+
+
+def scheduler_warnings(config: SchedulerConfig, plugins: Sequence[type[Plugin]], transport: Transport | None) -> list[Problem]:
+    """Return a warning for each of these arguments that has no effect."""
+    advice = "does not run, because the scheduler configuration does not enable it; add it to plugins.multiPoint.enabled"
+    found = [Problem(f"plugin {plugin.name}", advice) for plugin in plugins if not config.enables(plugin.name)]
+    found += [Problem(f"plugin {plugin.name}", text) for plugin in plugins for text in unused_parts(plugin)]
+    if bool(config.extenders) != (transport not in (None, nobody)):
+        text = "is missing, so every call to an extender fails" if config.extenders else "has no effect, because there is no extender"
+        found.append(Problem("extender_transport", text))
+    return found
+
+
+def with_plugin(config: SchedulerConfig, plugin: type[Plugin]) -> SchedulerConfig:
+    """Return the configuration with a plugin enabled in every profile, at all its extension points."""
+    return replace(config, profiles=tuple(_with_plugin(profile, plugin) for profile in config.profiles))
+
+
+def _with_plugin(profile: Profile, plugin: type[Plugin]) -> Profile:
+    points, names = dict(profile.points), [each.name for each in profile.plugins]
+    for point in sorted(plugin.extends):
+        others = [name for name in points.get(point, names) if name != plugin.name]
+        points[point] = (plugin.name, *others) if point in ("queueSort", "bind") else (*others, plugin.name)  # there, the first one wins
+    added = () if plugin.name in names else (PluginConfig(plugin.name, plugin.weight),)
+    return replace(profile, plugins=(*profile.plugins, *added), points=points)

@@ -1,0 +1,366 @@
+"""What a scheduler plugin is: any of upstream's extension points, vectorised over the node table, each with a scalar twin.
+
+A plugin is a file ``plugins/<name>.py`` that exports a ``Plugin`` subclass as ``PLUGIN``. It is made once per profile and once per
+node table; it keeps nothing about a Pod: what it derives from a Pod it returns from ``pre_filter`` or ``pre_score`` and gets back.
+Pods of equal ``signature`` share those states, and with them masks and scores (row_answers.py).
+
+Dimension key: N rows of the node table, ``rows`` an int64 array of row numbers (None: every row up to ``table.row_count``), K its
+length. A filter answers a reason code per row, int64 (K,), 0 = fits; a score int64 (K,) in upstream's integer arithmetic.
+Every vectorised method has its twin for one row beside it (``filter_row``, ``score_row``): the oracle of the tests.
+
+Upstream: pkg/scheduler/framework/interface.go and the guide's sections 1 and 2.
+"""
+
+from collections.abc import Callable, Generator, Hashable, Mapping, Sequence
+from dataclasses import dataclass, field
+from enum import Enum
+from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple
+
+import numpy as np
+
+from kubesim._core.scheduler.placement import FitKernel
+from kubesim._core.scheduler.scan import Step
+from kubesim.apiserver.requests import Request
+from kubesim.scheduler.state.gangs import Gangs
+from kubesim.scheduler.state.objects import Objects
+from kubesim.scheduler.state.waiting_pods import WaitingPods
+
+if TYPE_CHECKING:
+    from kubesim.scheduler.state.domains import Domains
+    from kubesim.scheduler.state.node_table import NodeTable
+    from kubesim.scheduler.state.nominator import Nominator
+    from kubesim.scheduler.state.pod_facts import PodInfo
+
+SCORE_MAX = 100
+UNSCHEDULABLE = "Unschedulable"
+UNRESOLVABLE = "UnschedulableAndUnresolvable"
+ERROR = "Error"  # of Reserve, Permit, PreBind and Bind: something went wrong, nobody said no; the Pod is tried again after back-off
+
+
+class Scope(Enum):
+    """What a plugin's result for a node depends on besides the Pod. This decides when a cached result is recomputed.
+
+    Attributes:
+        NODE: Only the Node object.
+        ROW: The Node and the Pods on it.
+        CLUSTER: Anything. All nodes are recomputed when ``Plugin.version`` changes.
+    """
+
+    NODE = "node"
+    ROW = "row"
+    CLUSTER = "cluster"
+
+
+class Normalization(Enum):
+    """How the raw scores of the feasible nodes are scaled to the range 0 to 100.
+
+    Attributes:
+        NONE: They are already in that range.
+        BY_MAX: ``100 * score // max``; all 0 if the maximum is 0.
+        REVERSED: ``100 - 100 * score // max``; all 100 if the maximum is 0.
+        CUSTOM: By ``Plugin.normalize``.
+    """
+
+    NONE = "none"
+    BY_MAX = "by-max"
+    REVERSED = "reversed"
+    CUSTOM = "custom"
+
+
+class Rejection(NamedTuple):
+    """Why a node or a Pod is rejected. ``code`` is ``UNSCHEDULABLE`` (preemption may help), ``UNRESOLVABLE`` or ``ERROR``."""
+
+    code: str  # UNSCHEDULABLE or UNRESOLVABLE; ERROR after the choice, and of plugins that may fail
+    reasons: tuple[str, ...]
+
+    @property
+    def is_resolvable(self) -> bool:
+        """Whether removing Pods could help."""
+        return self.code == UNSCHEDULABLE
+
+
+class CycleError(ValueError):
+    """A plugin failed, so the cycle has no verdict about the Pod. ``plugins``: it fails alike until one of their events."""
+
+    def __init__(self, message: str, plugins: tuple[str, ...] = ()) -> None:
+        super().__init__(message)
+        self.plugins = plugins
+
+
+class UntilPodUpdate(str):
+    """A PreEnqueue message that holds until the Pod itself changes, so the queue asks no hint about it."""
+
+    __slots__ = ()
+    needs_pod_update = True
+
+
+class Skip:
+    """A plugin's answer that it has nothing to say about this Pod."""
+
+    def __repr__(self) -> str:
+        return "SKIP"
+
+    def __reduce__(self) -> str:
+        return "SKIP"  # a plugin that is pickled by value must find the same object in the worker
+
+
+class _Unsignable:
+    def __reduce__(self) -> str:
+        return "UNSIGNABLE"
+
+
+SKIP = Skip()
+UNSIGNABLE = _Unsignable()  # a signature part of a Pod that must not share anything with others
+
+
+class Prepared(NamedTuple):
+    """A successful PreFilter: the state for ``filter``, and optionally the names of the only eligible nodes."""
+
+    state: Any
+    node_names: frozenset[str] | None = None
+
+
+class Wait(NamedTuple):
+    """A Permit's answer: hold the Pod until ``handle.waiting`` is told to let it go, or to reject it; at most so long."""
+
+    timeout_ns: int
+
+
+class Until(NamedTuple):
+    """What a PreBind waits for: asked when it says so and after every change of an object that the scheduler watches.
+
+    ``about``: only after changes of these objects, (resource, key) each.
+    """
+
+    holds: Callable[[], bool]
+    timeout_ns: int
+    about: tuple[tuple[str, str], ...] = ()
+
+
+# What a PreBind does, one step after the other: a Request is sent and its outcome (an object or an ApiError) sent back in; an Until
+# answers whether it held in time. It returns a Rejection, or None when the Pod may be bound.
+Steps = Generator[Request | Until, Any, Rejection | None]
+
+
+class ClusterEvent(NamedTuple):
+    """Something that happened to an object and may make a Pod schedulable."""
+
+    resource: str
+    action: str
+
+
+NODE_ADD = ClusterEvent("Node", "Add")
+NODE_DELETE = ClusterEvent("Node", "Delete")
+NODE_ALLOCATABLE = ClusterEvent("Node", "UpdateNodeAllocatable")
+NODE_LABEL = ClusterEvent("Node", "UpdateNodeLabel")
+NODE_TAINT = ClusterEvent("Node", "UpdateNodeTaint")  # spec.unschedulable is upstream's taint too
+NODE_CONDITION = ClusterEvent("Node", "UpdateNodeCondition")
+ASSIGNED_POD_ADD = ClusterEvent("AssignedPod", "Add")
+ASSIGNED_POD_LABEL = ClusterEvent("AssignedPod", "UpdatePodLabel")
+ASSIGNED_POD_SCALE_DOWN = ClusterEvent("AssignedPod", "UpdatePodScaleDown")
+ASSIGNED_POD_DELETE = ClusterEvent("AssignedPod", "Delete")
+POD_ADD = ClusterEvent("Pod", "Add")  # another Pod without a node
+POD_LABEL = ClusterEvent("Pod", "UpdatePodLabel")  # of the waiting Pod itself, like those below
+POD_SCALE_DOWN = ClusterEvent("Pod", "UpdatePodScaleDown")
+POD_GATES_ELIMINATED = ClusterEvent("Pod", "UpdatePodSchedulingGatesEliminated")
+POD_TOLERATION = ClusterEvent("Pod", "UpdatePodToleration")
+POD_CLAIMS = ClusterEvent("Pod", "UpdatePodGeneratedResourceClaim")
+
+# Objects beside nodes and Pods go by the name that ``Objects`` has for their resource.
+CLAIM_ADD, CLAIM_UPDATE = ClusterEvent("persistentvolumeclaims", "Add"), ClusterEvent("persistentvolumeclaims", "Update")
+VOLUME_ADD, VOLUME_UPDATE = ClusterEvent("persistentvolumes", "Add"), ClusterEvent("persistentvolumes", "Update")
+CLASS_ADD, CLASS_UPDATE = ClusterEvent("storageclasses", "Add"), ClusterEvent("storageclasses", "Update")
+CSI_NODE_ADD, CSI_NODE_UPDATE = ClusterEvent("csinodes", "Add"), ClusterEvent("csinodes", "Update")
+
+# (waiting Pod, object before, object after) -> whether the Pod may be schedulable now; before or after is None for add, delete
+Hint = Callable[["PodInfo", Any, Any], bool]
+
+
+def always(_pod: "PodInfo", _old: Any, _new: Any) -> bool:
+    """The hint of an event that may always help."""
+    return True
+
+
+@dataclass(frozen=True, slots=True)
+class Handle:
+    """What a plugin may look at beside the Pod."""
+
+    table: "NodeTable"
+    objects: Objects = field(default_factory=Objects)
+    nominated: "Nominator | None" = None
+    tries_all_nodes: bool = True  # preemption looks at every node that it may help, not at a tenth of them
+    below: Callable[[int], int] | None = None  # draws among n: where preemption begins to look
+    gangs: Gangs = field(default_factory=Gangs)
+    extenders: list[Any] = field(default_factory=list)  # every framework's, as plugins (extender.py)
+    waiting: WaitingPods = field(default_factory=WaitingPods)  # the Pods that a Permit holds back
+
+
+class Plugin:
+    """Base class of a vectorised scheduler plugin. Subclasses override the methods of their extension points.
+
+    A row is a node's index in the node table. ``rows`` is an int64 array of K rows, or None for all rows.
+
+    Attributes:
+        name: The name in scheduler configurations.
+        weight: The weight of its score, unless a configuration gives one.
+        extends: The extension points to call: preEnqueue, queueSort, preFilter, filter, postFilter, preScore, score, reserve, permit,
+            preBind, bind, postBind.
+        filter_scope: What its filter depends on.
+        score_scope: What its score depends on.
+        normalization: How its scores are scaled.
+        arguments (Mapping): Its arguments from the configuration.
+        handle (Handle): The node ``table``, other API ``objects``, and the Pods ``waiting`` at Permit.
+    """
+
+    name: ClassVar[str] = ""
+    weight: ClassVar[int] = 1  # of a user's own plugin, where no configuration gives it one
+    extends: ClassVar[frozenset[str]] = frozenset()
+    filter_scope: ClassVar[Scope] = Scope.NODE
+    score_scope: ClassVar[Scope] = Scope.NODE
+    normalization: ClassVar[Normalization] = Normalization.NONE
+    needs_pre_filter: ClassVar[bool] = False  # its PostFilter fails when its PreFilter did not run
+    gated_by: ClassVar[str] = ""  # its PreEnqueue lets every Pod in that has no such field in its spec
+    feature: ClassVar[int] = 0  # a built-in plugin is not called for Pods without this bit of ``Framework.features``
+    reads_other_nodes: ClassVar[bool] = False  # has no effect; kept for plugins written against 0.1.0
+    score_reads_feasible: ClassVar[bool] = False  # pre_score looks at the feasible rows (CLUSTER scope only)
+    score_reads_pods: ClassVar[bool] = True  # has no effect; kept for plugins written against 0.1.0
+    repeats_errors: ClassVar[bool] = False  # after an ERROR of its Filter the Pod waits for one of its events, not for a back-off
+    may_fail: ClassVar[bool] = False  # a rejection of its Filter may be an ERROR, which ends the cycle, whatever other nodes say
+    post_filter_is_shared: ClassVar[bool] = False  # Pods of one kind get one answer, as long as nothing changes
+
+    checks: Any = None  # the ``PluginChecks`` of a custom plugin
+
+    def __init__(self, arguments: Mapping[str, Any], handle: Handle) -> None:
+        self.arguments = arguments
+        self.table = handle.table
+        self.objects = handle.objects
+        self.handle = handle
+
+    def __repr__(self) -> str:
+        return f"<Plugin {self.name}: {', '.join(sorted(self.extends))}>"
+
+    def signature(self, pod: "PodInfo") -> Hashable:
+        """Return the parts of the Pod that the plugin reads. Pods with equal signatures share results; ``UNSIGNABLE`` prevents that."""
+        return None
+
+    def version(self, state: Any) -> Hashable:
+        """Return a token that changes whenever a PreFilter or ``CLUSTER``-scoped result may change. None recomputes it for each Pod."""
+        return None
+
+    def skip_version(self, pod: "PodInfo") -> Hashable:
+        """Return a token that changes whenever a ``CLUSTER``-scoped plugin may stop skipping this Pod."""
+        return None
+
+    def pre_enqueue(self, pod: "PodInfo") -> str | None:
+        """Return a message to keep the Pod out of the queue, or None to admit it."""
+        return None
+
+    def sort_key(self, pod: "PodInfo", timestamp_ns: int) -> Any:
+        """Return the Pod's sort key in the queue, smallest first. ``timestamp_ns`` is when it was queued."""
+        raise NotImplementedError(f"{self.name}: sort_key")
+
+    def pre_filter(self, pod: "PodInfo") -> Prepared | Rejection | Skip:
+        """Compute the state for ``filter``, reject the Pod, or return ``SKIP`` to skip this plugin's filter."""
+        return Prepared(None)
+
+    def filter(self, state: Any, rows: Any) -> Any:
+        """Return an int64 array of K reason codes; 0 means that the Pod fits."""
+        raise NotImplementedError(f"{self.name}: filter")
+
+    def filter_row(self, state: Any, row: int) -> int:
+        """Return the reason code of one row. This is the reference implementation of ``filter``."""
+        raise NotImplementedError(f"{self.name}: filter_row")
+
+    def row_counts(self, state: Any, row: int) -> Any:
+        """What a CLUSTER-scoped filter has to remember of a row before Pods on it are changed for a trial."""
+        return None
+
+    def filter_changed(self, state: Any, row: int, before: Any) -> int:
+        """The code of a row whose Pods were changed since the state was made; ``before`` is ``row_counts`` of then."""
+        return int(self.filter(state, np.array([row], np.int64))[0])
+
+    def filter_kernel(self, state: Any) -> FitKernel | None:
+        """The filter as a check of a row's amounts (ROW scope only), or None."""
+        return None
+
+    def group_filters(self, pod: "PodInfo", domains: "Domains") -> Sequence[Step] | None:
+        """PreFilter and Filter as compiled steps; None leaves this Pod to the numpy methods. Subclasses do not inherit its use."""
+        return None
+
+    def rejection(self, state: Any, code: int) -> Rejection:
+        """Return the rejection for a non-zero reason code."""
+        raise NotImplementedError(f"{self.name}: rejection")
+
+    def pre_score(self, pod: "PodInfo", feasible_rows: Any) -> Any:
+        """Return the state for ``score``, or ``SKIP``. Only a ``CLUSTER``-scoped score may read ``feasible_rows``."""
+        return None
+
+    def score(self, state: Any, rows: Any) -> Any:
+        """Return an int64 array of K raw scores."""
+        raise NotImplementedError(f"{self.name}: score")
+
+    def score_row(self, state: Any, row: int) -> int:
+        """Return the raw score of one row. This is the reference implementation of ``score``."""
+        raise NotImplementedError(f"{self.name}: score_row")
+
+    def score_kernel(self, state: Any) -> None:
+        """Not called; kept for plugins written against 0.1.0."""
+
+    def group_scores(self, pod: "PodInfo", domains: "Domains", weight: int) -> Sequence[Step] | None:
+        """The normalized and weighted score as compiled steps, as in ``group_filters``."""
+        return None
+
+    def normalize(self, state: Any, scores: Any) -> Any:
+        """Scale the raw scores of the feasible rows to 0 to 100. Called only with ``Normalization.CUSTOM``."""
+        raise NotImplementedError(f"{self.name}: normalize")
+
+    def post_filter(self, pod: "PodInfo", diagnosis: Any, state: Any) -> "PostFilterResult":
+        """Handle a Pod that fits on no node, for example by nominating one. ``state`` is its ``SignatureState``."""
+        raise NotImplementedError(f"{self.name}: post_filter")
+
+    def concerns(self, pod: "PodInfo") -> bool:
+        """Return whether Reserve, Permit and PreBind apply to this Pod. A Pod that concerns no plugin is bound directly."""
+        return True
+
+    def reserve(self, pod: "PodInfo", row: int) -> Rejection | None:
+        """Reserve plugin state for the Pod on the chosen node. A rejection undoes the placement."""
+        return None
+
+    def unreserve(self, pod: "PodInfo", row: int) -> None:
+        """Undo ``reserve``. May be called for a Pod that was never reserved."""
+
+    def permit(self, pod: "PodInfo", row: int) -> Rejection | Wait | None:
+        """Return None to allow the binding, a rejection to deny it, or ``Wait(timeout_ns)`` to delay it."""
+        return None
+
+    def pre_bind(self, pod: "PodInfo", row: int) -> Steps | None:
+        """Return a generator of the requests to send and the ``Until`` conditions to await before binding, or None."""
+        return None
+
+    def bind(self, pod: "PodInfo", row: int) -> Request | None:
+        """The request that binds the Pod; None leaves it to the next plugin."""
+        return None
+
+    def post_bind(self, pod: "PodInfo", row: int) -> None:
+        """Called after the Pod is bound."""
+
+    def events(self) -> Mapping[ClusterEvent, Hint]:
+        """Return the events that may make a Pod rejected by this plugin schedulable, each with its queueing hint."""
+        return {}
+
+
+class PostFilterResult(NamedTuple):
+    """A PostFilter's outcome: its words, and the node to be cleared for the Pod ("" = none) of its victims.
+
+    ``clears_nomination``: an earlier nomination of the Pod means nothing any more. ``preemption`` says how the node was found.
+    """
+
+    message: str
+    node_name: str = ""
+    code: str = UNSCHEDULABLE
+    clears_nomination: bool = False
+    requests: tuple[Request, ...] = ()  # to be sent when the Pod is told
+    preemption: Any = None
+
+
+NO_ROWS: Sequence[int] = ()

@@ -1,0 +1,169 @@
+"""Check what a custom plugin returns, so that a wrong type or range names the plugin and does not silently change its meaning.
+
+Dimension key: K requested rows, F feasible rows.
+"""
+
+import math
+import warnings
+from collections.abc import Callable, Generator, Iterator
+from functools import partial
+from numbers import Real
+from types import NoneType
+from typing import Any
+
+import numpy as np
+
+from kubesim.api.checker import choices
+from kubesim.apiserver.requests import Request
+from kubesim.errors import PluginError
+from kubesim.scheduler.framework.contract import SCORE_MAX, Normalization, Plugin, PostFilterResult, Prepared, Rejection, Skip, Wait
+from kubesim.scheduler.framework.scalar_plugin import ScalarPlugin
+
+RETURNS: dict[str, tuple[tuple[type, ...], str]] = {
+    "pre_enqueue": ((str, NoneType), "None to admit the Pod, or a message"),
+    "pre_filter": ((Prepared, Rejection, Skip), "Prepared(state), a Rejection or SKIP"),
+    "filter_node": ((str, Rejection, NoneType), "None if the Pod fits, or else the reason as a string or Rejection"),
+    "score_node": ((int, float, Real, np.bool_), "a number"),
+    "rejection": ((Rejection,), "a Rejection"),
+    "post_filter": ((PostFilterResult,), "a PostFilterResult"),
+    "reserve": ((Rejection, NoneType), "None, or a Rejection"),
+    "permit": ((Rejection, Wait, NoneType), "None, a Rejection or Wait(timeout_ns)"),
+    "pre_bind": ((Generator, NoneType), "None, or a generator of requests"),
+    "bind": ((Request, NoneType), "None, or a Request"),
+}
+POINT_OF = {
+    "pre_enqueue": "preEnqueue",
+    "sort_key": "queueSort",
+    "pre_filter": "preFilter",
+    "filter": "filter",
+    "post_filter": "postFilter",
+    "pre_score": "preScore",
+    "score": "score",
+    "reserve": "reserve",
+    "permit": "permit",
+    "pre_bind": "preBind",
+    "bind": "bind",
+    "post_bind": "postBind",
+}
+NORMALIZERS = ("normalize", "normalize_score", "normalize_scores", "NormalizeScore")  # ours, and as ports from Go name it
+NOT_FINITE = -(2**62)  # exact in the float64 of cached scores
+
+
+class PluginChecks:
+    """Replaces the methods that a plugin's author wrote by checked ones.
+
+    Attributes:
+        left_range: A raw score was out of range. That is fine on an infeasible row, so the feasible ones must be looked at.
+        warning: That the scores seem to be fractions, or "".
+    """
+
+    def __init__(self, plugin: Plugin) -> None:
+        self._plugin, self.left_range, self.warning = plugin, False, ""
+        self._lowest, self._highest, self._is_narrow = math.inf, -math.inf, True
+        self._top = SCORE_MAX if plugin.normalization is Normalization.NONE else np.inf
+        own = vars(plugin)
+        for name, (types, expected) in RETURNS.items():
+            if _is_custom(type(plugin), name):
+                own[name] = self._typed(name, getattr(plugin, name), types, expected)
+        if _is_custom(type(plugin), "filter"):
+            own["filter"] = self._codes(plugin.filter)
+            if type(plugin).rejection is Plugin.rejection:
+                own["rejection"] = self._no_rejection
+        own["score"] = self._scores(plugin.score)
+
+    def _error(self, method: str, found: str, expected: str) -> PluginError:
+        return PluginError(f"the plugin {self._plugin.name}: {method} returned {found}; expected {expected}")
+
+    def _typed(self, name: str, method: Callable[..., Any], types: tuple[type, ...], expected: str) -> Callable[..., Any]:
+        def checked(*arguments: Any) -> Any:
+            result = method(*arguments)
+            if not isinstance(result, types) or (type(result) is str and not result):
+                raise self._error(name, f"{result!r:.60}", expected)
+            return result
+
+        return checked
+
+    def _array(self, method: str, result: Any, rows: Any, kinds: str, what: str) -> Any:
+        values_K, count = np.asarray(result), self._plugin.table.row_count if rows is None else len(rows)
+        if values_K.dtype.kind not in kinds and count:
+            raise self._error(method, f"{result!r:.60}", f"an array of {what}")
+        if values_K.shape == (count,):
+            return values_K
+        if values_K.shape == (1, count):
+            return values_K[0]
+        if values_K.ndim:
+            raise self._error(method, f"an array of shape {values_K.shape}", f"one value for each of {count} rows (see table.take)")
+        return np.full(count, values_K)
+
+    def _codes(self, method: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
+        return lambda state, rows: self._array("filter", method(state, rows), rows, "iubf", "reason codes, 0 where the Pod fits")
+
+    def _no_rejection(self, state: Any, code: int) -> Rejection:
+        raise self._error(
+            "filter", f"{code} or True, which rejects a node", "0 where the Pod fits, and a `rejection` method for other codes"
+        )
+
+    def _scores(self, method: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
+        def checked(state: Any, rows: Any) -> Any:
+            scores_K = self._array("score", method(state, rows), rows, "iubf", "numbers")
+            if scores_K.dtype.kind == "f":
+                scores_K = self._whole(scores_K)
+            if not self.left_range and len(scores_K):
+                values = scores_K.tolist() if len(scores_K) < 16 else (scores_K.min(), scores_K.max())  # a list is quicker for a few
+                self.left_range = min(values) < 0 or max(values) > self._top
+            return scores_K
+
+        return checked
+
+    def _whole(self, scores_K: Any) -> Any:
+        """Cut to whole numbers, as upstream's int64 does. What is not finite becomes ``NOT_FINITE``, which is out of range."""
+        is_finite_K = np.isfinite(scores_K)
+        if self._is_narrow and is_finite_K.any():
+            self._note_scale(scores_K[is_finite_K])
+        return np.where(is_finite_K, scores_K.astype(np.float64), NOT_FINITE).astype(np.int64)
+
+    def _note_scale(self, scores_K: Any) -> None:
+        """Warn while all scores so far lie between two neighbouring whole numbers: cutting them leaves no difference."""
+        self._lowest, self._highest = min(self._lowest, scores_K.min()), max(self._highest, scores_K.max())
+        floor = math.floor(self._lowest)
+        if self._highest > floor + 1:
+            self._is_narrow, self.warning = False, ""
+        elif not self.warning and (scores_K % 1).any() and (floor == 0 or self._lowest < self._highest):
+            span = f"scores between {floor} and {floor + 1}"
+            self.warning = f"the plugin {self._plugin.name} {span}, but scores are cut to whole numbers; scale them to 100"
+            warnings.warn(self.warning, RuntimeWarning, stacklevel=1)
+
+    def check_range(self, raw_F: Any, scores_F: Any) -> None:
+        """Raise PluginError unless the raw and the normalized scores of the feasible rows are in range."""
+        is_custom = self._plugin.normalization is Normalization.CUSTOM
+        if self.left_range and (raw_F == NOT_FINITE).any():
+            raise self._error("score", "NaN or infinity for a feasible node", "a finite number")
+        if is_custom and scores_F.shape != raw_F.shape:
+            raise self._error("normalize", f"an array of shape {scores_F.shape}", f"{raw_F.shape}")
+        values_F, top = (scores_F, SCORE_MAX) if is_custom else (raw_F, self._top)
+        if (is_custom or self.left_range) and (wrong := values_F[(values_F < 0) | (values_F > top)]).size:
+            expected = "0 to 100" if is_custom else "0 to 100, or a `normalization` that scales larger scores"
+            if wrong[0] < 0 and not is_custom:
+                expected = "0 or more, or `normalization = Normalization.CUSTOM` and a `normalize` method"
+            raise self._error("normalize" if is_custom else "score", f"{wrong[0]} for a feasible node", expected)
+
+
+def unused_parts(plugin: type[Plugin]) -> Iterator[str]:
+    """Yield a message for each part of a plugin's class that the scheduler will never call."""
+    is_scalar = issubclass(plugin, ScalarPlugin)
+    if not plugin.extends:
+        yield "does not run; " + ("define filter_node or score_node" if is_scalar else "name its extension points in `extends`")
+        return
+    for point in sorted({*plugin.extends} - {*POINT_OF.values()}):
+        yield f"`extends` has {point!r}; expected {choices(point, list(POINT_OF.values()))}"
+    for method, point in POINT_OF.items():
+        if point not in plugin.extends and _is_custom(plugin, method):
+            advice = f"define {method.removeprefix('pre_')}_node" if is_scalar else f"add {point!r} to `extends`"
+            yield f"{method} is never called; {advice}"
+    if plugin.normalization is not Normalization.CUSTOM:
+        for method in filter(partial(_is_custom, plugin), NORMALIZERS):
+            yield f"{method} is never called; set `normalization = Normalization.CUSTOM` and define normalize(state, scores)"
+
+
+def _is_custom(plugin: type[Plugin], method: str) -> bool:
+    return not getattr(getattr(plugin, method, None), "__module__", "kubesim.").startswith("kubesim.")

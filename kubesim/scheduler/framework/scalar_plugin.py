@@ -1,0 +1,186 @@
+"""Scheduler plugins in plain Python, called with one Pod and one node at a time."""
+
+from collections.abc import Hashable, Mapping
+from typing import Any
+
+import numpy as np
+import orjson
+
+from kubesim.errors import PluginError
+from kubesim.scheduler.framework.contract import (
+    ASSIGNED_POD_ADD,
+    ASSIGNED_POD_DELETE,
+    NODE_ADD,
+    NODE_ALLOCATABLE,
+    NODE_LABEL,
+    NODE_TAINT,
+    UNSCHEDULABLE,
+    ClusterEvent,
+    Handle,
+    Hint,
+    Plugin,
+    Prepared,
+    Rejection,
+    Scope,
+    Skip,
+    always,
+)
+from kubesim.scheduler.state.node_table import NodeTable
+from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.types import Object
+
+POINTS_OF = {
+    "pre_enqueue": ("preEnqueue",),
+    "sort_key": ("queueSort",),
+    "pre_filter": ("preFilter",),
+    "filter_node": ("preFilter", "filter"),
+    "post_filter": ("postFilter",),
+    "score_node": ("preScore", "score"),
+    "reserve": ("reserve",),
+    "permit": ("permit",),
+    "pre_bind": ("preBind",),
+    "bind": ("bind",),
+    "post_bind": ("postBind",),
+}
+EVENTS = (NODE_ADD, NODE_ALLOCATABLE, NODE_LABEL, NODE_TAINT, ASSIGNED_POD_ADD, ASSIGNED_POD_DELETE)
+
+
+class _Metadata(dict[str, Any]):
+    """A Pod's metadata that records in ``read`` the keys that a plugin looks up."""
+
+    read: set[str]
+
+    def __getitem__(self, key: str) -> Any:
+        self.read.add(key)
+        return dict.__getitem__(self, key)
+
+    def get(self, key: str, default: Any = None) -> Any:
+        self.read.add(key)
+        return dict.get(self, key, default)
+
+
+class NodeView:
+    """A read-only view of one node."""
+
+    __slots__ = ("_row", "_table")
+
+    def __init__(self, table: NodeTable, row: int) -> None:
+        self._table = table
+        self._row = row
+
+    def __repr__(self) -> str:
+        return f"<NodeView {self.name}>"
+
+    @property
+    def object(self) -> Object:
+        """The Node."""
+        return self._table.nodes[self._row] or {}
+
+    @property
+    def name(self) -> str:
+        """The node's name."""
+        return self._table.names[self._row] or ""
+
+    @property
+    def labels(self) -> Mapping[str, str]:
+        """The node's labels."""
+        return self._table.labels[self._row]
+
+    @property
+    def pods(self) -> list[Object]:
+        """The bound and assumed Pods on the node, in the order they were added."""
+        return [info.obj for info in self._table.pods[self._row].values()]
+
+    def allocatable(self, resource: str) -> int:
+        """Return the allocatable amount: millicores of cpu, bytes of memory and storage, units of other resources."""
+        column = self._column(resource)  # a new one may come with another array
+        return int(self._table.allocatable_NR[self._row, column])
+
+    def free(self, resource: str) -> int:
+        """Return the allocatable amount minus the requests of the node's Pods, in the same units."""
+        column = self._column(resource)
+        return int(self._table.allocatable_NR[self._row, column] - self._table.used_NR[self._row, column])
+
+    def _column(self, resource: str) -> int:
+        """A node may lack a resource, but a name that none can have would silently read as 0."""
+        if (column := self._table.columns.find(resource)) >= 0:
+            return column
+        if "/" not in resource and not resource.startswith(("hugepages-", "attachable-volumes-")):
+            raise PluginError(f"a plugin reads the resource {resource!r}; expected cpu, memory, or a full name such as nvidia.com/gpu")
+        return self._table.column(resource)
+
+
+class ScalarPlugin(Plugin):
+    """Base class of a plugin in plain Python: set ``name``, and define ``filter_node``, ``score_node`` or other methods of ``Plugin``.
+
+    Its extension points follow from the methods that it defines. Results are cached, so they may depend only on the Pod, the node and
+    the Pods on that node. To read other nodes, set ``filter_scope`` or ``score_scope`` to ``Scope.CLUSTER`` and define ``version``.
+    """
+
+    filter_scope = Scope.ROW
+    score_scope = Scope.ROW
+
+    def __init_subclass__(cls, **more: Any) -> None:
+        super().__init_subclass__(**more)
+        defined = {name for owner in cls.__mro__ if owner not in (ScalarPlugin, Plugin, object) for name in vars(owner)}
+        cls.extends = frozenset(point for method, points in POINTS_OF.items() if method in defined for point in points)
+
+    def __init__(self, arguments: Mapping[str, Any], handle: Handle) -> None:
+        super().__init__(arguments, handle)
+        self._codes: dict[str | Rejection, int] = {}  # 1, 2, ... in the order in which the reasons came up
+        self._rejections: list[Rejection] = []
+        self._read = {"namespace", "labels", "ownerReferences"}  # the fields of metadata that are in the signature
+
+    def filter_node(self, pod: Object, node: NodeView) -> str | Rejection | None:
+        """Return None if the Pod fits, else the reason. A string counts as a rejection that preemption may resolve."""
+        raise NotImplementedError(f"{self.name}: filter_node")
+
+    def score_node(self, pod: Object, node: NodeView) -> int:
+        """Return a score from 0 to 100, or any non-negative integer if ``normalization`` is ``BY_MAX`` or ``REVERSED``."""
+        raise NotImplementedError(f"{self.name}: score_node")
+
+    def signature(self, pod: PodInfo) -> Hashable:
+        """The spec, namespace, labels, owners and any other metadata that the plugin has read. Override it with less to be faster."""
+        metadata = pod.obj["metadata"]
+        return orjson.dumps((pod.obj["spec"], {key: metadata.get(key) for key in sorted(self._read)}), default=repr)
+
+    def _observed(self, pod: PodInfo) -> Object:
+        metadata = _Metadata(pod.obj["metadata"])
+        metadata.read = self._read
+        return {**pod.obj, "metadata": metadata}
+
+    def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
+        return Prepared(self._observed(pod))
+
+    def filter(self, state: Object, rows: Any) -> Any:
+        return np.array([self.filter_row(state, row) for row in self.table.index(rows).tolist()], np.int64)
+
+    def filter_row(self, state: Object, row: int) -> int:
+        if self.table.nodes[row] is None:
+            return 0
+        reason = self.filter_node(state, NodeView(self.table, row))
+        if reason is None:
+            return 0
+        code = self._codes.setdefault(reason, len(self._codes) + 1)
+        if code > len(self._rejections):
+            self._rejections.append(reason if isinstance(reason, Rejection) else Rejection(UNSCHEDULABLE, (reason,)))
+        return code
+
+    def rejection(self, state: Object, code: int) -> Rejection:
+        return self._rejections[code - 1]
+
+    def pre_score(self, pod: PodInfo, feasible_rows: Any) -> Any:
+        return self._observed(pod)
+
+    def score(self, state: Object, rows: Any) -> Any:
+        return np.array([self._raw_score(state, row) for row in self.table.index(rows).tolist()])
+
+    def score_row(self, state: Object, row: int) -> int:
+        return int(self._raw_score(state, row))
+
+    def _raw_score(self, state: Object, row: int) -> float:
+        score = 0 if self.table.nodes[row] is None else self.score_node(state, NodeView(self.table, row))
+        return score if isinstance(score, int) else float(score)
+
+    def events(self) -> Mapping[ClusterEvent, Hint]:
+        return dict.fromkeys(EVENTS, always)

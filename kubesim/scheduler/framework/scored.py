@@ -1,0 +1,43 @@
+"""One plugin's scores of the feasible rows in numpy: PreScore, Score and NormalizeScore.
+
+Dimension key: F feasible rows. Upstream: pkg/scheduler/framework/plugins/helper/normalize_score.go.
+"""
+
+from typing import Any
+
+import numpy as np
+
+from kubesim.scheduler.framework.contract import SCORE_MAX, Normalization, Plugin, Skip
+from kubesim.scheduler.framework.row_answers import SharedAnswers
+from kubesim.scheduler.state.pod_facts import PodInfo
+
+
+def scores_of(plugin: Plugin, pod: PodInfo, feasible_rows: Any, cache: SharedAnswers | None = None) -> Any:
+    """Normalized scores, int64 (F,); None when the plugin skips the Pod."""
+    state = plugin.pre_score(pod, feasible_rows) if "preScore" in plugin.extends else None
+    if isinstance(state, Skip):
+        return None
+    if not len(feasible_rows):
+        return np.zeros(0, np.int64)
+    if cache is None or plugin.score_reads_feasible:
+        raw_F = np.asarray(plugin.score(state, feasible_rows), np.int64)
+    else:
+        raw_F = cache.scores(plugin, pod, state).values_N[feasible_rows].astype(np.int64)
+    scores_F = _scaled(plugin, state, raw_F)
+    if plugin.checks is not None:
+        plugin.checks.check_range(raw_F, scores_F)
+    return scores_F
+
+
+def _scaled(plugin: Plugin, state: Any, raw_F: Any) -> Any:
+    if plugin.normalization is Normalization.NONE:
+        return raw_F
+    if plugin.normalization is Normalization.CUSTOM:
+        return np.asarray(plugin.normalize(state, raw_F), np.int64)
+    return normalized(raw_F, int(raw_F.max()), plugin.normalization)
+
+
+def normalized(raw_F: Any, raw_max: int, kind: Normalization) -> Any:
+    """Upstream's DefaultNormalizeScore: 100 * s / max, reversed 100 - that; with max 0 all 0, reversed all 100."""
+    scaled = SCORE_MAX * raw_F // raw_max if raw_max else np.zeros_like(raw_F)
+    return SCORE_MAX - scaled if kind is Normalization.REVERSED else scaled

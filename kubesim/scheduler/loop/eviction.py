@@ -1,0 +1,47 @@
+"""Making room: the victims of a preemption are told why, then deleted; weaker promises on the node are taken back.
+
+Upstream: pkg/scheduler/framework/preemption/executor.go (prepareCandidate, PreemptPod).
+"""
+
+from typing import Any
+
+from kubesim.apiserver.requests import Request, delete, patch
+from kubesim.kernel.time import format_time
+from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.types import Object
+
+REASON = "PreemptionByScheduler"
+
+
+def evictions(preemptor: PodInfo, victim: PodInfo, now_ns: int) -> tuple[Request, ...]:
+    """The requests that end a victim: its condition, then its deletion. None for one that is ending already."""
+    if victim.is_terminating:
+        return ()
+    metadata = victim.obj["metadata"]
+    namespace, name = victim.namespace, metadata["name"]
+    condition: Object = {
+        "type": "DisruptionTarget",
+        "status": "True",
+        "reason": REASON,
+        "message": f"{preemptor.facts.scheduler_name}: preempting to accommodate a higher priority pod",
+        "lastProbeTime": None,
+        "lastTransitionTime": format_time(now_ns),
+    }
+    if metadata.get("generation"):
+        condition["observedGeneration"] = metadata["generation"]
+    body = {"metadata": {"uid": victim.uid}, "status": {"conditions": [condition]}}
+    return (
+        patch("pods", namespace, name, body, "strategic", "status"),
+        delete("pods", namespace, name, preconditions={"uid": victim.uid}),
+    )
+
+
+def preempted_message(preemptor: PodInfo, node_name: str) -> str:
+    """The words of the victim's event."""
+    return f"Preempted by pod {preemptor.uid} on node {node_name}"
+
+
+def nomination_cleared(pod: PodInfo) -> Request:
+    """The request that clears a Pod's nominated node."""
+    body: dict[str, Any] = {"metadata": {"uid": pod.uid}, "status": {"nominatedNodeName": None}}
+    return patch("pods", pod.namespace, pod.obj["metadata"]["name"], body, "strategic", "status")

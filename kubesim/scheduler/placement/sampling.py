@@ -1,0 +1,105 @@
+"""Looking at some of the nodes only, as kube-scheduler does above 100 of them.
+
+A search begins where the last one ended, in an order that alternates between zones, and stops when enough feasible nodes are found. Without
+a configuration every node is looked at (the sample is there for speed, which the node table has anyway); a KubeSchedulerConfiguration means
+upstream's percentage, adaptive unless it says otherwise.
+
+Dimension key: N rows of the table, A allowed nodes in the order of the search. Upstream: pkg/scheduler/schedule_one.go
+(findNodesThatPassFilters, numFeasibleNodesToFind), backend/cache/node_tree.go.
+"""
+
+from collections.abc import Mapping
+from typing import Any
+
+import numpy as np
+
+from kubesim._core.scheduler.steps import Sample
+from kubesim.scheduler.state.node_table import NodeTable
+
+ALL = 100
+WANTED_MIN = 100  # feasible nodes; also: with fewer nodes all are looked at
+ADAPTIVE_START, ADAPTIVE_STEP, ADAPTIVE_MIN = 50, 125, 5
+ZONE_LABELS = ("topology.kubernetes.io/zone", "failure-domain.beta.kubernetes.io/zone")
+REGION_LABELS = ("topology.kubernetes.io/region", "failure-domain.beta.kubernetes.io/region")
+
+
+def wanted_count(node_count: int, percentage: int) -> int:
+    """How many feasible nodes are enough.
+
+    All below 100 nodes; else nodes * percentage / 100, at least 100; percentage 0 is 50 - nodes / 125, at least 5.
+    """
+    if node_count < WANTED_MIN:
+        return node_count
+    if percentage == 0:
+        percentage = max(ADAPTIVE_START - node_count // ADAPTIVE_STEP, ADAPTIVE_MIN)
+    return min(max(node_count * percentage // 100, WANTED_MIN), node_count)
+
+
+class NodeOrder:
+    """The order of the search: a node of each zone in turn, zones by their first node, nodes of a zone by their arrival."""
+
+    def __init__(self) -> None:
+        self._zones: dict[tuple[str, str], dict[str, None]] = {}
+        self._zone_of: dict[str, tuple[str, str]] = {}
+        self._names: list[str] | None = None
+
+    def set(self, name: str, labels: Mapping[str, str]) -> None:
+        """A node came, or its labels changed; one that changes its zone goes to the end of the new one."""
+        zone = _first(labels, REGION_LABELS), _first(labels, ZONE_LABELS)
+        if self._zone_of.get(name) == zone:
+            return
+        self.remove(name)
+        self._zone_of[name] = zone
+        self._zones.setdefault(zone, {})[name] = None
+        self._names = None
+
+    def remove(self, name: str) -> None:
+        """A node went away; unknown ones are ignored."""
+        zone = self._zone_of.pop(name, None)
+        if zone is not None:
+            del self._zones[zone][name]
+            if not self._zones[zone]:
+                del self._zones[zone]
+            self._names = None
+
+    def names(self) -> list[str]:
+        """All names in order; O(nodes) after a change."""
+        if self._names is None:
+            zones = [list(zone) for zone in self._zones.values()]
+            longest = max(map(len, zones), default=0)
+            self._names = [zone[index] for index in range(longest) for zone in zones if index < len(zone)]
+        return self._names
+
+
+def _first(labels: Mapping[str, str], keys: tuple[str, ...]) -> str:
+    return next((labels[key] for key in keys if key in labels), "")
+
+
+class Sampler:
+    """The search order of one scheduler, and where the next search begins."""
+
+    def __init__(self, table: NodeTable) -> None:
+        self.order = NodeOrder()
+        self._table = table
+        self._step = Sample()
+        self._rows: tuple[list[str], Any] = ([], np.zeros(0, np.int64))
+
+    @property
+    def next_start(self) -> int:
+        """The place in the order where the next search begins."""
+        return self._step.start
+
+    def restart(self) -> None:
+        """Begin the next search at the first node, as after a search among one node."""
+        self._step.start = 0
+
+    def step(self, node_names: frozenset[str] | None, percentage: int, has_scores: bool) -> Sample:
+        """The step that keeps a sample of the feasible nodes; without score plugins the first one is enough."""
+        names = self.order.names()
+        if self._rows[0] is not names:
+            rows = np.array([self._table.find(name) for name in names], np.int64)
+            self._rows = (names, rows[rows >= 0])
+        rows_A = self._rows[1] if node_names is None else self._rows[1][self._table.named_N(node_names)[self._rows[1]]]
+        self._step.set_order(rows_A)
+        self._step.wanted = wanted_count(len(rows_A), percentage) if has_scores else 1
+        return self._step

@@ -1,0 +1,168 @@
+"""Which nodes can allocate a set of claims, cached per node and updated when a pool's slices or allocations change.
+
+Claims with equal specs share one ``Verdicts``. An allocation changes one pool, and so usually one node, which makes a Pod cost one
+search instead of one per node.
+
+Dimension key: N rows of the node table.
+"""
+
+from collections.abc import Hashable, Iterator, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+import numpy as np
+
+from kubesim.api.memo import make_room
+from kubesim.scheduler.plugins.devices.allocation import Allocator, devices_in_use
+from kubesim.scheduler.plugins.devices.slices import DeviceError, Pool, pools_of
+from kubesim.scheduler.state.change_log import ChangeLog
+from kubesim.scheduler.state.node_table import NodeTable
+from kubesim.scheduler.state.objects import DEVICE_RESOURCES, Objects, key_of
+from kubesim.types import Object
+
+SUB_REQUESTS_MAX = 8
+VERDICTS_MAX = 256
+NO_SOLUTION, FAILED = -1, -2  # in place of a score
+ANY_NODE = ""  # the node name of a slice that selects its nodes
+
+
+@dataclass(slots=True)
+class Verdicts:
+    """Per row the score of the claims' allocation, ``NO_SOLUTION`` or ``FAILED``; ``position`` is how much of the log it has seen."""
+
+    scores_N: Any = field(default_factory=lambda: np.zeros(0, np.int64))
+    position: int = -1
+
+
+class DeviceInventory:
+    """The pools that each node sees, and the claims that hold their devices."""
+
+    def __init__(self, table: NodeTable, objects: Objects) -> None:
+        self._table, self._objects = table, objects
+        self._holders: dict[str, dict[str, Object]] = {}  # pool -> the claims with devices of it, by key
+        self._pools: dict[int, Sequence[Pool]] = {}  # by row
+        self._equal_pools: dict[Hashable, Sequence[Pool]] = {}  # nodes that see the same devices share one list, and one search
+        self._verdicts: dict[str, Verdicts] = {}
+        self._log = ChangeLog()
+        self._node_position = table.node_log.end
+        for resource, observer in zip(DEVICE_RESOURCES, (self._class_changed, self._slice_changed, self._claim_changed)):
+            objects.observers.setdefault(resource, []).append(observer)
+        for claim in objects.all("resourceclaims"):
+            self._claim_changed(None, claim)
+
+    def scores(self, claims: Sequence[Object]) -> Any:
+        """Return the current verdict of every row, int64 (row_count,)."""
+        self._follow_nodes()
+        key = repr([(claim.get("spec") or {}).get("devices") for claim in claims])
+        if key not in self._verdicts:
+            make_room(self._verdicts, VERDICTS_MAX)
+        verdicts, count = self._verdicts.setdefault(key, Verdicts()), self._table.row_count
+        changed = self._log.since(verdicts.position)
+        known = 0 if changed is None else min(count, len(verdicts.scores_N))
+        verdicts.scores_N, verdicts.position = np.resize(verdicts.scores_N, count), self._log.end
+        found: dict[int, int] = {}
+        for row in (*(row for row in dict.fromkeys(changed or ()) if row < known), *range(known, count)):
+            pools = self._pools_at(row)
+            if id(pools) not in found:
+                found[id(pools)] = self._score(claims, row)
+            verdicts.scores_N[row] = found[id(pools)]
+        return verdicts.scores_N
+
+    def allocate(self, claims: Sequence[Object], row: int) -> list[Object] | None:
+        """Return an allocation per claim on one node, or None. Raises DeviceError."""
+        self._follow_nodes()
+        pools = self._pools_at(row)
+        holders = {key: claim for pool in pools for key, claim in self._holders.get(pool.id, {}).items()}
+        return Allocator(pools, devices_in_use(holders.values()), classes_of(self._objects)).allocate(claims)
+
+    def _score(self, claims: Sequence[Object], row: int) -> int:
+        try:
+            allocations = self.allocate(claims, row)
+        except DeviceError:
+            return FAILED
+        return NO_SOLUTION if allocations is None else preference(claims, allocations)
+
+    def _pools_at(self, row: int) -> Sequence[Pool]:
+        if row not in self._pools:
+            name = self._table.names[row] or ""
+            by_node, by_pool = (self._objects.grouped("resourceslices", group_of) for group_of in (_node_of, _pool_of))
+            ids = dict.fromkeys(_pool_of(each) for node in (name, ANY_NODE) for each in by_node.get(node, {}).values())
+            pools = pools_of((each for pool in ids for each in by_pool[pool].values()), self._table.labels[row], name)
+            seen = tuple((pool.id, tuple(id(device.obj) for device in pool.devices)) for pool in pools)
+            self._pools[row] = self._equal_pools.setdefault(seen, pools)
+        return self._pools[row]
+
+    # ---- changes -------------------------------------------------------------------------------------------------------------
+
+    def _follow_nodes(self) -> None:
+        log = self._table.node_log
+        if self._node_position != log.end:
+            self._invalidate(log.since(self._node_position), has_other_devices=True)
+            self._node_position = log.end
+
+    def _class_changed(self, old: Object | None, new: Object | None) -> None:
+        self._verdicts.clear()
+
+    def _slice_changed(self, old: Object | None, new: Object | None) -> None:
+        self._equal_pools.clear()
+        for each in filter(None, (old, new)):
+            self._invalidate(self._rows_of(_pool_of(each), _node_of(each)), has_other_devices=True)
+
+    def _claim_changed(self, old: Object | None, new: Object | None) -> None:
+        if _results(old) == _results(new):
+            return
+        key = key_of("resourceclaims", new or old or {})
+        for pool in _pools_held(old):
+            self._holders[pool].pop(key, None)
+            self._invalidate(self._rows_of(pool))
+        for pool in _pools_held(new):
+            self._holders.setdefault(pool, {})[key] = new or {}
+            self._invalidate(self._rows_of(pool))
+
+    def _rows_of(self, pool: str, *also: str) -> list[int] | None:
+        """The rows that may see a pool; None for all."""
+        names = [*also, *map(_node_of, self._objects.grouped("resourceslices", _pool_of).get(pool, {}).values())]
+        return None if ANY_NODE in names else [row for row in map(self._table.find, names) if row >= 0]
+
+    def _invalidate(self, rows: list[int] | None, has_other_devices: bool = False) -> None:
+        if rows is None:
+            self._verdicts.clear()
+        else:
+            self._log.extend(rows)
+        if has_other_devices:
+            for row in list(self._pools) if rows is None else rows:
+                self._pools.pop(row, None)
+
+
+def preference(claims: Sequence[Object], allocations: Sequence[Object]) -> int:
+    """Sum over the requests with ``firstAvailable``: 8 for the first sub-request, one less for each after it."""
+    total = 0
+    for claim, allocation in zip(claims, allocations):
+        used = dict.fromkeys(result["request"] for result in allocation["devices"]["results"])
+        for request in ((claim.get("spec") or {}).get("devices") or {}).get("requests") or ():
+            for index, sub in enumerate(request.get("firstAvailable") or ()):
+                if f"{request['name']}/{sub['name']}" in used:
+                    total += SUB_REQUESTS_MAX - index
+    return total
+
+
+def classes_of(objects: Objects) -> dict[str, Object]:
+    """The DeviceClasses by name."""
+    return {found["metadata"]["name"]: found for found in objects.all("deviceclasses")}
+
+
+def _node_of(resource_slice: Object) -> str:
+    return resource_slice["spec"].get("nodeName") or ANY_NODE
+
+
+def _pool_of(resource_slice: Object) -> str:
+    return f"{resource_slice['spec']['driver']}/{resource_slice['spec']['pool']['name']}"
+
+
+def _results(claim: Object | None) -> Sequence[Object]:
+    allocation = ((claim or {}).get("status") or {}).get("allocation") or {}
+    return (allocation.get("devices") or {}).get("results") or ()
+
+
+def _pools_held(claim: Object | None) -> Iterator[str]:
+    return iter(dict.fromkeys(f"{result['driver']}/{result['pool']}" for result in _results(claim)))

@@ -1,0 +1,265 @@
+"""Claims, volumes and classes as the volume plugins see them: which claims a Pod has, whether they are bound, what a volume fits.
+
+Upstream: component-helpers/storage/{volume,ephemeral}, pkg/scheduler/framework/plugins/volumebinding.
+"""
+
+from collections.abc import Iterator, Mapping
+from typing import Any, NamedTuple
+
+from kubesim.api import quantity, selectors
+from kubesim.scheduler.state.node_selector import Requirement, Term, compile_labels, compile_term, compile_terms, requirements_match
+from kubesim.scheduler.state.objects import Objects, key_of
+from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.types import Object
+
+Reach = tuple[Term, ...]  # some nodes: those whose labels fulfil all requirements of one of the terms
+EVERYWHERE: Reach = ((),)
+BIND_COMPLETED = "pv.kubernetes.io/bind-completed"
+SELECTED_NODE = "volume.kubernetes.io/selected-node"
+CLASS_ANNOTATION = "volume.beta.kubernetes.io/storage-class"
+WAIT_FOR_CONSUMER = "WaitForFirstConsumer"
+NO_PROVISIONER = "kubernetes.io/no-provisioner"
+EXCLUSIVE = "ReadWriteOncePod"
+EBS = "awsElasticBlockStore"
+# Volumes that a CSI driver serves under their old names: source -> (the old provisioner, the driver, the field with the volume's id).
+MIGRATED = {
+    EBS: ("kubernetes.io/aws-ebs", "ebs.csi.aws.com", "volumeID"),
+    "azureDisk": ("kubernetes.io/azure-disk", "disk.csi.azure.com", "diskURI"),
+    "cinder": ("kubernetes.io/cinder", "cinder.csi.openstack.org", "volumeID"),
+    "gcePersistentDisk": ("kubernetes.io/gce-pd", "pd.csi.storage.gke.io", "pdName"),
+    "portworxVolume": ("kubernetes.io/portworx-volume", "pxd.portworx.com", "volumeID"),
+}
+STORAGE_KINDS = frozenset(("persistentVolumeClaim", "ephemeral", "iscsi", "rbd", *MIGRATED))
+DRIVER_OF = {provisioner: driver for provisioner, driver, _ in MIGRATED.values()}
+
+
+class ClaimUse(NamedTuple):
+    """A volume of a Pod that is a claim; an ephemeral one is made for the Pod by its own controller."""
+
+    name: str
+    is_ephemeral: bool
+
+
+def claim_uses(pod: PodInfo) -> list[ClaimUse]:
+    """The claims of a Pod, in the order of its volumes."""
+    found = []
+    for volume in pod.facts.spec.get("volumes") or ():
+        if "persistentVolumeClaim" in volume:
+            found.append(ClaimUse(volume["persistentVolumeClaim"]["claimName"], False))
+        elif "ephemeral" in volume:
+            found.append(ClaimUse(f"{pod.obj['metadata']['name']}-{volume['name']}", True))
+    return found
+
+
+def uses_claim(pod: PodInfo, old: Any, new: Object) -> bool:
+    """A hint: the claim that came or changed is one of the Pod's."""
+    return key_of("persistentvolumeclaims", new) in claim_keys(pod)
+
+
+def names_claim(pod: PodInfo, old: Any, new: Object) -> bool:
+    """The same, but not for those that are made for the Pod."""
+    return new["metadata"]["name"] in pod.facts.claims and uses_claim(pod, old, new)
+
+
+OWN_CLAIM_HINTS = (uses_claim, names_claim)  # the queue asks these about the users of a claim only
+
+
+def claim_keys(pod: PodInfo) -> list[str]:
+    """The claims of a Pod, as "namespace/name"."""
+    return [f"{pod.namespace}/{use.name}" for use in claim_uses(pod)]
+
+
+def has_storage(spec: Mapping[str, Any]) -> bool:
+    """Whether a spec has a volume that any of the volume plugins looks at."""
+    return not all(map(STORAGE_KINDS.isdisjoint, spec.get("volumes") or ()))
+
+
+def claim_of(objects: Objects, namespace: str, name: str) -> Object | None:
+    """The PersistentVolumeClaim, or None."""
+    return objects.get("persistentvolumeclaims", f"{namespace}/{name}")
+
+
+def not_found(kind: str, name: str) -> str:
+    """The apiserver's words."""
+    return f'{kind} "{name}" not found'
+
+
+def class_name_of(obj: Mapping[str, Any]) -> str:
+    """The storage class of a claim or a volume, "" when there is none."""
+    annotation = (obj["metadata"].get("annotations") or {}).get(CLASS_ANNOTATION)
+    return annotation if annotation is not None else (obj.get("spec") or {}).get("storageClassName") or ""
+
+
+def class_of(objects: Objects, claim: Mapping[str, Any]) -> Object | None:
+    """The StorageClass of a claim, or None."""
+    name = class_name_of(claim)
+    return objects.get("storageclasses", name) if name else None
+
+
+def is_bound(claim: Mapping[str, Any]) -> bool:
+    """Whether a claim is bound for good: it names a volume and the binder says that it is done."""
+    return bool(claim["spec"].get("volumeName")) and BIND_COMPLETED in (claim["metadata"].get("annotations") or {})
+
+
+def waits_for_consumer(objects: Objects, claim: Mapping[str, Any]) -> bool:
+    """Whether the claim is bound only when a Pod that uses it is scheduled."""
+    storage_class = class_of(objects, claim)
+    return storage_class is not None and storage_class.get("volumeBindingMode") == WAIT_FOR_CONSUMER
+
+
+def requested_bytes(claim: Mapping[str, Any]) -> int:
+    """What a claim asks for, 0 when it does not say."""
+    return quantity.value(((claim["spec"].get("resources") or {}).get("requests") or {}).get("storage") or "0")
+
+
+def node_matches(volume: Mapping[str, Any], labels: Mapping[str, str]) -> bool:
+    """Whether a volume's node affinity admits a node with these labels."""
+    return reaches(reach_of(volume), labels)
+
+
+def reaches(reach: Reach, labels: Mapping[str, str]) -> bool:
+    """Whether a node with these labels is in a reach."""
+    return any(requirements_match(term, labels, "") for term in reach)
+
+
+def reach_of(volume: Mapping[str, Any]) -> Reach:
+    """Where a volume can be used. A node's name is never asked for: it counts as empty."""
+    terms = compile_terms((volume["spec"].get("nodeAffinity") or {}).get("required"))
+    if terms is None:
+        return EVERYWHERE
+    possible = [term for term in terms if term and requirements_match(tuple(each for each in term if each.is_field), {}, "")]
+    return tuple(tuple(each for each in term if not each.is_field) for term in possible)
+
+
+def is_promised_to(volume: Mapping[str, Any], claim: Mapping[str, Any]) -> bool:
+    """Whether a volume's ``claimRef`` names this claim."""
+    reference = volume["spec"].get("claimRef")
+    if not reference:
+        return False
+    metadata = claim["metadata"]
+    if reference.get("name") != metadata["name"] or reference.get("namespace") != (metadata.get("namespace") or "default"):
+        return False
+    return not reference.get("uid") or reference["uid"] == metadata.get("uid")
+
+
+def _offer_of(volume: Object) -> tuple[str, str, str]:
+    """Who may have a volume: its class, and the namespace and name of the claim that it names, if any."""
+    reference = volume["spec"].get("claimRef") or {}
+    return class_name_of(volume), reference.get("namespace") or "", reference.get("name") or ""
+
+
+def volumes_for(objects: Objects, claim: Mapping[str, Any]) -> list[Object]:
+    """The volumes of its class that a claim can have if a node reaches them: the one promised to it, else the free ones that suit it.
+
+    The smallest first, of equals the one that has been free for longest. O(free volumes of its class).
+    """
+    offers, class_name, metadata = objects.grouped("persistentvolumes", _offer_of), class_name_of(claim), claim["metadata"]
+    for volume in offers.get((class_name, metadata.get("namespace") or "default", metadata["name"]), {}).values():
+        if is_promised_to(volume, claim) and _holds(volume, claim):
+            return [volume]
+    free = offers.get((class_name, "", ""), {}).values()
+    return sorted([volume for volume in free if _holds(volume, claim) and _suits(volume, claim)], key=_size_bytes)
+
+
+def _size_bytes(volume: Mapping[str, Any]) -> int:
+    return quantity.value((volume["spec"].get("capacity") or {}).get("storage") or "0")
+
+
+def _holds(volume: Mapping[str, Any], claim: Mapping[str, Any]) -> bool:
+    """What is asked even of a promised volume."""
+    has, wants = volume["spec"], claim["spec"]
+    if _size_bytes(volume) < requested_bytes(claim) or _mode(has) != _mode(wants) or volume["metadata"].get("deletionTimestamp"):
+        return False
+    return (has.get("volumeAttributesClassName") or "") == (wants.get("volumeAttributesClassName") or "")
+
+
+def _mode(spec: Mapping[str, Any]) -> str:
+    return spec.get("volumeMode") or "Filesystem"
+
+
+def _suits(volume: Mapping[str, Any], claim: Mapping[str, Any]) -> bool:
+    """Whether a free volume has what the claim wants beside size and node."""
+    spec = claim["spec"]
+    if (volume.get("status") or {}).get("phase") != "Available":
+        return False
+    selector = spec.get("selector")
+    if selector is not None and not selectors.from_object(selector).matches(volume["metadata"].get("labels") or {}):
+        return False
+    modes = volume["spec"].get("accessModes") or ()
+    return all(mode in modes for mode in spec.get("accessModes") or ())
+
+
+def provisioning_reach(storage_class: Mapping[str, Any] | None) -> Reach:
+    """For which nodes a class may provision."""
+    if storage_class is None or (storage_class.get("provisioner") or NO_PROVISIONER) == NO_PROVISIONER:
+        return ()
+    allowed = [term.get("matchLabelExpressions") or () for term in storage_class.get("allowedTopologies") or ()]
+    terms = tuple(tuple(Requirement(each["key"], "In", tuple(each.get("values") or ())) for each in term) for term in allowed if term)
+    return terms if allowed else EVERYWHERE
+
+
+def capacity_reach(objects: Objects, claim: Mapping[str, Any]) -> Reach:
+    """For which nodes the driver says that it can provision a claim; for all where it does not say. O(capacities)."""
+    driver = objects.get("csidrivers", (class_of(objects, claim) or {}).get("provisioner") or "")
+    if driver is None or not (driver.get("spec") or {}).get("storageCapacity"):
+        return EVERYWHERE
+    class_name, wanted = class_name_of(claim), requested_bytes(claim)
+    topologies = [
+        capacity.get("nodeTopology")
+        for capacity in objects.all("csistoragecapacities")
+        if capacity.get("storageClassName") == class_name and (largest_volume(capacity) or -1) >= wanted
+    ]
+    return tuple((*compile_labels(each.get("matchLabels")), *compile_term(each)) for each in topologies if each is not None)
+
+
+def largest_volume(capacity: Mapping[str, Any]) -> int | None:
+    """The bytes of the largest volume that a CSIStorageCapacity allows; None when it does not say."""
+    limit = capacity.get("maximumVolumeSize") or capacity.get("capacity")
+    return None if limit is None else quantity.value(limit)
+
+
+def claim_is_for(claim: Mapping[str, Any], pod: PodInfo) -> bool:
+    """Whether an ephemeral volume's claim was made for this Pod."""
+    references = claim["metadata"].get("ownerReferences") or ()
+    return any(reference.get("controller") and reference.get("uid") == pod.uid for reference in references)
+
+
+def migrated_plugins(csi_node: Mapping[str, Any]) -> str:
+    """The in-tree plugins that a node leaves to CSI drivers."""
+    return str((csi_node["metadata"].get("annotations") or {}).get("storage.alpha.kubernetes.io/migrated-plugins") or "")
+
+
+def handles_of(pod: PodInfo, objects: Objects) -> Iterator[tuple[str, str]]:
+    """(driver, handle) of every CSI volume of a Pod; an unbound claim has its class's driver and a handle of its own."""
+    for use in claim_uses(pod):
+        claim = claim_of(objects, pod.namespace, use.name)
+        found = None if claim is None else driver_and_handle(claim, pod.namespace, objects)
+        if found is not None:
+            yield found
+    for volume in pod.facts.spec.get("volumes") or ():
+        found = migrated(volume)
+        if found is not None:
+            yield found
+
+
+def migrated(source: Mapping[str, Any]) -> tuple[str, str] | None:
+    """(driver, handle) of a volume, or of a PersistentVolume's spec, that a CSI driver serves under its old name; None for any other."""
+    for kind in source:
+        if kind in MIGRATED:
+            _, driver, field = MIGRATED[kind]
+            handle: str = source[kind].get(field) or ""
+            return driver, handle.rpartition("/")[2] if kind == EBS else handle  # "vol-1" may be written "aws://zone/vol-1"
+    return None
+
+
+def driver_and_handle(claim: Mapping[str, Any], namespace: str, objects: Objects) -> tuple[str, str] | None:
+    """Of one claim; None when no CSI driver is behind it."""
+    volume = objects.get("persistentvolumes", claim["spec"].get("volumeName") or "")
+    if volume is not None:
+        source = volume["spec"].get("csi")
+        return (source["driver"], source["volumeHandle"]) if source else migrated(volume["spec"])
+    storage_class = class_of(objects, claim)
+    if storage_class is None or not storage_class.get("provisioner"):
+        return None
+    provisioner: str = storage_class["provisioner"]
+    return DRIVER_OF.get(provisioner, provisioner), f"unbound-{namespace}/{claim['metadata']['name']}"

@@ -1,0 +1,74 @@
+"""Preemption: which Pods of lower priority would have to go from which node, and which node is the least harm.
+
+Upstream: pkg/scheduler/framework/preemption/preemption.go, plugins/defaultpreemption/default_preemption.go.
+"""
+
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from kubesim._core.scheduler.room import by_importance
+from kubesim.scheduler.framework.contract import Rejection
+from kubesim.scheduler.state.objects import Objects
+from kubesim.scheduler.state.pod_facts import PodInfo
+
+BUDGETS = "poddisruptionbudgets"
+PRIORITY_OFFSET = 2**31  # makes every priority positive, so that fewer victims have the lower sum
+
+
+class Candidate(NamedTuple):
+    """A node where the Pod would fit without ``victims`` (most important first; ``violation_count`` of them violate a budget)."""
+
+    row: int
+    node_name: str
+    victims: "tuple[PodInfo, ...]"
+    violation_count: int
+
+    def measures(self) -> tuple[int, int, int, int, int]:
+        """What candidates are compared by, each time the lowest is the best: violations, highest priority, sum, count, start backwards."""
+        highest = self.victims[0].facts.priority
+        priority_sum = sum(info.facts.priority + PRIORITY_OFFSET for info in self.victims)
+        start = min(info.start_number() for info in self.victims if info.facts.priority == highest)
+        return self.violation_count, highest, priority_sum, len(self.victims), -start
+
+
+NO_VICTIMS = Rejection("UnschedulableAndUnresolvable", ("No preemption victims found for incoming pod",))
+
+
+def importance(info: PodInfo) -> tuple[int, int]:
+    """Sorts the more important Pod first: higher priority, then earlier start."""
+    return -info.facts.priority, info.start_number()
+
+
+def reprieve_order(on_node: Iterable[PodInfo], priority: int, objects: Objects) -> tuple[list[PodInfo], int]:
+    """The Pods below a priority in the order in which they are spared, and how many of the first would violate a disruption budget."""
+    pods = by_importance(on_node, priority)
+    budgets = objects.selectors[BUDGETS]
+    if not budgets.selectors:
+        return pods, 0
+    left: dict[str, int] = {}  # by budget
+    violating: list[PodInfo] = []
+    others: list[PodInfo] = []
+    for info in pods:
+        hurts = False
+        for key in budgets.selecting(info.namespace, info.labels) if info.labels else ():
+            status = (objects.get(BUDGETS, key) or {}).get("status") or {}
+            if not budgets.selectors[key].is_empty and info.obj["metadata"]["name"] not in (status.get("disruptedPods") or ()):
+                left[key] = left.get(key, status.get("disruptionsAllowed") or 0) - 1
+                hurts |= left[key] < 0
+        (violating if hurts else others).append(info)
+    return violating + others, len(violating)
+
+
+def awaits_victims(pod: PodInfo, on_node: Iterable[PodInfo]) -> bool:
+    """Whether a preempted Pod of lower priority is still terminating on a node; a Pod nominated there does not preempt again."""
+    return any(other.facts.priority < pod.facts.priority and is_terminating_by_preemption(other) for other in on_node)
+
+
+def is_terminating_by_preemption(info: PodInfo) -> bool:
+    """Whether the scheduler is evicting the Pod already."""
+    return info.is_terminating and any(
+        condition.get("type") == "DisruptionTarget"
+        and condition.get("status") == "True"
+        and condition.get("reason") == "PreemptionByScheduler"
+        for condition in (info.obj.get("status") or {}).get("conditions") or ()
+    )

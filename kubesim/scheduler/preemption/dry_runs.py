@@ -1,0 +1,159 @@
+"""What preempting on each node would do: which Pods it would cost, or why even evicting all of lower priority would not help.
+
+Nodes where only amounts can change the verdict are evaluated together in compiled code. On the others, Pods are taken off the table
+and put back one by one (``try_on_table``), which is also the reference.
+
+Dimension key: K rows in the order of the search. Upstream: pkg/scheduler/framework/preemption (DryRunPreemption, pickOneNodeForPreemption).
+"""
+
+from collections import Counter
+from collections.abc import Callable, Sequence
+from typing import Any
+
+import numpy as np
+
+from kubesim._core.scheduler.reprieve import Reprieve
+from kubesim.scheduler.framework.contract import ERROR, Rejection, Scope
+from kubesim.scheduler.preemption.candidates import NO_VICTIMS, Candidate, importance, reprieve_order
+from kubesim.scheduler.preemption.evictable import Evictable
+from kubesim.scheduler.preemption.node_check import Trial, entangled_rows
+from kubesim.scheduler.runtime.cycle import SignatureState
+from kubesim.scheduler.state.affinity_terms import REQUIRED_AFFINITY
+from kubesim.scheduler.state.pod_facts import PodInfo
+
+VIOLATIONS, VICTIM_COUNT, MEASURES = 0, 3, 5  # among ``Candidate.measures``
+
+
+class Preemption:
+    """The candidates that were found, the best of them, and the one that is chosen. Sequences of ``Candidate``."""
+
+    def __init__(self, candidates: Sequence[Candidate], best: Sequence[Candidate], chosen: Candidate) -> None:
+        self.candidates = candidates
+        self.best = best  # those that tie after every criterion
+        self.chosen = chosen
+
+
+class _Candidates(Sequence[Candidate]):
+    """Builds a candidate when it is read; most never are."""
+
+    def __init__(self, positions: Any, build: Callable[[int], Candidate]) -> None:
+        self._positions, self._build = positions, build
+
+    def __len__(self) -> int:
+        return len(self._positions)
+
+    def __getitem__(self, index: Any) -> Any:
+        positions = self._positions[index].tolist()
+        return list(map(self._build, positions)) if isinstance(index, slice) else self._build(positions)
+
+
+class DryRuns:
+    """One search of ``rows``, in their order, for one Pod. The state must be fresh."""
+
+    def __init__(self, state: SignatureState, pod: PodInfo, evictable: Evictable, rows: Any) -> None:
+        self._state, self._pod, self._evictable, self._rows = state, pod, evictable, rows
+        self._measures_K5 = np.zeros((0, MEASURES), np.int64)  # of the rows evaluated so far, like the next two
+        self._packed: list[bytes] = []
+        self._pods: list[tuple[str, list[PodInfo]]] = []
+        self._tried: dict[int, Candidate | Rejection] = {}  # by position: the outcomes on the table
+        width = len(state.table.columns) + 1
+        demands = [demand for plugin, demand, _ in state.kernels_of_filters if plugin.name == "NodeResourcesFit"]
+        self._reprieve = Reprieve([*demands[0].items(), (width - 1, 1)] if demands else [], width)
+        is_attracted = any(term.kind == REQUIRED_AFFINITY for term in pod.facts.terms(pod.namespace))  # an eviction may close a node
+        is_compiled = len(demands) == len(state.kernels_of_filters) == 1 and not is_attracted
+        self._entangled = entangled_rows(state, pod, evictable.nominator) if is_compiled else None
+
+    def search(self, wanted: int) -> Preemption | None:
+        """Try rows until ``wanted`` candidates are found, one of them without violations; None when there is none."""
+        found = clean = np.zeros(0, np.int64)
+        while (len(found) < wanted or not len(clean)) and len(self._packed) < len(self._rows):
+            start = len(self._packed)
+            self._evaluate(self._rows[start : start + max(wanted, start, 1)])
+            found = np.flatnonzero(self._measures_K5[:, VICTIM_COUNT])
+            clean = np.flatnonzero(self._measures_K5[found, VIOLATIONS] == 0)
+        if not len(found):
+            return None
+        best = found = found[: max(wanted, clean[0] + 1)] if len(clean) else found
+        for measure_K in self._measures_K5.T:
+            values = measure_K[best]
+            best = best[values == values.min()]
+        chosen = self._candidate(int(best[self._rows[best].argmin()]))
+        return Preemption(_Candidates(found, self._candidate), _Candidates(best, self._candidate), chosen)
+
+    def _evaluate(self, rows: Any) -> None:
+        level, start = self._evictable.below(self._pod.facts.priority, rows), len(self._packed)
+        packed, measures = level.packed_N[rows].tolist(), np.empty((len(rows), MEASURES), np.int64)
+        self._reprieve.measure(packed, measures)
+        self._packed += packed
+        self._pods += level.pods_N[rows].tolist()
+        needs_table = ~self._is_decided_by_amounts(rows) & (measures[:, 0] >= 0)  # negative: no Pod of lower priority
+        for index in np.flatnonzero(needs_table).tolist():
+            outcome = self._tried[start + index] = self._on_table(start + index)
+            measures[index] = outcome.measures() if isinstance(outcome, Candidate) else 0
+        self._measures_K5 = np.concatenate((self._measures_K5, measures))
+
+    def _is_decided_by_amounts(self, rows: Any) -> Any:
+        """Where every other filter passes, and so would pass with fewer Pods on the node."""
+        state, pod = self._state, self._pod
+        if self._entangled is None:
+            return np.zeros(len(rows), bool)
+        passed = rows != state.table.find(self._evictable.nominator.node_of(pod.uid))  # its own nomination is in the packed room
+        if self._entangled:
+            passed &= ~np.isin(rows, self._entangled)
+        for plugin, kept in state.filters:
+            if plugin.filter_scope is Scope.NODE:
+                passed &= state.framework.answers.codes(plugin, pod, kept).values_N[rows] == 0
+            elif plugin is not state.kernels_of_filters[0][0]:
+                passed &= plugin.filter(kept, rows) == 0
+        return passed
+
+    def _on_table(self, position: int) -> Candidate | Rejection:
+        """The outcome is kept for the signature until the row is packed again; the state drops it when other rows matter."""
+        state, row, pods = self._state, int(self._rows[position]), self._pods[position]
+        if self._pod.uid in self._evictable.nominator:
+            return try_on_table(state, self._pod, row, self._evictable)
+        known: dict[int, tuple[object, Candidate | Rejection]] = state.memo.setdefault("dry runs", {})
+        if row not in known or known[row][0] is not pods:
+            known[row] = (pods, try_on_table(state, self._pod, row, self._evictable))
+        return known[row][1]
+
+    def _candidate(self, position: int) -> Candidate:
+        outcome = self._tried.get(position)
+        if isinstance(outcome, Candidate):
+            return outcome
+        name, pods = self._pods[position]
+        victims = sorted((pods[index] for index in self._reprieve.victims(self._packed[position])), key=importance)
+        return Candidate(int(self._rows[position]), name, tuple(victims), int(self._measures_K5[position, VIOLATIONS]))
+
+    def rejections(self) -> list[tuple[Rejection, int]]:
+        """(rejection, how many rows) after a search that found no candidate."""
+        counts = Counter(self._tried.values())
+        others = np.delete(np.arange(len(self._rows)), list(self._tried))
+        _, firsts, sizes = np.unique(self._measures_K5[others, 0], return_index=True, return_counts=True)
+        for position, size in zip(others[firsts].tolist(), sizes.tolist()):
+            counts[self._on_table(position)] += size
+        return [(outcome, count) for outcome, count in counts.items() if isinstance(outcome, Rejection)]
+
+
+def try_on_table(state: SignatureState, pod: PodInfo, row: int, evictable: Evictable) -> Candidate | Rejection:
+    """Remove every Pod of lower priority from a row, then put back those that the Pod can live with."""
+    lower, violating_count = reprieve_order(state.table.pods[row].values(), pod.facts.priority, evictable.objects)
+    if not lower:
+        return NO_VICTIMS
+    trial, name = Trial(state, row, evictable.nominator, pod), state.table.names[row] or ""
+    for info in lower:
+        trial.remove(info)
+    if (found := trial.rejection()) is not None:
+        trial.restore()
+        plugin, kept = state.filters[found[0]]
+        return plugin.rejection(kept, found[1])
+    victims: dict[int, PodInfo] = {}
+    for position, info in enumerate(lower):
+        trial.add(info)
+        if trial.rejection() is not None:
+            trial.remove(info)
+            victims[position] = info
+    trial.restore()
+    if not victims:  # a filter that judges a removal approximately may cause this
+        return Rejection(ERROR, (f'expected at least one victim pod on node "{name}"',))
+    return Candidate(row, name, tuple(sorted(victims.values(), key=importance)), sum(position < violating_count for position in victims))

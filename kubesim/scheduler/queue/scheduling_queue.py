@@ -1,0 +1,79 @@
+"""The scheduling queue: Pods to try now, Pods in back-off, Pods that wait for an event, and gated Pods. Pure: time is an argument.
+
+    add -> active -> pop -> (in flight) -> done | fail
+    fail -> waiting (for an event that may help)  -> back-off or active
+    fail without a rejecting plugin (an error)    -> error back-off
+
+Active: by priority, highest first, then by the time of entering, then by arrival. Back-off: 1 s * 2^(failures - 1), at most 10 s,
+errors counted apart; it ends on whole seconds. When nothing is active the head of the back-off is popped early, but not after
+errors. Events that happen while a Pod is in flight are recorded and count when it fails. A Pod that waited for more than five
+minutes is tried anyway; that is looked at every 30 s, and only while somebody waits.
+
+An entry of the active or back-off queue may be a cohort, which stands for many Pods (``_core/scheduler/waiting.pyx``).
+
+Upstream: pkg/scheduler/backend/queue (scheduling_queue.go, active_queue.go, backoff_queue.go).
+"""
+
+from collections.abc import Callable
+from typing import Any
+
+from kubesim._core.scheduler.backlog import Backlog
+from kubesim._core.scheduler.queue import Queue
+from kubesim.scheduler.config.profile import SchedulerConfig
+from kubesim.scheduler.queue.hints import HintGroups, Hints
+from kubesim.scheduler.queue.queued_pod import ACTIVE, BACKOFF, ERROR_BACKOFF, GATED, IN_FLIGHT, WAITING, Cohort
+from kubesim.scheduler.state.pod_facts import PodInfo
+
+Gate = Callable[[PodInfo], tuple[str, str] | None]
+SortKey = Callable[[PodInfo, int], Any]  # (Pod, since when it waits) -> its place among others, the smallest first
+
+
+class SchedulingQueue(Queue):
+    """See the module. ``start_ns`` is the time that the 30 s checks count from."""
+
+    __slots__ = ("_screen",)
+
+    def __init__(
+        self,
+        config: SchedulerConfig,
+        gate: Gate,
+        hints: Hints | Callable[[], Hints],
+        start_ns: int = 0,
+        sort_key: SortKey | None = None,
+        screen: Backlog | None = None,
+    ) -> None:
+        super().__init__(config, gate, HintGroups(hints), start_ns, sort_key, screen)
+        self._screen = screen
+
+    def check(self) -> None:
+        """Verify that every Pod is in exactly the place it says. Raises AssertionError. O(n)."""
+        active = [(key, *entry) for key, _, entries in self.active for entry in entries]
+        if self.only is not None:
+            assert not active
+            active.append((self.only_ticket, self.only))
+        entries: dict[str, list[Any]] = {ACTIVE: active, BACKOFF: self.backoff, ERROR_BACKOFF: self.error_backoff}
+        live = {place: [entry[-1] for entry in heap if entry[-1].ticket == entry[-2]] for place, heap in entries.items()}
+        for uid, queued in self.pods.items():
+            assert queued.info.uid == uid
+            for place, pods in live.items():
+                assert (queued.place == place) == (queued in pods), queued
+            assert (queued.place == IN_FLIGHT) == (uid in self.in_flight), queued
+            assert (queued.place == GATED) == (queued.gate is not None), queued
+        assert all(len(pods) == len(dict.fromkeys(pods)) for pods in live.values())
+        assert all(uid in self.pods for uid in self.in_flight)
+        gated = {uid: queued for pods in self.gated.values() for uid, queued in pods.items()}
+        assert gated == {uid: queued for uid, queued in self.pods.items() if queued.place == GATED}
+        self._check_waiting([entry for entries in live.values() for entry in entries if isinstance(entry, Cohort)])
+
+    def _check_waiting(self, requeued: list[Cohort]) -> None:
+        """Each waiting Pod is an entry, or a member of one cohort that waits or was requeued."""
+        waiting, pods = self.waiting, [queued for queued in self.pods.values() if queued.place == WAITING]
+        singles = [queued for queued in pods if queued.slot < 0]
+        self.hints.check(singles)
+        assert set(waiting.entries) == {*singles, *waiting.cohorts}
+        assert waiting.members == {queued.slot: queued for queued in pods if queued.slot >= 0}
+        if self._screen is not None:
+            slots = [slot for cohort in (*waiting.cohorts, *requeued) for slot in self._screen.slots(cohort.sequence)]
+            assert len(slots) == len(set(slots)) == len(self._screen) and waiting.members.keys() <= set(slots)
+        times = [entry.timestamp_ns for entry in waiting.entries]
+        assert times == sorted(times), times

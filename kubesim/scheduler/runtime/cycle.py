@@ -1,0 +1,199 @@
+"""A scheduling cycle by the numpy plugins: every node's rejection, and every plugin's score.
+
+A Pod that fits never needs it (``placer.py``). It gives the reasons of a Pod that fits nowhere, serves preemption and explanations, and is
+the reference that the compiled cycle is tested against.
+
+Dimension key: N rows, F feasible rows. Upstream: pkg/scheduler/schedule_one.go.
+"""
+
+from collections.abc import Hashable
+from copy import copy
+from typing import Any
+
+import numpy as np
+
+from kubesim._core.scheduler.placement import FitKernel, Rows
+from kubesim.scheduler.framework.contract import UNRESOLVABLE, UNSIGNABLE, CycleError, Plugin, Prepared, Rejection, Scope, Skip
+from kubesim.scheduler.framework.diagnosis import FITS, Diagnosis
+from kubesim.scheduler.framework.scored import scores_of
+from kubesim.scheduler.runtime.framework import Framework
+from kubesim.scheduler.state.pod_facts import PodInfo
+
+STATES_MAX = 128
+CHANGED_ROWS_SHARE = 64  # more changed rows than one in this many: diagnose all rows again
+
+
+class SignatureState:
+    """The filters of the Pods of one signature, after PreFilter. ``is_plain``: no cached result is used.
+
+    Attributes:
+        filters: (plugin, state) of each filter that was not skipped.
+        pre_filter: (plugin, rejection) if PreFilter rejected the Pod.
+        node_names: the only nodes that PreFilter allows, or None.
+        kernels_of_filters: (plugin, state, kernel) of the filters that read only a row's amounts.
+        reads_only_amounts: no other filter reads Pods.
+        memo: what PostFilter plugins keep; dropped when PreFilter runs again.
+    """
+
+    def __init__(self, framework: Framework, pod: PodInfo, is_plain: bool = False) -> None:
+        self.framework = framework
+        self.table = framework.table
+        self.pod = pod.copy()  # an assumption writes into the caller's
+        self.is_plain = is_plain
+        self._build()
+
+    def _build(self) -> None:
+        self.memo: dict[Any, Any] = {}
+        self._diagnosis: tuple[tuple[int, int], Diagnosis] | None = None
+        self._node_open: tuple[int, Any] = (-1, None)
+        states = self._pre_filter()
+        plugins = self.framework.plugins_for(self.pod).filter if self.pre_filter is None else ()
+        pairs = [(plugin, states.get(plugin.name)) for plugin in plugins]
+        self._watched = [(plugin, state) for plugin, state in pairs if plugin.filter_scope is Scope.CLUSTER]
+        self.filters: list[tuple[Plugin, Any]] = [(plugin, state) for plugin, state in pairs if not isinstance(state, Skip)]
+        reading = [(plugin, state, plugin.filter_kernel(state)) for plugin, state in self.filters if plugin.filter_scope is not Scope.NODE]
+        self.kernels_of_filters: list[tuple[Plugin, Any, FitKernel]] = [(p, state, kernel) for p, state, kernel in reading if kernel]
+        self.reads_only_amounts = len(self.kernels_of_filters) == len(reading)
+        self._reads_cluster = self.pre_filter is not None or any(plugin.filter_scope is Scope.CLUSTER for plugin, _, _ in reading)
+        self._version = self._current_version()
+
+    def _pre_filter(self) -> dict[str, Any]:
+        """Run PreFilter; the states by plugin. An Unresolvable rejection stops at once; of others the last is kept."""
+        self.pre_filter: tuple[str, Rejection] | None = None
+        self.node_names: frozenset[str] | None = None
+        self.names_plugins: tuple[str, ...] = ()
+        states: dict[str, Any] = {}
+        for plugin in self.framework.plugins_for(self.pod).pre_filter:
+            outcome = states[plugin.name] = plugin.pre_filter(self.pod)
+            if isinstance(outcome, Prepared):
+                states[plugin.name], names = outcome
+                if names is not None:
+                    self.node_names = names if self.node_names is None else self.node_names & names
+                    self.names_plugins = (*self.names_plugins, plugin.name)
+            elif isinstance(outcome, Rejection):
+                self.pre_filter = (plugin.name, outcome)
+                if outcome.code == UNRESOLVABLE:
+                    self.names_plugins = ()
+                    break
+        return states
+
+    def has_run_pre_filter(self, plugin: Plugin) -> bool:
+        """Whether PreFilter got as far as this plugin."""
+        plugins = self.framework.pre_filter
+        if self.pre_filter is not None and self.pre_filter[1].code == UNRESOLVABLE:
+            plugins = plugins[: [each.name for each in plugins].index(self.pre_filter[0]) + 1]
+        return plugin in plugins
+
+    def _current_version(self) -> object:
+        table, pod = self.table, self.pod
+        versions = [plugin.skip_version(pod) if isinstance(state, Skip) else plugin.version(state) for plugin, state in self._watched]
+        position = self._reads_cluster and (table.node_log.end, table.pod_log.end, pod.group_key())
+        return table.layout, table.index_of_pods.generation, versions, position
+
+    def refresh(self, pod: PodInfo) -> None:
+        """Serve this Pod of the signature, in the cluster as it is now."""
+        self.pod = pod.copy()
+        if self._version != self._current_version():
+            self._build()
+
+    # ---- filters -------------------------------------------------------------------------------------------------------------
+
+    def is_decided_by_kernels(self, row: int) -> bool:
+        """Whether the row passes all filters that read its node, and only amounts can reject it."""
+        if not self.reads_only_amounts:
+            return False
+        if self._node_open[0] != self.table.node_log.end or row >= len(self._node_open[1]):
+            open_N = self.table.named_N(self.node_names) & (self.pre_filter is None)
+            for plugin, state in self.filters:
+                if plugin.filter_scope is Scope.NODE:
+                    open_N &= self.framework.answers.codes(plugin, self.pod, state).values_N[: len(open_N)] == 0
+            self._node_open = (self.table.node_log.end, open_N)
+        return bool(self._node_open[1][row])
+
+    def verdict(self, row: int) -> tuple[int, int]:
+        """(filter, code) of a row that kernels decide about."""
+        for index, (plugin, _) in enumerate(self.filters):
+            for asked, _, kernel in self.kernels_of_filters:
+                if asked is plugin and (code := kernel.at(row)):
+                    return index, code
+        return FITS, 0
+
+    def failure(self) -> CycleError | None:
+        """The error of a filter that failed on a node, which ends the cycle."""
+        return self.diagnosis().failure() if any(plugin.may_fail for plugin, _ in self.filters) else None
+
+    def diagnosis(self) -> Diagnosis:
+        """Why each node does or does not fit; cached until a row changes."""
+        position = (self.table.node_log.end, self.table.pod_log.end)
+        if self._diagnosis is None or self._diagnosis[0] != position:
+            self._diagnosis = (position, self._changed_diagnosis() or self.diagnose())
+        return self._diagnosis[1]
+
+    def diagnose(self, nominated: Rows | None = None) -> Diagnosis:
+        """A new diagnosis, with the ``nominated`` amounts counted as used. O(N)."""
+        table, filters, known = self.table, list(self.filters), {}
+        for index, (plugin, state) in enumerate(filters):
+            kernel = plugin.filter_kernel(state)
+            if kernel is not None:
+                known[index] = kernel.codes(table.index(None), nominated)
+            elif not self.is_plain and plugin.filter_scope is not Scope.CLUSTER and plugin.signature(self.pod) is not UNSIGNABLE:
+                answers = self.framework.answers.codes(plugin, self.pod, state)
+                known[index], filters[index] = answers.values_N, (plugin, answers.state)
+        return Diagnosis(table, filters, self.node_names, self.names_plugins, self.pre_filter, known)
+
+    def _changed_diagnosis(self) -> Diagnosis | None:
+        """The last diagnosis, updated for a few rows whose amounts changed; None if that is not enough."""
+        if self._diagnosis is None or self._diagnosis[0][0] != self.table.node_log.end:
+            return None
+        rows = self.table.pod_log.since(self._diagnosis[0][1])
+        if rows is None or len(rows) * CHANGED_ROWS_SHARE > self.table.row_count or not all(map(self.is_decided_by_kernels, rows)):
+            return None
+        return self._diagnosis[1].changed({row: self.verdict(row) for row in rows})
+
+    def with_diagnosis(self, diagnosis: Diagnosis) -> "SignatureState":
+        """A copy that reports this diagnosis until a row changes."""
+        other = copy(self)
+        other._diagnosis = ((self.table.node_log.end, self.table.pod_log.end), diagnosis)
+        return other
+
+    # ---- scores --------------------------------------------------------------------------------------------------------------
+
+    def scores(self) -> dict[str, Any]:
+        """Plugin -> normalized and weighted scores, int64 (row_count,), 0 on infeasible rows. O(N) per plugin."""
+        feasible = self.diagnosis().feasible_rows()
+        found: dict[str, Any] = {}
+        for plugin in self.framework.score:
+            scores_F = scores_of(plugin, self.pod, feasible)
+            if scores_F is not None or plugin not in self.framework.pre_score:  # only PreScore can skip
+                found[plugin.name] = np.zeros(self.table.row_count, np.int64)
+            if scores_F is not None:
+                found[plugin.name][feasible] = scores_F * self.framework.weights[plugin.name]
+        return found
+
+
+class States(dict[Hashable, SignatureState]):
+    """The ``STATES_MAX`` most recently used states, by profile and signature."""
+
+    def of(self, framework: Framework, pod: PodInfo) -> SignatureState:
+        """The up-to-date state of a Pod."""
+        signature = framework.signature(pod)
+        if signature is None:
+            return SignatureState(framework, pod)
+        key = (pod.facts.scheduler_name, signature)
+        state = self.pop(key, None)
+        if state is None:
+            state = SignatureState(framework, pod)
+        else:
+            state.refresh(pod)
+        self[key] = state
+        if len(self) > STATES_MAX:
+            del self[next(iter(self))]
+        return state
+
+    def check(self) -> None:
+        """Compare the diagnosis of every state with one that uses no cache. Raises AssertionError."""
+        for state in list(self.values()):
+            kept = self.of(state.framework, state.pod).diagnosis()
+            fresh = SignatureState(state.framework, state.pod, is_plain=True).diagnosis()
+            assert kept.message("") == fresh.message(""), state.pod
+            assert all(kept.rejection(row) == fresh.rejection(row) for row in state.table.node_rows()), state.pod

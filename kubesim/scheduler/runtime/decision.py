@@ -1,0 +1,77 @@
+"""The outcome of one scheduling cycle."""
+
+from typing import Any
+
+from kubesim.scheduler.framework.contract import ERROR, PostFilterResult
+from kubesim.scheduler.framework.diagnosis import Diagnosis
+from kubesim.scheduler.runtime.cycle import SignatureState
+from kubesim.scheduler.state.pod_facts import PodInfo
+
+SCHEDULED, UNSCHEDULABLE, GATED, IGNORED, WAITING = "scheduled", "unschedulable", "gated", "ignored", "waiting"
+FAILED = "error"  # no verdict about the Pod: it is tried again after back-off
+
+
+class Decision:
+    """The result of one scheduling cycle.
+
+    Attributes:
+        pod (PodInfo): The Pod: ``pod.obj`` is its dict and ``pod.key`` its ``namespace/name``.
+        result (str): ``"scheduled"``, ``"unschedulable"``, ``"gated"``, ``"waiting"`` (at Permit), ``"ignored"`` or ``"error"``.
+        node_name (str): The chosen node, or an empty string.
+        message (str): Why the Pod was not scheduled.
+        unschedulable_plugins (tuple[str, ...]): The plugins that rejected it.
+    """
+
+    __slots__ = ("awaits", "diagnosis", "is_nominated", "message", "node_name", "pod", "post_filter", "result", "unschedulable_plugins")
+
+    def __init__(self, pod: PodInfo, result: str, node_name: str = "", message: str = "") -> None:
+        self.pod = pod
+        self.result = result
+        self.node_name = node_name
+        self.message = message  # of the event and the condition, when it was not scheduled
+        self.is_nominated = False  # the node that it was nominated to was taken, without looking at others
+        self.diagnosis: Diagnosis | None = None  # when it was unschedulable
+        self.post_filter: PostFilterResult | None = None
+        self.unschedulable_plugins: tuple[str, ...] = ()
+        self.awaits: tuple[str, ...] = ()  # after an error: it repeats until an event of these plugins
+
+    def of(self, pod: PodInfo) -> "Decision":
+        """The same decision about another Pod."""
+        other = Decision(pod, self.result, self.node_name, self.message)
+        other.diagnosis, other.post_filter = self.diagnosis, self.post_filter
+        other.unschedulable_plugins, other.awaits = self.unschedulable_plugins, self.awaits
+        return other
+
+    def __repr__(self) -> str:
+        return f"<Decision {self.pod.key}: {self.result} {self.node_name or self.message}>"
+
+
+def unschedulable(info: PodInfo, state: SignatureState, diagnosis: Diagnosis) -> Decision:
+    """Run PostFilter for a Pod that fits nowhere, and word the decision."""
+    decision = Decision(info, UNSCHEDULABLE)
+    decision.diagnosis = diagnosis
+    if state.table.node_count:
+        decision.unschedulable_plugins = diagnosis.unschedulable_plugins
+        decision.post_filter = _post_filter(info, state, diagnosis)
+    decision.message = diagnosis.message(decision.post_filter.message if decision.post_filter else "")
+    return decision
+
+
+def _post_filter(info: PodInfo, state: SignatureState, diagnosis: Diagnosis) -> PostFilterResult | None:
+    """Run PostFilter until one clears a node; otherwise all have had their say. None when there is no such plugin."""
+    messages = []
+    requests: tuple[Any, ...] = ()
+    clears_nomination = False
+    if not state.framework.post_filter:
+        return None
+    for plugin in state.framework.post_filter:
+        if plugin.needs_pre_filter and not state.has_run_pre_filter(plugin):
+            return PostFilterResult("not found", code=ERROR)  # upstream: its cycle state is not there
+        outcome = plugin.post_filter(info, diagnosis, state)
+        if outcome.node_name or outcome.code == ERROR:
+            return outcome
+        messages.append(outcome.message)
+        requests += outcome.requests
+        clears_nomination |= outcome.clears_nomination
+    text = ", ".join(message for message in messages if message)
+    return PostFilterResult(text, clears_nomination=clears_nomination, requests=requests)

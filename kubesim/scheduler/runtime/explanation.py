@@ -1,0 +1,171 @@
+"""Why a Pod is, or would be, where: for every node the rejecting plugin and its reasons, or every plugin's points.
+
+Made from the arrays of one cycle, out of band: nothing about it is kept, written or counted. A bound Pod is taken off its node for the
+moment, so that it is seen as the scheduler would see it now if it came anew.
+"""
+
+from collections.abc import Iterator
+from typing import Any
+
+import numpy as np
+
+from kubesim.report import Report, Section
+from kubesim.report.units import counted
+from kubesim.scheduler.framework.contract import Rejection
+from kubesim.scheduler.runtime.cycle import SignatureState
+from kubesim.scheduler.state.pod_facts import PodInfo
+
+TOP_DEFAULT = 5
+
+
+class Explanation:
+    """The filter results and scores of one Pod on all nodes. ``bound_to`` is its node, or empty for a pending Pod."""
+
+    def __init__(self, pod: PodInfo, state: SignatureState, bound_to: str) -> None:
+        self.pod = pod.key
+        self.bound_to = bound_to
+        self._table = state.table
+        self._diagnosis = state.diagnosis()
+        self._names = list(state.table.names)
+        self._rows = list(state.table.node_rows())
+        self._feasible = self._diagnosis.feasible_rows()
+        self._points = {plugin: points_N[self._feasible] for plugin, points_N in state.scores().items()}
+        self._totals = np.zeros(len(self._feasible), np.int64)
+        for points in self._points.values():
+            self._totals = self._totals + points
+        self.message = "" if len(self._feasible) else self._diagnosis.message("")
+
+    # ---- all nodes -----------------------------------------------------------------------------------------------------------
+
+    @property
+    def plugins(self) -> list[str]:
+        """The plugins that scored, in order."""
+        return list(self._points)
+
+    @property
+    def feasible_count(self) -> int:
+        """How many nodes can take the Pod."""
+        return len(self._feasible)
+
+    def best(self) -> list[str]:
+        """The nodes with the highest total."""
+        if not len(self._feasible):
+            return []
+        return [self._name(row) for row in self._feasible[self._totals == self._totals.max()].tolist()]
+
+    def top(self, count: int = TOP_DEFAULT) -> list[tuple[str, int, dict[str, int]]]:
+        """Return (node, total, scores by plugin) for the best nodes. Ties keep the order of the node table."""
+        order = np.argsort(-self._totals, kind="stable")[:count].tolist()
+        return [(self._name(int(self._feasible[place])), int(self._totals[place]), self._points_at(place)) for place in order]
+
+    def rejected(self) -> Iterator[tuple[str, str, Rejection]]:
+        """(node, plugin, rejection) of every node that cannot take the Pod."""
+        verdicts = list(zip(self._diagnosis.filter_N.tolist(), self._diagnosis.code_N.tolist()))
+        meanings: dict[tuple[int, int], tuple[str, Rejection] | None] = {}
+        for row in self._rows:
+            verdict = verdicts[row]
+            if verdict not in meanings:
+                meanings[verdict] = self._diagnosis.rejection(row)
+            found = meanings[verdict]
+            if found is not None:
+                yield self._name(row), *found
+
+    def rejections(self) -> list[tuple[str, Rejection, int]]:
+        """(plugin, rejection, how many nodes), the most frequent first."""
+        counts: dict[tuple[str, Rejection], int] = {}
+        for _, plugin, rejection in self.rejected():
+            counts[plugin, rejection] = counts.get((plugin, rejection), 0) + 1
+        return [(*found, count) for found, count in sorted(counts.items(), key=lambda item: -item[1])]
+
+    def as_dict(self) -> dict[str, Any]:
+        """Return the dict that ``Cluster.explain`` describes."""
+        names = [self._name(row) for row in self._feasible.tolist()]
+        columns = zip(*[points.tolist() for points in self._points.values()]) if self._points else [()] * len(names)
+        return {
+            "rejected": {name: (plugin, rejection) for name, plugin, rejection in self.rejected()},
+            "scores": {name: dict(zip(self._points, points)) for name, points in zip(names, columns)},
+            "totals": dict(zip(names, self._totals.tolist())),
+            "best": self.best(),
+        }
+
+    # ---- one node ------------------------------------------------------------------------------------------------------------
+
+    def node(self, name: str) -> tuple[str, Rejection] | tuple[int, dict[str, int]]:
+        """Return (plugin, rejection) for a rejected node, else (total, scores by plugin). Raises ValueError for an unknown node."""
+        row = self._table.find(name)
+        if row < 0:
+            raise ValueError(f"there is no node {name!r}; expected one of {self._table.node_count} nodes")
+        found = self._diagnosis.rejection(row)
+        if found is not None:
+            return found
+        place = int(np.searchsorted(self._feasible, row))
+        return int(self._totals[place]), self._points_at(place)
+
+    def why(self, name: str, other: str) -> str:
+        """Compare two nodes in one sentence."""
+        mine, theirs = self.node(name), self.node(other)
+        if isinstance(mine[0], str):
+            return f"{name} is rejected by {_told(mine)}" + (f", and {other} by {_told(theirs)}" if isinstance(theirs[0], str) else "")
+        if isinstance(theirs[0], str):
+            return f"{other} is rejected by {_told(theirs)}; {name} fits, with {mine[0]} points"
+        by_plugin = {plugin: mine[1][plugin] - theirs[1][plugin] for plugin in self._points}
+        differences = [f"{plugin} {points:+}" for plugin, points in by_plugin.items() if points]
+        if mine[0] == theirs[0]:
+            details = f" ({', '.join(differences)})" if differences else ""
+            return f"{name} and {other} have {mine[0]} points each{details}: a draw decides"
+        order = "beats" if mine[0] > theirs[0] else "loses to"
+        return f"{name} {order} {other}, {mine[0]} points to {theirs[0]}: {', '.join(differences)}"
+
+    def comparison(self, node: str | None = None, versus: str | None = None) -> str:
+        """Return ``why``, by default for the Pod's node and the best other one; "" if there are no two."""
+        mine, other = self._pair(node, versus)
+        return self.why(mine, other) if mine and other else ""
+
+    def _pair(self, node: str | None, versus: str | None) -> tuple[str, str]:
+        best = [name for name, _, _ in self.top(2)]
+        mine = node or self.bound_to or next(iter(best), "")
+        return mine, versus or next((name for name in best if name != mine), "")
+
+    # ---- reports -------------------------------------------------------------------------------------------------------------
+
+    def report(self, top: int = TOP_DEFAULT, node: str | None = None, versus: str | None = None) -> Report:
+        """Return the ``top`` best nodes (0: all nodes), always with the Pod's own and the two that ``comparison`` names."""
+        state = f"is on {self.bound_to}" if self.bound_to else "is pending"
+        lines = [f"Pod {self.pod} {state}. {self.feasible_count:,} of {counted(len(self._rows), 'node')} can take it.", self.message]
+        named = {name: self.node(name) for name in (self.bound_to, *self._pair(node, versus)) if name}
+        scored = {name: (found[0], found[1]) for name, found in named.items() if isinstance(found[0], int)}
+        scored |= {name: (total, points) for name, total, points in self.top(top or self.feasible_count)}
+        if top:
+            rejected: list[Any] = [(count, plugin, ", ".join(each.reasons)) for plugin, each, count in self.rejections()]
+        else:
+            rejected = [(name, plugin, ", ".join(each.reasons)) for name, plugin, each in self.rejected()]
+        sections = [self._scores(scored), Section("Rejected", ("nodes" if top else "node", "plugin", "reason"), rejected)]
+        answer = "\n".join(filter(None, [*lines, self.comparison(node, versus)]))
+        verdict = "good" if self.feasible_count else "bad"
+        return Report(f"kubesim explain {self.pod}", answer, verdict, sections=[each for each in sections if each.rows])
+
+    def _scores(self, scored: dict[str, Any]) -> Section:
+        ranked = sorted(scored.items(), key=lambda item: -item[1][0])
+        values = {plugin: {points[plugin] for _, points in scored.values()} for plugin in self._points}
+        differing = [plugin for plugin, found in values.items() if len(found) > 1]
+        equal = ", ".join(f"{plugin} {min(found)}" for plugin, found in values.items() if len(found) == 1 and any(found))
+        rows = [(name + " (chosen)" * (name == self.bound_to), total, *map(points.get, differing)) for name, (total, points) in ranked]
+        heading = "Scores of the best nodes" + ", if the Pod were scheduled again now" * bool(self.bound_to)
+        return Section(heading, ("node", "total", *differing), rows, equal and f"Equal on these nodes: {equal}.")
+
+    def __repr__(self) -> str:
+        return f"<Explanation: {self.report().answer.splitlines()[0]}>"
+
+    def _repr_html_(self) -> str:
+        return self.report()._repr_html_()
+
+    def _points_at(self, place: int) -> dict[str, int]:
+        return {plugin: int(points[place]) for plugin, points in self._points.items()}
+
+    def _name(self, row: int) -> str:
+        return self._names[row] or ""
+
+
+def _told(found: Any) -> str:
+    plugin, rejection = found
+    return f"{plugin}: {', '.join(rejection.reasons)}"

@@ -1,0 +1,136 @@
+"""What the filters and scores that read only node rules and Node objects say about each row, for one set of rules.
+
+A changed node is judged alone, so a cluster whose nodes come and go does not pay for all of them each time. ``Placer.check`` compares
+the result with the plugins' numpy methods. Dimension key: N rows of the node table, up to its capacity.
+"""
+
+from collections import Counter
+from collections.abc import Hashable, Iterable, Iterator, Mapping
+from typing import Any
+
+import numpy as np
+
+from kubesim._core.scheduler.scan import Step
+from kubesim._core.scheduler.steps import Reject, Score
+from kubesim._core.scheduler.verdicts import Mask
+from kubesim.api.memo import make_room
+from kubesim.scheduler.framework.contract import Normalization, Plugin, Prepared, Rejection, Skip
+from kubesim.scheduler.plugins.node_affinity import NodeAffinity
+from kubesim.scheduler.plugins.node_unschedulable import NodeUnschedulable
+from kubesim.scheduler.plugins.taint_toleration import TaintToleration
+from kubesim.scheduler.state.node_table import NodeTable
+from kubesim.scheduler.state.pod_facts import PodInfo
+
+BY_RULES = (NodeUnschedulable, TaintToleration, NodeAffinity)  # exact types: a subclass may have changed any method
+RULES_MAX = 256
+CHANGED_ROWS_MAX = 16  # beyond this, one vector pass is cheaper than asking row by row
+# A verdict is one of these two, or CODES * (the index of the first filter that rejects the row) + its code.
+OPEN, NO_NODE, CODES = 0, -1, 256
+
+
+class _RawScores:
+    """One plugin's scores before they are normalized."""
+
+    def __init__(self, plugin: Plugin, state: Any, weight: int, table: NodeTable) -> None:
+        self._plugin, self._state = plugin, state
+        self._raw_N = np.zeros(table.capacity)
+        self._raw_N[: table.row_count] = plugin.score(state, None)
+        self.nonzero_count = int(np.count_nonzero(self._raw_N))
+        self.step = Score(self._raw_N, -weight if plugin.normalization is Normalization.REVERSED else weight, True)
+
+    def update(self, row: int) -> None:
+        old, new = self._raw_N.item(row), self._plugin.score_row(self._state, row)
+        if old != new:
+            self._raw_N[row] = new
+            self.nonzero_count += bool(new) - bool(old)
+
+
+class NodeVerdicts(Mask):
+    """The verdicts for one set of node rules, as of the last ``refresh``. The arrays change in place until the table grows.
+
+    Attributes:
+        open_N: The nodes that all of the filters allow.
+        closed_count: The number of the other nodes.
+    """
+
+    def __init__(self, table: NodeTable, filters: Iterable[Plugin], weights: Mapping[Plugin, int], pod: PodInfo) -> None:
+        self._table = table
+        states = [(plugin, plugin.pre_score(pod, table.index(None)), weight) for plugin, weight in weights.items()]
+        self._scoring = [each for each in states if not isinstance(each[1], Skip)]
+        prepared = [(plugin, plugin.pre_filter(pod)) for plugin in filters]
+        self._filters = [(plugin, outcome.state) for plugin, outcome in prepared if isinstance(outcome, Prepared)]
+        self._is_refused = any(isinstance(outcome, Rejection) for _, outcome in prepared)
+        self._judge_all()
+        self.position = table.node_log.end
+
+    def refresh(self) -> None:
+        """Ask again about the nodes that changed."""
+        table = self._table
+        rows = table.node_log.since(self.position)
+        self.position = table.node_log.end
+        if rows is None or len(rows) > CHANGED_ROWS_MAX or len(self._verdicts) != table.capacity:
+            self._judge_all()
+            return
+        for row in set(rows):
+            for scores in self._scores:
+                scores.update(row)
+            old, new = self._verdicts[row], self._judge(row)
+            if old != new:
+                self._verdicts[row], self.open_N[row], self._closed_N[row] = new, new == OPEN, new != OPEN
+                self._counts[old] -= 1
+                self._counts[new] += 1
+                self.closed_count += (new > OPEN) - (old > OPEN)
+
+    def _judge(self, row: int) -> int:
+        if self._table.nodes[row] is None or self._is_refused:
+            return NO_NODE
+        for index, (plugin, state) in enumerate(self._filters):
+            if code := plugin.filter_row(state, row):
+                return CODES * index + code
+        return OPEN
+
+    def _judge_all(self) -> None:
+        table = self._table
+        verdict_N = np.where(table.alive_N & (not self._is_refused), OPEN, NO_NODE)
+        in_use = verdict_N[: table.row_count]
+        for index, (plugin, state) in enumerate(self._filters):
+            if (code_N := plugin.filter(state, None)).any():
+                np.copyto(in_use, CODES * index + code_N, where=(in_use == OPEN) & (code_N != 0))
+        self._verdicts: list[int] = verdict_N.tolist()
+        self.open_N: Any = verdict_N == OPEN
+        self._closed_N = ~self.open_N
+        closed = verdict_N[verdict_N > OPEN].tolist()
+        self._counts, self.closed_count = Counter(closed), len(closed)
+        self._reject, self._scores = Reject(self._closed_N), [_RawScores(*each, table) for each in self._scoring]
+        self.bind(self.open_N)
+
+    def steps(self) -> tuple[tuple[Step, ...], tuple[Step, ...]]:
+        """The filters and the scores of a compiled cycle, without those that would change nothing."""
+        return (self._reject,) * bool(self.closed_count), tuple(each.step for each in self._scores if each.nonzero_count)
+
+    def rejections(self) -> Iterator[tuple[str, Rejection, int]]:
+        """Each rejection with its plugin and its number of nodes."""
+        for verdict, count in self._counts.items():
+            if count and verdict > OPEN:
+                plugin, state = self._filters[verdict // CODES]
+                yield plugin.name, plugin.rejection(state, verdict % CODES), count
+
+
+class SharedVerdicts:
+    """The cache of one profile with these filters and weights of scores; at most ``RULES_MAX`` sets of rules, the oldest out first."""
+
+    def __init__(self, table: NodeTable, filters: Iterable[Plugin], weights: Mapping[Plugin, int]) -> None:
+        self._table = table
+        self._filters = [plugin for plugin in filters if type(plugin) in BY_RULES]
+        self._weights = {plugin: weight for plugin, weight in weights.items() if type(plugin) in BY_RULES}
+        self._known: dict[Hashable, NodeVerdicts] = {}
+
+    def of(self, pod: PodInfo) -> NodeVerdicts:
+        """The current verdicts for a Pod's node rules."""
+        table, found = self._table, self._known.get(pod.facts.node_rules)
+        if found is None:
+            make_room(self._known, RULES_MAX)
+            found = self._known[pod.facts.node_rules] = NodeVerdicts(table, self._filters, self._weights, pod)
+        elif found.position != table.node_log.end or len(found.open_N) != table.capacity:
+            found.refresh()
+        return found

@@ -1,0 +1,68 @@
+"""The filter plugins of a profile, sorted by what their verdicts depend on."""
+
+from collections.abc import Iterable
+from typing import Any
+
+import numpy as np
+
+from kubesim._core.scheduler.placement import Demand
+from kubesim.scheduler.framework.contract import UNSIGNABLE, Plugin, Prepared, Rejection, Scope
+from kubesim.scheduler.plugins import registry
+from kubesim.scheduler.plugins.node_resources_fit import NodeResourcesFit
+from kubesim.scheduler.runtime.framework import Framework
+from kubesim.scheduler.state.pod_facts import PodInfo
+
+FIT, PREEMPTION = "NodeResourcesFit", "DefaultPreemption"
+SPREAD, POD_AFFINITY = "PodTopologySpread", "InterPodAffinity"
+STATIC = ("NodeUnschedulable", "NodeName", "TaintToleration", "NodeAffinity")
+
+
+class Filters:
+    """One profile's filters.
+
+    Attributes:
+        fit: NodeResourcesFit, if it is enabled.
+        static: built-in filters that read only the Node object.
+        topology: PodTopologySpread and InterPodAffinity, by name.
+        preempts: whether DefaultPreemption is enabled.
+        has_custom_post_filter: a failed attempt may have effects that the screen cannot predict.
+    """
+
+    def __init__(self, framework: Framework) -> None:
+        usable = [plugin for plugin in framework.filter if "preFilter" not in plugin.extends or plugin in framework.pre_filter]
+        built_in = {plugin.name: plugin for plugin in usable if _is_built_in(plugin)}
+        self.fit = next((plugin for plugin in built_in.values() if isinstance(plugin, NodeResourcesFit)), None)
+        self.static = [built_in[name] for name in STATIC if name in built_in]
+        self.verdicts = framework.verdicts
+        self.topology = {name: built_in[name] for name in (SPREAD, POD_AFFINITY) if name in built_in}
+        self.preempts = any(plugin.name == PREEMPTION for plugin in framework.post_filter)
+        self.has_custom_post_filter = not all(map(_is_built_in, framework.post_filter))
+        self._followed = built_in.keys() & {FIT, SPREAD, POD_AFFINITY, *STATIC}
+        self._local = {plugin.name: plugin for plugin in usable if plugin.filter_scope is not Scope.CLUSTER and not plugin.may_fail}
+
+    def local(self, pod: PodInfo, rejected_by: Iterable[str]) -> tuple[Plugin, ...] | None:
+        """The other filters that rejected the Pod, if each reads only one node and its Pods; else None."""
+        names = [name for name in rejected_by if name not in self._followed]
+        if any(name not in self._local or self._local[name].signature(pod) is UNSIGNABLE for name in names):
+            return None
+        return tuple(self._local[name] for name in names)
+
+    def fitted(self, pod: PodInfo) -> Demand | None:
+        """What the Pod must find on a node; None without NodeResourcesFit."""
+        return None if self.fit is None else self.fit.without_ignored(self.fit.table.demand(pod.facts))
+
+
+def passes(plugins: Iterable[Plugin], pod: PodInfo, rows: Any) -> Any:
+    """Whether every plugin's PreFilter and Filter accept the Pod on each of ``rows``: a bool array."""
+    passed = np.ones(len(rows), bool)
+    for plugin in plugins:
+        prepared = plugin.pre_filter(pod) if "preFilter" in plugin.extends else Prepared(None)
+        if isinstance(prepared, Rejection):
+            passed[:] = False
+        elif isinstance(prepared, Prepared):
+            passed &= plugin.filter(prepared.state, rows) == 0
+    return passed
+
+
+def _is_built_in(plugin: Plugin) -> bool:
+    return type(plugin) is registry().get(plugin.name)

@@ -1,0 +1,282 @@
+"""Scenarios of the recordings' format: a cluster and the Pods to schedule in, every decision out.
+
+One scenario is a JSON object (nodes, pods, pending, storage, configuration ...); the answer has for every pending Pod what was rejected
+and why, every score, the choice, preemption and volume bindings. Pods are scheduled strictly in their order, one attempt each, and
+bound at once; so are their volumes.
+"""
+
+from collections.abc import Iterable
+from dataclasses import replace
+from typing import Any
+
+import orjson
+
+from kubesim.api.kinds.parts.label_keys import with_own_labels
+from kubesim.api.kinds.pod import KIND as POD
+from kubesim.scheduler.config.configuration import read_configuration
+from kubesim.scheduler.config.profile import FIRST, SchedulerConfig
+from kubesim.scheduler.engine import FAILED, GATED, IGNORED, SCHEDULED, Decision, SchedulingEngine
+from kubesim.scheduler.framework.contract import Plugin
+from kubesim.scheduler.preemption.candidates import Candidate
+from kubesim.scheduler.queue.scheduling_queue import SchedulingQueue
+from kubesim.scheduler.scenarios.checks import POD_LISTS, pod_problems, problems
+from kubesim.scheduler.scenarios.volumes import ScenarioVolumes
+from kubesim.scheduler.state.objects import NAMESPACE_LABEL
+from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.types import Object
+
+RECORD, NOMINATE, EVICT = "record", "nominate", "evict"
+LISTS = {
+    "pvs": "persistentvolumes",
+    "pvcs": "persistentvolumeclaims",
+    "storageClasses": "storageclasses",
+    "csiNodes": "csinodes",
+    "csiDrivers": "csidrivers",
+    "csiStorageCapacities": "csistoragecapacities",
+    "volumeAttachments": "volumeattachments",
+    "services": "services",
+    "replicaSets": "replicasets",
+    "statefulSets": "statefulsets",
+    "replicationControllers": "replicationcontrollers",
+    "deviceClasses": "deviceclasses",
+    "resourceSlices": "resourceslices",
+    "resourceClaims": "resourceclaims",
+    "pdbs": "poddisruptionbudgets",
+    "namespaces": "namespaces",
+}
+PREFIXES = {"pvcs": "pvc", "pvs": "pv"}
+BOUND_START = "2026-01-01T00:00:00Z"
+
+
+def run_scenario(scenario: Object) -> Object:
+    """Schedule the pending Pods of one scenario.
+
+    Raises:
+        ValueError: if the scenario, its configuration or a Pod is not valid.
+    """
+    found = problems(scenario)
+    if found:
+        raise ValueError("\n".join(f"scenario: {problem}" for problem in found))
+    return ScenarioRun(scenario).run()
+
+
+class ScenarioRun:
+    """One scenario in an engine; ``plugins`` take the place of those of their names."""
+
+    def __init__(self, scenario: Object, plugins: Iterable[type[Plugin]] = ()) -> None:
+        self._scenario = scenario
+        config = SchedulerConfig(tie_break=FIRST)
+        if "config" in scenario:
+            config = replace(read_configuration(_configuration(scenario["config"]), FIRST), percentage=100)
+        replacements = [plugin for plugin in plugins if config.enables(plugin.name)]
+        self.engine = SchedulingEngine(replace(config, tries_all_nodes=True), plugins=replacements)
+        classes = scenario.get("priorityClasses") or ()
+        self._classes = {found["metadata"]["name"]: found for found in classes}
+        self._default_class = next((found for found in classes if found.get("globalDefault")), None)
+        self._bound_count = 0
+        self._mode: str = scenario.get("preemption") or RECORD
+        self._fill()
+        self._volumes = ScenarioVolumes(self.engine.objects)
+
+    def _fill(self) -> None:
+        scenario, engine = self._scenario, self.engine
+        for field, resource in LISTS.items():
+            for obj in scenario.get(field) or ():
+                engine.set_object(resource, _named(obj, PREFIXES.get(field, field)) if resource != "namespaces" else _namespace(obj))
+        for node in scenario["nodes"]:
+            engine.add_node(node)
+        self._pending, bound, nominated = (self._admitted_list(field) for field in POD_LISTS)
+        known = ("default", *[pod["metadata"]["namespace"] for pod in (*bound, *nominated, *self._pending)])
+        for name in dict.fromkeys(known):
+            if engine.objects.get("namespaces", name) is None:
+                engine.set_object("namespaces", _namespace({"metadata": {"name": name}}))
+        for pod in bound:
+            status = pod.get("status") or {}
+            engine.add_pod({**pod, "status": {**status, "startTime": status.get("startTime") or BOUND_START}})
+        for pod in (*nominated, *self._pending):
+            node_name = (pod.get("status") or {}).get("nominatedNodeName")
+            if node_name:
+                engine.nominate(pod, node_name)
+
+    def _admitted_list(self, field: str) -> list[Object]:
+        """The Pods of a list after admission. Raises ValueError with everything that is wrong with them."""
+        pods = [self._admitted(pod) for pod in self._scenario.get(field) or ()]
+        found = [problem for index, pod in enumerate(pods) for problem in pod_problems(pod, field, index)]
+        if found:
+            raise ValueError("\n".join(f"scenario: {problem}" for problem in found))
+        return pods
+
+    def _admitted(self, pod: Object) -> Object:
+        """A Pod after admission: defaults, priority, selectors merged. Raises ValueError for an unknown PriorityClass."""
+        spec = dict(pod["spec"])
+        name = spec.get("priorityClassName")
+        if name and name not in self._classes:
+            raise ValueError(f"scenario: pod {pod['metadata']['name']}: no PriorityClass with name {name} was found")
+        found = self._classes[name] if name else self._default_class
+        spec["priority"] = found["value"] if found is not None else spec.get("priority") or 0
+        if found is not None and found.get("preemptionPolicy") and "preemptionPolicy" not in spec:
+            spec["preemptionPolicy"] = found["preemptionPolicy"]
+        metadata = {"namespace": "default", **pod["metadata"]}
+        metadata.setdefault("uid", f"pod-{metadata['namespace']}-{metadata['name']}")
+        filled = POD.default({**pod, "metadata": metadata, "spec": spec})
+        return {**filled, "spec": with_own_labels(filled["spec"], metadata.get("labels") or {})}
+
+    # ---- running -------------------------------------------------------------------------------------------------------------
+
+    def run(self) -> Object:
+        """Schedule every pending Pod once."""
+        answer: Object = {"id": self._scenario["id"], "pods": [self._schedule(pod) for pod in self._pending]}
+        order = self._queue_order()
+        if order is not None:
+            answer["queueOrder"] = order
+        return answer
+
+    def _queue_order(self) -> list[str] | None:
+        """The order in which the queue hands the Pods out; None when it is the given one anyway."""
+        frameworks = self.engine.frameworks
+        infos = [self.engine.memo.info(pod) for pod in self._pending]
+        if len({info.facts.priority for info in infos}) < 2 and not any(info.facts.gates for info in infos):
+            return None
+        queue = SchedulingQueue(self.engine.config, lambda info: frameworks[info.facts.scheduler_name].gate(info), {})
+        for now_ns, info in enumerate(infos):
+            if info.facts.scheduler_name in frameworks:
+                queue.add(info, now_ns)
+        order = []
+        while (queued := queue.pop(len(infos))) is not None:
+            order.append(queued.info.key)
+        return order
+
+    def _schedule(self, pod: Object) -> Object:
+        info = self.engine.memo.info(pod)
+        framework = self.engine.frameworks.get(info.facts.scheduler_name)
+        if framework is None:
+            return {"pod": info.key, "result": IGNORED}
+        gate = framework.gate(info)
+        if gate is not None:
+            return {"pod": info.key, "result": GATED, "gatePlugin": gate[0], "gateMessage": gate[1]}
+        record = self._attempt(info)
+        if record.get("nominatedNode") and self._mode != RECORD:
+            self._nominate(info, record["nominatedNode"])
+            if self._mode == EVICT:
+                for victim in self._victims:
+                    self.engine.cache.remove(victim.uid)
+                status = {**(pod.get("status") or {}), "nominatedNodeName": record["nominatedNode"]}
+                record["retry"] = self._attempt(self.engine.memo.info({**pod, "status": status}))
+        return record
+
+    def _nominate(self, info: PodInfo, node_name: str) -> None:
+        """Promise the node; Pods of lower priority lose their promises there."""
+        nominator = self.engine.nominator
+        for other in nominator.on(node_name):
+            if other.facts.priority < info.facts.priority:
+                nominator.remove(other.uid)
+        nominator.add(info, node_name)
+
+    def _attempt(self, info: PodInfo) -> Object:
+        decision = self.engine.decide(info)
+        record: Object = {"pod": info.key, "result": decision.result}
+        self._describe_filters(record, info)
+        if decision.result == SCHEDULED:
+            self._describe_scores(record, info, decision)
+            self._bind(record, info, decision.node_name)
+        else:
+            self._describe_failure(record, decision)
+        return record
+
+    def _bind(self, record: Object, info: PodInfo, node_name: str) -> None:
+        engine = self.engine
+        record.update(self._volumes.bind(engine, info, node_name))
+        engine.nominator.remove(info.uid)
+        minutes, seconds = divmod(self._bound_count, 60)
+        start = f"2026-01-01T{12 + minutes // 60:02}:{minutes % 60:02}:{seconds:02}Z"
+        self._bound_count += 1
+        obj = {**info.obj, "status": {**(info.obj.get("status") or {}), "startTime": start}}
+        engine.cache.assume(engine.memo.info(obj), node_name)
+
+    # ---- describing ----------------------------------------------------------------------------------------------------------
+
+    def _describe_filters(self, record: Object, info: PodInfo) -> None:
+        state = self._state = self.engine.state(info.obj)
+        diagnosis = state.diagnosis()
+        if not self.engine.table.node_count:
+            return
+        if state.pre_filter is not None:
+            plugin, rejection = state.pre_filter
+            record["preFilter"] = {"code": rejection.code, "plugin": plugin, "reasons": list(rejection.reasons)}
+            return
+        if state.node_names is not None:
+            record["preFilterNodes"] = sorted(state.node_names)
+        names = self.engine.table.names
+        rejected = {}
+        for row in self.engine.table.node_rows():
+            why = diagnosis.rejection(row)
+            if why is not None:
+                rejected[names[row]] = {"code": why[1].code, "plugin": why[0], "reasons": list(why[1].reasons)}
+        if rejected:
+            record["rejected"] = rejected
+
+    def _describe_scores(self, record: Object, info: PodInfo, decision: Decision) -> None:
+        state, table = self._state, self.engine.table
+        feasible = [table.names[row] for row in state.diagnosis().feasible_rows()]
+        record["feasible"] = feasible
+        if decision.is_nominated:
+            record["nominatedFastPath"] = decision.node_name
+        scores = state.scores()
+        points = {name: [int(points_N[table.find(name)]) for points_N in scores.values()] for name in feasible}
+        if scores:
+            record["scorePlugins"] = list(scores)
+        totals = {name: sum(row) for name, row in points.items()}
+        if state.framework.score:
+            record["scores"], record["totals"] = points, totals
+        highest = max(totals.values())
+        record["best"] = [name for name, total in totals.items() if total == highest]
+        record["chosen"] = decision.node_name
+
+    def _describe_failure(self, record: Object, decision: Decision) -> None:
+        record["conditionReason"] = "SchedulerError" if decision.result == FAILED else "Unschedulable"
+        record["message"] = decision.message
+        record["unschedulablePlugins"] = list(decision.unschedulable_plugins)
+        outcome = decision.post_filter
+        if outcome is None:
+            return
+        record["postFilterCode"] = outcome.code
+        if outcome.message:
+            record["postFilterMessage"] = outcome.message
+        if outcome.clears_nomination:
+            record["clearNomination"] = True
+            if self._mode != RECORD:
+                self.engine.nominator.remove(decision.pod.uid)
+        if outcome.preemption is not None:
+            found, chosen = outcome.preemption, outcome.preemption.chosen
+            self._victims = chosen.victims
+            record["candidates"] = [_candidate(candidate) for candidate in found.candidates]
+            record["bestCandidates"] = [candidate.node_name for candidate in found.best]
+            record["nominatedNode"] = chosen.node_name
+            record["victims"] = [victim.key for victim in chosen.victims]
+
+
+def _configuration(text: str) -> Any:
+    try:
+        return orjson.loads(text)
+    except ValueError as error:
+        raise ValueError(f"scenario: config: not JSON: {error}") from error
+
+
+def _candidate(candidate: Candidate) -> Object:
+    victims = [victim.key for victim in candidate.victims]
+    return {"node": candidate.node_name, "victims": victims, "pdbViolations": candidate.violation_count}
+
+
+def _named(obj: Object, prefix: str) -> Object:
+    """An object with its namespace and uid, where it has none."""
+    metadata = dict(obj["metadata"])
+    if prefix != "pv":
+        metadata.setdefault("namespace", "default")
+    metadata.setdefault("uid", f"{prefix}-{metadata.get('namespace', '')}-{metadata['name']}".replace("--", "-"))
+    return {**obj, "metadata": metadata}
+
+
+def _namespace(obj: Object) -> Object:
+    name = obj["metadata"]["name"]
+    labels = {**(obj["metadata"].get("labels") or {}), NAMESPACE_LABEL: name}
+    return {**obj, "metadata": {**obj["metadata"], "labels": labels}}

@@ -1,0 +1,81 @@
+"""A cache of what plugins derive from the nodes alone: topology domains and masks. It is emptied when a node changes.
+
+Dimension key: N rows of the node table.
+"""
+
+from collections.abc import Callable, Hashable
+from typing import Any, TypeVar
+
+import numpy as np
+
+from kubesim._core.scheduler.counts import Topology
+from kubesim._core.scheduler.scan import Step
+from kubesim._core.scheduler.steps import Reject
+from kubesim.api.memo import make_room
+from kubesim.scheduler.state.arrays import grown
+from kubesim.scheduler.state.node_table import NodeTable
+
+ENTRIES_MAX = 256  # of at most about 20 bytes a node
+T = TypeVar("T")
+
+
+class Domains:
+    """The cache of one profile. ``refresh`` must be called at the start of each cycle."""
+
+    def __init__(self, table: NodeTable) -> None:
+        self.table = table
+        self._entries: dict[Hashable, Any] = {}
+        self._version = -1
+        self.plans: dict[Hashable, Any] = {}  # for the planner; they hold entries, so they are dropped whenever one is
+
+    def refresh(self) -> None:
+        """Drop everything if a node changed."""
+        version = self.table.node_log.end + self.table.row_count  # neither ever falls
+        if version != self._version:
+            self._version = version
+            self._entries.clear()
+            self.plans.clear()
+
+    def cached(self, key: Hashable, compute: Callable[..., T], *arguments: Any) -> T:
+        """``compute(*arguments)``, called once per key until a node changes."""
+        found: T | None = self._entries.get(key)
+        if found is None:
+            if len(self._entries) >= ENTRIES_MAX:
+                make_room(self._entries, ENTRIES_MAX)
+                self.plans.clear()
+            found = self._entries[key] = compute(*arguments)
+        return found
+
+    def mask(self, key: Hashable, codes: Callable[[], Any]) -> tuple[Step, ...]:
+        """The cached step that closes the rows where ``codes()`` is not zero; no step if there are none."""
+        return self.cached(key, self._mask, codes)
+
+    def _mask(self, codes: Callable[[], Any]) -> tuple[Step, ...]:
+        codes_N = codes()
+        return (Reject(grown(codes_N != 0, self.table.capacity)),) if codes_N.any() else ()
+
+    def of_key(self, key: str) -> Topology:
+        """The cached domains of a topology key in which every node that has the key counts."""
+        return self._entries.get(key) or self.cached(key, self.build, key)
+
+    def per_node(self) -> Topology:
+        """The cached topology in which each node is a domain."""
+        capacity = self.table.capacity
+        return self.cached(Topology, lambda: Topology(np.arange(capacity), np.ones(capacity, bool), None))
+
+    def build(self, key: str, ids_N: Any = None, counted_N: Any = None) -> Topology:
+        """New domains of a topology key. O(N).
+
+        Args:
+            key: the node label.
+            ids_N: the domain of each row up to the table's capacity, in place of the label's values.
+            counted_N: bool, the rows whose Pods count; by default those that have the key.
+        """
+        table = self.table
+        values_N = table.label_column(key).ids_N
+        labelled_N = values_N != 0
+        return Topology(
+            values_N if ids_N is None else ids_N,
+            labelled_N if counted_N is None else grown(counted_N, table.capacity),
+            None if np.count_nonzero(labelled_N) == table.node_count else labelled_N,
+        )

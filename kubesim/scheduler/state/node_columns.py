@@ -1,0 +1,199 @@
+"""What a node table keeps beside resources: labels by key, host ports in use, images. All keyed by row.
+
+Label columns exist for the keys that somebody asked about, so a label that no selector names costs nothing.
+"""
+
+from collections.abc import Mapping
+from typing import Any
+
+import numpy as np
+
+from kubesim._core.scheduler.counts import Counts
+from kubesim.scheduler.state.arrays import grown
+from kubesim.scheduler.state.intern import Interner
+from kubesim.scheduler.state.pod_facts import ANY_ADDRESS, PortKey
+
+ABSENT = 0  # the value number of a row without the label
+
+
+class LabelColumn:
+    """One label key: a number per row (``ids_N``, int32) and the values behind the numbers (index 0: absent)."""
+
+    __slots__ = ("ids_N", "key", "values")
+
+    def __init__(self, key: str, capacity: int) -> None:
+        self.key = key
+        self.ids_N = np.zeros(capacity, np.int32)
+        self.values: Interner[str | None] = Interner([None])
+
+    def set(self, row: int, labels: Mapping[str, str]) -> None:
+        """Put the row's value."""
+        self.ids_N[row] = self.values.intern(labels.get(self.key))
+
+
+class LabelColumns:
+    """The label columns that were asked for."""
+
+    __slots__ = ("_columns",)
+
+    def __init__(self) -> None:
+        self._columns: dict[str, LabelColumn] = {}
+
+    def column(self, key: str, labels_by_row: list[Mapping[str, str]], capacity: int) -> LabelColumn:
+        """The column of a key; O(N) when it is new, else O(1)."""
+        column = self._columns.get(key)
+        if column is None:
+            column = self._columns[key] = LabelColumn(key, capacity)
+            values = [labels.get(key) for labels in labels_by_row]
+            column.values = Interner([None, *values])
+            column.ids_N[: len(values)] = column.values.find_all(values)
+        return column
+
+    def set(self, row: int, labels: Mapping[str, str]) -> None:
+        """Put a row's labels into every column; O(columns)."""
+        for column in self._columns.values():
+            column.set(row, labels)
+
+    def grow(self, capacity: int) -> None:
+        """Make room for more rows."""
+        for column in self._columns.values():
+            column.ids_N = grown(column.ids_N, capacity)
+
+    def check(self, labels_by_row: list[Mapping[str, str]]) -> None:
+        """Verify every column against the labels. Raises AssertionError."""
+        for key, column in self._columns.items():
+            for row, labels in enumerate(labels_by_row):
+                assert column.values[column.ids_N[row]] == labels.get(key), (key, row)
+
+
+class PortTable:
+    """Host ports in use: (protocol, port) -> address -> Pods per row."""
+
+    __slots__ = ("_in_use",)
+
+    def __init__(self) -> None:
+        self._in_use: dict[tuple[str, int], dict[str, Counts]] = {}
+
+    def add(self, row: int, ports: tuple[PortKey, ...], sign: int = 1) -> None:
+        """A Pod with these ports came to the row, or left it with ``sign=-1``."""
+        for address, protocol, port in ports:
+            addresses = self._in_use.setdefault((protocol, port), {})
+            addresses.setdefault(address, Counts()).add(row, sign)
+            if not addresses[address].size:
+                del addresses[address]
+
+    def conflicts(self, ports: tuple[PortKey, ...]) -> list[Counts]:
+        """The Pods per row of each address and port that collides with one of these."""
+        return [
+            counts
+            for address, protocol, port in ports
+            for other, counts in self._in_use.get((protocol, port), {}).items()
+            if collides(address, other)
+        ]
+
+    def plain(self, row_count: int) -> dict[int, dict[PortKey, int]]:
+        """Row -> port -> how many Pods: for ``check``."""
+        found: dict[int, dict[PortKey, int]] = {}
+        for (protocol, port), addresses in self._in_use.items():
+            for address, counts in addresses.items():
+                for row in np.flatnonzero(counts.dense(row_count)).tolist():
+                    found.setdefault(row, {})[address, protocol, port] = counts.at(row)
+        return found
+
+
+def collides(address: str, other: str) -> bool:
+    """Whether two addresses cannot share a port: 0.0.0.0 collides with all; "::" is an ordinary address."""
+    return address == other or ANY_ADDRESS in (address, other)
+
+
+class ClaimTable:
+    """How many Pods use each claim ("namespace/name")."""
+
+    __slots__ = ("_count",)
+
+    def __init__(self) -> None:
+        self._count: dict[str, int] = {}
+
+    def add(self, namespace: str, names: tuple[str, ...], sign: int = 1) -> None:
+        """A Pod with these claims came, or went with ``sign=-1``."""
+        for name in names:
+            key = f"{namespace}/{name}"
+            count = self._count.get(key, 0) + sign
+            if count:
+                self._count[key] = count
+            else:
+                del self._count[key]
+
+    def count(self, key: str) -> int:
+        """How many volumes of bound Pods are this claim."""
+        return self._count.get(key, 0)
+
+
+class Image:
+    """One image name in the cluster: its size in bytes (that of the first node to have it) and the rows that have it."""
+
+    __slots__ = ("rows", "size", "version")
+
+    def __init__(self, size: int, version: int) -> None:
+        self.size = size
+        self.rows = Counts()
+        self.version = version  # moves when size or rows change; never the same twice, also if the name comes back
+
+
+class ImageTable:
+    """Image name -> ``Image``."""
+
+    __slots__ = ("_by_row", "_images", "_version")
+
+    def __init__(self) -> None:
+        self._images: dict[str, Image] = {}
+        self._by_row: dict[int, dict[str, int]] = {}
+        self._version = 0
+
+    def get(self, name: str) -> Image | None:
+        """The image of this (normalized) name, or None."""
+        return self._images.get(name)
+
+    def version(self, name: str) -> int:
+        """A number that moves with everything ``get(name)`` would show."""
+        image = self._images.get(name)
+        return image.version if image is not None else 0
+
+    def set(self, row: int, images: list[dict[str, Any]] | None) -> None:
+        """Put a row's images (``status.images``); O(names that differ)."""
+        new = {name: image.get("sizeBytes") or 0 for image in images or () for name in image.get("names") or ()}
+        old = self._by_row.get(row, {})
+        if new == old:
+            return
+        for name in old:
+            if name not in new or (old[name] != new[name] and self._images[name].rows.size == 1):
+                self._remove(row, name)
+        for name, size in new.items():
+            image = self._images.get(name)
+            if image is None:
+                image = self._images[name] = Image(size, 0)
+            if not image.rows.at(row):
+                image.rows.add(row, 1)
+                self._moved(image)
+        if new:
+            self._by_row[row] = new
+        else:
+            self._by_row.pop(row, None)
+
+    def _remove(self, row: int, name: str) -> None:
+        image = self._images[name]
+        image.rows.add(row, -1)
+        self._moved(image)
+        if not image.rows.size:
+            del self._images[name]
+
+    def _moved(self, image: Image) -> None:
+        self._version += 1
+        image.version = self._version
+
+    def check(self) -> None:
+        """Verify both directions of the table. Raises AssertionError."""
+        for name, image in self._images.items():
+            assert 0 < image.rows.size == sum(name in names for names in self._by_row.values()), name
+        for row, names in self._by_row.items():
+            assert all(self._images[name].rows.at(row) for name in names), row

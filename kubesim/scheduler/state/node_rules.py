@@ -1,0 +1,74 @@
+"""What a Pod spec says about Node objects: tolerations, ``nodeSelector`` and node affinity.
+
+The rules compare by content, so all Pods with equal rules share masks and topology domains.
+"""
+
+from collections.abc import Mapping
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from kubesim.scheduler.state.node_selector import (
+    LabelledRows,
+    Term,
+    compile_labels,
+    compile_term,
+    compile_terms,
+    requirements_match,
+    requirements_match_rows,
+    term_matches,
+    term_matches_rows,
+)
+from kubesim.scheduler.state.toleration import as_signature
+
+REQUIRED, PREFERRED = "requiredDuringSchedulingIgnoredDuringExecution", "preferredDuringSchedulingIgnoredDuringExecution"
+Preferred = tuple[tuple[int, Term], ...]
+
+
+class Required(NamedTuple):
+    """The labels of ``nodeSelector``, and the ORed terms of required node affinity (None without any)."""
+
+    labels: Term
+    terms: tuple[Term, ...] | None
+
+    def match(self, labels: Mapping[str, str], name: str) -> bool:
+        """Whether one node satisfies both."""
+        if not requirements_match(self.labels, labels, name):
+            return False
+        return self.terms is None or any(term_matches(term, labels, name) for term in self.terms)
+
+    def match_rows(self, table: LabelledRows, rows: Any) -> Any:
+        """``match`` for many rows: a bool array."""
+        matched = requirements_match_rows(self.labels, table, rows)
+        if self.terms is not None:
+            any_term = np.zeros(len(matched), bool)
+            for term in self.terms:
+                any_term |= term_matches_rows(term, table, rows)
+            matched &= any_term
+        return matched
+
+
+class NodeRules(NamedTuple):
+    """One spec's rules. ``names_nodes``: a required term selects by node name, as in every Pod of a DaemonSet."""
+
+    tolerations: tuple[tuple[str, str, str, str], ...]
+    required: Required
+    preferred: Preferred
+    names_nodes: bool
+
+
+NO_RULES = NodeRules((), Required((), None), (), False)
+
+
+def rules_of(tolerations: Any, node_selector: Mapping[str, str] | None, node_affinity: Mapping[str, Any] | None) -> NodeRules:
+    """Compile these three fields of a spec; each may be None."""
+    terms = compile_terms((node_affinity or {}).get(REQUIRED))
+    names_nodes = any(requirement.is_field for term in terms or () for requirement in term)
+    required = Required(compile_labels(node_selector), terms)
+    return NodeRules(as_signature(tolerations or ()), required, preferred_of(node_affinity or {}), names_nodes)
+
+
+def preferred_of(node_affinity: Mapping[str, Any]) -> Preferred:
+    """(weight, term) of each preference that has a weight and a requirement."""
+    terms = [(term.get("weight") or 0, compile_term(term.get("preference") or {})) for term in node_affinity.get(PREFERRED) or ()]
+    return tuple([(weight, term) for weight, term in terms if weight and term])

@@ -1,0 +1,154 @@
+"""What the scheduler knows of a Pod: facts of its spec, shared by every Pod of one template, and the Pod itself.
+
+Facts are cached by the identity of the spec's parts. Input is interned at the public boundary, so equal parts are identical, also when
+each Pod has a spec of its own around them.
+"""
+
+from collections.abc import Mapping
+from typing import Any
+
+from kubesim._core.scheduler.placement import Demand
+from kubesim._core.scheduler.pods import Facts, identity_key
+from kubesim._core.scheduler.pods import PodInfo as PodInfo  # noqa: PLC0414 - plugins import it from here
+from kubesim.api.memo import make_room
+from kubesim.scheduler.state.affinity_terms import NO_TERMS, carried_terms, has_pod_terms
+from kubesim.scheduler.state.node_rules import NO_RULES, NodeRules, rules_of
+from kubesim.scheduler.state.pod_index import AffinityTerm
+from kubesim.scheduler.state.requests import PodRequests, is_sidecar, requests_of
+from kubesim.types import Object
+
+PortKey = tuple[str, str, int]  # (ip, protocol, port)
+
+DEFAULT_SCHEDULER_NAME = "default-scheduler"
+ANY_ADDRESS = "0.0.0.0"
+NO_LABELS: Mapping[str, str] = {}
+FACTS_MAX = 16384
+NEVER_ATTACHED = frozenset(("configMap", "downwardAPI", "emptyDir", "hostPath", "projected", "secret"))
+# Features: what makes a built-in plugin relevant to a Pod. ``Framework.features`` adds those that do not follow from the template.
+HOST_PORTS, STORAGE, DEVICES, SPREAD, POD_TERMS, IMAGES, NODE_NAME = (1 << bit for bit in range(7))
+TERMINAL_PHASES = ("Succeeded", "Failed")
+# What any plugin may read of a spec. hostname, volumes of ConfigMaps and the like differ between Pods without a difference here.
+PARTS = (
+    "containers",
+    "initContainers",
+    "overhead",
+    "resources",
+    "tolerations",
+    "affinity",
+    "nodeSelector",
+    "schedulingGates",
+    "topologySpreadConstraints",
+    "volumes",
+    "resourceClaims",
+    "schedulingGroup",
+)
+
+ASKING = PARTS[:4]  # what the Pod asks for; a Pod of a DaemonSet has an affinity of its own, one of a StatefulSet volumes
+SCALARS = ("priority", "preemptionPolicy", "schedulerName", "hostNetwork")
+_NO_TERMS_YET = ("", NO_TERMS)
+
+
+class PodFacts(Facts):
+    """What follows from a Pod's spec alone. ``like``: the facts of another spec, which asks for the same."""
+
+    __slots__ = ()
+
+    def __init__(self, spec: Object, like: "PodFacts | None" = None, node_rules: NodeRules | None = None) -> None:
+        self.spec = spec
+        self.like = like
+        self.requests: PodRequests = requests_of(spec) if like is None else like.requests
+        self.host_ports: tuple[PortKey, ...] = host_ports(spec) if like is None else like.host_ports
+        self.priority: int = spec.get("priority") or 0
+        self.preemption_policy: str = spec.get("preemptionPolicy") or "PreemptLowerPriority"
+        self.scheduler_name: str = spec.get("schedulerName") or DEFAULT_SCHEDULER_NAME
+        self.node_rules = node_rules or rules_of(*_rule_parts(spec))
+        gates, group, volumes = spec.get("schedulingGates"), spec.get("schedulingGroup"), spec.get("volumes")
+        self.gates: tuple[str, ...] = tuple(gate["name"] for gate in gates) if gates else ()
+        self.group: str = (group and group.get("podGroupName")) or ""
+        self.demand: Demand | None = None  # set by the node table, whose columns it speaks of
+        self.volume_count = sum(map(NEVER_ATTACHED.isdisjoint, volumes)) if volumes else 0  # those that a driver may have to attach
+        self.features = (HOST_PORTS if self.host_ports else 0) | (DEVICES if spec.get("resourceClaims") else 0)
+        self.claims: tuple[str, ...] = ()
+        self.has_claims = False
+        if volumes and self.volume_count:
+            self.features |= STORAGE
+            self.claims = tuple(v["persistentVolumeClaim"]["claimName"] for v in volumes if "persistentVolumeClaim" in v)
+            self.has_claims = bool(self.claims) or any("ephemeral" in v for v in volumes)
+        self.has_pod_terms = "affinity" in spec and has_pod_terms(spec)
+        self.features |= (POD_TERMS if self.has_pod_terms else 0) | (SPREAD if spec.get("topologySpreadConstraints") else 0)
+        self.cached_terms = _NO_TERMS_YET  # of the last namespace
+
+    def terms(self, namespace: str) -> tuple[AffinityTerm, ...]:
+        """The Pod's affinity terms when it is in this namespace."""
+        if self.has_pod_terms and self.cached_terms[0] != namespace:
+            self.cached_terms = (namespace, carried_terms(self.spec, namespace))
+        return self.cached_terms[1]
+
+    def __repr__(self) -> str:
+        return f"<PodFacts {self.requests.real}>"
+
+
+class FactsMemo:
+    """Facts by the identity of a spec's parts; at most ``FACTS_MAX``, the oldest go first."""
+
+    __slots__ = ("_by_asking", "_by_parts", "_by_spec", "_rules")
+
+    def __init__(self) -> None:
+        self._by_spec: dict[int, PodFacts] = {}  # facts hold their spec, so these ids stay valid
+        self._by_parts: dict[object, PodFacts] = {}
+        self._by_asking: dict[object, PodFacts] = {}
+        self._rules: dict[tuple[int, ...], tuple[NodeRules, object]] = {}
+
+    def facts(self, spec: Object) -> PodFacts:
+        """The facts of a spec; O(1) when its parts were seen before."""
+        facts = self._by_spec.get(id(spec))
+        if facts is not None:
+            return facts
+        key = identity_key(spec, PARTS, SCALARS)
+        facts = self._by_parts.get(key)
+        if facts is None:
+            if len(self._by_parts) >= FACTS_MAX:
+                for entries in (self._by_spec, self._by_parts, self._by_asking):
+                    make_room(entries, FACTS_MAX)
+            asking = identity_key(spec, ASKING, ())
+            facts = self._by_spec[id(spec)] = self._by_parts[key] = PodFacts(spec, self._by_asking.get(asking), self._node_rules(spec))
+            self._by_asking.setdefault(asking, facts)
+        return facts
+
+    def _node_rules(self, spec: Object) -> NodeRules:
+        parts = _rule_parts(spec)
+        if not any(parts):
+            return NO_RULES
+        key = tuple(map(id, parts))
+        if key not in self._rules:
+            make_room(self._rules, FACTS_MAX)
+            self._rules[key] = (rules_of(*parts), parts)
+        return self._rules[key][0]
+
+    def info(self, obj: Object) -> PodInfo:
+        """A Pod object with its facts."""
+        return PodInfo(obj, self.facts(obj["spec"]))
+
+
+def _rule_parts(spec: Object) -> tuple[Any, Any, Any]:
+    affinity = spec.get("affinity")
+    return spec.get("tolerations"), spec.get("nodeSelector"), affinity.get("nodeAffinity") if affinity else None
+
+
+def is_terminal(obj: Object) -> bool:
+    """Whether the Pod's containers have all stopped for good."""
+    return (obj.get("status") or {}).get("phase") in TERMINAL_PHASES
+
+
+def host_ports(spec: Mapping[str, Any]) -> tuple[PortKey, ...]:
+    """The host ports of containers and sidecars; plain init containers do not count."""
+    found: dict[PortKey, None] = {}
+    containers = spec.get("containers") or ()
+    if spec.get("initContainers"):
+        containers = [*containers, *filter(is_sidecar, spec["initContainers"])]
+    for container in containers:
+        for port in container.get("ports") or ():
+            number = port.get("hostPort") or 0
+            if number > 0:
+                found[(port.get("hostIP") or ANY_ADDRESS, port.get("protocol") or "TCP", number)] = None
+    return tuple(found)

@@ -1,0 +1,83 @@
+"""Topology spread constraints as compiled steps, and which nodes count for a constraint.
+
+Dimension key: N rows. Upstream: plugins/podtopologyspread/common.go (matchNodeInclusionPolicies).
+"""
+
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from kubesim._core.scheduler.counts import Counts, Topology
+from kubesim._core.scheduler.scan import Step
+from kubesim._core.scheduler.steps import Evenness, Skew
+from kubesim.scheduler.state.domains import Domains
+from kubesim.scheduler.state.node_table import NodeTable
+from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.state.spread_constraints import Constraint
+from kubesim.scheduler.state.toleration import NO_EXECUTE, NO_SCHEDULE, first_untolerated
+
+HOSTNAME = "kubernetes.io/hostname"
+
+
+class Counted(NamedTuple):
+    """The hard or the soft constraints of a Pod, the Pods that each counts, and the keys that a node needs to count at all."""
+
+    constraints: tuple[Constraint, ...] = ()
+    counters: tuple[Counts, ...] = ()
+    keys: tuple[str, ...] = ()
+
+
+def with_keys_N(table: NodeTable, keys: tuple[str, ...]) -> Any:
+    """The nodes that have all these labels: bool (row_count,)."""
+    found_N = table.named_N(None)
+    for key in keys:
+        found_N &= table.take(table.label_column(key).ids_N, None) != 0
+    return found_N
+
+
+def eligible_N(table: NodeTable, constraint: Constraint, keys: tuple[str, ...], pod: PodInfo) -> Any:
+    """The nodes that have all keys and that the constraint's inclusion policies admit: bool (row_count,)."""
+    found_N = with_keys_N(table, keys)
+    if constraint.honors_affinity:
+        found_N &= pod.facts.node_rules.required.match_rows(table, None)
+    if constraint.honors_taints:
+        tolerations = pod.facts.spec.get("tolerations") or ()
+        fine = [first_untolerated(taints, tolerations, (NO_SCHEDULE, NO_EXECUTE)) is None for taints in table.taint_sets]
+        found_N &= np.array(fine, bool)[table.taint_set_N[: table.row_count]]
+    return found_N
+
+
+def filter_steps(hard: Counted, pod: PodInfo, domains: Domains) -> list[Step]:
+    """One step per hard constraint."""
+    return [
+        Skew(counter, _topology(each, hard.keys, pod, domains), each.max_skew - each.is_self_matched, each.domain_count_min)
+        for each, counter in zip(hard.constraints, hard.counters)
+    ]
+
+
+def score_step(soft: Counted, pod: PodInfo, domains: Domains, weight: int) -> Step:
+    """One step for all soft constraints."""
+    terms = []
+    for each, counter in zip(soft.constraints, soft.counters):
+        if each.key == HOSTNAME:
+            terms.append((counter, domains.cached(_per_node, _per_node, domains), each.max_skew - 1))
+        elif soft.keys or len(domains.table.label_column(each.key).values) > 1:  # else no node ever had the key
+            terms.append((counter, _topology(each, soft.keys, pod, domains), each.max_skew - 1))
+    return Evenness(weight, terms, bool(soft.keys))
+
+
+def _per_node(domains: Domains) -> Topology:
+    """Scoring counts each node's own Pods for the host name, whatever the label's value."""
+    return domains.build(HOSTNAME, np.arange(domains.table.capacity))
+
+
+def _topology(constraint: Constraint, keys: tuple[str, ...], pod: PodInfo, domains: Domains) -> Topology:
+    rules = pod.facts.node_rules
+    key = (_build, constraint.key, keys, constraint.honors_affinity and rules.required, constraint.honors_taints and rules.tolerations)
+    return domains.cached(key, _build, constraint, keys, pod, domains)
+
+
+def _build(constraint: Constraint, keys: tuple[str, ...], pod: PodInfo, domains: Domains) -> Topology:
+    column = domains.table.label_column(constraint.key)
+    ids_N = np.where(column.ids_N == column.values.find(""), 0, column.ids_N)  # a node without the label is in the domain ""
+    return domains.build(constraint.key, ids_N, eligible_N(domains.table, constraint, keys, pod))

@@ -1,0 +1,7 @@
+"""Run one workload on several variants of a cluster."""
+
+from functools import partial
+
+from kubesim._moved import forward
+
+__getattr__ = partial(forward, "kubesim.studies.compare.run")

@@ -1,0 +1,140 @@
+"""``compare``: one workload on several variants of a cluster, with the same seeds."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from kubesim.cluster.config import ClusterConfig, Duration
+from kubesim.results import folder as folders
+from kubesim.studies.compare.comparison import Comparison
+from kubesim.studies.compare.report import details_of
+from kubesim.studies.sweep.executors import ExecutorSpec
+from kubesim.studies.sweep.grid import Seeds, seed_list
+from kubesim.studies.sweep.run import OnProgress, run_sweep
+from kubesim.studies.workload import Workload, read_workload
+from kubesim.types import Object
+from kubesim.workload.traces.options import Pairs
+
+VARIANTS_MAX = 32
+OWNERS_MAX = 200  # those with the most jobs are compared
+ADAPTIVE = 0  # percentageOfNodesToScore when a configuration leaves it out
+
+
+def compare(
+    variants: Mapping[str, Mapping[str, Any]],
+    *,
+    trace: Any = None,
+    manifests: Any = None,
+    snapshot: Any = None,
+    reschedule: bool = False,
+    pods: int = 0,
+    trace_format: str | None = None,
+    columns: Pairs = (),
+    machine: Pairs = (),
+    window: str | Sequence[Any] | None = None,
+    load: float = 1,
+    limit: int | None = None,
+    saturate: float | None = None,
+    faults: str | Path | None = None,
+    until: Duration | None = None,
+    recursive: bool = False,
+    create_namespaces: bool = False,
+    mode: str = "auto",
+    seeds: Seeds = 5,
+    executor: ExecutorSpec = None,
+    output: str | Path | None = None,
+    table_format: str = "csv",
+    progress: bool | OnProgress = True,
+    **options: Any,
+) -> Comparison:
+    """Run a workload on each variant with each seed, and compare the others with the first variant.
+
+    Args:
+        variants: Name to arguments of ``Cluster``, usually ``scheduler_config``, ``scheduler_plugins`` or ``nodes``; with a trace also
+            ``queue``, ``quotas``, ``borrowing`` and ``policy``, as in ``replay``.
+        trace: A trace, as in ``replay``.
+        manifests: What ``Cluster.apply`` takes.
+        snapshot: A dump, as ``Cluster.from_snapshot`` takes it. A variant's nodes are added to its own.
+        reschedule: Place the dump's Pods again; a variant's nodes then replace the dump's. Implied when a dump is all there is.
+        pods: Generate Deployments with this many Pods.
+        trace_format: As in ``replay``.
+        columns: As in ``replay``.
+        machine: As in ``replay``; by default the size of the first variant's nodes.
+        window: As in ``replay``.
+        load: As in ``replay``.
+        limit: As in ``replay``.
+        saturate: As in ``replay``.
+        faults: A FaultScenario file.
+        until: Stop each run after this virtual time instead of when nothing more happens.
+        recursive: Also read the subfolders of a folder of manifests.
+        create_namespaces: Create the namespaces that the manifests use but do not define.
+        mode: As in ``replay``; the columns ``mode`` and ``mode_reason`` of ``runs`` say which ran.
+        seeds: As in ``sweep``.
+        executor: As in ``sweep``.
+        output: As in ``sweep``; it also gets the tables ``runs`` and ``comparison``.
+        table_format: "csv" or "parquet".
+        progress: As in ``sweep``.
+        options: Arguments of ``Cluster`` that all variants share.
+
+    Raises:
+        ValueError: For bad input in any variant, before any run starts.
+    """
+    if not isinstance(variants, Mapping) or not 2 <= len(variants) <= VARIANTS_MAX:
+        raise ValueError(f"expected 2 to {VARIANTS_MAX} variants, as a dict from name to arguments of Cluster")
+    if trace is None and not (manifests or pods or snapshot):
+        raise ValueError("there is no workload; expected a trace, manifests, a dump or a number of Pods")
+    folders.check_format(table_format)
+    seeds = seed_list(seeds)
+    inputs: dict[str, Any] = {"pods": pods, "limit": limit, "saturate": saturate, "faults": faults, "until": until}
+    reading: dict[str, Any] = {"trace_format": trace_format, "columns": columns, "machine": machine, "window": window, "load": load}
+    inputs |= {"recursive": recursive, "create_namespaces": create_namespaces, "mode": mode, "nodes": _target(variants, options)}
+    workload = read_workload(trace, manifests, snapshot, reschedule, **inputs, **reading)
+    configs = _checked(workload, variants, options, seeds[0])
+    function = partial(_run, workload, next(iter(configs.values())).all_nodes, seeds[0])
+    comparison = Comparison(run_sweep(function, {"variant": configs}, seeds, executor, output, progress))
+    if output is not None:
+        saved = Comparison.load(output)  # with the seeds of earlier calls too
+        folders.write_tables(Path(output), saved.tables, table_format)
+    return comparison
+
+
+def _target(variants: Mapping[str, Any], shared: Mapping[str, Any]) -> Any:
+    """The nodes to read a trace for: its own if a variant runs on those, and else the first variant's."""
+    given = [{**shared, **options}.get("nodes") for options in variants.values() if isinstance(options, Mapping)]
+    return next((nodes for nodes in given if nodes is None or isinstance(nodes, int)), given[0] if given else None)
+
+
+def _checked(workload: Workload, variants: Mapping[str, Any], shared: Mapping[str, Any], seed: int) -> dict[str, ClusterConfig]:
+    """Read each variant's files and build its cluster once, so that every mistake shows now."""
+    configs = {}
+    for name, options in variants.items():
+        try:
+            if not isinstance(options, Mapping) or "seed" in {**shared, **options}:
+                raise ValueError("expected a dict of arguments of Cluster, without a seed")
+            configs[str(name)] = workload.configure({**shared, **options})
+            workload.start(configs[str(name)], seed, next(iter(configs.values())).all_nodes)
+        except ValueError as error:
+            raise ValueError(f"variant {name}: {error}") from error
+    return _with_equal_sampling(configs, [str(name) for name in variants if {**shared, **variants[name]}.get("scheduler_config")])
+
+
+def _with_equal_sampling(configs: dict[str, Any], configured: Sequence[str]) -> dict[str, ClusterConfig]:
+    """Give the variants without a scheduler configuration the node sampling of those with one, if that is upstream's default.
+
+    Without a configuration kubesim scores every node. Above 100 nodes, that difference would pass for an effect of the policy.
+    """
+    if not any(configs[name].scheduler.percentage == ADAPTIVE for name in configured):
+        return configs
+    return {
+        name: config if name in configured else replace(config, scheduler=replace(config.scheduler, percentage=ADAPTIVE))
+        for name, config in configs.items()
+    }
+
+
+def _run(workload: Workload, reference_nodes: Sequence[Object], first_seed: int, variant: ClusterConfig, seed: int) -> dict[str, Any]:
+    results = workload.start(variant, seed, reference_nodes).finish()
+    modes = {"mode": results.mode, "mode_reason": results.mode_reason}
+    extras = {"warnings": results.warnings, "details": details_of(results) if seed == first_seed else None}
+    return {**results.metrics, **modes, **extras, **({"owners": results.owners[:OWNERS_MAX]} if len(results.owners) else {})}

@@ -1,0 +1,1 @@
+"""Direct mode: the scheduler and a clock, without an apiserver or kubelets."""

@@ -1,0 +1,127 @@
+"""Direct mode: replay a trace on the scheduler, its queue and a clock, without an apiserver or kubelets."""
+
+from collections.abc import Callable, Iterable
+from hashlib import blake2b
+
+from kubesim._core.replay.attempts import DirectPods
+from kubesim.api.meta import name_of
+from kubesim.cluster.config import ClusterConfig
+from kubesim.drive import virtual
+from kubesim.kernel.loop import Kernel
+from kubesim.kernel.time import MILLISECOND
+from kubesim.kubelet.config import KubeletConfig
+from kubesim.kubelet.doors.cni import NODE_COUNT_MAX
+from kubesim.kubelet.registration import complete_node, with_identity
+from kubesim.observe.recorder import NodeState, traits
+from kubesim.results import Results
+from kubesim.results.attempts import Attempts
+from kubesim.results.tabulate import tabulate_replay, with_scaling
+from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.studies.replay.direct.autoscaling import DirectEnvironment
+from kubesim.studies.replay.direct.scheduler import DirectScheduler
+from kubesim.studies.replay.player import TIMEOUT_NS, Player
+from kubesim.studies.replay.stalled import Stalled
+from kubesim.studies.replay.trace_pods import TracePods
+from kubesim.studies.variant import with_share_resource
+from kubesim.types import Object
+from kubesim.workload.traces.reading import Trace
+
+LATENCY_NS = MILLISECOND  # a cluster's default, of every watch
+BOOT_NS = 11 * MILLISECOND  # after which a cluster is idle; it matters, because back-offs end on whole seconds
+KUBELET = KubeletConfig()
+
+
+class DirectPlayer(DirectPods, Player):
+    """Gives each Pod the node and the times that it gets in a cluster. ``modes.cluster_reason`` says for which inputs."""
+
+    @virtual.POSTPONEMENT.during_call()
+    def __init__(self, config: ClusterConfig, trace: Trace) -> None:
+        kernel = Kernel(config.seed, config.start_ns)
+        origin_ns = config.start_ns + (BOOT_NS if config.nodes else BOOT_NS - LATENCY_NS)
+        self.pods = TracePods(trace, origin_ns)
+        self._scheduler = DirectScheduler(kernel, config, self, trace, self.pods)
+        self.watcher = self._scheduler.watcher
+        kernel.run_due(origin_ns)
+        DirectPods.__init__(self, kernel, trace, self.pods.duration_ns_J, self.pods.deadline_ns_J, self.pods.endless, LATENCY_NS)
+        self._nodes: dict[str, list[NodeState]] = {name: [] for name in sorted(map(name_of, config.nodes))}  # as a cluster lists them
+        self.node_numbers = {name: number for number, name in enumerate(self._nodes)}
+        is_read = bool(config.scheduler_plugins) or any("beta.kubernetes.io" in repr(template.spec) for template in trace.templates)
+        for node in config.nodes:
+            self.engine.add_node(self._store_node(node, is_read))
+        self._scheduler.begin()
+        self.autoscaler = None if config.autoscaler is None else DirectEnvironment(self, config, self._stored_nodes()).autoscaler
+        self._stalled = None if self.autoscaler is None else Stalled(self, self.autoscaler)
+
+    @property
+    def scheduler(self) -> DirectScheduler:
+        """The scheduler."""
+        return self._scheduler
+
+    @property
+    def digest(self) -> str:
+        """A hash of the times, nodes and states of all attempts, as 32 hexadecimal digits."""
+        digest = blake2b("\n".join(self._nodes).encode(), digest_size=16)
+        for column_A in self.columns():
+            digest.update(column_A.astype("<i8"))
+        return digest.hexdigest()
+
+    def run(self, until_ns: int | None = None, progress: Callable[[], object] | None = None) -> None:
+        """Run until a time on the trace's clock, or else to the end."""
+        self._prepare_run(until_ns)
+        if until_ns is not None:
+            virtual.run(self.kernel, self.origin_ns + until_ns, progress=progress)
+        elif not self.done:
+            virtual.run(self.kernel, self.origin_ns + TIMEOUT_NS, progress=progress, until_quiet=True)
+
+    @virtual.POSTPONEMENT.during_call()
+    def results(self, warnings: Iterable[object] = ()) -> Results:
+        """Return the run so far."""
+        *columns, shared_gpu_A = self.columns() if self.done else self.columns().copy()
+        attempts = Attempts._make((*columns, list(self._scheduler.wait_reasons), shared_gpu_A))
+        if self.autoscaler is None or self._stalled is None:
+            return tabulate_replay(self.trace, attempts, self._nodes, self.now_ns, warnings)
+        history, notes = self.autoscaler.history, [*warnings, *self.autoscaler.warnings, *self._stalled.warnings()]
+        return with_scaling(tabulate_replay(self.trace, attempts, history.billed(self._nodes, self.origin_ns), self.now_ns, notes), history)
+
+    def pods_of_node(self, node_name: str) -> list[int]:
+        """Return the Pods on a node, or for "" those without one."""
+        if not node_name:
+            return self.pods_on(-1)
+        row = self.engine.table.find(node_name)  # the scheduler assumes a Pod before it is bound
+        return self.pods_on(self.node_numbers[node_name], self.engine.table.pods[row] if row >= 0 else None)
+
+    def _pod_of(self, info: PodInfo) -> int | None:
+        return self.attempt(info.uid).pod
+
+    # ---- nodes ---------------------------------------------------------------------------------------------------------------
+
+    def _stored(self, name: str) -> Object | None:
+        return self._nodes[name][-1].node if name in self._nodes else None
+
+    def _stored_nodes(self) -> list[Object]:
+        return list(filter(None, map(self._stored, self._nodes)))
+
+    def _store_node(self, node: Object, is_read: bool = True) -> Object:
+        """Record a node. ``is_read``: a plugin or a selector may read what a kubelet adds to it."""
+        name = node["metadata"]["name"]
+        number = self.node_numbers.setdefault(name, len(self.node_numbers))
+        if is_read:
+            node = complete_node(node, number % NODE_COUNT_MAX, KUBELET.node_capacity, KUBELET.version, self.kernel.now_ns)
+        self._nodes.setdefault(name, []).append(NodeState(self.now_ns, node, True))
+        return node
+
+    def set_node(self, node: Object) -> None:
+        """Add a node, or replace its labels, taints and ``unschedulable``."""
+        name = node["metadata"]["name"]
+        if (old := self._stored(name)) is None:
+            new = self._store_node(with_share_resource(node))
+        else:
+            named = with_identity(node, self.node_numbers[name] % NODE_COUNT_MAX)
+            new, states = {**named, "status": old["status"]}, self._nodes[name]
+            is_same = traits(old) in (traits(new), traits({**node, "status": old["status"]}))  # then a cluster records no change
+            states.append(NodeState(states.pop().time_ns if is_same else self.now_ns, new, True))
+        self.kernel.after(LATENCY_NS, self._scheduler.node_changed, old, new)
+
+    def _remove_node(self, name: str) -> None:
+        self.kernel.after(LATENCY_NS, self._scheduler.node_changed, self._stored(name), None)
+        self._nodes[name].append(NodeState(self.now_ns, None, False))

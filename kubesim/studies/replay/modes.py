@@ -1,0 +1,83 @@
+"""Whether a replay runs directly on the scheduler or needs a cluster."""
+
+from collections.abc import Iterator
+
+from kubesim.cluster.config import ClusterConfig
+from kubesim.scheduler import Plugin
+from kubesim.scheduler.state.pod_facts import DEFAULT_SCHEDULER_NAME
+from kubesim.studies.replay.direct.player import LATENCY_NS
+from kubesim.studies.replay.gpu_devices import GpuDevices
+from kubesim.studies.variant import InstantModel
+from kubesim.types import Object
+from kubesim.workload.nodes import not_ready_warnings
+from kubesim.workload.traces.trace import IMAGE, NEVER, OWNER_ANNOTATION, RUN_FOR, Trace
+
+AUTO, DIRECT, CLUSTER = MODES = ("auto", "direct", "cluster")
+# What only the scheduler reads of a Pod that is given as an object.
+SPEC_FIELDS = frozenset((
+    "affinity", "containers", "nodeSelector", "preemptionPolicy", "priority", "priorityClassName", "restartPolicy", "schedulerName",
+    "terminationGracePeriodSeconds", "tolerations", "topologySpreadConstraints",
+))  # fmt: skip
+CONTAINER_FIELDS = frozenset(("name", "image", "resources", "ports"))
+METADATA_FIELDS = frozenset(("name", "namespace", "labels", "annotations"))
+
+
+def choose_mode(mode: str, need: str) -> tuple[str, str]:
+    """Return the mode that runs and why, given what needs a cluster ("" for nothing). Raises ValueError if ``mode`` cannot be honoured."""
+    if mode not in MODES:
+        raise ValueError(f"mode is {mode!r}; expected one of {', '.join(MODES)}")
+    if mode == DIRECT and need:
+        raise ValueError(f"mode is direct, but a cluster is needed for {need}; expected mode auto or cluster")
+    if mode != AUTO:
+        return mode, "it was requested"
+    return (CLUSTER, f"a cluster is needed for {need}") if need else (DIRECT, "nothing needs a cluster")
+
+
+def cluster_needs(config: ClusterConfig, trace: Trace) -> Iterator[str]:
+    """Yield the parts of a configuration and a trace that direct mode does not model."""
+    needs = {
+        "a kubelet model": not isinstance(config.model, InstantModel) or config.kubelet is not None,
+        "control_planes and etcd_members": config.is_spread,
+        "watch_latency": config.watch_latency_ns != LATENCY_NS,
+        "shuffle_ties": config.shuffle_ties,
+        "debug": config.debug,
+        "record": not config.record,
+        "scheduler extenders": config.scheduler is not None and config.scheduler.extenders,
+        "an autoscaler with Pods that are given as objects": config.autoscaler is not None and trace.objects is not None,
+        "nodes that are given as unhealthy": not_ready_warnings(config.nodes),
+    }
+    yield from (need for need, applies in needs.items() if applies)
+    for plugin in config.scheduler_plugins:
+        if _sends_requests(plugin):
+            yield f"the plugin {plugin.name}, which may send requests"
+        if "permit" in plugin.extends and trace.gang_J.any():
+            yield f"gangs with the Permit plugin {plugin.name}"
+    for pod, duration_ns in zip(trace.objects or (), trace.duration_ns_J):
+        if field := next(_unmodelled(pod, duration_ns == NEVER), ""):
+            yield f"{field} of the Pod {pod['metadata'].get('name')}"
+
+
+def _sends_requests(plugin: type[Plugin]) -> bool:
+    return not plugin.extends.isdisjoint(("preBind", "postFilter")) or ("bind" in plugin.extends and plugin.bind is not GpuDevices.bind)
+
+
+def _unmodelled(pod: Object, is_endless: bool) -> Iterator[str]:
+    """The fields of a Pod that other components than the scheduler act on."""
+    metadata, spec = pod["metadata"], pod["spec"]
+    yield from (f"metadata.{field}" for field in metadata if field not in METADATA_FIELDS)
+    yield from (f"spec.{field}" for field in spec if field not in SPEC_FIELDS)
+    known = (OWNER_ANNOTATION,) if is_endless else (OWNER_ANNOTATION, RUN_FOR)
+    yield from (f"the annotation {key}" for key in metadata.get("annotations") or () if key.startswith("kubesim.dev/") and key not in known)
+    for container in spec.get("containers") or ():
+        yield from (f"the container's {field}" for field in container if field not in CONTAINER_FIELDS)
+        resources = container.get("resources") or {}
+        if not (resources.get("limits") or {}).keys() <= (resources.get("requests") or {}).keys():
+            yield "a limit without a request"
+    applies = {
+        "the containers": [container.get("image") for container in spec.get("containers") or ()] != [IMAGE],
+        "spec.restartPolicy": (spec.get("restartPolicy", "Always") == "Always") != is_endless,
+        "spec.terminationGracePeriodSeconds": spec.get("terminationGracePeriodSeconds") != 0,
+        "spec.schedulerName": spec.get("schedulerName", DEFAULT_SCHEDULER_NAME) != DEFAULT_SCHEDULER_NAME,
+        "tolerationSeconds": any("tolerationSeconds" in each for each in spec.get("tolerations") or ()),
+    }
+    yield from (field for field, is_set in applies.items() if is_set)

@@ -1,0 +1,86 @@
+"""``replay``: run a trace of Pods on a list of nodes."""
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from kubesim.cluster.config import Duration
+from kubesim.collector import POSTPONEMENT
+from kubesim.results import Results
+from kubesim.studies.replay.batch.quotas import QuotaSource
+from kubesim.studies.replay.batch.waiting import Order
+from kubesim.studies.replay.decisions import Policy
+from kubesim.studies.replay.dispatch import BatchQueue
+from kubesim.studies.workload import read_workload
+from kubesim.workload.traces.csv_rows import Source
+from kubesim.workload.traces.options import Pairs
+from kubesim.workload.traces.reading import Trace
+
+if TYPE_CHECKING:  # slow to import, and a direct replay does not need it
+    from kubesim.cluster.cluster import Cluster
+else:
+    Cluster = Any  # so that typing.get_type_hints resolves the arguments
+
+
+@POSTPONEMENT.during_creation()
+def replay(
+    trace: Trace | Source,
+    nodes: Any = None,
+    seed: int = 0,
+    *,
+    trace_format: str | None = None,
+    columns: Pairs = (),
+    machine: Pairs = (),
+    window: str | Sequence[Any] | None = None,
+    load: float = 1,
+    limit: int | None = None,
+    saturate: float | None = None,
+    faults: str | Path | None = None,
+    until: Duration | None = None,
+    mode: str = "auto",
+    queue: str | Order | BatchQueue = "kubernetes",
+    quotas: QuotaSource | None = None,
+    borrowing: bool = False,
+    policy: Policy | None = None,
+    progress: Callable[[Cluster], object] | None = None,
+    **options: Any,
+) -> Results:
+    """Submit each Pod at its arrival, and run it for its duration once it has a node.
+
+    Args:
+        trace: A file or folder in a known format, a DataFrame, dicts or arrays by column name, or a ``Trace``.
+        nodes: As for ``Cluster``. If the trace has nodes, they are the default, and a number takes that many of them.
+        seed: Decides ties between nodes, and the order of Pods with ``saturate``.
+        trace_format: Such as "swf" or "table"; by default it is recognised.
+        columns: For any other table, the header and unit of each field: ``{"arrival": "submitted:ms", "ignore": ["gpus_used"]}``.
+        machine: For amounts that are fractions of a machine, its size: ``{"cpu": 64, "memory": "256Gi"}``. By default the nodes' size.
+        window: Replay only the jobs that arrive from one time until before another: ``"2d..3d"``, or a pair. Its start becomes time 0.
+        load: Divide arrival times by this.
+        limit: Replay only the jobs that hold the first so many Pods.
+        saturate: Ignore the trace's times, and submit its Pods in random order until they request this percentage of the cluster.
+        faults: A FaultScenario file.
+        until: Stop after this virtual time instead of when nothing more happens.
+        mode: ``"direct"`` runs only the scheduler, its queue and a clock, and ``"cluster"`` a whole cluster, with equal results.
+            ``"auto"`` is direct unless something needs a cluster. ``Results.mode`` and ``mode_reason`` say which ran, and why.
+        queue: ``"kubernetes"`` gives each job to the scheduler on arrival. ``"fifo"`` and ``"backfill"`` hold jobs in a batch queue; so
+            does a function from a ``Job`` to its sort key, or a ``BatchQueue``.
+        quotas: A file or dict from owner to nominal quota: ``{"team-a": {"cpu": 64, "gpu": 8}}``. ``"*"`` is each other owner.
+        borrowing: Let an owner exceed its quota by what the others leave idle.
+        policy: A function from a ``Decision`` to the row of a feasible node, or None to leave that Pod to the scheduler.
+        progress: Called with the cluster from time to time, so it needs one.
+        options: Other arguments of ``Cluster``, such as ``scheduler_config``, ``scheduler_plugins`` and ``tie_break``.
+
+    Raises:
+        ValueError: For bad input, before the run starts.
+
+    Examples:
+        >>> pods = [{"arrival": 0, "duration": 60, "cpu": 8}] * 2
+        >>> round(replay(pods, nodes=1).metrics["makespan_seconds"])
+        120
+    """
+    reading: dict[str, Any] = {"trace_format": trace_format, "columns": columns, "machine": machine, "window": window, "load": load}
+    workload = read_workload(trace, limit=limit, saturate=saturate, faults=faults, until=until, mode=mode, nodes=nodes, **reading)
+    options |= {"queue": queue, "quotas": quotas, "borrowing": borrowing, "policy": policy}
+    run = workload.start(workload.configure({"nodes": nodes, **options}), seed, need="progress=" if progress else "")
+    return run.finish(None if progress is None or run.cluster is None else partial(progress, run.cluster))

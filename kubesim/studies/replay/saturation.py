@@ -1,0 +1,53 @@
+"""Turn a trace into an experiment that fills a cluster: its jobs in random order, none of which ends."""
+
+from collections import Counter
+from collections.abc import Sequence
+from typing import Any
+
+import numpy as np
+
+from kubesim.api.gpus import GPU, SHARE_RESOURCE, WHOLE, share_of
+from kubesim.api.resources import PODS, amounts_of
+from kubesim.kernel.rng import Stream
+from kubesim.kernel.time import SECOND
+from kubesim.observe.pod_outcome import amounts
+from kubesim.types import Object
+from kubesim.workload.traces.trace import NEVER, PODS_MAX, Trace
+
+
+def saturating(trace: Trace, nodes: Sequence[Object], percent: float, seed: int) -> Trace:
+    """Return the jobs in random order, repeated as needed and never finishing, until they request ``percent`` of the scarcest resource.
+
+    One percent arrives per second, so the time axis of the results reads as demand.
+    """
+    capacity: Counter[str] = Counter()
+    for node in nodes:
+        capacity.update(amounts(amounts_of(node["status"]["allocatable"])))
+    requests = _requests_per_job(trace)
+    demand = Counter({name: sum(amounts_J) for name, amounts_J in requests.items()})
+    scarcest = max(capacity, key=lambda name: demand[name] / capacity[name], default=PODS)
+    wanted = capacity[scarcest] * percent / 100
+    if not 0 < wanted * trace.pod_count <= PODS_MAX * demand[scarcest]:
+        raise ValueError(f"saturate is {percent:g} %; expected a positive percentage that 1 to {PODS_MAX:,} of these Pods reach")
+    stream, order, requested = Stream(seed, "trace/saturate"), list(range(trace.job_count)), 0
+    jobs: list[int] = []
+    arrivals_ns = []
+    while requested < wanted:
+        if len(jobs) % len(order) == 0:
+            stream.shuffle(order)
+        jobs.append(order[len(jobs) % len(order)])
+        requested += requests[scarcest][jobs[-1]]
+        arrivals_ns.append(100 * SECOND * requested // capacity[scarcest])
+    names = [f"{trace.job_name(job)}-{number // len(order) + 1}" for number, job in enumerate(jobs)]
+    drawn = trace.take(jobs, arrivals_ns, NEVER, names)
+    drawn.time_limit_ns_J = np.full(len(jobs), NEVER)
+    return drawn
+
+
+def _requests_per_job(trace: Trace) -> dict[str, list[int]]:
+    """By resource, with whole and shared GPUs as "gpu" in thousandths."""
+    columns: dict[str, Any] = dict(zip(trace.resources, trace.requests_PR.T))
+    shares_P = np.array([share_of(template.labels) for template in trace.templates], np.int64)[trace.template_P]
+    columns.pop(SHARE_RESOURCE, None)
+    columns |= {"gpu": columns.pop(GPU, 0) * WHOLE + shares_P, PODS: np.ones(trace.pod_count, np.int64)}
+    return {name: np.add.reduceat(amounts_P, trace.first_pod_J).tolist() for name, amounts_P in columns.items()}

@@ -1,0 +1,37 @@
+"""A seeded trace of any size, for trying a replay without a download."""
+
+import numpy as np
+
+from kubesim.workload.traces.reading import Trace, read_trace
+from kubesim.workload.traces.trace import PODS_MAX
+
+POOLS = ((16, 64), (32, 128), (64, 256), (96, 384))  # cores, GiB
+PODS_PER_NODE, POOL_NODES_MAX = 2000, 1250
+MEAN_SECONDS, MEAN_MILLICORES = 1800, 3000
+MEAN_LOAD, LOAD_SWING, WAVES = 0.9, 0.3, 4
+
+
+def generate_trace(pod_count: int, seed: int = 0) -> Trace:
+    """Return Pods with log-normal durations, requests that rarely repeat and some node selectors, and nodes of four sizes for them.
+
+    The offered load swings between 60 and 120 % of the cores, so a queue builds up and drains four times.
+
+    Raises:
+        ValueError: ``pod_count`` is not from 1 to 20 million.
+    """
+    if not 1 <= pod_count <= PODS_MAX:
+        raise ValueError(f"the number of Pods to generate is {pod_count}; expected 1 to {PODS_MAX:,}")
+    count = min(max(pod_count // (PODS_PER_NODE * len(POOLS)), 1), POOL_NODES_MAX)
+    nodes = [{"name": f"c{cores}", "cpu": cores, "memory_gib": size, "count": count, "labels": f"size=c{cores}"} for cores, size in POOLS]
+    random = np.random.RandomState([seed % 2**32, seed // 2**32 % 2**32])  # numpy keeps this generator's streams fixed
+    load_P = MEAN_LOAD + LOAD_SWING * np.sin(2 * np.pi * WAVES * np.arange(pod_count) / pod_count)
+    millicores = 1000 * count * sum(cores for cores, _ in POOLS)
+    gaps_P = random.exponential(MEAN_MILLICORES * MEAN_SECONDS / millicores / load_P)
+    pods = {
+        "arrival": (gaps_P.cumsum() - gaps_P[0]).round(3),
+        "duration": (1 + random.lognormal(np.log(MEAN_SECONDS) - 0.5, 1, pod_count)).round(3),
+        "cpu_milli": random.randint(100, 2 * MEAN_MILLICORES - 100, pod_count),
+        "memory_mib": random.randint(256, 16384, pod_count),
+        "node_selector": np.array([""] * 8 + ["size=c64", "size=c96"], object)[random.randint(10, size=pod_count)],
+    }
+    return read_trace(pods, nodes)

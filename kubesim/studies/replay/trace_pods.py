@@ -1,0 +1,123 @@
+"""The Pods of a trace as objects: with the deadline and the group that a player adds, and as a scheduler sees them."""
+
+from collections.abc import Mapping
+from functools import cached_property
+from typing import Any
+
+import numpy as np
+
+from kubesim.api.meta import with_annotations
+from kubesim.api.resources import CPU, MEMORY
+from kubesim.kernel.time import SECOND, format_duration, format_time
+from kubesim.scheduler.state.pod_facts import DEFAULT_SCHEDULER_NAME
+from kubesim.scheduler.state.requests import PodRequests
+from kubesim.types import Object
+from kubesim.workload.traces.trace import NEVER, RUN_FOR, Trace
+
+# What the apiserver adds to the spec of a table's Pod, as far as a scheduler plugin may care.
+SPEC_DEFAULTS = {
+    "schedulerName": DEFAULT_SCHEDULER_NAME,
+    "priority": 0,
+    "preemptionPolicy": "PreemptLowerPriority",
+    "serviceAccountName": "default",
+    "tolerations": [
+        {"key": f"node.kubernetes.io/{name}", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 300}
+        for name in ("not-ready", "unreachable")
+    ],
+}
+
+
+class TracePods:
+    """Builds objects on demand. They share parts, so they are read-only.
+
+    Attributes:
+        endless: The Pods whose further attempts have no duration.
+    """
+
+    def __init__(self, trace: Trace, origin_ns: int) -> None:
+        self._trace, self._origin_ns = trace, origin_ns
+        self.endless: set[int] = set()
+
+    @cached_property
+    def deadline_ns_J(self) -> Any:
+        """The time limits that cut a job short, rounded up to whole seconds as ``activeDeadlineSeconds`` needs; else NEVER."""
+        limit_ns_J, duration_ns_J = self._trace.time_limit_ns_J, self._trace.duration_ns_J
+        rounded_ns_J = np.maximum(-(-limit_ns_J // SECOND), 1) * SECOND
+        return np.where((limit_ns_J != NEVER) & ((rounded_ns_J < duration_ns_J) | (duration_ns_J == NEVER)), rounded_ns_J, NEVER)
+
+    @cached_property
+    def duration_ns_J(self) -> Any:
+        """The durations; an endless job with a deadline gets a longer one, so that the run waits for the deadline."""
+        is_cut_J = (self._trace.duration_ns_J == NEVER) & (self.deadline_ns_J != NEVER)
+        return np.where(is_cut_J, self.deadline_ns_J + SECOND, self._trace.duration_ns_J)
+
+    def group_name(self, job: int) -> str:
+        """Return the name of a gang's PodGroup."""
+        return f"gang-{job}"
+
+    def group(self, job: int) -> Object:
+        """Return the PodGroup of a gang."""
+        metadata = {"name": self.group_name(job), "namespace": self._trace.templates[self._trace.template_J[job]].namespace}
+        spec = {"schedulingPolicy": {"gang": {"minCount": int(self._trace.size_J[job])}}}
+        return {"apiVersion": "scheduling.k8s.io/v1alpha2", "kind": "PodGroup", "metadata": metadata, "spec": spec}
+
+    def submitted(self, pod: int) -> Object:
+        """Return a Pod as it is sent to an apiserver."""
+        obj, job = self._trace.pod(pod), self._trace.job_P[pod]
+        if self._trace.gang_J[job]:
+            obj = {**obj, "spec": {**obj["spec"], "schedulingGroup": {"podGroupName": self.group_name(job)}}}
+        if (deadline_ns := int(self.deadline_ns_J[job])) != NEVER:
+            annotations = {**obj["metadata"].get("annotations", {}), RUN_FOR: format_duration(int(self.duration_ns_J[job]))}
+            spec = {**obj["spec"], "activeDeadlineSeconds": deadline_ns // SECOND}
+            obj = {**obj, "metadata": {**obj["metadata"], "annotations": annotations}, "spec": spec}
+        if pod in self.endless:
+            obj = with_annotations(obj, {RUN_FOR: "never"})
+        return obj
+
+    # What ``PodInfo`` and ``PodFacts`` ask for when a plugin reads it.
+
+    def shown(self, pod: int, uid: str, node_name: str = "", annotations: Mapping[str, str] | None = None, started: int = -1) -> Object:
+        """Return a Pod as the scheduler sees it. ``started`` is in seconds since 1970, -1 before."""
+        obj = self.submitted(pod)
+        arrival = format_time(self._origin_ns + int(self._trace.arrival_ns_P[pod]))
+        metadata = {**obj["metadata"], "uid": uid, "creationTimestamp": arrival}
+        if annotations:
+            metadata["annotations"] = {**metadata.get("annotations", {}), **annotations}
+        spec = {**SPEC_DEFAULTS, **obj["spec"], **({"nodeName": node_name} if node_name else {})}
+        return {**obj, "metadata": metadata, "spec": spec, "status": status_of(started)}
+
+    def name(self, pod: int) -> str:
+        """Return the name of a Pod."""
+        return self._names[pod]
+
+    @cached_property
+    def _names(self) -> list[str]:
+        return self._trace.pod_names()
+
+    def spec(self, pod: int) -> Object:
+        """Return the spec of a pending Pod."""
+        return {**SPEC_DEFAULTS, **self.submitted(pod)["spec"]}
+
+    def requests(self, pod: int) -> PodRequests:
+        """Return a Pod's requests."""
+        amounts = self._trace.requests_PR[pod].tolist()
+        real = {name: amount for name, amount in zip(self._trace.resources, amounts) if amount or name in (CPU, MEMORY)}
+        return PodRequests(real, (amounts[0], amounts[1]), (amounts[0], amounts[1]))
+
+
+def status_of(started: int) -> Object:
+    """Return the status of a Pod that started so many seconds after 1970; -1 if it has not."""
+    return {"phase": "Pending"} if started < 0 else {"phase": "Running", "startTime": format_time(started * SECOND)}
+
+
+def prerequisites(trace: Trace) -> list[Object]:
+    """Return the priority classes, namespaces and service accounts without which an apiserver refuses the Pods."""
+    specs = [template.spec for template in trace.templates if {"priorityClassName", "priority"} <= template.spec.keys()]
+    objects = [
+        {"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "metadata": {"name": name}, "value": value}
+        for name, value in {spec["priorityClassName"]: spec["priority"] for spec in specs}.items()
+    ]
+    for name in dict.fromkeys(template.namespace for template in trace.templates):
+        objects.append({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}})
+        objects.append({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default", "namespace": name}})
+    return objects

@@ -1,0 +1,76 @@
+"""The points and seeds of a sweep."""
+
+import json
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import islice, product
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from kubesim.cluster.config import SEED_MAX
+from kubesim.studies.sweep.task import InputFile
+
+RUNS_MAX = 100_000
+Grid = Mapping[str, Iterable[Any]] | Sequence[Mapping[str, Any]]
+Seeds = int | Iterable[int]
+
+
+class Point(NamedTuple):
+    """The function's keyword arguments, and how they appear in the table."""
+
+    arguments: dict[str, Any]
+    labels: dict[str, Any]
+
+
+def expand(grid: Grid, seeds: Seeds) -> tuple[list[Point], list[int]]:
+    """Return the points and the seeds. Raises ValueError."""
+    combinations: Iterable[Sequence[tuple[str, Any, Any]]]
+    if isinstance(grid, Mapping):
+        combinations = product(*(_axis(name, values) for name, values in grid.items()))
+    elif grid and all(isinstance(point, Mapping) for point in grid):
+        combinations = ([(name, _label(name, value), _argument(value)) for name, value in point.items()] for point in grid)
+    else:
+        raise ValueError(f"grid is {grid!r:.60}; expected a dict from argument name to its values, or a list of dicts of arguments")
+    points = [
+        Point({name: value for name, _, value in each}, {name: label for name, label, _ in each})
+        for each in islice(combinations, RUNS_MAX + 1)
+    ]
+    numbers = seed_list(seeds)
+    if any(name in point.labels for point in points for name in ("seed", "error")):
+        raise ValueError('"seed" and "error" are columns of the result; expected other names in the grid, and the seeds in seeds=')
+    if len(points) * len(numbers) > RUNS_MAX:
+        raise ValueError(f"the grid and the seeds make too many runs; expected at most {RUNS_MAX:,}")
+    return points, numbers
+
+
+def seed_list(seeds: Seeds) -> list[int]:
+    """Return the seeds in ascending order; a count n means 0 to n - 1."""
+    numbers = list(islice(range(seeds) if isinstance(seeds, int) else seeds, RUNS_MAX + 1))
+    if not numbers or len(set(numbers)) < len(numbers) or not all(hasattr(seed, "__index__") and 0 <= seed <= SEED_MAX for seed in numbers):
+        raise ValueError(f"seeds is {seeds!r:.60}; expected a count of 1 or more, or different whole numbers from 0 on")
+    return sorted(map(int, numbers))
+
+
+def _axis(name: str, values: Any) -> list[tuple[str, Any, Any]]:
+    if isinstance(values, Mapping):
+        pairs = list(values.items())
+    else:
+        is_list = isinstance(values, Iterable) and not isinstance(values, str | set | frozenset)
+        pairs = [(value, value) for value in islice(values, RUNS_MAX + 1)] if is_list else []
+    if not pairs:
+        raise ValueError(f"grid[{name!r}] is {values!r:.60}; expected a list of values, or a dict from label to value")
+    return [(name, _label(name, label), _argument(value)) for label, value in pairs]
+
+
+def _argument(value: Any) -> Any:
+    return InputFile(value.name, value.read_bytes()) if isinstance(value, Path) and value.is_file() else value
+
+
+def _label(name: str, value: Any) -> Any:
+    def plain(part: Any) -> Any:
+        if hasattr(part, "__name__"):
+            return part.__name__
+        if " at 0x" in str(part):
+            raise ValueError(f'a {type(part).__name__} has no name for the table; label it: grid={{"{name}": {{"label": value}}}}')
+        return part.tolist() if hasattr(part, "tolist") else str(part)
+
+    return json.loads(json.dumps(value, default=plain))

@@ -1,0 +1,128 @@
+"""Send functions and their inputs to workers that share no disk with us, and recognise them again in a later process."""
+
+import hashlib
+import io
+import pickle
+import sys
+import sysconfig
+import zlib
+from collections.abc import Iterator, Mapping
+from functools import cache, lru_cache
+from pathlib import Path
+from types import CodeType, FunctionType, ModuleType
+from typing import Any
+
+import cloudpickle  # type: ignore[import-untyped]
+
+_LIBRARIES = (Path(sysconfig.get_path("stdlib")), Path(__file__).parents[2])
+_CLASS_BOOKKEEPING = ("__module__", "__doc__", "__dict__", "__weakref__", "__slotnames__", "__firstlineno__", "_abc_impl")
+
+
+@cache
+def _is_user_file(file: str) -> bool:
+    path = Path(file)
+    return path.suffix == ".py" and not {"site-packages", "dist-packages"} & {*path.parts} and not any(map(path.is_relative_to, _LIBRARIES))
+
+
+def _is_user_module(name: str) -> bool:
+    """Whether a module is the user's own code, which a worker may not have, rather than an installed library."""
+    if name == "__main__" or name not in sys.modules:
+        return True
+    return _is_user_file(getattr(sys.modules[name], "__dict__", {}).get("__file__") or "")
+
+
+class _Pickler(cloudpickle.Pickler):
+    def reducer_override(self, obj: Any) -> Any:
+        if isinstance(obj, type(_is_user_file)) and _is_user_module(obj.__module__):  # cloudpickle sends a cached function by name
+            return _cached, (obj.__wrapped__, obj.cache_parameters())
+        return super().reducer_override(obj)
+
+
+def _cached(function: Any, parameters: dict[str, Any]) -> Any:
+    return lru_cache(**parameters)(function)
+
+
+def pack(value: Any) -> bytes:
+    """Pickle a value together with the code that it needs from the user's own modules. Raises ValueError if that is impossible."""
+    registered = cloudpickle.list_registry_pickle_by_value()
+    own = [each for name, each in list(sys.modules.items()) if _is_user_module(name) and each.__name__ == name and name not in registered]
+    try:
+        return _dump(value, own)
+    except ValueError:  # a module holds a lock, an open file or the like: leave it to the worker to import it
+        return _dump(value, [])
+
+
+def _dump(value: Any, by_value: list[ModuleType]) -> bytes:
+    for module in by_value:
+        cloudpickle.register_pickle_by_value(module)
+    try:
+        _Pickler(file := io.BytesIO()).dump(value)
+        return zlib.compress(file.getbuffer(), 1)
+    except (pickle.PicklingError, TypeError) as error:
+        raise ValueError(f"the function or its arguments cannot be sent to a worker: {error}; create that inside the function") from error
+    finally:
+        for module in by_value:
+            cloudpickle.unregister_pickle_by_value(module)
+
+
+def unpack(packed: bytes) -> Any:
+    """Return a fresh copy of a packed value."""
+    return pickle.loads(zlib.decompress(packed))
+
+
+def fingerprint(value: Any) -> str:
+    """Hash a value by content, the user's code included. Unlike its pickle, the hash is the same in every process."""
+    return _digest(value, {})
+
+
+def _digest(value: Any, seen: dict[int, tuple[Any, str]]) -> str:
+    if value is None or isinstance(value, str | int | float | bytes):
+        return repr(value)
+    if id(value) not in seen:
+        seen[id(value)] = value, "cycle"  # holding the value keeps its id from being reused
+        if isinstance(value, set | frozenset):
+            parts = sorted(_digest(part, seen) for part in value)
+        else:
+            parts = [_digest(part, seen) for part in _parts(value)]
+        seen[id(value)] = value, hashlib.blake2b(",".join([type(value).__name__, *parts]).encode(), digest_size=16).hexdigest()
+    return seen[id(value)][1]
+
+
+def _parts(value: Any) -> Any:
+    """What determines a value. File names and line numbers do not."""
+    match value:
+        case list() | tuple():
+            return value
+        case Mapping():
+            return [*value, *value.values()]
+        case CodeType():
+            return value.co_code, value.co_consts, value.co_names
+        case ModuleType():
+            own = vars(value) if _is_user_module(value.__name__) else {}
+            return value.__name__, {name: item for name, item in own.items() if not name.startswith("__")}
+        case FunctionType() | type() if not _is_user_module(value.__module__):
+            return value.__module__, value.__qualname__
+        case FunctionType():
+            used = [value.__globals__.get(name) for name in _names(value.__code__)]
+            return value.__code__, value.__defaults__, value.__kwdefaults__, used, [cell.cell_contents for cell in value.__closure__ or ()]
+        case type():
+            return value.__name__, value.__bases__, [item for item in sorted(vars(value).items()) if item[0] not in _CLASS_BOOKKEEPING]
+    return _reduced(value)
+
+
+def _reduced(value: Any) -> list[Any]:
+    reducer = cloudpickle.Pickler.dispatch_table.get(type(value))
+    try:
+        reduced = reducer(value) if reducer else value.__reduce_ex__(4)
+    except (pickle.PicklingError, TypeError):
+        return []  # a lock, an open file or the like
+    if isinstance(reduced, str):
+        return [reduced, getattr(value, "__wrapped__", None)]
+    return [list(part) if index > 2 and isinstance(part, Iterator) else part for index, part in enumerate(reduced)]
+
+
+def _names(code: CodeType) -> Iterator[str]:
+    yield from (name for name in code.co_names if not name.startswith("__"))
+    for constant in code.co_consts:
+        if isinstance(constant, CodeType):
+            yield from _names(constant)

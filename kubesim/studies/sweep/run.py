@@ -1,0 +1,155 @@
+"""``sweep``: call a function for every point of a grid and every seed, on any executor."""
+
+import inspect
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
+from concurrent.futures import BrokenExecutor, Executor, Future
+from contextlib import ExitStack, closing, contextmanager
+from pathlib import Path
+from queue import SimpleQueue
+from typing import Any
+
+from kubesim.results import Table
+from kubesim.studies.sweep.executors import ExecutorSpec, open_executor
+from kubesim.studies.sweep.grid import Grid, Point, Seeds, expand
+from kubesim.studies.sweep.inputs import named_contents
+from kubesim.studies.sweep.journal import Key, Record, open_journal, read_journal
+from kubesim.studies.sweep.packing import fingerprint, pack
+from kubesim.studies.sweep.task import Outcome, failure, run_task
+from kubesim.version import VERSION
+
+IN_FLIGHT_MAX = 2048
+OnProgress = Callable[[int, int], object]
+
+
+def sweep(
+    function: Callable[..., Any],
+    grid: Grid,
+    seeds: Seeds = 1,
+    executor: ExecutorSpec = None,
+    *,
+    output: str | Path | None = None,
+    progress: bool | OnProgress = True,
+) -> Table:
+    """Call ``function(**point, seed=seed)`` for every point of the grid and every seed.
+
+    Args:
+        function: Returns ``Results`` (its metrics count), a dict of plain values, or one value. It is sent to the workers together
+            with what it uses from your own modules.
+        grid: Argument name to a list of values, or to a dict from label to value; every combination is a point. Or a list of points.
+            A ``pathlib.Path`` to a file is copied to the worker.
+        seeds: A count (0, 1, ...), or the seeds.
+        executor: None for a process per CPU, a number of processes, "serial", the address of a Dask scheduler, a Dask client,
+            or any ``concurrent.futures.Executor``.
+        output: A folder to write each result to as it arrives. The same call again runs only what is missing or failed.
+        progress: Whether to show a bar on a terminal or in a notebook, or a function of (runs done, runs in all).
+
+    Returns:
+        A row per run, by point and then by seed: the point, ``seed``, the function's values, and ``error`` (None unless the run
+        failed). The table is the same on every executor.
+
+    Raises:
+        ValueError: Before any run, for a bad argument or an output folder that holds something else.
+    """
+    table = run_sweep(function, grid, seeds, executor, output, progress)
+    if output is not None:
+        load_sweep(output).to_csv(Path(output, "runs.csv"))
+    return table
+
+
+def load_sweep(folder: str | Path) -> Table:
+    """Return the runs in the output folder of a sweep, finished or not, written by this or an earlier release."""
+    return _table(record for _, record in sorted(read_journal(Path(folder)).items()))
+
+
+def run_sweep(
+    function: Callable[..., Any], grid: Grid, seeds: Seeds, executor: ExecutorSpec, output: str | Path | None, progress: bool | OnProgress
+) -> Table:
+    """``sweep`` without the CSV export."""
+    points, numbers = expand(grid, seeds)
+    _check_signature(function, points)
+    packed, arguments = pack(function), [pack(point.arguments) for point in points]
+    keys = [(index, seed) for index in range(len(points)) for seed in numbers]
+    with ExitStack() as stack:
+        pool = stack.enter_context(open_executor(executor))
+        append = None if output is None else stack.enter_context(open_journal(Path(output), _identity(function, points, Path(output))))
+        records = {} if output is None else read_journal(Path(output))
+        tasks = {key: (VERSION, packed, arguments[key[0]], key[1]) for key in keys if "values" not in records.get(key, {})}
+        report = progress if callable(progress) else stack.enter_context(_progress_bar(progress))
+        report(done := len(keys) - len(tasks), len(keys))
+        for (index, seed), outcome in stack.enter_context(closing(_execute(pool, tasks))):
+            records[index, seed] = {"point": index, "parameters": points[index].labels, "seed": seed, **outcome}
+            if append is not None:
+                append(records[index, seed])
+            report(done := done + 1, len(keys))
+    return _table(records[key] for key in keys)
+
+
+def _identity(function: Callable[..., Any], points: list[Point], output: Path) -> str:
+    return fingerprint((function, points, named_contents([point.arguments for point in points], output)))
+
+
+def _check_signature(function: Callable[..., Any], points: list[Point]) -> None:
+    try:
+        signature = inspect.signature(function)
+        for point in points:
+            signature.bind(**point.arguments, seed=0)
+    except TypeError as error:
+        raise ValueError(f"the function must take the grid's names and seed as keyword arguments: {error}") from None
+
+
+def _execute(executor: Executor, tasks: Mapping[Key, tuple[Any, ...]]) -> Generator[tuple[Key, Outcome], None, None]:
+    """Yield the outcomes as they arrive. Closing the generator cancels the tasks that are left."""
+    running: dict[Future[Outcome], Key] = {}
+    finished: SimpleQueue[Future[Outcome]] = SimpleQueue()
+
+    def collect(running_max: int) -> Iterator[tuple[Key, Outcome]]:
+        while len(running) > running_max or not finished.empty():
+            future = finished.get()
+            yield running.pop(future), _outcome(future)
+
+    try:
+        for key, task in tasks.items():
+            try:
+                future = executor.submit(run_task, *task)
+            except BrokenExecutor as error:
+                yield key, failure(error)
+                continue
+            running[future] = key
+            future.add_done_callback(finished.put)
+            yield from collect(IN_FLIGHT_MAX)
+        yield from collect(0)
+    finally:
+        for future in running:
+            future.cancel()
+
+
+def _outcome(future: Future[Outcome]) -> Outcome:
+    try:
+        return future.result()
+    except Exception as error:  # the executor's own: a lost worker, a cancelled task
+        return failure(error)
+
+
+def _table(records: Iterable[Record]) -> Table:
+    """A value that is named like a parameter, ``seed`` or ``error`` gets the prefix ``result_``."""
+    records = list(records)
+    columns = Table.from_rows({**record["parameters"], "seed": record["seed"]} for record in records).columns
+    for name, values in Table.from_rows(record.get("values", {}) for record in records).columns.items():
+        columns[f"result_{name}" if name in columns or name == "error" else name] = values
+    return Table({**columns, "error": [record.get("error") for record in records]})
+
+
+@contextmanager
+def _progress_bar(enabled: bool) -> Iterator[OnProgress]:
+    from rich.console import Console
+    from rich.progress import MofNCompleteColumn, Progress
+
+    console = Console(stderr=True)
+    if enabled and console.is_jupyter:  # rich's bar would need ipywidgets
+        yield lambda done, total: print(f"\r{done}/{total} runs", end="\n" if done == total else "", flush=True)
+    elif enabled and console.is_terminal:
+        with Progress(*Progress.get_default_columns(), MofNCompleteColumn(), console=console, transient=True, redirect_stdout=False) as bar:
+            task = bar.add_task("runs")
+            yield lambda done, total: bar.update(task, completed=done, total=total)
+    else:
+        yield lambda done, total: None

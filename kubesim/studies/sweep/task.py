@@ -1,0 +1,60 @@
+"""One run of a sweep, as a worker executes it."""
+
+import json
+import traceback
+from collections.abc import Mapping
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any, NamedTuple
+
+from kubesim.results import Results
+from kubesim.studies.sweep.packing import unpack
+from kubesim.version import VERSION
+
+Outcome = dict[str, Any]  # {"values": {...}}, or {"error": ..., "traceback": ...}
+
+
+class InputFile(NamedTuple):
+    """A file that travels with the task."""
+
+    name: str
+    content: bytes
+
+    def restore(self, folder: Path) -> Path:
+        """Write the file to a new folder of the worker."""
+        folder.mkdir()
+        path = folder / self.name
+        path.write_bytes(self.content)
+        return path
+
+
+def run_task(version: str, function: bytes, arguments: bytes, seed: int) -> Outcome:
+    """Call the packed function with the packed arguments. An exception becomes the outcome."""
+    if version != VERSION:
+        return failure(RuntimeError(f"the worker has kubesim {VERSION}; expected {version}, since results differ between versions"))
+    with TemporaryDirectory(prefix="kubesim-") as folder:
+        try:
+            given = unpack(arguments)
+            files = {name: value.restore(Path(folder, name)) for name, value in given.items() if isinstance(value, InputFile)}
+            return {"values": _values(unpack(function)(**{**given, **files}, seed=seed))}
+        except (Exception, SystemExit) as error:
+            return {key: text.replace(f"{folder}/", "") for key, text in failure(error).items()}  # the same on every worker
+
+
+def failure(error: BaseException) -> Outcome:
+    """Return the outcome of a run that raised."""
+    return {"error": f"{type(error).__name__}: {error}", "traceback": "".join(traceback.format_exception(error))}
+
+
+def _values(result: Any) -> dict[str, Any]:
+    """The columns of a result. They pass through JSON here, so a fresh result equals one that is read back from the journal."""
+    if isinstance(result, Results):
+        result = result.metrics
+    text = json.dumps(dict(result) if isinstance(result, Mapping) else {"value": result}, default=_plain)
+    return json.loads(text, parse_constant=lambda name: None if name == "NaN" else float(name))
+
+
+def _plain(value: Any) -> Any:
+    if not hasattr(value, "tolist"):
+        raise TypeError(f"the function returned a {type(value).__name__}; expected Results, a number, or a dict of numbers and strings")
+    return value.tolist()

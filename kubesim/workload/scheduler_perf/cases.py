@@ -1,0 +1,189 @@
+"""Read a scheduler_perf file: test cases, each with operations (``workloadTemplate``) and the sizes to run them at (``workloads``)."""
+
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from kubesim.api.checker import Checker, Record, check, satisfying
+from kubesim.api.documents import Document
+from kubesim.api.files import load_documents, parse_documents, read_text, strict
+from kubesim.api.problems import ManifestError, Problem
+from kubesim.types import Object
+from kubesim.workload.scheduler_perf.fields import CASE, COUNT, OPERATIONS, TEMPLATE_KINDS, WORKLOAD, duration
+from kubesim.workload.scheduler_perf.object_template import ObjectTemplate
+
+SHIPPED = Path(__file__).parent
+CASES = satisfying(lambda value: isinstance(value, list), "a list of test cases")
+
+
+@dataclass(frozen=True, slots=True)
+class Workload:
+    """One size of a case. Labels and feature gates include the case's.
+
+    Attributes:
+        threshold: as the file gives it; it belongs to another machine and is not enforced. The same holds for ``upstream``.
+        expect: how many measured Pods must be "scheduled" and "unschedulable"; by default all must be scheduled.
+    """
+
+    name: str
+    params: Mapping[str, Any]
+    threshold: Any = 0
+    upstream: Mapping[str, int] = field(default_factory=dict)
+    expect: Mapping[str, int] = field(default_factory=dict)
+    labels: tuple[str, ...] = ()
+    feature_gates: Mapping[str, bool] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class Case:
+    """A test case. Each template field of an operation holds an ``ObjectTemplate``, under its name without "Path"."""
+
+    name: str
+    operations: tuple[Object, ...]
+    workloads: tuple[Workload, ...]
+    scheduler_config_path: Path | None = None
+
+
+def shipped() -> list[Path]:
+    """The workload files that come with kubesim, by name."""
+    return sorted(SHIPPED.glob("*.yaml"))
+
+
+def read_cases(path: Path, refused: dict[str, list[Problem]] | None = None) -> list[Case]:
+    """The cases of a file. Raises ManifestError with every problem: file, line, field, value, expectation.
+
+    With ``refused``, a case that is wrong goes there with its problems, by name; only a file without a usable case is an error.
+    """
+    cases: list[Case] = []
+    wrong: dict[str, list[Problem]] = {}
+    for document in load_documents(path):
+        for index, entry in enumerate(check(strict(document, str(path)).value, CASES, str(path), document)):
+            reader = _Reader(path, document)
+            case = reader.case(f"[{index}]", entry)
+            if case is None or reader.problems:
+                name = entry.get("name") if isinstance(entry, dict) else None
+                wrong.setdefault(str(name or f"[{index}]"), []).extend(dict.fromkeys(reader.problems))
+            else:
+                cases.append(case)
+    if wrong and (refused is None or not cases):
+        raise ManifestError([problem for problems in wrong.values() for problem in problems])
+    if refused is not None:
+        refused |= wrong
+    return cases
+
+
+def find(cases: list[Case], pattern: str, labels: Collection[str] = ()) -> Iterator[tuple[Case, Workload]]:
+    """The workloads named "Case" or "Case/Workload" that have all ``labels``; "-label" excludes one.
+
+    Without a name and labels: those labelled "performance", or all if none is.
+    """
+    pairs = [(case, workload) for case in cases for workload in case.workloads]
+    if not pattern and not labels and any("performance" in workload.labels for _, workload in pairs):
+        labels = ("performance",)
+    for case, workload in pairs:
+        has_labels = all((label.lstrip("+-") in workload.labels) != label.startswith("-") for label in labels)
+        if has_labels and pattern in ("", case.name, f"{case.name}/{workload.name}"):
+            yield case, workload
+
+
+def is_parameter(value: Any) -> bool:
+    """Whether a value of ``templateParams`` names a parameter of the workload."""
+    return isinstance(value, str) and value.startswith("$")
+
+
+def template_parameter(value: Any, params: Mapping[str, Any]) -> Any:
+    """A value of ``templateParams``: ``$name`` is that parameter, and ``$name|default`` falls back on a YAML value."""
+    if not is_parameter(value):
+        return value
+    name, _, default = value[1:].partition("|")
+    return params[name] if name in params else next((each.value for each in parse_documents(default, value)), None)
+
+
+class _Reader(Checker):
+    """Reads one case."""
+
+    def __init__(self, path: Path, document: Document) -> None:
+        super().__init__(str(path), document, any_case=True)
+        self._path = path
+
+    def case(self, at: str, value: Any) -> Case | None:
+        entry = self.record(at, value, CASE)
+        if entry is None:
+            return None
+        default = self._template(at, entry, "defaultPodTemplate", "Pod")
+        places = [(f"{at}.workloads[{index}]", each) for index, each in enumerate(entry["workloads"])]
+        workloads = {place: _workload(found, entry) for place, each in places if (found := self.record(place, each, WORKLOAD))}
+        steps = enumerate(entry["workloadTemplate"])
+        operations = [self._operation(f"{at}.workloadTemplate[{index}]", each, default, workloads) for index, each in steps]
+        config = self._beside(entry["schedulerConfigPath"]) if entry.get("schedulerConfigPath") else None
+        return Case(entry["name"], tuple(filter(None, operations)), tuple(workloads.values()), config)
+
+    def _operation(self, at: str, value: Any, default: ObjectTemplate | None, workloads: Mapping[str, Workload]) -> Object | None:
+        code = next((item for key, item in value.items() if key.lower() == "opcode"), None) if isinstance(value, dict) else None
+        if not isinstance(code, str) or code not in OPERATIONS:
+            self.invalid(f"{at}.opcode", code, f"expected one of {', '.join(OPERATIONS)}")
+            return None
+        fields, required = OPERATIONS[code]
+        scalars = {f"{name}Param": kind for name, kind in fields.items() if kind in (COUNT, bool, duration)}
+        required = tuple(name for name in required if f"{name}param".lower() not in map(str.lower, value))
+        entry = self.record(at, value, Record({"opcode": str, **fields, **dict.fromkeys(scalars, str)}, required))
+        if entry is None:
+            return None
+        used = [(name, entry[name], kind) for name, kind in scalars.items() if name in entry]
+        used += [(f"templateParams.{name}", item, object) for name, item in entry.get("templateParams", {}).items() if is_parameter(item)]
+        for name, parameter, kind in used:
+            self._check_parameter(f"{at}.{name}", parameter, kind, workloads)
+        self._read_templates(at, entry)
+        if code == "createPods":
+            entry.setdefault("podTemplate", default)
+        elif code == "createPodSets":
+            inner = {**entry["createPodsOp"], "opcode": "createPods"}
+            entry["createPodsOp"] = self._operation(f"{at}.createPodsOp", inner, default, workloads)
+        return entry
+
+    def _check_parameter(self, at: str, parameter: str, kind: Any, workloads: Mapping[str, Workload]) -> None:
+        name, has_default, _ = parameter.removeprefix("$").partition("|") if kind is object else (parameter.removeprefix("$"), "", "")
+        for place, workload in workloads.items():
+            if name in workload.params:
+                self.value(f"{place}.params.{name}", workload.params[name], kind)
+            elif not has_default:
+                self.invalid(at, parameter, f'expected a parameter of every workload; "{workload.name}" lacks it')
+
+    def _read_templates(self, at: str, entry: Object) -> None:
+        entry |= {name: found for name, kind in TEMPLATE_KINDS.items() if (found := self._template(at, entry, name, kind))}
+        if ("persistentVolumeTemplatePath" in entry) != ("persistentVolumeClaimTemplatePath" in entry):
+            self.complain(at, "expected both persistentVolumeTemplatePath and persistentVolumeClaimTemplatePath, or neither")
+        if entry["opcode"] == "churn":
+            given = [(f"{at}.{name}[{i}]", each) for name in ("templatePaths", "templates") for i, each in enumerate(entry.get(name, ()))]
+            entry["templates"] = [self._load(place, each, "") for place, each in given]
+            if not given:
+                self.complain(f"{at}.templatePaths", "missing")
+
+    def _template(self, at: str, entry: Object, name: str, kind: str) -> ObjectTemplate | None:
+        key = f"{name}Path" if f"{name}Path" in entry else name
+        return self._load(f"{at}.{key}", entry[key], kind) if key in entry else None
+
+    def _load(self, at: str, given: str | Object, kind: str) -> ObjectTemplate | None:
+        try:
+            if isinstance(given, str):
+                return ObjectTemplate(given, read_text(self._beside(given)), kind)
+            return ObjectTemplate("inline template", given, kind)
+        except ManifestError as error:
+            self.complain(at, str(error))
+            return None
+
+    def _beside(self, name: str) -> Path:
+        """Paths start at the file's folder; in upstream's older layout (config/performance-config.yaml), at the folder above."""
+        folder = self._path.parent
+        return next((path for path in (folder / name, folder / ".." / name) if path.is_file()), folder / name)
+
+
+def _workload(entry: Object, case: Object) -> Workload:
+    return Workload(
+        entry["name"],
+        entry.get("params", {}),
+        labels=(*case.get("labels", ()), *entry.get("labels", ())),
+        feature_gates=case.get("featureGates", {}) | entry.get("featureGates", {}),
+        **{name: entry[name] for name in ("threshold", "upstream", "expect") if name in entry},
+    )

@@ -1,0 +1,284 @@
+"""Run the operations of one workload in virtual time.
+
+Pods are created at 1,000 per virtual second, about the rate at which kube-scheduler places them. Churn intervals, deletion rates and
+steady-state durations therefore come to the same number of Pods on every machine.
+
+Upstream: test/integration/scheduler_perf/executor.go.
+"""
+
+from collections import Counter
+from collections.abc import Callable, Collection, Iterator
+from dataclasses import replace
+from functools import partial
+
+from kubesim.api.conditions import get_condition
+from kubesim.api.errors import ApiError
+from kubesim.api.files import load_document
+from kubesim.api.problems import refusal
+from kubesim.api.selectors import from_labels
+from kubesim.kernel.time import MILLISECOND, SECOND
+from kubesim.scheduler import PluginConfig, SchedulerConfig
+from kubesim.scheduler.config.configuration import ConfigurationError, read_configuration
+from kubesim.types import Object
+from kubesim.workload.scheduler_perf import fixtures
+from kubesim.workload.scheduler_perf.cases import Case, Workload, template_parameter
+from kubesim.workload.scheduler_perf.fields import COUNT_MAX, duration
+from kubesim.workload.scheduler_perf.metrics import Collector, Outcome, Selects
+from kubesim.workload.scheduler_perf.testbed import Testbed
+
+__all__ = ["FEATURE_GATES", "Outcome", "run"]
+
+POD_INTERVAL_NS, BURST_PODS = MILLISECOND, 250
+CHURN_INTERVAL_MILLISECONDS = 500
+GANGS = "GangScheduling"
+NOT_MODELLED = ("DRAExtendedResource", "TopologyAwareWorkloadScheduling", "WorkloadAwarePreemption")
+FEATURE_GATES = (GANGS, "GenericWorkload")  # the others keep the defaults of the modelled release
+
+
+def run(
+    case: Case, workload: Workload, clock_ns: Callable[[], int], *, seed: int = 0, scale: float = 1.0, config: SchedulerConfig | None = None
+) -> Outcome:
+    """Run a workload of a case.
+
+    Args:
+        case: its operations.
+        workload: their parameters.
+        clock_ns: the clock to measure with.
+        seed: of the draws among equal nodes.
+        scale: multiplies every count that a parameter gives, and every count of nodes and Pods; at least 1 is left of each.
+        config: of the scheduler. If the case names a configuration file, only ``batch_max`` and ``backlog`` are taken from here.
+
+    Raises:
+        ValueError: An operation was refused; the message names it.
+    """
+    testbed = Testbed(_configured(case, workload, config or SchedulerConfig()), seed)
+    return _Run(testbed, Outcome(f"{case.name}/{workload.name}"), workload, clock_ns, scale).run(case)
+
+
+def _configured(case: Case, workload: Workload, config: SchedulerConfig) -> SchedulerConfig:
+    if case.scheduler_config_path is not None:
+        document = load_document(case.scheduler_config_path)
+        try:
+            config = replace(read_configuration(document.value), batch_max=config.batch_max, backlog=config.backlog)
+        except ConfigurationError as error:
+            raise error.at_lines(str(case.scheduler_config_path), document.line_of) from None
+    if workload.feature_gates.get(GANGS) and not config.enables(GANGS):
+        config = replace(config, profiles=tuple(replace(each, plugins=(*each.plugins, PluginConfig(GANGS))) for each in config.profiles))
+    return config
+
+
+class _Run:
+    def __init__(self, testbed: Testbed, outcome: Outcome, workload: Workload, clock_ns: Callable[[], int], scale: float) -> None:
+        self._testbed, self._outcome, self._workload, self._scale = testbed, outcome, workload, scale
+        self._collector = Collector(testbed, outcome, clock_ns)
+        self._index = 0  # of the current operation, with createPodSets unrolled
+        self._pods: set[str] = set()  # the uids of those that createPods made
+        self._names: Counter[tuple[str, str]] = Counter()  # how often each fixed name was used in a namespace
+        self._steps: dict[str, Callable[[Object], object]] = {
+            "createNodes": self._create_nodes,
+            "createNamespaces": self._create_namespaces,
+            "createPods": self._create_pods,
+            "deletePods": self._delete_pods,
+            "createAny": self._create_any,
+            "updateAny": self._update_any,
+            "createResourceClaims": self._create_any,
+            "createPodGroups": self._create_any,
+            "createResourceDriver": partial(fixtures.create_resource_driver, testbed),
+            "allocResourceClaims": partial(fixtures.allocate_claims, testbed),
+            "waitForPodGroups": self._check_pod_groups,
+            "churn": self._start_churn,
+            "barrier": self._barrier,
+            "sleep": lambda operation: testbed.sleep(operation["duration"]),
+            "startCollectingMetrics": self._start_collecting,
+            "stopCollectingMetrics": lambda _: self._collector.stop(),
+            "startCollectingProfile": lambda _: None,  # of Go's runtime
+            "stopCollectingProfile": lambda _: None,
+        }
+
+    def run(self, case: Case) -> Outcome:
+        for position, given in enumerate(case.operations):
+            try:
+                for operation in self._unrolled(given):
+                    self._steps[operation["opcode"]](operation)
+                    self._testbed.sleep()
+                    self._index += 1
+            except (ApiError, ValueError) as error:
+                raise refusal(self._outcome.name, f"workloadTemplate[{position}] ({given['opcode']}): {error}") from error
+        self._collector.finish()
+        self._verify()
+        return self._outcome
+
+    def _unrolled(self, given: Object) -> Iterator[Object]:
+        """The operation with the workload's parameters; of createPodSets, a createPods for each namespace."""
+        params = self._workload.params
+        found = given | {
+            name.removesuffix("Param"): params[item.removeprefix("$")] for name, item in given.items() if name.endswith("Param")
+        }
+        if "durationParam" in given:
+            found["duration"] = duration(found["duration"])
+        found["templateParams"] = {key: template_parameter(item, params) for key, item in given.get("templateParams", {}).items()}
+        is_scaled = "countParam" in given or given["opcode"] in ("createNodes", "createPods")
+        found["count"] = (self._scaled(found["count"]) if is_scaled else found.get("count", 1)) * found.get("countMultiplier", 1)
+        if found["count"] > COUNT_MAX:
+            raise ValueError(f"the count is {found['count']}; expected at most {COUNT_MAX}")
+        if given["opcode"] != "createPodSets":
+            yield found
+            return
+        for index in range(found["count"]):
+            yield from self._unrolled(given["createPodsOp"] | {"namespace": f"{given['namespacePrefix']}-{index}"})
+
+    def _scaled(self, count: int) -> int:
+        return max(1, round(count * self._scale)) if count else 0
+
+    def _verify(self) -> None:
+        """The work must be what the workload expects, and no node may hold more than it has."""
+        outcome = self._outcome
+        expected = {name: self._scaled(count) for name, count in self._workload.expect.items()} or {"scheduled": outcome.pod_count}
+        for name, found in (("scheduled", outcome.scheduled_count), ("unschedulable", outcome.unschedulable_count)):
+            if found != expected.get(name, 0):
+                outcome.problems.append(f"{found} Pods {name}; expected {expected.get(name, 0)}")
+        if outcome.problems:
+            outcome.problems += [f"kubesim does not model {gate}" for gate in NOT_MODELLED if self._workload.feature_gates.get(gate)]
+        outcome.problems += [f"node {name} holds more than it has" for name in self._testbed.scheduler.engine.overcommitted()]
+
+    # ---- objects ---------------------------------------------------------------------------------------------------------------
+
+    def _namespace(self, operation: Object) -> str:
+        return operation.get("namespace") or f"namespace-{self._index}"
+
+    def _named(self, obj: Object, namespace: str = "") -> Object:
+        """An object whose template has a fixed name keeps it the first time, and gets a number after that."""
+        name = obj["metadata"].get("name")
+        if name and (number := self._next(namespace, f"{obj['kind']}/{name}")):
+            obj = {**obj, "metadata": {**obj["metadata"], "name": f"{name}-{number}"}}
+        if obj["kind"] != "Node":
+            return obj
+        prefix = obj["metadata"].get("generateName") or "scheduler-perf-"
+        return fixtures.node_of(obj, obj["metadata"].get("name") or f"{prefix}{self._next('', prefix)}")
+
+    def _next(self, namespace: str, name: str) -> int:
+        self._names[namespace, name] += 1
+        return self._names[namespace, name] - 1
+
+    def _create_nodes(self, operation: Object) -> None:
+        template = operation.get("nodeTemplate", fixtures.DEFAULT_NODE)
+        for index, node in enumerate(template.objects(operation["count"], operation["templateParams"])):
+            fixtures.create_node(self._testbed, self._named(node), index, operation)
+
+    def _create_namespaces(self, operation: Object) -> None:
+        for index, namespace in enumerate(operation.get("namespaceTemplate", fixtures.DEFAULT_NAMESPACE).objects(operation["count"])):
+            metadata = fixtures.labelled(namespace, operation.get("labels", {}))["metadata"]
+            self._testbed.add_namespace(metadata | {"name": f"{operation.get('prefix', 'namespace')}-{index}"})
+
+    def _create_any(self, operation: Object) -> None:
+        for obj in operation["template"].objects(operation["count"], operation["templateParams"]):
+            if obj["kind"] == "DeviceTaintRule":
+                self._testbed.add_taint_rule(obj.get("spec") or {})
+                continue
+            created = self._testbed.create(obj, operation.get("namespace", ""))
+            if obj["kind"] == "Pod":
+                self._collector.offer(created)
+
+    def _update_any(self, operation: Object) -> None:
+        namespace = operation.get("namespace", "")
+        for obj in operation["template"].objects(operation["count"], operation["templateParams"]):
+            self._testbed.sleep(_period_ns(operation.get("updatePerSecond")))
+            self._testbed.update(obj, namespace, "/".join(operation.get("subresources", ())))
+            if obj.get("status"):
+                self._testbed.update(obj, namespace, "status")
+
+    def _check_pod_groups(self, operation: Object) -> None:
+        found = len(self._testbed.list("podgroups.scheduling.k8s.io", operation["namespace"]))
+        if found < operation["count"]:
+            raise ValueError(f"namespace {operation['namespace']} has {found} PodGroups; expected {operation['count']}")
+
+    def _start_churn(self, operation: Object) -> None:
+        """At each tick, create one object of every template; ``recreate`` alternates ``number`` such ticks with as many that delete."""
+        testbed, namespace, recreates = self._testbed, self._namespace(operation), operation["mode"] == "recreate"
+        number = operation.get("number") or (1 if recreates else COUNT_MAX)
+        interval_ns = (operation.get("intervalMilliseconds") or operation.get("intervalPods") or CHURN_INTERVAL_MILLISECONDS) * MILLISECOND
+        sources = [template.objects(COUNT_MAX) for template in operation["templates"]]
+        alive: dict[int, list[Object]] = {}
+
+        def tick(count: int) -> None:
+            if count % number in alive:
+                for obj in alive.pop(count % number):
+                    testbed.delete(obj)
+            else:
+                alive[count % number] = [testbed.create(self._named(next(source), namespace), namespace) for source in sources]
+            if count + 1 < (COUNT_MAX if recreates else number):
+                testbed.kernel.after(interval_ns, tick, count + 1)
+
+        testbed.kernel.after(interval_ns, tick, 0)
+
+    # ---- Pods ------------------------------------------------------------------------------------------------------------------
+
+    def _create_pods(self, operation: Object) -> None:
+        testbed, namespace = self._testbed, self._namespace(operation)
+        if operation.get("steadyState") and "duration" not in operation:
+            raise ValueError("steadyState needs a duration")
+        if operation.get("collectMetrics"):
+            self._collector.start(_selector([namespace], {}))
+        end_ns = testbed.kernel.now_ns + operation.get("duration", 0)
+        while True:
+            pods = {pod["metadata"]["uid"]: pod for pod in self._submit(operation, namespace)}
+            if operation.get("skipWaitToCompletion") or not self._await(pods) or not operation.get("steadyState"):
+                break
+            for pod in pods.values():
+                testbed.delete(pod)
+            if testbed.kernel.now_ns >= end_ns:
+                break
+        if operation.get("collectMetrics"):
+            self._collector.stop()
+
+    def _submit(self, operation: Object, namespace: str) -> Iterator[Object]:
+        testbed, count = self._testbed, operation["count"]
+        for index, template in enumerate((operation["podTemplate"] or fixtures.DEFAULT_POD).objects(count, operation["templateParams"])):
+            pod = self._named(template, namespace)
+            if operation.get("signatureBatchSize"):
+                pod = fixtures.labelled(pod, {"signature": f"signature-label-{index // operation['signatureBatchSize']}"})
+            if "persistentVolumeTemplate" in operation:
+                pod = fixtures.with_volume(testbed, pod, namespace, self._next(namespace, "pvc-"), operation)
+            pod = testbed.create(pod, namespace)
+            self._pods.add(pod["metadata"]["uid"])
+            self._collector.offer(pod)
+            yield pod
+            if (index + 1) % BURST_PODS == 0 or index + 1 == count:
+                testbed.sleep((index % BURST_PODS + 1) * POD_INTERVAL_NS)
+
+    def _await(self, uids: Collection[str]) -> bool:
+        """Wait until these Pods are scheduled; whether they are. If not, that is a problem unless the workload expects it."""
+        self._testbed.wait(lambda pod: pod["metadata"]["uid"] in uids)
+        left = [pod for uid, pod in self._testbed.pending.items() if uid in uids]
+        if left and not self._workload.expect:
+            why = (get_condition(left[0], "PodScheduled") or {}).get("message", "no scheduler tried them")
+            self._outcome.problems.append(f"operation {self._index}: {len(left)} Pods stay pending: {why}")
+        return not left
+
+    def _barrier(self, operation: Object) -> None:
+        if operation.get("stageRequirement") == "Attempted":  # an attempt takes no virtual time
+            return
+        selects = _selector(operation.get("namespaces", ()), operation)
+        self._await({uid for uid, pod in self._testbed.pending.items() if uid in self._pods and selects(pod)})
+
+    def _delete_pods(self, operation: Object) -> None:
+        testbed, period_ns = self._testbed, _period_ns(operation.get("deletePodsPerSecond"))
+        pods = list(filter(_selector((), operation), testbed.list("pods", operation.get("namespace", ""))))
+        for number, pod in enumerate(pods, 1):
+            testbed.kernel.after(number * period_ns, testbed.delete, pod)
+        if not operation.get("skipWaitToCompletion"):
+            testbed.sleep(len(pods) * period_ns)
+
+    def _start_collecting(self, operation: Object) -> None:
+        self._collector.start(_selector(operation["namespaces"], operation))
+        for pod in self._testbed.pending.values():
+            self._collector.offer(pod)
+
+
+def _selector(namespaces: Collection[str], operation: Object) -> Selects:
+    matches = from_labels(operation.get("labelSelector", {})).matches
+    return lambda pod: (not namespaces or pod["metadata"]["namespace"] in namespaces) and matches(pod["metadata"].get("labels") or {})
+
+
+def _period_ns(per_second: int | None) -> int:
+    return SECOND // per_second if per_second else 0

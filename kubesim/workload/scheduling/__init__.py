@@ -1,6 +1,0 @@
-"""scheduler_perf workloads: read a file of test cases, and run one against an apiserver and a scheduler."""
-
-from kubesim.workload.scheduling.cases import Case, Workload, read_cases, shipped
-from kubesim.workload.scheduling.run import Outcome, run
-
-__all__ = ["Case", "Outcome", "Workload", "read_cases", "run", "shipped"]

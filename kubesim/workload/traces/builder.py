@@ -1,0 +1,205 @@
+"""From a table with the fields of ``trace_rows`` to a ``Trace``. Every format ends here.
+
+Dimension key: J rows, first in the order of the file and then those that are kept in order of arrival; P Pods.
+"""
+
+from typing import Any, NamedTuple
+
+import numpy as np
+
+from kubesim.api.gpus import GPU, SHARE_LABEL, SHARE_RESOURCE, WHOLE
+from kubesim.kernel.time import DAY, MILLISECOND, SECOND, format_duration
+from kubesim.workload.traces import cells as trace_cells
+from kubesim.workload.traces import rows as trace_rows
+from kubesim.workload.traces.csv_rows import Warn
+from kubesim.workload.traces.options import MACHINE, Reading
+from kubesim.workload.traces.tables import values
+from kubesim.workload.traces.tables.frame import Frame, combinations
+from kubesim.workload.traces.tables.values import MISSING, TIME_NS_MAX
+from kubesim.workload.traces.trace import NEVER, PODS_MAX, Template, Trace
+
+SPAN_NS_MAX = 10 * 365 * DAY  # of the arrivals, and of one Pod; a later first arrival is a date
+DAY_NUMBERS = (40_000, 50_000)  # how a spreadsheet stores the dates from 2009 to 2036
+QUANTA = {"cpu": 1000, "memory": 2**20}  # a total is split in whole cores and mebibytes where it can be
+
+
+class Selection(NamedTuple):
+    """Which jobs to keep. It applies before jobs become Pods, so that a part of any trace can be read."""
+
+    window: tuple[int | None, int | None] | None = None
+    limit: int | None = None  # of Pods
+
+
+def build(frame: Frame, reading: Reading, selection: Selection, with_share_resource: bool = True) -> Trace:
+    """Return the trace of a table, without nodes. Raises ValueError with the file, line, column and value."""
+    _resolve_units(frame, reading)
+    written_J = values.times_ns(frame, "arrival")
+    arrival_J, origin_ns = _arrivals(frame, written_J)
+    duration_J, size_J, gang_J = _durations(frame, written_J), *_sizes(frame)
+    _warn_of_gaps(frame, duration_J, reading.warn)
+    amounts, share_J = _amounts(frame, size_J, with_share_resource)
+    template_J, templates = _templates(frame, share_J, duration_J == NEVER)
+    owner_J, owners = frame.cells["owner"].coded if "owner" in frame else (np.zeros(len(frame), np.int64), [""])
+    distinct_owners = {owner: number for number, owner in enumerate(dict.fromkeys(owners))}
+    columns = {
+        "duration_ns_J": duration_J,
+        "time_limit_ns_J": _time_limits(frame),
+        "size_J": size_J,
+        "gang_J": gang_J,
+        "template_J": template_J,
+        "owner_J": np.array([distinct_owners[owner] for owner in owners])[owner_J],
+        "line_J": frame.lines,
+        "name_J": _names(frame, size_J, [template.namespace for template in templates], template_J),
+    }
+    jobs, start_ns = _selected(frame, arrival_J, origin_ns, size_J, selection)
+    requests_RP = [_per_pod(name, each[jobs], size_J[jobs], "nodes" in frame) for name, each in amounts.items()]
+    return Trace.from_columns(
+        **{name: column[jobs] for name, column in columns.items()},
+        arrival_ns_J=arrival_J[jobs] - start_ns,
+        nodes=[],
+        source=frame.source,
+        templates=templates,
+        owners=list(distinct_owners),
+        resources=tuple(amounts),
+        requests_PR=np.stack(requests_RP, axis=1),
+    )
+
+
+def _resolve_units(frame: Frame, reading: Reading) -> None:
+    for field, unit in (("cpu", "m"), ("memory", "b"), ("gpu", "")):
+        if field in frame and frame.headers[field][1] == MACHINE:
+            fractions = frame.numbers(field)
+            frame.require(field, ~(fractions < 0), "0 or more")
+            what = f"{frame.headers[field][0]} is a fraction of a machine"
+            size = reading.size(field, frame.source, what) if (fractions > 0).any() else 0
+            scaled = fractions * size  # rounded down, so that fractions that add up to 1 fit one machine
+            frame.set(field, scaled.round(3) if field == "gpu" else np.floor(scaled * (1 + 1e-12)), unit)
+    for field in ("start", "end"):  # they are on the same clock as the arrival
+        if field in frame and not frame.headers[field][1]:
+            frame.headers[field] = (frame.headers[field][0], frame.headers["arrival"][1])
+
+
+def _arrivals(frame: Frame, times_J: Any) -> tuple[Any, int]:
+    """The arrivals since the trace's time 0, and the written time that this is."""
+    frame.require("arrival", times_J != MISSING, "the time at which the Pod arrives (remove this row if it holds totals)")
+    first_ns = int(times_J.min())
+    origin_ns = 0 if 0 <= first_ns <= SPAN_NS_MAX else first_ns
+    if origin_ns >= TIME_NS_MAX:
+        raise frame.row(0).error("arrival", "seconds; for milliseconds, name the column arrival_ms or map it with a unit")
+    frame.require("arrival", times_J <= origin_ns + SPAN_NS_MAX, "a time within 10 years of the start")
+    are_days = DAY_NUMBERS[0] <= first_ns // SECOND and times_J.max() // SECOND < DAY_NUMBERS[1] and (times_J % MILLISECOND).any()
+    if are_days and not frame.headers["arrival"][1] and frame.row(0).number("arrival") is not None:
+        raise frame.row(0).error("arrival", "a timestamp in place of a spreadsheet's day number; for seconds, name the column arrival_s")
+    return times_J - origin_ns, origin_ns
+
+
+def _durations(frame: Frame, arrival_J: Any) -> Any:
+    duration_J, expected = values.times_ns(frame, "duration"), "a run time from 0 to 10 years"
+    frame.require("duration", (duration_J == MISSING) | ((duration_J >= 0) & (duration_J <= SPAN_NS_MAX)), expected)
+    if "end" in frame and (duration_J == MISSING).any():
+        start_J, end_J = values.times_ns(frame, "start"), values.times_ns(frame, "end")
+        span_J = end_J - np.where((start_J == MISSING) | (start_J == 0), arrival_J, start_J)
+        is_used_J = (duration_J == MISSING) & (end_J != MISSING)
+        frame.require("end", ~is_used_J | ((span_J >= 0) & (span_J <= SPAN_NS_MAX)), expected)
+        duration_J = np.where(is_used_J, span_J, duration_J)
+    return np.where(duration_J == MISSING, NEVER, duration_J)
+
+
+def _time_limits(frame: Frame) -> Any:
+    limit_J = values.times_ns(frame, "time_limit")
+    frame.require("time_limit", (limit_J == MISSING) | (limit_J >= 0), "0 or more")
+    return np.where((limit_J <= 0) | (limit_J > SPAN_NS_MAX), NEVER, limit_J)
+
+
+def _sizes(frame: Frame) -> tuple[Any, Any]:
+    """The number of Pods of each job, and whether they are a gang."""
+    if "nodes" in frame and "instances" in frame:
+        titles = " and ".join(repr(frame.headers[field][0]) for field in ("instances", "nodes"))
+        raise ValueError(f"{frame.source}: columns {titles} both give the number of Pods; expected one")
+    size_J = values.integers(frame, "nodes" if "nodes" in frame else "instances", 1, PODS_MAX, default=1)
+    is_gang = frame.convert(["gang"], lambda row: trace_cells.flag(row, "gang", "nodes" in frame), bool)
+    return size_J, is_gang & (size_J > 1)
+
+
+def _warn_of_gaps(frame: Frame, duration_J: Any, warn: Warn) -> None:
+    frame.note(duration_J == NEVER, "no duration, so the Pod never finishes", warn)
+    for field in ("cpu", "memory"):
+        if field in frame:
+            frame.note(values.is_empty(frame, field), f"no {field}, so the Pod requests none", warn)
+
+
+def _amounts(frame: Frame, size_J: Any, with_share_resource: bool) -> tuple[dict[str, Any], Any]:
+    """The requests by resource, and each job's share of a GPU."""
+    gpus_max = trace_rows.GPUS_MAX * (int(size_J.max()) if "nodes" in frame else 1)
+    milli_J = frame.convert(["gpu", "gpu_milli"], lambda row: trace_rows.gpu_milli(row, gpus_max), np.int64)
+    share_J = milli_J % WHOLE
+    if "nodes" in frame:
+        frame.require("gpu", (share_J == 0) | (size_J == 1), "whole GPUs, since they are split over several nodes")
+    extended = {field: values.integers(frame, field, 0, trace_cells.AMOUNT_MAX) for field in sorted(frame.cells) if "/" in field}
+    extended |= {GPU: milli_J // WHOLE, SHARE_RESOURCE: milli_J * bool(with_share_resource and share_J.any())}
+    amounts = {field: values.amounts(frame, field) for field in ("cpu", "memory")}
+    return amounts | {name: each for name, each in extended.items() if each.any()}, share_J
+
+
+def _templates(frame: Frame, share_J: Any, is_endless_J: Any) -> tuple[Any, list[Template]]:
+    base_J, bases = frame.distinct(trace_rows.TEMPLATE_FIELDS, trace_rows.pod_template)
+    template_J, firsts = combinations([base_J, share_J, is_endless_J], len(frame))
+    templates = []
+    for row in firsts:
+        namespace, labels, spec = bases[base_J[row]]
+        labels = {**labels, SHARE_LABEL: str(share_J[row])} if share_J[row] else labels
+        templates.append(Template(namespace, labels, {**spec, "restartPolicy": "Always" if is_endless_J[row] else "Never"}))
+    return template_J, templates
+
+
+def _names(frame: Frame, size_J: Any, namespaces: list[str], template_J: Any) -> Any:
+    if "name" not in frame:
+        return np.arange(1, len(frame) + 1)
+    names = values.names(frame, "name")
+    has_suffixes = size_J.max() > 1 and "." in "".join(names)
+    if has_suffixes or len(set(names)) < len(names):
+        rows: dict[tuple[str, str], int] = {}
+        keys = [(namespaces[template], name) for template, name in zip(template_J.tolist(), names)]
+        for row, key in enumerate(keys):
+            if rows.setdefault(key, row) != row:
+                raise frame.row(row).error("name", f"a name that differs from the one at {frame.place(rows[key])}")
+        for row, (namespace, name) in enumerate(keys if has_suffixes else ()):
+            job, _, index = name.rpartition(".")
+            if index.isdecimal() and (other := rows.get((namespace, job))) is not None and size_J[other] > max(int(index), 1):
+                raise frame.row(row).error("name", f"a name that differs from those of the Pods of {frame.place(other)}")
+    return np.array(names, bytes)
+
+
+def window_bounds(window: tuple[int | None, int | None], arrival_J: Any, origin_ns: int, source: str) -> tuple[int, int]:
+    """Return a window on the trace's clock. Raises ValueError if no job arrives in it."""
+    from_ns, to_ns = (end if end is None or end <= SPAN_NS_MAX else min(end, TIME_NS_MAX) - origin_ns for end in window)
+    from_ns, to_ns = max(from_ns or 0, 0), TIME_NS_MAX if to_ns is None else to_ns
+    if not ((arrival_J >= from_ns) & (arrival_J < to_ns)).any():
+        first, last = (format_duration(int(each) // SECOND * SECOND) for each in (arrival_J.min(), arrival_J.max()))
+        raise ValueError(f"{source}: no job arrives in the window; expected one that overlaps {first}..{last}")
+    return from_ns, to_ns
+
+
+def _selected(frame: Frame, arrival_J: Any, origin_ns: int, size_J: Any, selection: Selection) -> tuple[Any, int]:
+    """The rows to keep, in order of arrival, and the time that becomes 0."""
+    jobs, from_ns = np.argsort(arrival_J, kind="stable"), 0
+    if selection.window is not None:
+        from_ns, to_ns = window_bounds(selection.window, arrival_J, origin_ns, frame.source)
+        jobs = jobs[(arrival_J[jobs] >= from_ns) & (arrival_J[jobs] < to_ns)]
+    if selection.limit is not None:
+        jobs = jobs[size_J[jobs].cumsum() - size_J[jobs] < selection.limit]
+    if (count := int(size_J[jobs].sum())) > PODS_MAX:
+        raise ValueError(f"{frame.source}: there are {count:,} Pods; expected at most {PODS_MAX:,} (use --window or --limit)")
+    return slice(None) if np.array_equal(jobs, np.arange(len(frame))) else jobs, from_ns
+
+
+def _per_pod(resource: str, amount_J: Any, size_J: Any, is_total: bool) -> Any:
+    """Each Pod's request. A total is split as evenly as it can be, and the first Pods take the rest."""
+    if not is_total:
+        return amount_J if size_J.max() == 1 else np.repeat(amount_J, size_J)
+    quantum = WHOLE if resource == SHARE_RESOURCE else QUANTA.get(resource, 1)
+    is_whole_J = (amount_J % quantum == 0) & ((amount_J >= quantum * size_J) | (resource == SHARE_RESOURCE))
+    quantum_J = np.where(is_whole_J, quantum, 1)
+    each_J, rest_J = np.divmod(amount_J // quantum_J, size_J)
+    index_P = np.arange(size_J.sum()) - np.repeat(size_J.cumsum() - size_J, size_J)
+    return (np.repeat(each_J, size_J) + (index_P < np.repeat(rest_J, size_J))) * np.repeat(quantum_J, size_J)

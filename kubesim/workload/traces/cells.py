@@ -1,0 +1,108 @@
+"""The cells of a trace: names, times, quantities and labels. Each function raises the row's error for a bad one."""
+
+import re
+import unicodedata
+from datetime import UTC, datetime, timedelta
+from decimal import Decimal
+
+from kubesim.api import names, quantity
+from kubesim.kernel.time import HOUR, MILLISECOND, MINUTE, SECOND, parse_duration
+from kubesim.workload.traces.csv_rows import Row
+
+TIME_UNITS = {"ns": 1, "us": 1000, "ms": MILLISECOND, "s": SECOND, "sec": SECOND, "m": MINUTE, "min": MINUTE, "h": HOUR, "d": 24 * HOUR}
+AMOUNT_MAX = 10**15
+BARE_BYTES_MIN = 2**20  # a smaller amount of memory without a unit is a mistake
+NOISE = 2e-7  # an amount this close to whole millicores or bytes, relatively, is not rounded up
+BYTE_UNITS = {"b": "", "kb": "k", "mb": "M", "gb": "G", "tb": "T"} | {f"{x}i{b}".lower(): f"{x}i" for x in "KMGT" for b in ("", "b")}
+_WITH_UNIT = re.compile(r"(.{0,60}?)\s?([a-zA-Z]{0,3})")
+_CLOCK = re.compile(r"(?:(\d{1,5})(?: days?,? |-))?(\d{1,6}):([0-5]\d):([0-5]\d(?:\.\d+)?)")
+
+
+def name(row: Row, field: str, default: str) -> str:
+    """Return a cell as an object name: lower case, with a dash for any other character. ``default`` stands in for an absent column."""
+    if field not in row.headers:
+        return default
+    text = unicodedata.normalize("NFKD", row.cells.get(field, "")).encode("ascii", "ignore").decode().lower()
+    if names.check_dns_subdomain(text) or field == "namespace":
+        text = re.sub(r"[^a-z0-9]+", "-", text).strip("-")
+    if not 0 < len(text) <= 63:
+        raise row.error(field, "a name of 1 to 63 ASCII letters, digits and dashes")
+    return text
+
+
+def integer(row: Row, field: str, low: int, high: int, default: int = 0) -> int:
+    """Return a whole number."""
+    value = row.number(field) if field in row.cells else default
+    if value is None or not low <= value <= high or abs(float(value) - round(value)) > 1e-9:
+        raise row.error(field, f"a whole number from {low:,} to {high:,}")
+    return round(value)
+
+
+def _measure(row: Row, field: str) -> tuple[Decimal | None, str]:
+    """The number of a cell and its unit, which defaults to the column's."""
+    parts = _WITH_UNIT.fullmatch(row.cells[field])
+    if parts is None:
+        return None, ""
+    value = row.number(field, parts[1])
+    if value is not None and value < 0:
+        raise row.error(field, "0 or more")
+    return value, parts[2] or row.headers[field][1]
+
+
+def amount(row: Row, field: str) -> str:
+    """Return a cell as a Kubernetes quantity; an empty one is "0"."""
+    if field not in row.cells:
+        return "0"
+    value, unit = _measure(row, field)
+    text = "" if value is None else f"{value.normalize():f}{BYTE_UNITS.get(unit.lower(), unit)}"
+    if not quantity.is_quantity(text) or quantity.value(text) > AMOUNT_MAX or (field == "cpu" and unit not in ("", "m")):
+        raise row.error(field, f"a number, or a quantity such as {'4Gi' if field == 'memory' else '500m'}")
+    if field == "memory" and unit in ("", "m") and 0 < quantity.value(text) < BARE_BYTES_MIN:
+        raise row.error(field, "a unit, as in 512Mi or 4Gi, or the header memory_mib or memory_gib: a bare number means bytes")
+    nanos, format_ = quantity.parse(text)
+    step = quantity.NANO // 1000 if field == "cpu" else quantity.NANO
+    nearest = (nanos + step // 2) // step * step
+    return quantity.format_quantity(nearest if abs(nanos - nearest) <= NOISE * nanos else nanos, format_)
+
+
+def flag(row: Row, field: str, default: bool) -> bool:
+    """Return a cell that says yes or no."""
+    text = row.cells.get(field, str(default)).lower()
+    if text not in ("true", "yes", "1", "1.0", "false", "no", "0", "0.0"):
+        raise row.error(field, "true or false")
+    return text in ("true", "yes", "1", "1.0")
+
+
+def time_ns(row: Row, field: str) -> int | None:
+    """Return a duration, or a timestamp as the time since 1970; None for an empty cell."""
+    text = row.cells.get(field)
+    if text is None:
+        return None
+    value, unit = _measure(row, field)
+    if value is not None and (unit or "s") in TIME_UNITS:
+        return round(value * TIME_UNITS[unit or "s"])
+    if clock := _CLOCK.fullmatch(text):
+        return parse_duration(f"{24 * int(clock[1] or 0) + int(clock[2])}h{clock[3]}m{clock[4]}s")
+    try:
+        if "-" not in text and "/" not in text:
+            return parse_duration(text.replace(" ", ""))
+        moment = datetime.fromisoformat(text.removesuffix(" UTC").replace("/", "-"))
+        return (moment.replace(tzinfo=moment.tzinfo or UTC) - datetime.fromtimestamp(0, UTC)) // timedelta(microseconds=1) * 1000
+    except ValueError:
+        timestamp = "" if field in ("duration", "time_limit") else ", or a timestamp such as 2024-05-01 09:30:00"
+        raise row.error(field, f"a number of seconds, a duration such as 1h30m or 1:30:00{timestamp}") from None
+
+
+def label_value(row: Row, field: str, text: str) -> str:
+    """Return ``text``, a part of a cell, if it can be the value of a label."""
+    if names.check_label_value(text):
+        raise row.error(field, "at most 63 ASCII letters, digits, '-', '_' and '.'")
+    return text
+
+
+def labels(row: Row, field: str) -> dict[str, str]:
+    """Return ``key=value`` pairs, separated by spaces, commas, semicolons or bars."""
+    pairs = [pair.partition("=") for pair in re.split(r"[\s,;|]+", row.cells.get(field, "")) if pair]
+    if any(not equals or names.check_qualified_name(key) for key, equals, _ in pairs):
+        raise row.error(field, "labels such as app=web tier=front")
+    return {key: label_value(row, field, value) for key, _, value in pairs}

@@ -1,0 +1,87 @@
+"""Find the files of a trace in a folder, and tell a trace from a manifest."""
+
+import gzip
+import re
+import zlib
+from collections.abc import Sequence
+from pathlib import Path
+
+from kubesim.workload.traces.formats import FORMATS, plain
+from kubesim.workload.traces.tables.content import parts
+
+PACKED = r"(\.(gz|bz2|xz|zst|zip|tar|tgz))*"
+_TABLE = re.compile(rf"(?i).*\.(csv|tsv|swf|sacct|parquet|sqlite|sqlite3|db){PACKED}")
+_SUFFIXES = re.compile(rf"(?i)(\.(csv|tsv|swf|sacct|parquet|sqlite|json|txt))?{PACKED}$")
+_MARKS = re.compile(rb'(?m)"(subtime|nb_res|submitted_time)"\s*:|^;\s*Max(Procs|Nodes|Jobs):|\A(?i:.*\b(jobid|jobidraw|submit)\|)')
+SNIFFED_BYTES = 1 << 16
+POD_FILES = [*plain.FILES, *(stem for each in FORMATS.values() for stem in each.FILES)]
+NODE_FILES = [*plain.NODE_FILES, *(stem for each in FORMATS.values() for stem in getattr(each, "NODE_FILES", ()))]
+
+
+def is_trace(source: object) -> bool:
+    """Whether ``source`` is the path of a trace or a table of nodes, or of a folder with one, and not of manifests."""
+    if not isinstance(source, str | Path) or "\n" in str(source):
+        return False
+    if _TABLE.fullmatch(str(source)):
+        return True
+    try:
+        path = Path(source).expanduser()
+        if not path.is_dir():
+            return _is_trace_file(path)
+        entries = _entries(path)
+        has_manifests = any(each.suffix in (".yaml", ".yml", ".json") and not _is_trace_file(each) for each in entries)
+        has_jobs = any(_stem(each) in POD_FILES and _TABLE.fullmatch(each.name) for each in entries)
+        return has_jobs or (not has_manifests and bool(_candidates(path)))
+    except (OSError, ValueError, RuntimeError):
+        return False
+
+
+def _is_trace_file(path: Path) -> bool:
+    if _TABLE.fullmatch(path.name):
+        return True
+    if path.suffix in (".yaml", ".yml") or not path.is_file():
+        return False
+    try:
+        with gzip.open(path) if path.suffix == ".gz" else path.open("rb") as file:
+            head = file.read(SNIFFED_BYTES)
+    except (OSError, EOFError, zlib.error):
+        return False
+    return _MARKS.search(head) is not None and b'"apiVersion"' not in head
+
+
+def _entries(folder: Path) -> list[Path]:
+    return sorted((each for each in folder.iterdir() if not each.name.startswith(".")), key=lambda each: (len(each.name), each.name))
+
+
+def _stem(path: Path) -> str:
+    return _SUFFIXES.sub("", path.name, 1).lower()
+
+
+def _candidates(folder: Path) -> list[Path]:
+    return [each for each in _entries(folder) if _is_trace_file(each) or (_stem(each) in POD_FILES and each.is_dir())]
+
+
+def find(folder: Path, stems: Sequence[str]) -> Path | None:
+    """Return the file with the first of these names that the folder has. A folder of that name stands for its parts or only file."""
+    entries = [each for each in _entries(folder) if each.suffix != ".json" or _is_trace_file(each)]
+    found = next((each for stem in stems for each in entries if _stem(each) == stem), None)
+    if found is None or not found.is_dir() or len(parts(found)) > 1:
+        return found
+    if len(files := _entries(found)) != 1:
+        raise ValueError(f"{found}: there are {len(files):,} files; expected one, or parts such as part-00000-of-00500.csv.gz")
+    return files[0]
+
+
+def pod_file(folder: Path) -> Path:
+    """Return the jobs of a folder: the file with a known name, or else its parts or only table. Raises ValueError."""
+    if found := find(folder, POD_FILES):
+        return found
+    if len(parts(folder)) > 1:
+        return folder
+    tables = _candidates(folder)
+    if len(others := [each for each in tables if _stem(each) not in NODE_FILES]) == 1:
+        return others[0]
+    if tables and not others:
+        raise ValueError(f"{folder}: {tables[0].name} lists only nodes; expected jobs beside it, or the folder as --nodes-file")
+    names = f" (there are {', '.join(each.name for each in others):.200})" if others else ""
+    raise ValueError(f"{folder}: there is no pods.csv or other single trace in this folder{names}; expected one, or the path of a file")

@@ -1,0 +1,94 @@
+"""The Standard Workload Format of the Parallel Workloads Archive. A job is a gang with a Pod for each processor."""
+
+import re
+from collections import Counter
+from collections.abc import Iterator
+
+import numpy as np
+
+from kubesim.types import Object
+from kubesim.workload.traces.csv_rows import Column, Warn
+from kubesim.workload.traces.formats.common import Jobs, Size, extend_limits, make_nodes, number_repeats, set_labels
+from kubesim.workload.traces.options import Reading
+from kubesim.workload.traces.tables.content import Content
+from kubesim.workload.traces.tables.frame import Frame
+from kubesim.workload.traces.tables.grid import chunked, from_chunks, text_lines
+from kubesim.workload.traces.tables.headers import Layout, to_frame
+
+FILES = ()
+FIELDS = {
+    "job number": "name",
+    "submit time": "arrival",
+    "wait time": None,
+    "run time": "duration",
+    "allocated processors": "instances",
+    "average CPU time": None,
+    "used memory": None,
+    "requested processors": "asked",
+    "requested time": "time_limit",
+    "requested memory": "memory",
+    "status": "status",
+    "user": "owner",
+    "group": "group",
+    "executable": None,
+    "queue": "queue",
+    "partition": "partition",
+    "preceding job": "preceding",
+    "think time": None,
+}
+LAYOUT = Layout({title: field and Column(field) for title, field in FIELDS.items()})  # type: ignore[misc]
+PARTIAL_RUNS = (2, 3, 4)  # statuses of the lines that repeat a part of a checkpointed job
+SINGLE_CORE_NODES_MAX, CORES_PER_NODE = 4096, 64
+
+
+def matches(content: Content) -> bool:
+    """Whether the first line that is no comment has 18 numbers, or the comments are those of the format."""
+    first = re.search(r"(?m)^[ \t]*[^;\s].*", content.text)
+    has_numbers = first is not None and re.fullmatch(r"\s*-?[\d.]+(\s+-?[\d.]+){17}\s*", first[0]) is not None
+    return has_numbers or any(re.match(r";\s*(MaxProcs|MaxNodes|MaxJobs):", line) for line in content.head)
+
+
+def _rows(content: Content, warn: Warn) -> Iterator[tuple[int, list[str]]]:
+    width = 0  # of the first line
+    for number, line in enumerate(text_lines(content.text), 1):
+        if cells := line.partition(";")[0].split():
+            if not width and (width := max(len(cells), len(FIELDS))) > len(FIELDS):
+                warn(f"{content.name}:{number}: ignoring what follows the 18th field")
+            if len(cells) != width:
+                raise ValueError(f"{content.name}:{number}: the line has {len(cells)} fields; expected {width} (is the file cut off?)")
+            yield number, ["" if cell in ("-1", "-1.0", "-1.00") else cell for cell in cells[: len(FIELDS)]]
+
+
+def read(content: Content, reading: Reading) -> Jobs:
+    """Read the log, and its machine from the header."""
+    grid = from_chunks(chunked(_rows(content, reading.warn)), content.name, " ", list(FIELDS))
+    frame = to_frame(grid, LAYOUT, reading.warn, reading.mapped)
+    given = frame.numbers("instances")
+    frame.set("instances", np.where(given > 0, given, frame.numbers("asked")))
+    frame.skip(np.isin(frame.numbers("status"), PARTIAL_RUNS), "partial runs of jobs that have a line of their own", reading.warn)
+    has_run = (frame.numbers("duration") >= 0) & (frame.numbers("instances") > 0) & (frame.numbers("arrival") >= 0)
+    frame.skip(~has_run, "jobs without a submit time, a run time or processors", reading.warn)
+    frame.note(frame.numbers("preceding") > 0, "the job's dependency on another is not modelled", reading.warn)
+    extend_limits(frame, frame.numbers("duration"), frame.numbers("time_limit"), reading.warn)
+    frame.set("memory", np.maximum(np.nan_to_num(frame.numbers("memory")), 0), frame.headers["memory"][1] or "kib")
+    frame.set("cpu", 1)
+    frame.set("gang", 1)
+    set_labels(frame, ("group", "queue", "partition"))
+    number_repeats(frame)
+    return Jobs(frame, _nodes(content.text, frame, reading) if reading.needs_nodes else (), is_pod_per_core=True)
+
+
+def _nodes(text: str, frame: Frame, reading: Reading) -> list[Object]:
+    """The header's processors, spread over its nodes."""
+    found = (re.search(rf";\s*{key}:\s*(\d{{1,9}})", text) for key in ("MaxProcs", "MaxNodes"))
+    cores, count = (int(each[1]) if each else 0 for each in found)
+    if not (cores := cores or count):
+        return []
+    if not 0 < count <= cores or count > SINGLE_CORE_NODES_MAX:  # a job takes any processors, so their grouping changes no wait
+        count = cores if cores <= SINGLE_CORE_NODES_MAX else -(-cores // CORES_PER_NODE)
+    bytes_per_core = int(np.ceil(frame.numbers("memory").max())) * 1024
+    if bytes_per_core and "memory" not in reading.machine:
+        reading.warn(f"{frame.source}: the log does not tell the nodes' memory, so it is no limit (set it with --machine memory=SIZE)")
+    each, rest = divmod(cores, count)
+    sizes = Counter({each + 1: rest, each: count - rest})
+    return make_nodes({Size(1000 * n, reading.machine.get("memory", n * bytes_per_core)): sizes[n] for n in +sizes}, frame.source)

@@ -1,0 +1,135 @@
+"""How to read a trace: a column mapping, the size of a machine, a time window and a load factor."""
+
+import re
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from math import isfinite
+from typing import Any
+
+from kubesim.api import quantity
+from kubesim.api.gpus import GPU
+from kubesim.api.resources import amounts_of
+from kubesim.types import Object
+from kubesim.workload.nodes import from_count
+from kubesim.workload.traces import cells
+from kubesim.workload.traces.csv_rows import Column, Row, Warn
+from kubesim.workload.traces.rows import POD_FIELDS, TIME_FIELDS
+from kubesim.workload.traces.tables.headers import Mapped
+from kubesim.workload.traces.trace import memory_text
+
+MACHINE = "machine"  # the unit of an amount that is a fraction of a machine
+Pairs = Mapping[str, Any] | Iterable[str] | str  # a dict, or KEY=VALUE texts
+Target = Callable[[], Sequence[Object]] | int | None  # the nodes to run on; a number means the trace's own, or else default nodes
+_UNIT = re.compile(r"([\d.]+(?:e-?\d+)?)?\s*([a-zA-Zµ%]*)")
+_UNITS = {
+    **dict.fromkeys(TIME_FIELDS, (*cells.TIME_UNITS,)),
+    "cpu": ("m", "cores", MACHINE),
+    "memory": ("B", "kB", "MB", "GB", "TB", "KiB", "MiB", "GiB", "TiB", "Ki", "Mi", "Gi", "Ti", MACHINE),
+    "gpu": (MACHINE,),
+}
+
+
+def _pairs(given: Pairs, what: str, example: str) -> list[tuple[str, Any]]:
+    if isinstance(given, Mapping):
+        return [(str(key), each) for key, value in given.items() for each in (value if isinstance(value, list | tuple) else [value])]
+    texts = re.split(r",(?=\s*[\w./-]+=)", given if isinstance(given, str) else ",".join(given))
+    if bad := [text for text in texts if text and "=" not in text]:
+        raise ValueError(f"{what} is {bad[0]!r}; expected pairs such as {example}")
+    return [(key.strip(), value.strip()) for key, _, value in (text.partition("=") for text in texts if text)]
+
+
+def read_mapping(columns: Pairs) -> tuple[Mapped, bool | None]:
+    """Return what ``FIELD=HEADER[:UNIT]`` and ``ignore=HEADER`` say, and the value of ``gang=true`` or ``gang=false``."""
+    mapped, ignored, gang = [], [], None
+    for name, value in _pairs(columns, "a column mapping", "arrival=submitted:ms"):
+        text = str(value)
+        if name == "ignore":
+            ignored.append(text)
+        elif name == "gang" and text.lower() in ("true", "false"):
+            gang = text.lower() == "true"
+        elif name in POD_FIELDS or "/" in name:
+            title, _, unit = text.rpartition(":") if ":" in text else (text, "", "")
+            mapped.append((title, _column(name, unit)))
+        else:
+            raise ValueError(f"the column mapping has the field {name!r}; expected FIELD=HEADER with ignore, {', '.join(POD_FIELDS)}")
+    return Mapped(mapped, ignored), gang
+
+
+def _column(name: str, text: str) -> Column:
+    units, parts = _UNITS.get(name, ()), _UNIT.fullmatch(text)
+    if parts is not None and (parts[1] or "1").count(".") <= 1 and parts[1] != ".":
+        factor, unit = float(parts[1] or 1), parts[2]
+        if unit == "%" and MACHINE in units:
+            return Column(name, MACHINE, factor / 100)
+        if factor > 0 and unit.lower() in ("", *map(str.lower, units)):
+            return Column(name, "" if unit.lower() == "cores" else unit.lower(), factor)
+    raise ValueError(f"the unit of {name} is {text!r}; expected a factor such as 0.01{''.join(f', {unit}' for unit in units)}")
+
+
+def read_machine(machine: Pairs) -> dict[str, int]:
+    """Return a machine's cpu (millicores), memory (bytes), gpu and id, as far as they are given."""
+    found = {}
+    for name, value in _pairs(machine, "machine", "cpu=64,memory=256Gi"):
+        row = Row("machine", {name: str(value)}, {name: (name, "")}, ".", False)
+        if name in ("cpu", "memory"):
+            found[name] = (quantity.milli_value if name == "cpu" else quantity.value)(cells.amount(row, name))
+        elif name in ("gpu", "id"):
+            found[name] = cells.integer(row, name, 0, 10**9)
+        else:
+            raise ValueError(f"machine has {name!r}; expected cpu, memory, gpu or id")
+        if not found[name] and name != "id":
+            raise row.error(name, "more than 0")
+    return found
+
+
+def read_window(window: str | Sequence[Any]) -> tuple[int | None, int | None]:
+    """Return the two times of ``FROM..TO`` or a pair, each in seconds, as a duration or as a timestamp; either may be absent."""
+    ends = window.split("..") if isinstance(window, str) else window
+    if not isinstance(ends, Sequence) or len(ends) != 2:
+        raise ValueError(f"window is {window!r}; expected FROM..TO, such as 2d..3d, ..12h or 2024-05-01..2024-05-08")
+    texts = {name: str(end).strip() for name, end in zip(("from", "to"), ends) if end not in (None, "")}
+    row = Row("window", texts, {name: (name, "") for name in texts}, ".", False)
+    from_ns, to_ns = cells.time_ns(row, "from"), cells.time_ns(row, "to")
+    if to_ns is not None and to_ns <= (from_ns or 0):
+        raise row.error("to", "a time after the window's start")
+    return from_ns, to_ns
+
+
+def check_load(load: Any) -> None:
+    """Raise ValueError unless ``load`` is a factor."""
+    if isinstance(load, bool) or not isinstance(load, int | float) or not isfinite(load) or load <= 0:
+        raise ValueError(f"load is {load!r}; expected a number above 0, such as 2 for arrivals that are twice as dense")
+
+
+@dataclass
+class Reading:
+    """What a format may ask for while it reads."""
+
+    warn: Warn
+    mapped: Mapped = field(default_factory=Mapped)
+    machine: Mapping[str, int] = field(default_factory=dict)
+    target: Target = None
+    needs_times: bool = True
+
+    @property
+    def needs_nodes(self) -> bool:
+        """Whether the trace will run on its own nodes, if it has any."""
+        return not callable(self.target)
+
+    def sizes(self, resource: str) -> list[int]:
+        """Return the distinct amounts of cpu, memory or gpu that a machine may have, ascending; none if nothing tells."""
+        if resource in self.machine:
+            return [self.machine[resource]]
+        nodes = self.target() if callable(self.target) else from_count(0 if self.target is None else 1)
+        statuses = {id(node["status"]): node["status"] for node in nodes}.values()
+        return sorted({amounts_of(status.get("allocatable")).get(GPU if resource == "gpu" else resource, 0) for status in statuses} - {0})
+
+    def size(self, resource: str, place: str, what: str) -> int:
+        """Return the amount that a machine has: as given, or else that of the nodes if they all agree. Raises ValueError."""
+        if len(sizes := self.sizes(resource)) != 1:
+            example = {"cpu": "cpu=64", "memory": "memory=256Gi", "gpu": "gpu=8"}[resource]
+            raise ValueError(f"{place}: {what}; expected its size, such as --machine {example} (machine= in Python), or nodes of one size")
+        if resource not in self.machine:
+            text = {"cpu": quantity.from_milli, "memory": memory_text, "gpu": str}[resource](sizes[0])  # type: ignore[operator]
+            self.warn(f"{place}: {what}; taking the nodes' {resource} of {text} as its size (set another with --machine)")
+        return sizes[0]

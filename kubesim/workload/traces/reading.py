@@ -1,0 +1,199 @@
+"""Read traces and their nodes. docs/reference/trace-formats.md describes the formats."""
+
+import heapq
+import warnings
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from kubesim.api.gpus import GPU, MODEL_LABEL, SHARE_LABEL, WHOLE
+from kubesim.apiserver.requests import Request, create, delete
+from kubesim.kernel.loop import Kernel
+from kubesim.kernel.time import SECOND
+from kubesim.types import Object
+from kubesim.workload.traces import folder as trace_folder
+from kubesim.workload.traces import rows as trace_rows
+from kubesim.workload.traces.builder import SPAN_NS_MAX, Selection, build, window_bounds
+from kubesim.workload.traces.csv_rows import Source, Warn
+from kubesim.workload.traces.folder import is_trace
+from kubesim.workload.traces.formats import ALIASES, FORMATS, alibaba_spot_2026, philly, plain
+from kubesim.workload.traces.nodes import frame_nodes
+from kubesim.workload.traces.options import Pairs, Reading, Target, check_load, read_machine, read_mapping, read_window
+from kubesim.workload.traces.tables import values
+from kubesim.workload.traces.tables.content import Content
+from kubesim.workload.traces.tables.headers import refuse_sums, to_frame
+from kubesim.workload.traces.trace import NEVER, RUN_FOR, Stay, Trace, TracePod
+
+__all__ = [
+    "GPU",
+    "MODEL_LABEL",
+    "RUN_FOR",
+    "SHARE_LABEL",
+    "SPAN_NS_MAX",
+    "WHOLE",
+    "Stay",
+    "Trace",
+    "TracePod",
+    "is_trace",
+    "read_node_csv",
+    "read_openb",
+    "read_trace",
+    "replay",
+]
+
+
+def read_trace(
+    pods: Source | Trace,
+    nodes: Source | None = None,
+    warn: Warn = warnings.warn,
+    *,
+    trace_format: str | None = None,
+    columns: Pairs = (),
+    machine: Pairs = (),
+    window: str | Sequence[Any] | None = None,
+    load: float = 1,
+    limit: int | None = None,
+    target: Target = None,
+    needs_times: bool = True,
+) -> Trace:
+    """Read a trace in which each job runs for its duration, however long it has to wait.
+
+    Args:
+        pods: A file or folder in a known format, a DataFrame, dicts by column name, arrays by column name, or a ``Trace``.
+        nodes: A table of nodes; by default those that the trace or its folder tells.
+        warn: Called with a sentence about whatever is ignored or assumed.
+        trace_format: One of ``formats.FORMATS``; by default it is recognised.
+        columns: The header and unit of each field, as in ``{"arrival": "submitted:ms", "ignore": ["gpus_used"]}``.
+        machine: For amounts that are fractions of a machine, its size, as in ``{"cpu": 64, "memory": "256Gi"}``.
+        window: Only the jobs that arrive from one time until before another, as "2d..3d" or a pair. Its start becomes time 0.
+        load: Arrival times are divided by this.
+        limit: Only the jobs that hold the first so many Pods.
+        target: The nodes that the trace is to run on, which stand in for ``machine``: a number, or a function that returns them.
+        needs_times: If False, a table may lack arrivals and durations, which are then 0.
+
+    Raises:
+        ValueError: With the file, line, column and value.
+
+    Examples:
+        >>> read_trace([{"at": 0, "ms": 500, "cpu": 1, "instances": 3}], columns={"arrival": "at", "duration": "ms:ms"})
+        <Trace: 1 jobs, 3 Pods, 0 nodes>
+    """
+    check_load(load)
+    selection = Selection(None if window is None else read_window(window), limit)
+    given = None if nodes is None else read_node_csv(nodes, warn)
+    if isinstance(pods, Trace):
+        if trace_format or columns or machine:
+            raise ValueError("trace_format, columns and machine apply to reading a table, and this Trace has been read")
+        trace = _part(pods.refreshed(), selection)
+    else:
+        mapped, gang = read_mapping(columns)
+        reading = Reading(warn, mapped, read_machine(machine), target if given is None else lambda: given, needs_times)
+        trace = _read(pods, trace_format, reading, selection, gang)
+    if trace.job_count and trace.arrival_ns_J[-1] / load > 10 * SPAN_NS_MAX / 2:
+        raise ValueError(f"load is {load:g}; expected one that keeps the arrivals within 50 years")
+    trace = trace if load == 1 else trace.scaled(load)
+    return trace if given is None else trace.with_nodes(given)
+
+
+def _part(trace: Trace, selection: Selection) -> Trace:
+    if selection.window is not None:
+        trace = trace.window(*window_bounds(selection.window, trace.arrival_ns_J, 0, trace.source))
+    return trace.head(selection.limit)
+
+
+def _read(source: Source, name: str | None, reading: Reading, selection: Selection, gang: bool | None) -> Trace:
+    folder = Path(source).expanduser() if isinstance(source, str | Path) and Path(source).expanduser().is_dir() else None
+    content = Content(source if folder is None else trace_folder.pod_file(folder))
+    module = _format(content, name)
+    listed = _folder_nodes(folder, module, reading) if folder is not None and reading.needs_nodes else []
+    if listed:
+        reading.target = lambda: listed
+    frame, nodes, is_pod_per_core = module.read(content, reading)
+    del content
+    if gang is not None:
+        frame.set("gang", int(gang))
+    trace = build(frame, reading, selection)
+    trace.nodes, trace.is_pod_per_core = listed or list(nodes), is_pod_per_core
+    return trace
+
+
+def _format(content: Content, name: str | None) -> Any:
+    known = ", ".join(FORMATS)
+    if name is not None and ALIASES.get(name, name) not in FORMATS:
+        raise ValueError(f"the trace format is {name!r}; expected one of {known}")
+    module = None if name is None else FORMATS[ALIASES.get(name, name)]
+    if module is not None and module in (FORMATS["azure-packing"], FORMATS["batsim"], philly) and not module.matches(content):
+        raise ValueError(f"{content.name}:1: this is not in the format {name}")
+    module = module or next((each for each in FORMATS.values() if each.matches(content)), None)
+    if module is None:
+        raise ValueError(f"{content.name}:1: the format is unknown; expected one of {known}")
+    return module
+
+
+def _folder_nodes(folder: Path, module: Any, reading: Reading) -> list[Object]:
+    if path := trace_folder.find(folder, plain.NODE_FILES):
+        return read_node_csv(path, reading.warn)
+    if (path := trace_folder.find(folder, getattr(module, "NODE_FILES", ()))) is None:
+        return []
+    nodes: list[Object] = module.read_nodes(Content(path), Reading(reading.warn, machine=reading.machine))
+    return nodes
+
+
+def read_openb(nodes: str | Path, pods: str | Path, limit: int | None = None) -> Trace:
+    """Read openb's files so that each Pod is deleted at its recorded time, even if it still waits. See also ``read_trace``."""
+    layout = trace_rows.PODS._replace(required=(("arrival",), ("end",)))
+    frame = to_frame(Content(pods).grid(layout.headers()), layout, warnings.warn)
+    frame.keep(np.arange(len(frame))[:limit])
+    come_ns, gone_ns = values.times_ns(frame, "arrival"), values.times_ns(frame, "end")
+    frame.drop("duration", "end", "instances", "nodes")
+    trace = build(frame, Reading(lambda _: None), Selection(), with_share_resource=False)
+    order = np.argsort(come_ns, kind="stable")
+    trace.arrival_ns_J, trace.gone_ns_P = come_ns[order], np.where(gone_ns == values.MISSING, NEVER, gone_ns)[order]
+    return trace.with_nodes(read_node_csv(nodes))
+
+
+def read_node_csv(source: Source, warn: Warn = warnings.warn) -> list[Object]:
+    """Return the Nodes of a table, or of the one in a trace's folder. Raises ValueError with the file, line, column and value."""
+    if isinstance(source, str | Path) and (folder := Path(source).expanduser()).is_dir():
+        if (found := trace_folder.find(folder, trace_folder.NODE_FILES)) is None:
+            raise ValueError(f"{source}: there is no nodes.csv in this folder; expected one, or the path of a file")
+        source = found
+    content = Content(source)
+    for module, header in ((alibaba_spot_2026, "gpu_capacity_num"), (philly, "number of GPUs")):
+        if content.has_columns(header):
+            return module.read_nodes(content, Reading(warn))
+    frame = to_frame(content.grid(trace_rows.NODES.headers()), trace_rows.NODES, warn)
+    refuse_sums(frame)
+    return frame_nodes(frame)
+
+
+def replay(kernel: Kernel, send: Callable[[Request], Any], stays: Sequence[Stay]) -> None:
+    """Let the Pods come and go at their times, counted from now; the kernel has to be run. One event is in the agenda at a time."""
+    start_ns = kernel.now_ns
+    departures: list[tuple[int, int]] = []  # (time, number of the stay)
+    arrivals = iter(enumerate(stays))
+    pending = next(arrivals, None)
+
+    def go() -> None:
+        nonlocal pending
+        now_ns = kernel.now_ns - start_ns
+        while pending is not None and pending[1].come_ns <= now_ns:
+            number, stay = pending
+            send(create("pods", stay.pod["metadata"]["namespace"], stay.pod))
+            if stay.gone_ns is not None:
+                heapq.heappush(departures, (max(stay.gone_ns, stay.come_ns + SECOND), number))
+            pending = next(arrivals, None)
+        while departures and departures[0][0] <= now_ns:
+            metadata = stays[heapq.heappop(departures)[1]].pod["metadata"]
+            send(delete("pods", metadata["namespace"], metadata["name"]))
+        plan()
+
+    def plan() -> None:
+        times = [pending[1].come_ns] if pending is not None else []
+        times += [departures[0][0]] if departures else []
+        if times:
+            kernel.at(start_ns + min(times), go)
+
+    plan()

@@ -1,0 +1,120 @@
+"""The columns of a trace, and the Pod or Node that a row describes. openb's columns are aliases of the plain ones."""
+
+from kubesim.api.gpus import GPU, MODEL_LABEL, WHOLE
+from kubesim.types import Object
+from kubesim.workload.node_pool import POOL_LABEL, PRICE_ANNOTATION
+from kubesim.workload.traces import cells
+from kubesim.workload.traces.csv_rows import Column, Row
+from kubesim.workload.traces.tables.headers import Layout, named, skipped
+from kubesim.workload.traces.trace import IMAGE as IMAGE  # noqa: PLC0414
+from kubesim.workload.traces.trace import Template
+
+GPUS_MAX = 1024
+PRIORITY_MAX = 1_000_000_000
+TIME_FIELDS = ("arrival", "duration", "start", "end", "time_limit")
+TEMPLATE_FIELDS = ("namespace", "labels", "priority", "node_selector", "gpu_model")
+POD_FIELDS = ("name", *TIME_FIELDS, "cpu", "memory", "gpu", "gpu_milli", "instances", "nodes", "gang", "owner", *TEMPLATE_FIELDS)
+
+_COMMON = {
+    **named("cpu", "cpu", "cpus", "cores", "cpu_cores", "cpu_request"),
+    **named("cpu", "cpu_milli", unit="m"),
+    **named("memory", "memory", "mem", "memory_request"),
+    **{f"{name}_{unit}": Column("memory", unit) for name in ("memory", "mem") for unit in ("mib", "gib", "mb", "gb")},
+    **named("memory", "memory_bytes", unit="b"),
+    **named("gpu", "gpu", "gpus", "num_gpu", GPU),
+    **named("gpu_model", "gpu_model", "gpu_spec"),
+    **named("labels"),
+}
+_COMMON_FALLBACKS = {
+    **named("cpu", "num_cpu", "num_cpus", "cpu_num", "cpu_count"),
+    **named("gpu", "num_gpus", "gpu_num", "gpu_count", "gpu_request"),
+}
+_TIME_SUFFIXES = {"s": "s", "seconds": "s", "ms": "ms", "us": "us", "ns": "ns", "minutes": "m", "hours": "h", "days": "d"}
+_TIME_HEADERS = {
+    "arrival": ("arrival", "arrival_time", "submit_time", "creation_time"),
+    "duration": ("duration", "runtime"),
+    "start": ("start", "start_time", "scheduled_time"),
+    "end": ("end", "end_time", "deletion_time"),
+    "time_limit": ("time_limit",),
+}
+POD_COLUMNS = {
+    **named("name", "name", "pod"),
+    **{header: Column(field) for field, headers in _TIME_HEADERS.items() for header in headers},
+    **{f"{field}_{suffix}": Column(field, unit) for field in ("arrival", "duration") for suffix, unit in _TIME_SUFFIXES.items()},
+    **_COMMON,
+    **{field: Column(field) for field in ("namespace", "priority", "node_selector", "gpu_milli", "instances", "gang", "owner")},
+    **named("nodes", "split_over_nodes"),
+    **skipped(("qos", "pod_phase")),
+}
+POD_FALLBACKS = {
+    **{
+        f"{header}_{suffix}": Column(field, unit)
+        for field, headers in _TIME_HEADERS.items()
+        for header in headers
+        for suffix, unit in _TIME_SUFFIXES.items()
+    },
+    **_COMMON_FALLBACKS,
+    **named("instances", "instance_num", "instances_num", "num_instances", "replicas"),
+    **named("owner", "user"),
+}
+POD_REQUIRED = (("arrival",), ("duration", "end"), ("cpu", "memory", "gpu"))
+PODS = Layout(POD_COLUMNS, POD_REQUIRED, POD_FALLBACKS)
+NODE_COLUMNS = {
+    **named("name", "name", "node", "sn"),
+    **_COMMON,
+    **named("gpu_model", "gpu_model", "model"),
+    **named("price", "price", "price_per_hour"),
+    **{field: Column(field) for field in ("count", "pods", "zone", "pool")},
+}
+NODES = Layout(NODE_COLUMNS, (("cpu",), ("memory",)), {**_COMMON_FALLBACKS, **named("name", "node_name")}, can_map=False)
+
+
+def gpu_milli(row: Row, gpus_max: int = GPUS_MAX) -> int:
+    """Return the thousandths of a GPU that a Pod's row asks for."""
+    gpus = row.number("gpu") if "gpu" in row.cells else 0
+    milli = 0 if gpus is None else round(gpus * WHOLE)
+    if gpus is None or not 0 <= gpus <= gpus_max or (milli > WHOLE and milli % WHOLE):
+        raise row.error("gpu", f"a whole number of GPUs up to {gpus_max}, or a share of one such as 0.5")
+    share = cells.integer(row, "gpu_milli", 0, WHOLE)
+    return share if share and milli <= WHOLE else milli
+
+
+def _extended(row: Row) -> dict[str, int]:
+    return {field: cells.integer(row, field, 0, cells.AMOUNT_MAX) for field in sorted(row.cells) if "/" in field}
+
+
+def pod_template(row: Row) -> Template:
+    """Return what the ``TEMPLATE_FIELDS`` of a row say."""
+    namespace = cells.name(row, "namespace", "") if "namespace" in row.cells else "default"
+    return Template(namespace, cells.labels(row, "labels"), {"terminationGracePeriodSeconds": 0, **_placement(row)})
+
+
+def _placement(row: Row) -> Object:
+    spec: Object = {}
+    if priority := cells.integer(row, "priority", -PRIORITY_MAX, PRIORITY_MAX):
+        spec.update(priority=priority, priorityClassName=f"priority-{priority}")
+    if selector := cells.labels(row, "node_selector"):
+        spec["nodeSelector"] = selector
+    if "gpu_model" in row.cells:
+        models = [cells.label_value(row, "gpu_model", model.strip()) for model in row.cells["gpu_model"].split("|")]
+        required = {"nodeSelectorTerms": [{"matchExpressions": [{"key": MODEL_LABEL, "operator": "In", "values": models}]}]}
+        spec["affinity"] = {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": required}}
+    return spec
+
+
+def node_template(row: Row) -> Object:
+    """Return the Node of a row, without its name."""
+    for field in ("cpu", "memory"):
+        if field not in row.cells:
+            raise row.error(field, f"the node's {field}")
+    counts = {**_extended(row), GPU: cells.integer(row, "gpu", 0, GPUS_MAX), "pods": cells.integer(row, "pods", 1, 100_000, 110)}
+    capacity = {"cpu": cells.amount(row, "cpu"), "memory": cells.amount(row, "memory"), **{key: str(n) for key, n in counts.items() if n}}
+    keys = {"gpu_model": MODEL_LABEL, "zone": "topology.kubernetes.io/zone", "pool": POOL_LABEL}
+    labels = {key: cells.label_value(row, field, row.cells[field]) for field, key in keys.items() if field in row.cells}
+    metadata = {"labels": {**cells.labels(row, "labels"), **labels}}
+    if "price" in row.cells:
+        price = row.number("price", row.cells["price"].strip("$€£¥ \xa0"))
+        if price is None or price < 0:
+            raise row.error("price", "a price per hour such as 0.38")
+        metadata["annotations"] = {PRICE_ANNOTATION: f"{price.normalize():f}"}
+    return {"metadata": metadata, "status": {"capacity": capacity}}

@@ -1,0 +1,113 @@
+"""``Cells``: one column of a table, as it was written."""
+
+import re
+from bisect import bisect_right
+from collections.abc import Iterator, Mapping, Sequence
+from functools import cached_property
+from itertools import accumulate, chain
+from typing import Any, Self
+
+import numpy as np
+
+from kubesim._core.support.columns import decimals
+from kubesim.workload.traces.csv_rows import EMPTY
+
+JOINER = "\0"
+CHUNK_ROWS = 512  # few enough that the rows of a chunk never start a garbage collection
+_NUMBER_BYTES = b"0123456789.eE+- \0"
+_BLANK = re.compile(r"\s")
+
+
+class Cells:
+    """Either numbers, with NaN for an empty cell, or text. Text is kept in joined chunks, which take a tenth of the memory of strings."""
+
+    def __init__(self, chunks: Sequence[str] = (), array: Any = None) -> None:
+        self.chunks, self.array = chunks, array
+
+    @classmethod
+    def of(cls, values: Any) -> Self:
+        """Return the cells for an array or a sequence of any values."""
+        if isinstance(values, np.ndarray) and values.dtype.kind in "iuf":
+            return cls(array=values.astype(str).astype(float) if values.dtype == np.float32 else values)
+        if isinstance(values, np.ndarray) and values.dtype.kind == "m":
+            values = [f"{seconds!r}s" if seconds >= 0 else str(seconds) for seconds in (values / np.timedelta64(1, "s")).tolist()]
+        elif isinstance(values, np.ndarray):
+            values = (np.datetime_as_string(values, "us") if values.dtype.kind == "M" else values).tolist()
+        texts = [value.replace(JOINER, " ") if isinstance(value, str) else _text(value) for value in values]
+        return cls([JOINER.join(texts[start : start + CHUNK_ROWS]) for start in range(0, len(texts), CHUNK_ROWS)])
+
+    def __getitem__(self, row: int) -> str:
+        if self.array is not None:
+            return _text(self.array[row].item())
+        chunk = bisect_right(self._starts, row) - 1
+        return self.chunks[chunk].split(JOINER)[row - self._starts[chunk]].strip()
+
+    @cached_property
+    def _starts(self) -> list[int]:
+        return [0, *accumulate(chunk.count(JOINER) + 1 for chunk in self.chunks)]
+
+    def joined(self) -> Iterator[str]:
+        """Yield the cells as text, several at a time."""
+        if self.array is None:
+            yield from self.chunks
+        else:
+            for start in range(0, len(self.array), CHUNK_ROWS):
+                yield JOINER.join(map(_text, self.array[start : start + CHUNK_ROWS].tolist()))
+
+    def texts(self) -> Iterator[str]:
+        """Yield each cell without surrounding blanks."""
+        parts = (map(str.strip, chunk.split(JOINER)) if _BLANK.search(chunk) else chunk.split(JOINER) for chunk in self.joined())
+        return chain.from_iterable(parts)
+
+    def has(self, text: str) -> bool:
+        """Whether a cell of text contains this."""
+        return any(text in chunk for chunk in self.chunks)
+
+    @cached_property
+    def plain(self) -> Any:
+        """The cells as floats if each is empty or a number as programs write them; otherwise None."""
+        if self.array is not None:
+            return None if np.isinf(self.array).any() else self.array.astype(float, copy=False)
+        try:
+            numbers = np.concatenate([[], *map(_floats, self.chunks)])
+        except ValueError:
+            return None
+        return None if np.isinf(numbers).any() else numbers
+
+    @cached_property
+    def coded(self) -> tuple[Any, list[str]]:
+        """The distinct texts, with "" for an empty cell, and the index of each cell among them."""
+        if self.array is not None:
+            numbers, codes = np.unique(self.array, return_inverse=True)
+            texts = list(map(_text, numbers.tolist()))
+        else:
+            index = _Index()
+            codes, texts = np.fromiter(map(index.__getitem__, self.texts()), np.int64), list(index)
+        return codes, ["" if text.lower() in EMPTY else text for text in texts]
+
+    def take(self, rows: Any) -> "Cells":
+        """Return the cells with these indices."""
+        return Cells(array=self.array[rows]) if self.array is not None else Cells.of(np.array(list(self.texts()), object)[rows])
+
+
+class _Index(dict[str, int]):
+    def __missing__(self, text: str) -> int:
+        self[text] = len(self)
+        return len(self) - 1
+
+
+def _text(value: Any) -> str:
+    if isinstance(value, float):
+        return str(int(value)) if value.is_integer() and abs(value) < 1e16 else str(value)
+    if isinstance(value, Mapping):
+        return " ".join(f"{key}={item}" for key, item in value.items())
+    return "" if value is None else str(value)
+
+
+def _floats(chunk: str) -> Any:
+    if (numbers := decimals(chunk)) is not None:
+        return numbers
+    if chunk.encode("ascii").translate(None, _NUMBER_BYTES):  # float() also takes "inf" and "1_000"
+        raise ValueError
+    cells = chunk.split(JOINER)
+    return np.fromiter(map(float, [cell or "nan" for cell in cells] if "" in cells else cells), float, len(cells))

@@ -1,0 +1,217 @@
+"""``Content``: what a table's source holds, once it is unpacked and before its format is known."""
+
+import io
+import re
+import sys
+import zlib
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import contextmanager
+from functools import cached_property, lru_cache
+from importlib import import_module
+from itertools import islice, pairwise
+from pathlib import Path
+from typing import IO, Any
+
+import orjson
+
+from kubesim.api.files import CHUNK_BYTES, STDIN, decode, source_name
+from kubesim.workload.traces.csv_rows import ROWS_MAX, Source
+from kubesim.workload.traces.tables.cells import JOINER
+from kubesim.workload.traces.tables.grid import Grid, from_memory, split_csv, text_lines
+
+BYTES_MAX = 2 << 30
+HEAD_CHARACTERS = 1 << 16
+SEPARATORS = ",;\t|"
+TITLE_LINES_MAX = 50
+CODECS = {b"\x1f\x8b": "gzip", b"BZh": "bz2", b"\xfd7zXZ\0": "lzma"}
+ZSTANDARD, ZIP, PARQUET, SQLITE = b"\x28\xb5\x2f\xfd", b"PK\x03\x04", b"PAR1", b"SQLite format 3\0"
+_PART = re.compile(r"part-\d+-of-\d+\.csv")
+
+
+@lru_cache(maxsize=1024)
+def key(header: str) -> str:
+    """Return a header without its case and punctuation."""
+    return re.sub(r"[\W_]+", "", header.lower())
+
+
+class Content:
+    """A file, a folder of its parts, or a table in memory. Every attribute raises ValueError with its name if the content is unfit."""
+
+    def __init__(self, source: Source) -> None:
+        is_file = isinstance(source, str | Path)
+        self.name = source_name(source) if isinstance(source, str | Path) else "<rows>"
+        self.raw = _load(source, self.name) if isinstance(source, str | Path) else b""
+        self.table: Grid | None = None if is_file else from_memory(source)
+        if self.raw.startswith(PARQUET):
+            self.table = _parquet(self.raw, self.name)
+        self.is_text = self.table is None and not self.raw.startswith(SQLITE)
+
+    @cached_property
+    def text(self) -> str:
+        """The text, with LF line ends; empty for what is not text."""
+        if not self.is_text:
+            return ""
+        text, self.raw = decode(self.raw, self.name).replace(JOINER, "\ufffd"), b""
+        if len(text) > ROWS_MAX and text.count("\n") > ROWS_MAX + ROWS_MAX // 10:
+            raise ValueError(f"{self.name}: the file is too long; expected at most {ROWS_MAX:,} rows")
+        return text
+
+    @cached_property
+    def head(self) -> list[str]:
+        """The first lines."""
+        return [line.rstrip("\n") for line in islice(text_lines(self.text[:HEAD_CHARACTERS]), TITLE_LINES_MAX)]
+
+    @cached_property
+    def json(self) -> Any:
+        """The value of a JSON file, the values of one with a value on each line, or None for another kind of file."""
+        if not re.match(r'\s*(\{\s*"|\[\s*\{)', self.text):
+            return None
+        try:
+            if len(self.head) > 1 and all(line.startswith("{") and line.rstrip().endswith("}") for line in self.head[:2]):
+                return orjson.loads("[" + re.sub(r"\}(?=[ \t]*\n\s*\{)", "},", self.text) + "]")
+            return orjson.loads(self.text)
+        except orjson.JSONDecodeError as error:
+            raise ValueError(f"{self.name}:{error.lineno}: {error.msg}; expected complete JSON") from None
+
+    @cached_property
+    def _candidates(self) -> dict[tuple[int, str], set[str]]:
+        """The keys that each early line has as a header, by its index and a separator."""
+        if self.table is None and isinstance(self.json, list):
+            self.table = from_memory(self.json, self.name)
+        if self.table is not None:
+            return {(0, ","): set(map(key, self.table.header))}
+        splits = ((index, each, line) for index, line in enumerate(self.head) for each in SEPARATORS if each in line or each == ",")
+        return {(index, separator): set(map(key, line.split(separator, 1000))) for index, separator, line in splits}
+
+    def has_columns(self, *headers: str) -> bool:
+        """Whether a header names all these columns."""
+        keys = set(map(key, headers))
+        return any(keys <= found for found in self._candidates.values())
+
+    def header_place(self, known: Collection[str]) -> tuple[int, str]:
+        """Return the index and the separator of the early line that names the most of these columns."""
+        keys = set(map(key, known))
+        return max(self._candidates, key=lambda each: len(keys & self._candidates[each]), default=(0, ","))
+
+    def grid(self, known: Collection[str]) -> Grid:
+        """Return the table below the line that names the most of these columns."""
+        skipped, separator = self.header_place(known)
+        return self.table or split_csv(self.text, self.name, separator, skipped)
+
+    def first_row(self) -> tuple[str, list[str]]:
+        """Return the separator and the cells of the first line with several cells."""
+        line = next((line for line in self.head if not line.startswith("#") and any(each in line for each in SEPARATORS)), "")
+        separator = max(SEPARATORS, key=line.count)
+        return separator, [cell.strip(' "') for cell in line.split(separator)]
+
+    def headless_grid(self, header: Sequence[str]) -> Grid:
+        """Return the table of a file without a header."""
+        return split_csv(self.text, self.name, self.first_row()[0], 0, header)
+
+
+def parts(folder: Path) -> list[Path]:
+    """Return the files such as ``part-00003-of-00500.csv.gz`` in a folder, in order."""
+    return sorted(each for each in folder.iterdir() if _PART.match(each.name))
+
+
+def _load(path: str | Path, name: str) -> bytes:
+    """The unpacked bytes of a file, or of the parts in a folder one after the other."""
+    files = parts(folder) if path != STDIN and (folder := Path(path).expanduser()).is_dir() else []
+    if not files:
+        return _unpacked(_read(path), name)
+    for before, file in pairwise(files):
+        if int(file.name.split("-")[1]) != int(before.name.split("-")[1]) + 1:
+            raise ValueError(f"{name}: {file.name} follows {before.name}; expected consecutive parts, each once")
+    joined, line_count = io.BytesIO(), 0
+    for file in files:
+        raw = _unpacked(_read(file), str(file))
+        joined.write(raw if raw.endswith(b"\n") else raw + b"\n")
+        line_count += raw.count(b"\n")
+        if line_count > ROWS_MAX or joined.tell() > BYTES_MAX:
+            raise ValueError(f"{name}: {file.name} brings the parts above {ROWS_MAX:,} rows or {BYTES_MAX >> 30} GiB; expected fewer parts")
+    return joined.getvalue()
+
+
+def _read(path: str | Path) -> bytes:
+    try:
+        if path == STDIN:
+            return _bounded(sys.stdin.buffer, "<stdin>") if hasattr(sys.stdin, "buffer") else sys.stdin.read().encode()
+        with Path(path).expanduser().open("rb") as file:
+            return _bounded(file, str(path))
+    except OSError as error:
+        raise ValueError(f"{source_name(path)}: cannot be read: {error.strerror}") from None
+
+
+def _bounded(file: Any, name: str, content: io.BytesIO | None = None) -> bytes:
+    content = content or io.BytesIO()
+    read = getattr(file, "read1", file.read)  # gives what it has before it fails
+    while chunk := read(CHUNK_BYTES):
+        content.write(chunk)
+        if content.tell() > BYTES_MAX:
+            raise ValueError(f"{name}: the file is too large; expected at most {BYTES_MAX >> 30} GiB, uncompressed")
+    return content.getvalue()
+
+
+def _unpacked(raw: bytes, name: str) -> bytes:
+    """The content of a compressed file, or of an archive with one file."""
+    for _ in range(3):  # as in a ZIP file with a .csv.gz
+        if not raw.startswith((*CODECS, ZSTANDARD, ZIP)) and raw[257:262] != b"ustar":
+            break
+        import lzma
+        import tarfile
+        import zipfile
+
+        content = io.BytesIO()
+        try:
+            with _opened(raw, name) as file:
+                raw = _bounded(file, name, content)
+        except (OSError, EOFError, RuntimeError, zlib.error, lzma.LZMAError, tarfile.TarError, zipfile.BadZipFile) as error:
+            line = content.getvalue().count(b"\n") + 1
+            raise ValueError(f"{name}:{line}: the compressed data is cut off or damaged: {error}") from None
+    return raw
+
+
+@contextmanager
+def _opened(raw: bytes, name: str) -> Iterator[IO[bytes]]:
+    import tarfile
+    import zipfile
+
+    if codec := next((codec for magic, codec in CODECS.items() if raw.startswith(magic)), None):
+        yield import_module(codec).open(io.BytesIO(raw))
+    elif raw.startswith(ZSTANDARD):
+        arrow = _arrow("pyarrow", name)
+        yield io.BufferedReader(arrow.CompressedInputStream(arrow.BufferReader(raw), "zstd"))
+    elif raw.startswith(ZIP):
+        with zipfile.ZipFile(io.BytesIO(raw)) as archive:
+            yield archive.open(_only([each.filename for each in archive.infolist() if not each.is_dir()], name))
+    else:
+        with tarfile.open(fileobj=io.BytesIO(raw)) as tar:
+            yield tar.extractfile(_only([each.name for each in tar if each.isfile()], name)) or io.BytesIO()
+
+
+def _only(members: Sequence[str], name: str) -> str:
+    if "[Content_Types].xml" in members or "mimetype" in members:
+        raise ValueError(f"{name}: this is a spreadsheet's workbook; expected CSV, as which it can be saved")
+    members = [each for each in members if not re.search(r"(?i)(^|/)(\.[^/]|__MACOSX|readme|licen[sc]e)", each)]
+    if len(members) != 1:
+        raise ValueError(f"{name}: the archive holds {len(members)} files ({', '.join(members):.200}); expected one, so unpack it")
+    return members[0]
+
+
+def _arrow(module: str, name: str) -> Any:
+    try:
+        return import_module(module)
+    except ImportError:
+        raise ValueError(f'{name}: this file needs pyarrow; run pip install ".[tables]" in the kubesim checkout') from None
+
+
+def _parquet(raw: bytes, name: str) -> Grid:
+    arrow = _arrow("pyarrow", name)
+    try:
+        file = _arrow("pyarrow.parquet", name).ParquetFile(arrow.BufferReader(raw))
+        if file.metadata.num_rows > ROWS_MAX:
+            raise ValueError(f"{name}: there are {file.metadata.num_rows:,} rows; expected 1 to {ROWS_MAX:,}")
+        table = file.read(use_threads=False)
+    except (arrow.ArrowException, OSError) as error:
+        raise ValueError(f"{name}: the Parquet file is cut off or damaged: {error}") from None
+    return from_memory(table.drop([each for each in table.column_names if each.startswith("__index_level_")]), name)

@@ -1,0 +1,122 @@
+"""``Frame``: the columns of a table by the field that each fills. Conversions work on whole columns, or once per distinct cell."""
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import Any, TypeVar
+
+import numpy as np
+
+from kubesim.workload.traces.csv_rows import EMPTY, Row, Warn
+from kubesim.workload.traces.tables.cells import Cells
+
+T = TypeVar("T")
+
+
+@dataclass
+class Frame:
+    """``headers`` has each field's header as it was written, and the unit of a bare number in it."""
+
+    source: str
+    lines: Any  # of each row, in the file
+    cells: dict[str, Cells]
+    headers: dict[str, tuple[str, str]]
+    decimal_mark: str = "."  # "" when the file does not show which it uses
+    point_may_group: bool = False
+
+    def __len__(self) -> int:
+        return len(self.lines)
+
+    def __contains__(self, field: str) -> bool:
+        return field in self.cells
+
+    def place(self, row: int) -> str:
+        """Return the file and line of a row."""
+        return f"{self.source}:{self.lines[row]}"
+
+    def row(self, row: int, texts: dict[str, str] | None = None) -> Row:
+        """Return one row, or a row in its place with only these cells."""
+        texts = {field: cells[row] for field, cells in self.cells.items()} if texts is None else texts
+        cells = {field: text for field, text in texts.items() if text.lower() not in EMPTY}
+        return Row(self.place(row), cells, self.headers, self.decimal_mark, self.point_may_group)
+
+    def require(self, field: str, is_valid: Any, expected: str) -> None:
+        """Raise the error for the first row that is not valid."""
+        if not is_valid.all():
+            raise self.row(int(is_valid.argmin())).error(field, expected)
+
+    def distinct(self, fields: Sequence[str], convert: Callable[[Row], T]) -> tuple[Any, list[T]]:
+        """Convert each distinct combination of some fields once, the earliest first. Return each row's index among the results too."""
+        columns = {field: self.cells[field].coded for field in fields if field in self}
+        codes, firsts = combinations([codes for codes, _ in columns.values()], len(self))
+        texts = ({field: values[each[row]] for field, (each, values) in columns.items()} for row in firsts)
+        return codes, [convert(self.row(row, cells)) for row, cells in zip(firsts, texts)]
+
+    def convert(self, fields: Sequence[str], convert: Callable[[Row], Any], dtype: Any = float) -> Any:
+        """Return an array with the result of ``convert`` for each row; None becomes NaN."""
+        codes, results = self.distinct(fields, convert)
+        return np.array(results, dtype)[codes]
+
+    def plain(self, field: str) -> Any:
+        """Return a column as floats, or None unless its cells can be read without regard to the file's conventions."""
+        cells = self.cells[field]
+        may_group = self.decimal_mark == "," or (not self.decimal_mark and self.point_may_group)
+        return None if may_group and cells.has(".") else cells.plain
+
+    def numbers(self, field: str) -> Any:
+        """Return a column as floats, with NaN for an empty cell or an absent column. Raises ValueError for other text."""
+
+        def number(row: Row) -> Any:
+            if (value := row.number(field)) is None and field in row.cells:
+                raise row.error(field, "a number")
+            return value
+
+        if field not in self:
+            return np.full(len(self), np.nan)
+        return self.convert([field], number) if (values := self.plain(field)) is None else values
+
+    def texts(self, field: str) -> Any:
+        """Return a column as an array of strings, with "" for an empty cell or an absent column."""
+        codes, texts = self.cells[field].coded if field in self else (np.zeros(len(self), int), [""])
+        return np.array(texts, object)[codes]
+
+    def set(self, field: str, values: Any, unit: str = "") -> None:
+        """Fill a field with a value for each row, or with one for all."""
+        self.cells[field] = Cells.of(np.full(len(self), values) if np.isscalar(values) else values)
+        self.headers[field] = (self.headers.get(field, (field,))[0], unit)
+
+    def drop(self, *fields: str) -> None:
+        """Remove fields, if they are there."""
+        for field in fields:
+            self.cells.pop(field, None)
+            self.headers.pop(field, None)
+
+    def keep(self, rows: Any) -> None:
+        """Keep only the rows with these indices."""
+        self.lines, self.cells = self.lines[rows], {field: cells.take(rows) for field, cells in self.cells.items()}
+
+    def note(self, is_found: Any, what: str, warn: Warn) -> None:
+        """Warn about some rows, naming the first."""
+        if is_found.any():
+            warn(f"{self.place(is_found.argmax())}: {what} ({is_found.sum():,} of {len(self):,} rows)")
+
+    def skip(self, is_skipped: Any, what: str, warn: Warn) -> None:
+        """Remove some rows with a warning. Raises ValueError if none is left."""
+        if is_skipped.all():
+            raise ValueError(f"{self.source}: there are only {what}; expected at least one job that ran")
+        self.note(is_skipped, f"leaving out {what}", warn)
+        if is_skipped.any():
+            self.keep(np.flatnonzero(~is_skipped))
+
+
+def combinations(columns: Sequence[Any], count: int) -> tuple[Any, list[int]]:
+    """Number the distinct rows of some columns of small integers in order of appearance. Return the numbers, and each one's first row."""
+    keys = np.zeros(count, np.int64)
+    for column in columns:
+        keys = keys * (int(column.max(initial=0)) + 1) + column
+        if keys.max(initial=0) > count:
+            keys = np.unique(keys, return_inverse=True)[1]
+    first_of_key = np.full(count + 1, count)
+    np.minimum.at(first_of_key, keys, np.arange(count))
+    firsts = np.sort(first_of_key[first_of_key < count])
+    first_of_key[keys[firsts]] = np.arange(len(firsts))
+    return first_of_key[keys], firsts.tolist()

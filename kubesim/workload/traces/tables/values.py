@@ -1,0 +1,114 @@
+"""Whole columns as times, amounts and names.
+
+Columns as programs write them are converted by numpy. Any other, and any with a bad cell, goes through ``trace_cells``, which defines
+the result and the messages.
+"""
+
+import re
+from typing import Any
+
+import numpy as np
+
+from kubesim.api import quantity
+from kubesim.workload.traces import cells as trace_cells
+from kubesim.workload.traces.csv_rows import Row
+from kubesim.workload.traces.tables.cells import JOINER, Cells
+from kubesim.workload.traces.tables.frame import Frame
+
+MISSING = np.iinfo(np.int64).min
+TIME_NS_MAX = 2**62  # later times are clipped to it
+DIGITS = 15  # that a float holds
+_TIMESTAMP = r"\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d(?:\.\d{1,6})?"
+_NAME_BYTES = b"abcdefghijklmnopqrstuvwxyz0123456789-\0"
+
+
+def times_ns(frame: Frame, field: str) -> Any:
+    """Return durations, or timestamps as the time since 1970; ``MISSING`` for an empty cell or an absent column."""
+
+    def time_ns(row: Row) -> int:
+        value = trace_cells.time_ns(row, field)
+        return MISSING if value is None else max(-TIME_NS_MAX, min(value, TIME_NS_MAX))
+
+    if field not in frame:
+        return np.full(len(frame), MISSING)
+    values, unit_ns = frame.plain(field), trace_cells.TIME_UNITS.get(frame.headers[field][1] or "s", 0)
+    if values is not None and unit_ns and not ((values < 0) | (values >= TIME_NS_MAX / unit_ns)).any():
+        return np.where(np.isnan(values), MISSING, _scaled(np.nan_to_num(values), unit_ns))
+    stamps = _timestamps(frame.cells[field])
+    return frame.convert([field], time_ns, np.int64) if stamps is None else stamps
+
+
+def _scaled(values: Any, unit_ns: int) -> Any:
+    """Multiply as the written decimals would, without the float's error in the last digits."""
+    whole = np.floor(values)
+    step = 10 ** max(len(str(int(values.max(initial=0)))) + len(str(unit_ns)) - 1 - DIGITS, 0)
+    return whole.astype(np.int64) * unit_ns + np.rint((values - whole) * (unit_ns / step)).astype(np.int64) * step
+
+
+def _timestamps(cells: Cells) -> Any:
+    """ISO timestamps that all have the same offset, or None."""
+    first = re.search(rf"{_TIMESTAMP}(Z|([+-])([01]\d):([0-5]\d))?", cells.chunks[0]) if cells.chunks else None
+    if first is None:
+        return None
+    suffix = first[1] or ""
+    chunk_pattern = re.compile(rf"(?:(?:{_TIMESTAMP}{re.escape(suffix)})?\0)*+")
+    if not all(chunk_pattern.fullmatch(chunk + JOINER) for chunk in cells.chunks):
+        return None
+    try:
+        stamps = np.concatenate([np.array(chunk.replace(suffix, "").split(JOINER), "datetime64[us]") for chunk in cells.chunks])
+    except ValueError:
+        return None
+    offset_us = int(f"{first[2]}1") * (60 * int(first[3]) + int(first[4])) * 60_000_000 if first[2] else 0
+    times_us = np.clip(stamps.astype(np.int64), -TIME_NS_MAX // 1000, TIME_NS_MAX // 1000 + 1)
+    return np.where(np.isnat(stamps), MISSING, (times_us - offset_us) * 1000)
+
+
+def seconds(frame: Frame, field: str) -> Any:
+    """Return ``times_ns`` as seconds, with NaN for a missing one."""
+    values = times_ns(frame, field)
+    return np.where(values == MISSING, np.nan, values / 1e9)
+
+
+def amounts(frame: Frame, field: str) -> Any:
+    """Return "cpu" in millicores or "memory" in bytes; 0 for an empty cell or an absent column."""
+    if field not in frame:
+        return np.zeros(len(frame), np.int64)
+    values, unit = frame.plain(field), frame.headers[field][1]
+    value_of = quantity.milli_value if field == "cpu" else quantity.value
+    if values is not None:
+        exact = np.nan_to_num(values) * value_of(f"1{trace_cells.BYTE_UNITS.get(unit.lower(), unit)}")
+        lacks_unit = field == "memory" and not unit and ((exact > 0) & (exact < trace_cells.BARE_BYTES_MIN)).any()
+        if not (lacks_unit or ((exact < 0) | (exact > trace_cells.AMOUNT_MAX)).any()):
+            nearest = np.rint(exact)
+            return np.where(abs(exact - nearest) <= trace_cells.NOISE * exact, nearest, np.ceil(exact)).astype(np.int64)
+    return frame.convert([field], lambda row: value_of(trace_cells.amount(row, field)), np.int64)
+
+
+def integers(frame: Frame, field: str, low: int, high: int, default: int = 0) -> Any:
+    """Return whole numbers, with the default for an empty cell or an absent column."""
+    if field not in frame:
+        return np.full(len(frame), default)
+    if (values := frame.plain(field)) is not None:
+        values = np.nan_to_num(values, nan=default)
+        if ((low <= values) & (values <= high) & (values % 1 == 0)).all():
+            return values.astype(np.int64)
+    return frame.convert([field], lambda row: trace_cells.integer(row, field, low, high, default), np.int64)
+
+
+def is_empty(frame: Frame, field: str) -> Any:
+    """Return whether each cell is empty."""
+    return frame.texts(field) == "" if (values := frame.plain(field)) is None else np.isnan(values)
+
+
+def names(frame: Frame, field: str) -> list[str]:
+    """Return the cells as object names."""
+    found: list[str] = []
+    for chunk in frame.cells[field].joined():
+        text = f"\0{chunk}\0".lower().replace("_", "-").replace(JOINER, "-\0-")  # so that "--" shows every misplaced dash and empty name
+        cells = text[3:-3].split("-\0-")
+        is_valid = text.isascii() and not text.encode().translate(None, _NAME_BYTES) and "--" not in text and max(map(len, cells)) <= 63
+        if not is_valid:
+            rows = enumerate(chunk.split(JOINER), len(found))
+            cells = [trace_cells.name(frame.row(row, {field: cell.strip()}), field, "") for row, cell in rows]
+        found += cells
+    return found
