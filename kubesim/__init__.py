@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from kubesim.cluster.config import ClusterConfig as ClusterConfig
     from kubesim.cluster.journal import ForkError as ForkError
     from kubesim.errors import Error as Error
+    from kubesim.etcd.library.store import Store as Store
     from kubesim.faults.scenario import ScenarioError as ScenarioError
     from kubesim.results import Results as Results
     from kubesim.results import Table as Table
@@ -51,6 +52,7 @@ _HOMES = {
     "NotConverged": "kubesim.cluster.cluster",
     "ScenarioError": "kubesim.faults.scenario",
     "SnapshotError": "kubesim.snapshot.model",
+    "Store": "kubesim.etcd.library.store",
     "Results": "kubesim.results",
     "Table": "kubesim.results",
     "BatchQueue": "kubesim.studies.replay.dispatch",
@@ -80,6 +82,7 @@ __all__ = [
     "ScenarioError",
     "SnapshotError",
     "SteppedReplay",
+    "Store",
     "Table",
     "__version__",
     "compare",

@@ -59,6 +59,9 @@ cdef class KeyValue:
     def __repr__(self):
         if self.version == 0:
             return f"<{self.key!r} deleted at {self.mod_revision}.{self.sub}>"
+        if type(self.held) is bytes:
+            shown = f"{self.held[:40]!r}..." if len(self.held) > 40 else repr(self.held)
+            return f"<{self.key!r} = {shown}, version {self.version} at {self.mod_revision}.{self.sub}>"
         return f"<{self.key!r} version {self.version} at {self.mod_revision}.{self.sub}>"
 
 

@@ -1,13 +1,14 @@
 from collections.abc import Callable
 
 from kubesim._core.store.records import Change, DeleteResult, KeyValue, RangeResult
+from kubesim.errors import PicklableError
 
-class Compacted(Exception):
+class Compacted(PicklableError):
     revision: int
     compact_revision: int
     def __init__(self, revision: int, compact_revision: int) -> None: ...
 
-class FutureRevision(Exception):
+class FutureRevision(PicklableError):
     revision: int
     head_revision: int
     def __init__(self, revision: int, head_revision: int) -> None: ...

@@ -25,6 +25,8 @@ from libc.stdint cimport int64_t
 from kubesim._core.store.key_index cimport Cursor, Entry, KeyIndex, Leaf
 from kubesim._core.store.records cimport DeleteResult, Draft, KeyValue, RangeResult
 
+from kubesim.errors import PicklableError
+
 
 cdef extern from "Python.h":
     bint has_collector "PyObject_IS_GC"(object) noexcept
@@ -32,7 +34,7 @@ cdef extern from "Python.h":
     void untrack "PyObject_GC_UnTrack"(PyObject*) noexcept
 
 
-class Compacted(Exception):
+class Compacted(PicklableError):
     """A read or watch below the compaction revision, or a compaction at or below it. ``compact_revision`` is that revision."""
 
     def __init__(self, revision, compact_revision):
@@ -41,7 +43,7 @@ class Compacted(Exception):
         self.compact_revision = compact_revision
 
 
-class FutureRevision(Exception):
+class FutureRevision(PicklableError):
     """A read or compaction above the head. ``head_revision`` is the head."""
 
     def __init__(self, revision, head_revision):

@@ -1,0 +1,146 @@
+"""The frequent calls of ``kubesim.Store``. They are compiled because a Python frame costs more than a read of the store."""
+
+cimport cython
+from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
+from cpython.number cimport PyNumber_Index
+from cpython.unicode cimport PyUnicode_AsUTF8String
+from libc.stdint cimport int64_t
+from libc.string cimport memcpy
+
+from kubesim._core.store.records cimport DeleteResult, KeyValue, RangeResult
+from kubesim._core.store.revision_store cimport RevisionStore
+
+cdef bytes OPEN_END = b"\0"  # as a range's start: the first key; as its end: no end
+cdef object NOW = 0  # the default of revision=
+
+
+cdef inline bytes bytes_of(object text, str what):
+    if type(text) is bytes:
+        return <bytes> text
+    if isinstance(text, str):
+        return PyUnicode_AsUTF8String(text)
+    if isinstance(text, (bytes, bytearray, memoryview)):
+        return bytes(text)
+    raise TypeError(f"the {what} is of type {type(text).__name__}; expected str or bytes")
+
+
+cdef inline bytes key_of(object text):
+    cdef bytes key = bytes_of(text, "key")
+    if PyBytes_GET_SIZE(key) == 0:
+        raise ValueError("the key is empty; expected at least one byte")
+    return key
+
+
+def to_bytes(text, str what not None):
+    """Return ``str`` (as UTF-8) or ``bytes`` as ``bytes``. Raises TypeError, naming ``what``, for any other type."""
+    return bytes_of(text, what)
+
+
+def to_key(text):
+    """Like ``to_bytes``, for a key. Raises ValueError if it is empty."""
+    return key_of(text)
+
+
+cdef bytes prefix_end(bytes prefix):
+    """The first key after all keys with this prefix."""
+    cdef Py_ssize_t size = PyBytes_GET_SIZE(prefix)
+    cdef const unsigned char* text = prefix
+    while size and text[size - 1] == 0xFF:
+        size -= 1
+    if size == 0:
+        return OPEN_END
+    cdef bytes end = PyBytes_FromStringAndSize(NULL, size)
+    cdef char* target = PyBytes_AS_STRING(end)
+    memcpy(target, text, size)
+    target[size - 1] = <char> (text[size - 1] + 1)
+    return end
+
+
+cpdef tuple span(object start, object end, object prefix):
+    """Return etcd's (key, range_end) for the keys in [start, end), or for those with a prefix. A missing bound is open."""
+    cdef bytes first, last
+    if prefix is not None:
+        if start is not None or end is not None:
+            raise ValueError("a prefix cannot be combined with a key, a start or an end")
+        first = bytes_of(prefix, "prefix")
+        return first or OPEN_END, prefix_end(first)
+    first = OPEN_END if start is None else bytes_of(start, "start")
+    last = OPEN_END if end is None else bytes_of(end, "end")
+    if not last:
+        raise ValueError("the end is empty; expected a key, or None for no end")
+    return first or OPEN_END, last
+
+
+cpdef tuple selection(object key, object end, object prefix):
+    """Like ``span``, but a key without an end is that key alone (range_end None), and a key or a prefix is required."""
+    if prefix is None:
+        if key is None:
+            raise TypeError('expected a key or a prefix; prefix="" selects all keys')
+        if end is None:
+            return key_of(key), None
+    return span(key, end, prefix)
+
+
+@cython.final
+cdef class KeyValues(list):
+    """A list of key-values in key order. ``revision`` is the store's when it was read; ``total`` counts the range without the limit."""
+
+    cdef readonly int64_t revision
+    cdef readonly Py_ssize_t total
+
+
+cpdef KeyValues key_values(list records, int64_t revision, Py_ssize_t total):
+    """Return the result of a range."""
+    cdef KeyValues found = KeyValues.__new__(KeyValues)
+    (<list> found).extend(records)
+    found.revision = revision
+    found.total = total
+    return found
+
+
+cdef class PlainCalls:
+    """``put``, ``get``, ``range`` and ``delete`` on the store of a ``kubesim.etcd.state.State``."""
+
+    cdef RevisionStore store
+    cdef object put_leased
+
+    def __init__(self, state):
+        self.store = state.store
+        self.put_leased = state.put
+
+    @property
+    def revision(self):
+        """The current revision. It is 1 in a new store, and each change adds one."""
+        return self.store.revision
+
+    def put(self, key, value, *, lease=None):
+        """Write a key and return the new revision. With a ``lease``, the key is deleted when the lease ends."""
+        cdef bytes name = key_of(key)
+        cdef bytes content = bytes_of(value, "value")
+        if lease is not None:
+            return self.put_leased(name, content, PyNumber_Index(lease))
+        cdef KeyValue record = KeyValue.__new__(KeyValue)
+        return self.store.write(record, self.store.index.find(name), name, content, 0, False)
+
+    def get(self, key, *, revision=0):
+        """Return the key's ``KeyValue``, now or at a ``revision``; None if it does not exist."""
+        cdef bytes name = key_of(key)
+        if revision is not NOW:
+            return self.store.get(name, PyNumber_Index(revision))
+        cdef KeyValue record = self.store.head(name)
+        return None if record is None or record.version == 0 else record
+
+    def range(self, start=None, end=None, *, prefix=None, revision=0, limit=0):
+        """Return the keys in [start, end), or those with a ``prefix``, in key order, now or at a ``revision``."""
+        key, range_end = span(start, end, prefix)
+        cdef RangeResult found = self.store.range(key, range_end, PyNumber_Index(revision), PyNumber_Index(limit))
+        return key_values(found.kvs, found.revision, found.count)
+
+    def delete(self, key=None, end=None, *, prefix=None):
+        """Delete a key, the keys in [key, end), or those with a ``prefix``, in one revision. Return how many there were."""
+        cdef DeleteResult done
+        if end is None and prefix is None and key is not None:
+            return 1 if self.store.delete(key_of(key)) else 0
+        first, range_end = selection(key, end, prefix)
+        done = self.store.delete_range(first, range_end)
+        return done.deleted

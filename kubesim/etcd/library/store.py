@@ -1,0 +1,93 @@
+"""``kubesim.Store``: one etcd keyspace in this process."""
+
+from typing import Any, Self
+
+from kubesim._core.kernel.agenda import TIME_NS_MAX
+from kubesim._core.store.plain_calls import PlainCalls
+from kubesim._core.store.records import KeyValue
+from kubesim._core.store.revision_store import Compacted
+from kubesim.etcd.library.keyspace import Keyspace
+from kubesim.etcd.library.watch import Feed
+from kubesim.etcd.local import LocalEtcd
+from kubesim.etcd.requests import Request
+from kubesim.etcd.watch import Watcher
+from kubesim.kernel.durations import Duration, duration_ns
+from kubesim.kernel.loop import Kernel
+
+
+class Store(PlainCalls, Keyspace):
+    """etcd's multi-version key-value store, in memory and without a network. It has the methods of ``kubesim.etcd.Keyspace``.
+
+    Its clock moves only in ``run_for`` and ``Watch.wait``, so that is where leases expire. It is not thread-safe.
+
+    Examples:
+        >>> store = Store()
+        >>> store.put("a", "1"), store.put("a", "2")
+        (2, 3)
+        >>> store.get("a").value, store.get("a", revision=2).value
+        (b'2', b'1')
+    """
+
+    __slots__ = ("_etcd", "_kernel")
+
+    def __init__(self) -> None:
+        self._kernel = Kernel()
+        self._etcd = LocalEtcd(self._kernel)
+        super().__init__(self._etcd.state)
+
+    def __repr__(self) -> str:
+        return f"<Store: {len(self._etcd.store):,} keys at revision {self.revision:,}>"
+
+    def run_for(self, duration: Duration) -> Self:
+        """Advance the clock, such as by ``"30s"``, and return the store. Leases expire at their deadlines."""
+        self._kernel.run_due(_deadline_ns(self._kernel, duration_ns("duration", duration)))
+        return self
+
+    def _execute(self, request: Request) -> Any:
+        return self._etcd.execute(request)
+
+    def _feed(self, key: bytes, range_end: bytes | None, revision: int) -> Feed:
+        return _StoreFeed(self._kernel, self._etcd.watches.watch(key, range_end, revision))
+
+
+class _StoreFeed:
+    """Reads a watcher of the store. History is read at once, so that a later compaction does not take it away."""
+
+    def __init__(self, kernel: Kernel, watcher: Watcher) -> None:
+        self._kernel = kernel
+        self._watcher = watcher
+        self._history = watcher.take()
+        self._error: Compacted | None = None
+
+    def take(self, timeout_ns: int | None) -> list[KeyValue]:
+        """Return the new events. While there are none, let leases expire until the timeout."""
+        kernel = self._kernel
+        deadline_ns = _deadline_ns(kernel, timeout_ns or 0)
+        events = self._take_until(kernel.now_ns)
+        while not events and kernel.now_ns < deadline_ns and not self._watcher.is_over:
+            next_ns = kernel.next_time()
+            events = self._take_until(next_ns if 0 <= next_ns < deadline_ns else deadline_ns)
+        return events
+
+    def _take_until(self, time_ns: int) -> list[KeyValue]:
+        if self._error is not None:
+            raise self._error
+        self._kernel.run_due(time_ns)
+        try:
+            events = self._history + self._watcher.take()
+        except Compacted as error:
+            self._error = error
+            raise
+        self._history = []
+        return events
+
+    def cancel(self) -> None:
+        """Deliver nothing more."""
+        self._history = []
+        self._watcher.cancel()
+
+
+def _deadline_ns(kernel: Kernel, span_ns: int) -> int:
+    if kernel.now_ns + span_ns > TIME_NS_MAX:
+        raise ValueError("the duration is too long; virtual time ends in the year 2262")
+    return kernel.now_ns + span_ns

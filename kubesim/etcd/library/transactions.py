@@ -1,0 +1,245 @@
+"""The conditions and operations of a transaction, as users write them, and their translation to etcd's requests."""
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from numbers import Integral
+from typing import Any, NoReturn
+
+from kubesim._core.store.plain_calls import KeyValues, key_values, selection, span, to_bytes, to_key
+from kubesim._core.store.records import KeyValue
+from kubesim.etcd.kv import DeleteRequest, DeleteResponse, PutRequest, PutResponse, RangeRequest, RangeResponse
+from kubesim.etcd.txn import Compare, TxnRequest, TxnResponse
+
+Text = str | bytes
+
+
+class Condition:
+    """A comparison such as ``Key("a").version == 0``. Only a transaction can evaluate it."""
+
+    __slots__ = ("compare",)
+
+    def __init__(self, compare: Compare) -> None:
+        self.compare = compare
+
+    def __repr__(self) -> str:
+        return repr(self.compare)
+
+    def __bool__(self) -> NoReturn:
+        raise TypeError("a condition has no truth value; pass several to txn as a list, without `and`, `or` or chained comparisons")
+
+
+class Field:
+    """A field of a key. Comparing it gives a ``Condition``."""
+
+    __slots__ = ("_key", "_range_end", "_target")
+    __hash__ = None  # type: ignore[assignment]
+
+    def __init__(self, key: bytes, range_end: bytes | None, target: str) -> None:
+        self._key = key
+        self._range_end = range_end
+        self._target = target
+
+    def _condition(self, relation: str, operand: Any) -> Condition:
+        if self._target == "VALUE":
+            operand = to_bytes(operand, "value")
+        elif type(operand) is not int and not isinstance(operand, Integral):
+            raise TypeError(f"a version, revision or lease is compared with {operand!r}; expected an integer")
+        return Condition(Compare(self._key, self._target, relation, operand, self._range_end))
+
+    def __eq__(self, operand: Text | int) -> Condition:  # type: ignore[override]
+        return self._condition("EQUAL", operand)
+
+    def __ne__(self, operand: Text | int) -> Condition:  # type: ignore[override]
+        return self._condition("NOT_EQUAL", operand)
+
+    def __lt__(self, operand: Text | int) -> Condition:
+        return self._condition("LESS", operand)
+
+    def __gt__(self, operand: Text | int) -> Condition:
+        return self._condition("GREATER", operand)
+
+    def __le__(self, operand: int) -> Condition:
+        return self._condition("LESS", self._number(operand) + 1)
+
+    def __ge__(self, operand: int) -> Condition:
+        return self._condition("GREATER", self._number(operand) - 1)
+
+    def _number(self, operand: int) -> int:
+        if self._target == "VALUE" or not isinstance(operand, Integral):
+            raise TypeError("<= and >= compare a version, revision or lease with an integer; values have ==, !=, < and >")
+        return operand
+
+
+class Key:
+    """A key in a condition: ``Key("a").value == "1"``, ``Key("a").mod_revision < 7``.
+
+    A missing key has version, revisions and lease 0, and every comparison of its value is false. With ``end`` or ``prefix``, the
+    condition must hold for each key of the range; an empty range counts as a missing key.
+    """
+
+    __slots__ = ("_selection",)
+
+    def __init__(self, key: Text | None = None, end: Text | None = None, *, prefix: Text | None = None) -> None:
+        self._selection = selection(key, end, prefix)
+
+    @property
+    def value(self) -> Field:
+        """The value, compared as bytes."""
+        return Field(*self._selection, "VALUE")
+
+    @property
+    def version(self) -> Field:
+        """The number of puts since the key was created."""
+        return Field(*self._selection, "VERSION")
+
+    @property
+    def create_revision(self) -> Field:
+        """The revision that created the key."""
+        return Field(*self._selection, "CREATE")
+
+    @property
+    def mod_revision(self) -> Field:
+        """The revision of the last put."""
+        return Field(*self._selection, "MOD")
+
+    @property
+    def lease(self) -> Field:
+        """The ID of the key's lease."""
+        return Field(*self._selection, "LEASE")
+
+
+class Operation:
+    """One step of a transaction. Each kind takes the arguments and gives the result of the store's method of the same name."""
+
+    __slots__ = ("request",)
+    request: Any
+
+    def __repr__(self) -> str:
+        return repr(self.request)
+
+    def result(self, response: Any) -> Any:
+        """Turn etcd's response into the result."""
+        raise NotImplementedError
+
+
+class Put(Operation):
+    """Write a key."""
+
+    __slots__ = ()
+
+    def __init__(self, key: Text, value: Text, *, lease: int | None = None) -> None:
+        self.request = PutRequest(to_key(key), to_bytes(value, "value"), lease_id(lease))
+
+    def result(self, response: PutResponse) -> int:
+        """The new revision."""
+        return response.revision
+
+
+class Get(Operation):
+    """Read a key. It sees the earlier writes of its transaction."""
+
+    __slots__ = ()
+
+    def __init__(self, key: Text, *, revision: int = 0) -> None:
+        self.request = RangeRequest(to_key(key), None, whole_number("revision", revision))
+
+    def result(self, response: RangeResponse) -> KeyValue | None:
+        """The key-value, or None."""
+        return response.kvs[0] if response.kvs else None
+
+
+class Range(Operation):
+    """Read a range."""
+
+    __slots__ = ()
+
+    def __init__(
+        self, start: Text | None = None, end: Text | None = None, *, prefix: Text | None = None, revision: int = 0, limit: int = 0
+    ) -> None:
+        self.request = RangeRequest(*span(start, end, prefix), whole_number("revision", revision), whole_number("limit", limit))
+
+    def result(self, response: RangeResponse) -> KeyValues:
+        """The key-values in key order."""
+        return key_values(response.kvs, response.revision, response.count)
+
+
+class Delete(Operation):
+    """Delete a key or a range."""
+
+    __slots__ = ()
+
+    def __init__(self, key: Text | None = None, end: Text | None = None, *, prefix: Text | None = None) -> None:
+        self.request = DeleteRequest(*selection(key, end, prefix))
+
+    def result(self, response: DeleteResponse) -> int:
+        """The number of deleted keys."""
+        return response.deleted
+
+
+@dataclass(frozen=True, slots=True)
+class TxnResult:
+    """The outcome of a transaction. It is true if the conditions held.
+
+    Attributes:
+        succeeded: Whether all conditions held.
+        revision: The store's revision afterwards; 0 for a nested transaction.
+        results: The result of each operation of the branch that ran.
+    """
+
+    succeeded: bool
+    revision: int
+    results: list[Any]
+
+    def __bool__(self) -> bool:
+        return self.succeeded
+
+
+Conditions = Condition | Iterable[Condition]
+Operations = Operation | Iterable[Operation]
+
+
+class Txn(Operation):
+    """A nested transaction. Its conditions see the state before the outermost transaction."""
+
+    __slots__ = ("_failure", "_success")
+
+    def __init__(self, compare: Conditions = (), success: Operations = (), failure: Operations = ()) -> None:
+        conditions = _listed("compare", compare, Condition, 'a condition such as Key("a").version == 0')
+        self._success = _listed("success", success, Operation, "Put, Get, Range, Delete or Txn")
+        self._failure = _listed("failure", failure, Operation, "Put, Get, Range, Delete or Txn")
+        self.request = TxnRequest(
+            tuple([each.compare for each in conditions]),
+            tuple([each.request for each in self._success]),
+            tuple([each.request for each in self._failure]),
+        )
+
+    def result(self, response: TxnResponse) -> TxnResult:
+        """The branch that ran, and its results."""
+        operations = self._success if response.succeeded else self._failure
+        results = [operation.result(each) for operation, each in zip(operations, response.responses, strict=True)]
+        return TxnResult(response.succeeded, response.revision, results)
+
+
+def _listed(argument: str, given: Any, kind: type, expected: str) -> Sequence[Any]:
+    if isinstance(given, kind):
+        return (given,)
+    items = tuple(given) if hasattr(given, "__iter__") else (given,)
+    for item in items:
+        if not isinstance(item, kind):
+            raise TypeError(f"{argument} has {item!r}; expected {expected}")
+    return items
+
+
+def whole_number(argument: str, value: Any) -> int:
+    """Return an integer that fits etcd's 64 bits. Raises TypeError or ValueError, naming ``argument``."""
+    if type(value) is not int and not isinstance(value, Integral):
+        raise TypeError(f"{argument} is {value!r}; expected an integer")
+    number = int(value)
+    if number.bit_length() > 63:
+        raise ValueError(f"{argument} is {number}; expected at most 63 bits")
+    return number
+
+
+def lease_id(lease: int | None) -> int:
+    """Return the ID of a lease as etcd spells it: 0 for none."""
+    return 0 if lease is None else whole_number("lease", lease)
