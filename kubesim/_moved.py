@@ -23,6 +23,7 @@ MOVED = {
     "kubesim.apiserver.follower": "kubesim.apiserver.reflector",
     "kubesim.cluster.front_door": "kubesim.cluster.api_client",
     "kubesim.apiserver.task": "kubesim.apiserver.driver",
+    "kubesim.cluster.hosts": "kubesim.faults.hosts",
     "kubesim.cluster.masters": "kubesim.cluster.ha",
     "kubesim.server.etcd.door": "kubesim.server.datadir.filesystem",
     "kubesim.server.apiserver.access_checks": "kubesim.server.apiserver.auth.access_checks",

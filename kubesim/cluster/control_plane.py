@@ -7,9 +7,9 @@ from kubesim._core.store.revision_store import RevisionStore
 from kubesim.apiserver.requests import Request
 from kubesim.client.contract import Link
 from kubesim.cluster.api_client import ApiClient
-from kubesim.cluster.hosts import Hosts
 from kubesim.controllers.runner import ControllerManager
 from kubesim.faults.contract import End
+from kubesim.faults.hosts import Hosts
 from kubesim.kernel.loop import Kernel
 from kubesim.kubelet.kubelets import Kubelets
 from kubesim.scheduler.scheduler import Scheduler

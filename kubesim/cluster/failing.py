@@ -15,7 +15,7 @@ from kubesim.faults.scenario import make_fault, read_scenario
 
 if TYPE_CHECKING:
     from kubesim.cluster.cluster import Cluster
-    from kubesim.cluster.hosts import Hosts
+    from kubesim.faults.hosts import Hosts
 
 POWER_FAULTS = ("fail-node", "shutdown-node")
 

@@ -5,8 +5,8 @@ from typing import TYPE_CHECKING
 
 from kubesim.api.problems import Problem
 from kubesim.apiserver.requests import Request
-from kubesim.cluster.hosts import Host
 from kubesim.faults.contract import CONTROL_PLANE, End, Provider, on_nodes
+from kubesim.faults.hosts import Host
 
 if TYPE_CHECKING:
     from kubesim.cluster.cluster import Cluster

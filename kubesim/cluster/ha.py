@@ -24,13 +24,13 @@ from kubesim.cloud.vrrp import VrrpSettings
 from kubesim.cluster import metrics_api
 from kubesim.cluster.api_client import HAClient
 from kubesim.cluster.config import ClusterConfig
-from kubesim.cluster.hosts import Host, Hosts, Process
 from kubesim.cluster.kubelets import make_kubelets
 from kubesim.controllers import all_controllers
 from kubesim.controllers.runner import ControllerManager
 from kubesim.etcd.cluster import EtcdCluster
 from kubesim.etcd.member import MemberSettings
 from kubesim.faults.contract import End, for_each
+from kubesim.faults.hosts import Host, Hosts, Process, etcd_process
 from kubesim.faults.scenario import ScenarioError
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.network import LinkProfile, Network
@@ -156,7 +156,7 @@ class HAControlPlane:
         for name in names:
             self._add_master(name, stacked=not config.etcd_members)
         for host in etcd_hosts if config.etcd_members else ():
-            self.hosts.add(host, [self._member(host)])
+            self.hosts.add(host, [etcd_process(self.etcd_cluster, host)])
         self.balancers = [self._add_balancer(host, priority) for host, priority in BALANCERS]
         self.apiserver = HAClient(self.kernel, self.link("kubectl"), self._store, audit, self._registry, self.outside)
         self.outside.register(metrics_api.PATH, metrics_api.MetricsApi(self.apiserver))
@@ -187,19 +187,11 @@ class HAControlPlane:
         ]
         candidates = [Candidate(self, name, component, make) for component, make in makers]
         self.candidates += candidates
-        processes = [self._member(name)] if stacked else []
+        processes = [etcd_process(self.etcd_cluster, name)] if stacked else []
         processes.append(Process("kube-apiserver", (place, client.host), process.start, process.stop, process.pause, process.resume))
         for each in candidates:
             processes.append(Process(each.name, (f"{name}/{each.name}",), each.start, each.stop, each.pause, each.resume))
         self.hosts.add(name, processes)
-
-    def _member(self, host: str) -> Process:
-        place, cluster = f"{host}/etcd", self.etcd_cluster
-
-        def stop(power_lost: bool) -> None:
-            (cluster.power_off if power_lost else cluster.kill)(place)
-
-        return Process("etcd", (place,), lambda: cluster.restart(place), stop, lambda: cluster.pause(place), lambda: cluster.resume(place))
 
     def _add_balancer(self, host: str, priority: int) -> LoadBalancer:
         balancer = LoadBalancer(
@@ -312,11 +304,9 @@ class HAControlPlane:
 
     def slow_disk(self, host: str, latency_ns: int) -> End:
         """Set an etcd member's fsync latency; return the function that restores it."""
-        self._hosts_with("etcd", host)
-        cluster, place = self.etcd_cluster, f"{host}/etcd"
-        usual_ns = cluster.machines[place].member.disk.profile.fsync_ns
-        cluster.slow_disk(place, latency_ns)
-        return lambda: cluster.slow_disk(place, usual_ns)
+        member = self._hosts_with("etcd", host)[0].processes["etcd"].member
+        assert member is not None
+        return member.slow_disk(latency_ns)
 
     def _hosts_with(self, component: str, host: str) -> list[Host]:
         found = [each for name, each in self.hosts.items() if component in each.processes and host in ("", name)]

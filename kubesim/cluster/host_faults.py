@@ -4,9 +4,9 @@ from collections.abc import Iterable
 from typing import Any
 
 from kubesim.cluster.durations import Duration, duration_ns
-from kubesim.cluster.hosts import Host, Hosts
 from kubesim.cluster.journal import recorded
 from kubesim.faults.contract import Fault
+from kubesim.faults.hosts import Host, Hosts
 
 UNDOES = {"restart": ("fail-host",), "resume": ("pause-host",), "rejoin": ("isolate-host",), "mend": ("cut-link", "slow-host")}
 HEALED = ("partition-hosts", *(kind for kinds in UNDOES.values() for kind in kinds))

@@ -86,6 +86,7 @@ class EtcdClient:
         self.endpoints = list(endpoints)
         self.timeout_ns = timeout_ns
         self.watch_silence_ns = 0  # a watch that hears nothing for so long is opened anew; 0: never
+        self.is_healthy: Callable[[str], bool] | None = None  # a health check; members that fail it are used only if all do
         self._send = send
         self._turn = 0
         self._avoided: dict[str, None] = {}  # members that did not listen or did not answer, until they answer again
@@ -114,6 +115,8 @@ class EtcdClient:
     def _next_endpoint(self) -> str:
         """The next in turn that is not avoided; the next in turn when all are."""
         endpoints = self.endpoints
+        if self.is_healthy is not None:
+            endpoints = list(filter(self.is_healthy, endpoints)) or endpoints
         for _ in endpoints:
             self._turn += 1
             endpoint = endpoints[self._turn % len(endpoints)]

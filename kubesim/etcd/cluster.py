@@ -25,7 +25,7 @@ from kubesim.etcd.raft.messages import PROPOSE, ConfChange, Message
 from kubesim.etcd.service import Service
 from kubesim.etcd.streams import Streams
 from kubesim.kernel.loop import Kernel
-from kubesim.kernel.network import LinkProfile, Network
+from kubesim.kernel.network import LinkProfile, Network, Receive
 from kubesim.kernel.time import MICROSECOND, SECOND
 from kubesim.kernel.wake import Wakeup
 
@@ -179,12 +179,16 @@ class EtcdCluster:
         chosen = list(endpoints) if endpoints is not None else self.hosts
         client = EtcdClient(self.kernel, host, chosen, lambda destination, message: network.send(host, destination, message), timeout_ns)
         client.watch_silence_ns = min(WATCH_SILENCE_NS, 3 * self.settings.progress_ns)
-        network.add_host(host, client.receive)
+        self.add_client_host(host, client.receive)
+        return client
+
+    def add_client_host(self, host: str, receive: Receive) -> None:
+        """Add a host that is connected to all members, present and future."""
+        self.network.add_host(host, receive)
         self._hosts[host] = None
         self._clients.append(host)
         for endpoint in self.hosts:
             self._connect(host, endpoint)
-        return client
 
     def _connect(self, client: str, host: str) -> None:
         # A connection: nothing is repeated and nothing overtakes.

@@ -60,7 +60,7 @@ class Target(Protocol):
         """The machines of the control plane; none for one in this process."""
 
     def host(self, name: str) -> Any:
-        """One of these machines, a ``kubesim.cluster.hosts.Host``."""
+        """One of these machines, a ``kubesim.faults.hosts.Host``."""
 
     def partition_hosts(self, *groups: Iterable[str]) -> None:
         """Let messages pass only within groups of these machines; without groups, between all."""

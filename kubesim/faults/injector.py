@@ -77,6 +77,10 @@ class Injector:
         for number in sorted(self._open, reverse=True):
             self.end(number)
 
+    def active(self) -> dict[int, Fault]:
+        """The faults that have begun and can still be ended, by number."""
+        return {number: fault for number, (fault, _) in self._open.items()}
+
     def repaired(self, is_undone: Callable[[Fault], bool]) -> None:
         """Log the end of the faults whose damage the caller has undone, as by booting a node."""
         for number in [number for number, (fault, _) in self._open.items() if is_undone(fault)]:

@@ -55,6 +55,7 @@ def _check_process(target: Target, parameters: Parameters) -> Iterator[tuple[str
 
 HOST, PROCESS = Parameter("host", host, required=True), Parameter("process", text)
 LATENCY, TO = Parameter("latency", span, required=True), Parameter("to", host, required=True)
+GROUPS = Parameter("groups", _groups, required=True)
 ONE_WAY = Parameter("oneWay", shaped(satisfying(lambda value: isinstance(value, bool), "true or false")), False)
 OfProcess = partial(Kind, parameters=(HOST, PROCESS), check=_check_process)
 FAULTS = (
@@ -63,6 +64,6 @@ FAULTS = (
     Kind("isolate-host", "a host is cut off from all others", partial(_switch, "isolate", "rejoin"), (HOST,)),
     Kind("slow-host", "messages from and to a host take longer", _slow, (HOST, LATENCY, Parameter("to", host))),
     Kind("cut-link", "no message passes between two hosts", _cut, (HOST, TO, ONE_WAY)),
-    Kind("partition-hosts", "messages pass only within groups of hosts", _partition, (Parameter("groups", _groups, required=True),)),
+    Kind("partition-hosts", "messages pass only within groups of hosts", _partition, (GROUPS,)),
     Kind("lose-quorum", "etcd members crash until no majority is left", _lose_quorum),
 )

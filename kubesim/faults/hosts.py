@@ -5,10 +5,12 @@ A host is a few processes, each with its places in the network. What is done to 
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
-from typing import Any
+from functools import partial
+from typing import Any, NamedTuple
 
-from kubesim.cluster.config import Duration, duration_ns
-from kubesim.kernel.durations import Nanoseconds
+from kubesim.etcd.cluster import EtcdCluster
+from kubesim.faults.member_faults import MemberFaults
+from kubesim.kernel.durations import Duration, Nanoseconds, duration_ns
 from kubesim.kernel.network import LinkProfile, Network
 from kubesim.kernel.time import MICROSECOND
 
@@ -25,6 +27,26 @@ class Process:
     stop: Callable[[bool], object]
     pause: Callable[[], object]
     resume: Callable[[], object]
+    member: MemberFaults | None = None  # of an etcd process
+
+
+def etcd_process(etcd: EtcdCluster, host: str) -> Process:
+    """The process of the etcd member on a host. Its place in the network is ``<host>/etcd``."""
+    place = f"{host}/etcd"
+
+    def stop(power_lost: bool) -> None:
+        (etcd.power_off if power_lost else etcd.kill)(place)
+
+    start, pause, resume = (partial(method, place) for method in (etcd.restart, etcd.pause, etcd.resume))
+    return Process("etcd", (place,), start, stop, pause, resume, MemberFaults(etcd, place))
+
+
+class Losses(NamedTuple):
+    """The shares of the messages on a link that are lost, duplicated and reordered."""
+
+    loss: float = 0.0
+    duplication: float = 0.0
+    reorder: float = 0.0
 
 
 class Host:
@@ -115,6 +137,19 @@ class Host:
 
         self._hosts.for_links(self, other, mend)
 
+    def lose_messages(self, losses: Losses) -> Callable[[], None]:
+        """Make the links between its etcd member and the others unreliable, and return the undo. Of several, the worst counts."""
+        place = f"{self.name}/etcd"
+        active = self._hosts.losses.setdefault(place, [])
+
+        def undo() -> None:
+            active.remove(losses)
+            self._hosts.refresh_member_links(place)
+
+        active.append(losses)
+        self._hosts.refresh_member_links(place)
+        return undo
+
 
 class Hosts(Mapping[str, Host]):
     """A mapping from name to ``Host``: control plane nodes, etcd members and load balancers, in this order."""
@@ -125,6 +160,8 @@ class Hosts(Mapping[str, Host]):
         self.isolated: dict[str, None] = {}
         self._hosts: dict[str, Host] = {}
         self._groups: list[tuple[str, ...]] = []
+        self.losses: dict[str, list[Losses]] = {}  # by the place of an etcd member
+        self._member_links: dict[frozenset[str], LinkProfile] = {}  # as last set, without the losses
 
     def __repr__(self) -> str:
         return f"<Hosts: {', '.join(self)}>"
@@ -177,7 +214,18 @@ class Hosts(Mapping[str, Host]):
     def set_link(self, place: str, there: str, profile: LinkProfile) -> None:
         """Change a link; between etcd members there is always something under way."""
         is_etcd = place.endswith("/etcd") and there.endswith("/etcd")
+        if is_etcd:
+            self._member_links[frozenset((place, there))] = profile
+            active = [Losses(), *self.losses.get(place, ()), *self.losses.get(there, ())]
+            loss, duplication, reorder = map(max, zip(*active, strict=True))
+            profile = replace(profile, loss=loss, duplication=duplication, reorder=reorder)
         self.network.set_link(place, there, replace(profile, standing=is_etcd))
+
+    def refresh_member_links(self, place: str) -> None:
+        """Apply the current losses to the links between an etcd member and the others."""
+        for there in (f"{name}/etcd" for name, host in self._hosts.items() if "etcd" in host.processes):
+            if there != place:
+                self.set_link(place, there, self._member_links.get(frozenset((place, there)), self.usual))
 
     def for_links(self, host: Host, other: str, function: Callable[[str, str], Any]) -> None:
         """Call a function for each pair of places of two hosts."""
