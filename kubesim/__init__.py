@@ -21,8 +21,8 @@ if TYPE_CHECKING:
     from kubesim.cluster.cluster import Cluster as Cluster
     from kubesim.cluster.cluster import NotConverged as NotConverged
     from kubesim.cluster.config import ClusterConfig as ClusterConfig
-    from kubesim.cluster.journal import ForkError as ForkError
     from kubesim.errors import Error as Error
+    from kubesim.errors import ForkError as ForkError
     from kubesim.etcd.library.store import Store as Store
     from kubesim.faults.scenario import ScenarioError as ScenarioError
     from kubesim.results import Results as Results
@@ -47,7 +47,7 @@ _HOMES = {
     "Cluster": "kubesim.cluster.cluster",
     "ClusterConfig": "kubesim.cluster.config",
     "Error": "kubesim.errors",
-    "ForkError": "kubesim.cluster.journal",
+    "ForkError": "kubesim.errors",
     "ManifestError": "kubesim.workload.manifests",
     "NotConverged": "kubesim.cluster.cluster",
     "ScenarioError": "kubesim.faults.scenario",

@@ -23,3 +23,7 @@ def _blank(cls: type[Exception]) -> Exception:
 
 class PluginError(Error, ValueError):
     """A user's scheduler plugin, policy or queue order returned something that has no meaning. The message names it."""
+
+
+class ForkError(Error, RuntimeError):
+    """A simulation cannot be forked or branched, or a callback of a fork acts on its parent."""

@@ -19,6 +19,7 @@ from kubesim.api.errors import ApiError
 from kubesim.api.plain import copy
 from kubesim.apiserver.admission.contract import Policy
 from kubesim.apiserver.dynamic.simulated import SimulatedWebhooks
+from kubesim.callables import check_plain
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import SECOND
 from kubesim.types import Object
@@ -151,6 +152,7 @@ class Callables:
         A cluster of one master does not wait for an answer (its requests are answered in place): there a latency is only compared with
         the timeout of the webhook. Raises ValueError for a negative latency or too many functions.
         """
+        check_plain("the function", function)
         if latency_ns < 0:
             raise ValueError(f"latency_ns is {latency_ns}; expected 0 or more")
         if len(self._handlers) >= HANDLERS_MAX:

@@ -13,6 +13,7 @@ from typing import Any, Generic, Literal, TypeVar
 from kubesim.api.meta import key_of
 from kubesim.api.plain import copy
 from kubesim.apiserver.requests import Request
+from kubesim.callables import check_plain, plain_result
 from kubesim.kernel.loop import PRIORITY_NORMAL, PRIORITY_STANDING, Kernel
 from kubesim.observe.recorder import is_removal
 from kubesim.types import Object
@@ -54,8 +55,7 @@ class Callbacks:
         self.due: deque[tuple[int, tuple[EventType, Object] | None]] = deque()
 
     def _register(self, function: Callable[[Any], object]) -> int:
-        if not callable(function):
-            raise ValueError(f"the callback is {function!r}; expected a function of one argument")
+        check_plain("the callback", function)
         self._count += 1
         self.functions[self._count] = function
         return self._count
@@ -141,7 +141,8 @@ class Callbacks:
             token = CALLER.set(cluster)
             self._running.add(number)
             try:
-                function(cluster if event is None else Change(event[0], copy(event[1]), cluster))
+                argument = cluster if event is None else Change(event[0], copy(event[1]), cluster)
+                plain_result("the callback", function(argument))
             finally:
                 self._running.discard(number)
                 CALLER.reset(token)

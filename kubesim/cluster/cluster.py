@@ -11,7 +11,7 @@ from itertools import chain
 from operator import attrgetter
 from pathlib import Path
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Literal, Self
+from typing import TYPE_CHECKING, Any, Literal, Self, Unpack
 
 from kubesim._core.kernel.fingerprint import Fingerprint
 from kubesim.api.errors import ApiError
@@ -19,6 +19,7 @@ from kubesim.api.plain import Interner, copy
 from kubesim.apiserver.outside import Callables
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.server import Audit
+from kubesim.callables import check_plain, plain_result
 from kubesim.client.leader_election import ElectionSettings
 from kubesim.cluster import polling
 from kubesim.cluster.apply import Applier
@@ -37,6 +38,7 @@ from kubesim.cluster.failing import Failing
 from kubesim.cluster.journal import Journal, recorded
 from kubesim.cluster.names import resource_of, stored_name
 from kubesim.cluster.operations import Operations
+from kubesim.cluster.options import DeleteOptions
 from kubesim.cluster.selecting import select_nodes, stored_object, stored_objects
 from kubesim.drive import virtual
 from kubesim.drive.render import render
@@ -68,7 +70,7 @@ if TYPE_CHECKING:
 USER = "kubectl"
 BOOT_NS_MAX = MINUTE  # far more than the nodes need to register and lose their first taint
 RESTORE_NS_MAX = 100 * MILLISECOND  # for the components to read a dump; a saved cluster is left exactly as it was
-DELETE_OPTIONS = ("dryRun", "gracePeriodSeconds", "orphanDependents", "preconditions", "propagationPolicy")
+DELETE_OPTIONS = tuple(DeleteOptions.__annotations__)
 REJECTIONS_MAX = 1_000  # Pods of one controller that kubelets may reject before convergence is given up
 REJECTIONS_MAX_BESIDE = 30_000  # the same while waiting for a condition, which may come true beside the loop
 Source = str | Path | Mapping[str, Any] | Manifest | Iterable[Any]
@@ -279,7 +281,7 @@ class Cluster(Operations, Copies, Hosting, Failing):
         """Whether a read can go to the store. One of an aggregated API, or while the control plane is down, is a request."""
         return resource in self.apiserver.registry.by_name and self.parts.is_serving
 
-    def delete(self, kind: str, name: str, namespace: str = "default", **options: Any) -> None:
+    def delete(self, kind: str, name: str, namespace: str = "default", **options: Unpack[DeleteOptions]) -> None:
         """Delete an object as kubectl does: in the background, with its own grace period. Raises ApiError 404.
 
         ``options`` are fields of DeleteOptions, such as ``gracePeriodSeconds=0`` or ``propagationPolicy="Foreground"``.
@@ -411,7 +413,7 @@ class Cluster(Operations, Copies, Hosting, Failing):
             NotConverged: ``timeout`` of virtual time has passed.
             ValueError: The string is not a condition.
         """
-        test = self._test(condition) if isinstance(condition, str) else condition
+        test = self._test(condition) if isinstance(condition, str) else _checked(condition)
         what = condition if isinstance(condition, str) else "the condition"
         clock_reads = None if isinstance(condition, str) else lambda: self._clock_reads
 
@@ -560,6 +562,11 @@ class Cluster(Operations, Copies, Hosting, Failing):
             **summarize(objects, self.metrics, self._waits(objects)),
             **autoscaler_summary(self.autoscaler),
         }
+
+
+def _checked(condition: Predicate) -> Predicate:
+    check_plain("the condition", condition)
+    return lambda cluster: plain_result("the condition", condition(cluster))
 
 
 __all__ = ["ApiError", "Cluster", "NotConverged"]

@@ -1,10 +1,10 @@
-"""The methods of ``Cluster`` that start from a dump, fork, save and load."""
+"""The methods of ``Cluster`` that start from a dump, branch, fork, save and load."""
 
 from collections import deque
 from collections.abc import Callable, Mapping
 from dataclasses import fields, replace
 from pathlib import Path
-from typing import Any, Self
+from typing import Any, Self, Unpack
 
 from kubesim.api.meta import key_of, uid_of
 from kubesim.api.problems import Problem
@@ -15,8 +15,12 @@ from kubesim.cluster.config import ClusterConfig, configure
 from kubesim.cluster.control_plane import ControlPlane
 from kubesim.cluster.custom.reconciler import Reconciler
 from kubesim.cluster.custom.supervisor import Supervisor
-from kubesim.cluster.journal import ForkError, Journal
+from kubesim.cluster.journal import Journal, recorded
+from kubesim.cluster.options import ClusterOptions
+from kubesim.drive.branching import Branching
+from kubesim.errors import ForkError
 from kubesim.kernel.durations import Nanoseconds
+from kubesim.kernel.loop import Kernel
 from kubesim.scheduler import SchedulerConfig
 from kubesim.snapshot.archives import BYTES_MAX
 from kubesim.snapshot.model import Snapshot, SnapshotError
@@ -29,7 +33,7 @@ SAVED_AS_STATE = ("nodes", "watch_latency_ns", "start_ns", "snapshot", "warnings
 CODE_OPTIONS = {"scheduler": "scheduler_config", "scheduler_plugins": "scheduler_plugins", "model": "model", "kubelet": "kubelet"}
 
 
-class Copies:
+class Copies(Branching):
     """The part of ``Cluster`` that makes one cluster from another."""
 
     config: ClusterConfig
@@ -39,6 +43,7 @@ class Copies:
     supervisor: Supervisor
     warnings: list[Problem]
     _is_served: bool
+    _other_copies = ", fork() returns a second cluster, and save() writes a file"
 
     @classmethod
     def _of(cls, config: ClusterConfig) -> Self:
@@ -53,7 +58,7 @@ class Copies:
         replace_pods: bool = True,
         bytes_max: int = BYTES_MAX,
         progress: Callable[[str], object] | None = None,
-        **options: Any,
+        **options: Unpack[ClusterOptions],
     ) -> Self:
         """Load a dump of a real cluster. Left alone, it stays as it was; ``cluster.warnings`` lists what had to be assumed.
 
@@ -90,16 +95,33 @@ class Copies:
 
     @property
     def copy_obstacle(self) -> str:
-        """Why neither a fork nor a what-if question can copy the cluster now; empty if they can."""
+        """Why neither a fork nor a branch can copy the cluster now; empty if they can."""
         if self._is_served or not all(isinstance(each, Reconciler) for each in self.supervisor.controllers.values()):
             return "a server or an operator is connected to it"
         return "it is in the middle of an event" if self.parts.kernel.is_running else ""
+
+    def _branch_kernel(self) -> Kernel:
+        return self.parts.kernel
+
+    def _branch_obstacle(self) -> str:
+        return self.copy_obstacle and f"{self.copy_obstacle}. Use save() and Cluster.load() instead"
+
+    @recorded
+    def _reseed(self, seed: int) -> None:
+        super()._reseed(seed)
+
+    def __copy__(self) -> Self:
+        return self.fork()
+
+    def __deepcopy__(self, memo: dict[int, object]) -> Self:
+        return self.fork()
 
     def fork(self) -> Self:
         """Return an independent cluster that continues exactly as this one would, with its timed actions and watches.
 
         The calls made so far are replayed on a new cluster, so a fork costs as much as this cluster's history. Past callbacks are
-        not called again, but your controllers, webhooks, scheduler plugins and models are.
+        not called again, but your controllers, webhooks, scheduler plugins and models are. ``copy.deepcopy`` calls this method.
+        ``branch`` is far cheaper, if only a result is needed.
 
         Raises:
             ForkError: The history cannot be replayed; the message says why.
@@ -108,7 +130,8 @@ class Copies:
         if self.supervisor.controllers and self.parts.hosts is not None:
             obstacle = "it has added controllers and several control plane hosts"
         if obstacle:
-            raise ForkError(f"the cluster cannot be forked: {obstacle}. Use save() and Cluster.load() instead")
+            other = "save() and Cluster.load()" if self.copy_obstacle else "branch(), or save() and Cluster.load(),"
+            raise ForkError(f"the cluster cannot be forked: {obstacle}. Use {other} instead")
         fork = self._of(self.config)
         self.journal.replay(fork)
         fork.callbacks.functions, fork.callbacks.due = dict(self.callbacks.functions), deque(self.callbacks.due)
@@ -132,7 +155,7 @@ class Copies:
         self.warnings += [Problem(str(path), text) for text in (*snapshot.warnings, *needed) if text not in known]
 
     @classmethod
-    def load(cls, path: str | Path, **options: Any) -> Self:
+    def load(cls, path: str | Path, **options: Unpack[ClusterOptions]) -> Self:
         """Open a saved cluster. It has the same objects and goes on as after a restart of its components, with a new digest.
 
         Args:

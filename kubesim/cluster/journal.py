@@ -10,16 +10,12 @@ from functools import partial, wraps
 from typing import Any, NamedTuple, TypeVar, cast
 
 from kubesim.cluster.callbacks import CALLER
-from kubesim.errors import Error
+from kubesim.errors import ForkError
 from kubesim.kernel.loop import Kernel
 
 CALLS_MAX = 200_000
 Method = TypeVar("Method", bound=Callable[..., Any])
 Part = TypeVar("Part")
-
-
-class ForkError(Error, RuntimeError):
-    """A cluster cannot be forked, or a callback of a fork acts on its parent."""
 
 
 class Call(NamedTuple):
@@ -83,7 +79,7 @@ class Journal:
         if _position(kernel) != _position(self._kernel):
             raise ForkError(
                 "the cluster cannot be forked: replaying its calls gave another history. It was changed through cluster.parts, .kernel or "
-                ".apiserver, or a controller, webhook, plugin or model keeps state outside it. Use save() and Cluster.load() instead"
+                ".apiserver, or a controller, webhook, plugin or model keeps state outside it. Use branch() instead"
             )
 
 

@@ -1,49 +1,91 @@
-"""Call a function in a forked process, where it can change anything without effect on the caller."""
+"""Call functions in forked processes, where they can change anything without effect on the caller."""
 
 import gc
 import os
+import pickle
+import random
 import signal
+import sys
 import threading
 import time
 import traceback
 import warnings
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
-from multiprocessing.connection import Connection, Pipe
-from typing import NoReturn, TypeVar
+from itertools import islice
+from multiprocessing.connection import Connection, Pipe, wait
+from typing import Any, NoReturn, TypeVar
+
+from kubesim.drive.session import GC_THRESHOLDS
+from kubesim.errors import ForkError
 
 PARENT_POLL_SECONDS = 0.5
+PROGRESS, RESULT, ERROR = range(3)  # the kinds of message from a child
 Result = TypeVar("Result")
 Progress = Callable[[str], object]
 
 
+class _ProcessState:
+    """What each process has for itself."""
+
+    def __init__(self, to_parent: Connection | None = None) -> None:
+        self.to_parent = to_parent
+        # Held while a pipe's write end is open here: a sibling that inherited it would hide the death of its child.
+        self.forking = threading.Lock()
+
+
+_states = [_ProcessState()]  # of the ancestors, and last of this process
+
+
 def in_child(function: Callable[[Progress], Result], progress: Progress | None = None) -> Result:
     """Call a function in a child process; pass on its progress, and its result or exception."""
-    reader, writer = Pipe(duplex=False)
-    parent = os.getpid()
-    with warnings.catch_warnings():
-        warnings.simplefilter("ignore", DeprecationWarning)  # about other threads, whose locks the child does not use
-        pid = os.fork()
-    if pid == 0:
-        reader.close()
-        end_with_parent(parent)
-        _serve(function, writer)
-    writer.close()
+    return in_children([lambda: function(report)], 1, progress)[0]
+
+
+def in_children(functions: Iterable[Callable[[], Result]], workers: int, progress: Progress | None = None) -> list[Result]:
+    """Call each function in a child of its own, ``workers`` at a time, and return the results in order.
+
+    Of the functions that raise, the first in order decides the exception, however the children were scheduled.
+    """
+    waiting = enumerate(functions)
+    running: dict[Any, _Child] = {}  # by connection
+    results: dict[int, Result] = {}
+    failure: BaseException | None = None
     try:
-        while isinstance(message := reader.recv(), str):
-            if progress is not None:
-                progress(message)
-    except EOFError:
-        raise RuntimeError("the process that ran the simulation died; the machine may be out of memory") from None
+        while True:
+            for index, function in islice(waiting, workers - len(running) if failure is None else 0):
+                child = _Child(index, function)
+                running[child.connection] = child
+            if not running:
+                break
+            child = running[wait(running)[0]]
+            kind, value = child.receive()
+            if kind == RESULT:
+                results[child.index] = value
+                running.pop(child.connection).end()
+            elif kind == ERROR:
+                failure = value
+                for later in [each for each in running.values() if each.index >= child.index]:
+                    running.pop(later.connection).end()
+            elif progress is not None:
+                progress(value)
     finally:
-        reader.close()
-        with suppress(ProcessLookupError, ChildProcessError):  # the host program may reap children itself
-            os.kill(pid, signal.SIGKILL)
-            os.waitpid(pid, 0)
-    if isinstance(message, BaseException):
-        raise message
-    result: Result = message[0]
-    return result
+        for child in running.values():
+            child.end()
+    if failure is not None:
+        raise failure
+    return [results[index] for index in range(len(results))]
+
+
+def report(text: str) -> None:
+    """In a child, send a line of progress to the parent."""
+    if (to_parent := _states[-1].to_parent) is not None:
+        to_parent.send((PROGRESS, text))
+
+
+def cpu_count() -> int:
+    """The number of CPUs that this process may use."""
+    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
 
 
 def end_with_parent(parent: int) -> None:
@@ -57,16 +99,82 @@ def end_with_parent(parent: int) -> None:
     threading.Thread(target=watch, name="parent-watch", daemon=True).start()
 
 
-def _serve(function: Callable[[Progress], object], writer: Connection) -> NoReturn:
-    try:
-        gc.disable()  # a collection would copy every page of the parent, and run its finalizers
-        writer.send((function(writer.send),))
-    except BaseException as error:
-        trace = traceback.format_exc()
+class _Child:
+    """A forked process that calls one function."""
+
+    def __init__(self, index: int, function: Callable[[], object]) -> None:
+        self.index = index
+        parent = os.getpid()
+        random_state = random.getstate()
+        _flush_output()  # or both processes would write what is buffered
+        with _states[-1].forking:
+            self.connection, writer = Pipe(duplex=False)
+            with warnings.catch_warnings():
+                warnings.simplefilter("ignore", DeprecationWarning)  # about other threads, whose locks the child does not use
+                self._pid = os.fork()
+            if self._pid:
+                writer.close()
+                return
+        self.connection.close()
+        random.setstate(random_state)  # Python reseeds it from the operating system in a child
+        _serve(function, writer, parent)
+
+    def receive(self) -> tuple[int, Any]:
+        """Wait for the next message, and return its kind and value."""
         try:
-            error.add_note(trace)
-            writer.send(error)
-        except Exception:  # it cannot be pickled
-            writer.send(RuntimeError(trace))
+            message = self.connection.recv_bytes()
+        except (EOFError, OSError):
+            return ERROR, ForkError("the process that ran the simulation died; the machine may be out of memory")
+        try:
+            kind, value = pickle.loads(message)
+        except Exception as error:
+            return ERROR, ForkError(f"the result of the branch cannot be unpickled: {error!r}. Return plain data")
+        return kind, value
+
+    def end(self) -> None:
+        """Kill the process and release it."""
+        self.connection.close()
+        with suppress(ProcessLookupError, ChildProcessError):  # the host program may reap children itself
+            os.kill(self._pid, signal.SIGKILL)
+            os.waitpid(self._pid, 0)
+
+
+def _serve(function: Callable[[], object], writer: Connection, parent: int) -> NoReturn:
+    try:
+        _states.append(_ProcessState(writer))
+        gc.freeze()  # collecting the parent's objects would copy every page, and run their finalizers
+        gc.set_threshold(*GC_THRESHOLDS)
+        end_with_parent(parent)
+        try:
+            message = _packed_result(function())
+        except BaseException as error:
+            message = _packed_error(error)
+        _flush_output()
+        writer.send_bytes(message)
     finally:
         os._exit(0)
+
+
+def _packed_result(result: object) -> bytes:
+    try:
+        return pickle.dumps((RESULT, result))
+    except Exception as error:
+        raise ForkError(f"the result of the branch cannot be pickled, so it cannot be returned: {error}") from None
+
+
+def _packed_error(error: BaseException) -> bytes:
+    """The exception with its traceback as a note; only the traceback if it does not survive pickling."""
+    trace = "".join(traceback.format_exception(error))
+    try:
+        error.add_note(trace)
+        message = pickle.dumps((ERROR, error))
+        pickle.loads(message)
+    except Exception:
+        return pickle.dumps((ERROR, RuntimeError(trace)))
+    return message
+
+
+def _flush_output() -> None:
+    for stream in (sys.stdout, sys.stderr):
+        with suppress(AttributeError, OSError, ValueError):  # absent, broken or closed
+            stream.flush()

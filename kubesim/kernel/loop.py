@@ -4,7 +4,7 @@ It never sleeps and reads no clock. ``run()`` is a generator that yields the nex
 driver (``kubesim/drive``) owns it, and whether that driver jumps or sleeps is invisible from here. Single-threaded.
 """
 
-from collections.abc import Generator
+from collections.abc import Callable, Generator
 from typing import Self
 
 from kubesim._core.kernel.agenda import PRIORITY_STANDING, Agenda
@@ -38,7 +38,7 @@ class Kernel(Agenda):
     1
     """
 
-    __slots__ = ("_streams", "seed", "shuffle_ties", "start_ns", "trace")
+    __slots__ = ("_streams", "on_reseed", "seed", "shuffle_ties", "start_ns", "trace")
 
     def __new__(cls, seed: int = 0, start_ns: int = EPOCH_NS, shuffle_ties: bool = False) -> Self:
         """Make the agenda, which takes its parameters when it is allocated."""
@@ -51,10 +51,18 @@ class Kernel(Agenda):
         self.shuffle_ties = shuffle_ties
         self.trace = Trace()
         self._streams = Streams(seed)
+        self.on_reseed: list[Callable[[], object]] = []  # for whatever has drawn a future time, and can draw it again
 
     def rng(self, name: str) -> Stream:
         """Return the random stream of this name: its draws depend on (seed, name) only, never on which streams were asked for before."""
         return self._streams.stream(name)
+
+    def reseed(self, seed: int) -> None:
+        """Change all draws from now on. The order of ``shuffle_ties`` stays."""
+        self._streams.reseed(seed)
+        self.seed = self._streams.seed
+        for function in list(self.on_reseed):
+            function()
 
     def run(self) -> Generator[int | None, int, None]:
         """Yield the next deadline in ns (None: nothing to do), be resumed with the present time, dispatch what is due, for ever.

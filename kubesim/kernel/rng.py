@@ -23,3 +23,9 @@ class Streams:
         if stream is None:
             stream = self._streams[name] = Stream(self.seed, name)
         return stream
+
+    def reseed(self, seed: int) -> None:
+        """Restart every stream from a seed that is derived from this one and the old one, so that no uid is drawn twice."""
+        self.seed = Stream(seed, f"reseed/{self.seed}").u64()
+        for name, stream in self._streams.items():
+            stream.reseed(self.seed, name)

@@ -11,7 +11,6 @@ from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.config import Duration, duration_ns
 from kubesim.cluster.draining import Drained, empty_nodes
 from kubesim.cluster.selecting import select_nodes
-from kubesim.drive.child_process import in_child
 from kubesim.kernel.time import HOUR, SECOND, format_duration
 from kubesim.report import Section
 from kubesim.report.units import counted
@@ -171,7 +170,7 @@ def drain(
         pods, others = pods_on(cluster, names), competing(cluster)
         doubts = unexplained(cluster, pods)
         run = partial(_drain, cluster, Observer(cluster), rolling, timeout_ns, strict)
-        answer: Drain | Drains = _each(run, names, show) if each else run(names, show)
+        answer: Drain | Drains = _each(cluster, run, names, show) if each else run(names, show)
         is_short = any(one.pending for one in (answer.scenarios if isinstance(answer, Drains) else [answer]))
         answer.warnings += [*(autoscaler_caveat(cluster) if is_short else ()), *doubts]
         add_warnings(answer, cluster, pods, ("PodDisruptionBudget", "PersistentVolume"), [*names, *(others if is_short else ())])
@@ -186,11 +185,14 @@ def drain_patiently(cluster: Cluster, names: Sequence[str]) -> Drained:
     return empty_nodes(cluster, names, PATIENCE_NS, is_patient=True)
 
 
-def _each(run: partial[Drain], names: list[str], show: Progress) -> Drains:
+def _each(cluster: Cluster, run: partial[Drain], names: list[str], show: Progress) -> Drains:
+    def one(name: str, copy: Cluster) -> Drain:
+        return run([name], lambda text: None)
+
     scenarios = []
     for number, name in enumerate(names, 1):
         show(f"drain {number:,} of {len(names):,}: {name}")
-        scenarios.append(in_child(partial(run, [name])))
+        scenarios.append(cluster.branch(partial(one, name)))
     scenarios.sort(key=lambda one: not one.harmful)
     return Drains(harmful_nodes=[one.nodes[0] for one in scenarios if one.harmful], scenarios=scenarios)
 

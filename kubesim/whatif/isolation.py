@@ -1,8 +1,4 @@
-"""Run an experiment on a throw-away copy of a cluster.
-
-The copy is a child process (``os.fork``): unlike ``Cluster.fork`` it does not cost the cluster's history, which matters when a question
-makes hundreds of them.
-"""
+"""Run the experiment of a question on a branch of a cluster."""
 
 from collections.abc import Callable
 from contextlib import suppress
@@ -11,8 +7,7 @@ from kubesim.api.errors import ApiError
 from kubesim.api.meta import name_of, namespace_of
 from kubesim.cluster.cluster import Cluster, NotConverged
 from kubesim.cluster.config import Duration
-from kubesim.cluster.journal import ForkError
-from kubesim.drive.child_process import Progress, Result, in_child
+from kubesim.drive.child_process import Progress, Result, report
 from kubesim.kernel.durations import Nanoseconds
 
 LEAD_IN = "1m"
@@ -25,10 +20,8 @@ def on_copy(cluster: Cluster, experiment: Callable[[Progress], Result], progress
 
     A node autoscaler removes no healthy node meanwhile, and adds nodes only with ``autoscales``.
     """
-    if cluster.copy_obstacle:
-        raise ForkError(f"the cluster cannot be copied: {cluster.copy_obstacle}. Use save() and ask the loaded cluster")
 
-    def prepared(show: Progress) -> Result:
+    def prepared(cluster: Cluster) -> Result:
         cluster.__enter__()  # a closed cluster can be asked too
         cluster.callbacks.clear()
         if cluster.autoscaler is not None:
@@ -40,9 +33,9 @@ def on_copy(cluster: Cluster, experiment: Callable[[Progress], Result], progress
                 cluster.patch("CronJob", name_of(cron_job), {"spec": {"suspend": True}}, namespace_of(cron_job))
         _stop_endpoint_controllers(cluster)
         settle(cluster, LEAD_IN)
-        return experiment(show)
+        return experiment(report)
 
-    return in_child(prepared, progress)
+    return cluster.branch(prepared, progress=progress)
 
 
 def _stop_endpoint_controllers(cluster: Cluster) -> None:
@@ -56,7 +49,8 @@ def _stop_endpoint_controllers(cluster: Cluster) -> None:
 class Trials:
     """Runs the trials of a search, each on its own copy, and counts them."""
 
-    def __init__(self, show: Progress) -> None:
+    def __init__(self, cluster: Cluster, show: Progress) -> None:
+        self._cluster = cluster
         self.show = show
         self.count = 0
 
@@ -64,7 +58,7 @@ class Trials:
         """Run one trial; ``what`` is for the progress line."""
         self.count += 1
         self.show(f"simulation {self.count}: {what}")
-        return in_child(lambda show: trial())
+        return self._cluster.branch(lambda copy: trial())
 
 
 def settle(cluster: Cluster, timeout: Duration) -> None:

@@ -9,7 +9,6 @@ from kubesim.api.node_labels import ZONE, is_control_plane, zone_of
 from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.config import Duration, duration_ns
 from kubesim.cluster.selecting import select_nodes
-from kubesim.drive.child_process import in_child
 from kubesim.kernel.time import format_duration
 from kubesim.report import Section
 from kubesim.report.units import counted
@@ -113,7 +112,7 @@ def outage(
     """
     groups, horizon_ns = _groups(cluster, nodes, selector, each), duration_ns("horizon", horizon)
 
-    def lose(observer: Observer, name: str, show: Progress) -> Scenario:
+    def lose(observer: Observer, name: str, cluster: Cluster) -> Scenario:
         if cluster.autoscaler is not None and (each == "zone" or ZONE in selector):  # a lost zone launches nothing
             zones, cloud = {zone_of(cluster.get("Node", node)) for node in groups[name]}, cluster.autoscaler.cloud
             cloud.sell_out([offering for offering in cloud.offerings if offering.zone in zones])
@@ -129,7 +128,7 @@ def outage(
         observer, scenarios, pods = Observer(cluster), [], pods_on(cluster, lost)
         for number, name in enumerate(groups, 1):
             show(f"outage {number:,} of {len(groups):,}: {name}")
-            scenarios.append(in_child(partial(lose, observer, name)))
+            scenarios.append(cluster.branch(partial(lose, observer, name)))
         scenarios.sort(key=lambda scenario: (scenario.is_stranding, scenario.severity), reverse=True)
         points = [each.name for each in scenarios if each.services or each.budgets or each.is_stranding]
         answer = Outage(single_points_of_failure=points, scenarios=scenarios)

@@ -129,7 +129,7 @@ def plan(
     for name, own in memberships.items():
         if len(own) > 1:
             raise ValueError(f"node {name} is in the pools {' and '.join(own)}; expected selectors that do not overlap")
-    answer = on_copy(cluster, lambda show: _Planner(cluster, known, spare, simulations, Trials(show)).plan(manifest), progress)
+    answer = on_copy(cluster, lambda show: _Planner(cluster, known, spare, simulations, Trials(cluster, show)).plan(manifest), progress)
     if outside := [name for name, own in memberships.items() if not own]:
         answer.warnings.insert(0, f"nodes that are in no pool stay, and are not in the cost: {some(outside)}")
     if spot := [pool.name for pool in known if pool.spot_price is not None]:

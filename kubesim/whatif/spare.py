@@ -10,7 +10,6 @@ from kubesim.api.meta import controller_of
 from kubesim.api.node_labels import ZONE, is_control_plane, lasting_taints, zone_of
 from kubesim.api.resources import CPU, MEMORY, node_amounts
 from kubesim.cluster.cluster import Cluster
-from kubesim.drive.child_process import Progress, in_child
 from kubesim.types import Object
 from kubesim.whatif.drains import PATIENCE_NS
 from kubesim.whatif.forecast import Forecast, Stuck
@@ -54,7 +53,7 @@ class Spare:
         losses = self.losses(forecast)
         counts = {name: len(_stranded(forecast, nodes)) for name, nodes in losses.items()}
         hardest = sorted(losses, key=lambda name: (-counts[name], -_used(forecast, losses[name])[CPU]))
-        counts |= {name: in_child(partial(_pending_without, cluster, losses[name])) for name in hardest[:LOSSES_MAX]}
+        counts |= {name: cluster.branch(partial(_pending_without, nodes=losses[name])) for name in hardest[:LOSSES_MAX]}
         return Shortage(sum(lack for lack, _ in self._lacks(forecast).values()), sum(counts.values()))
 
     def unmet(self, cluster: Cluster) -> tuple[dict[str, str], dict[str, str]]:
@@ -126,7 +125,7 @@ def _is_tied(forecast: Forecast, nodes: list[str], pod: Object) -> bool:
         return bool(forecast.nodes and forecast.place([{**pod, "spec": {**spec, "containers": [{"name": "main"}]}}]))
 
 
-def _pending_without(cluster: Cluster, nodes: list[str], show: Progress) -> int:
+def _pending_without(cluster: Cluster, nodes: list[str]) -> int:
     """The cloud deletes the lost nodes, which frees their volumes and the names of their Pods."""
     observer = Observer(cluster)
     for name in nodes:

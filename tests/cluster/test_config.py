@@ -1,11 +1,13 @@
 """Configuration: friendly arguments in, checked values out, and errors that name the field."""
 
+import inspect
 from pathlib import Path
 
 import pytest
 
 from kubesim import Cluster, ClusterConfig, replay
 from kubesim.cluster.config import configure, duration_ns
+from kubesim.cluster.options import ClusterOptions
 from kubesim.scheduler import ScalarPlugin, SchedulerConfig, SchedulingEngine
 from kubesim.snapshot import read_snapshot
 from kubesim.testing.builders import node
@@ -150,3 +152,8 @@ def test_public_objects_describe_themselves():
 def test_a_replay_reports_an_argument_without_effect(mode):
     results = replay([{"arrival": 0, "duration": 1, "cpu": 1}], nodes=1, extender_transport=print, mode=mode)
     assert results.warnings == ["extender_transport: has no effect, because there is no extender"]
+
+
+def test_the_typed_options_are_the_parameters_of_cluster():
+    parameters = inspect.signature(Cluster).parameters.keys() - {"snapshot", "config", "parts", "renamed"}
+    assert ClusterOptions.__annotations__.keys() == parameters

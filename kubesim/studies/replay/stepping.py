@@ -3,6 +3,8 @@
 import inspect
 from typing import Any
 
+from kubesim.drive.branching import Branching
+from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import SECOND
 from kubesim.results import Results
 from kubesim.results.attempts import State
@@ -15,7 +17,7 @@ from kubesim.workload.traces.reading import Trace
 READING = frozenset(inspect.signature(read_workload).parameters) - {"nodes"}
 
 
-class SteppedReplay:
+class SteppedReplay(Branching):
     """A replay in which the caller chooses the nodes. Gangs, and Pods that fit nowhere, are left to the scheduler.
 
     Args:
@@ -55,6 +57,9 @@ class SteppedReplay:
         self._decisions = Decisions(self._player, self._run.until_ns)
         self._player.on_bind.append(self._bound)
         self._player.on_end.append(self._ended)
+
+    def _branch_kernel(self) -> Kernel:
+        return self._player.kernel
 
     def _bound(self, pod: int, node_name: str) -> None:
         self.wait_seconds += (self._player.now_ns - self._requeued_ns.pop(pod, self._arrival_ns_P[pod])) / SECOND

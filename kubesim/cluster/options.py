@@ -1,0 +1,59 @@
+"""Types for the ``**options`` of the calls that build a cluster. ``Cluster`` documents each option."""
+
+from collections.abc import Iterable, Mapping
+from datetime import datetime
+from typing import Any, Literal, TypedDict
+
+from kubesim.client.leader_election import ElectionSettings
+from kubesim.kernel.durations import Duration
+from kubesim.kubelet.config import KubeletConfig
+from kubesim.kubelet.models.contract import Model
+from kubesim.scheduler import Plugin
+from kubesim.scheduler.config.settings import SchedulerSource, Transport
+from kubesim.workload.node_sources import Nodes
+from kubesim.workload.pools import PoolSource
+
+
+class ClusterSettings(TypedDict, total=False):
+    """The options of ``Cluster`` except ``nodes`` and ``seed``, for a call that has those as parameters."""
+
+    zones: int
+    start_time: str | datetime | None
+    start_ns: int
+    watch_latency: Duration
+    scheduler_config: SchedulerSource | None
+    scheduler_plugins: Iterable[type[Plugin]]
+    tie_break: Literal["seeded", "first"] | None
+    backlog: Literal["screened", "upstream"] | None
+    extender_transport: Transport | None
+    autoscaler: str | None
+    pools: PoolSource | None
+    autoscaler_options: Mapping[str, Any] | None
+    model: Model | None
+    kubelet: KubeletConfig | None
+    proxy_mode: str
+    control_planes: int
+    etcd_members: int
+    balancing: str
+    election: ElectionSettings | None
+    shuffle_ties: bool
+    debug: bool
+    record: bool
+    timeline_entries_max: int
+
+
+class ClusterOptions(ClusterSettings, total=False):
+    """All options of ``Cluster``."""
+
+    nodes: Nodes | None
+    seed: int
+
+
+class DeleteOptions(TypedDict, total=False):
+    """The fields of Kubernetes' DeleteOptions that ``Cluster.delete`` takes."""
+
+    dryRun: list[str]
+    gracePeriodSeconds: int
+    orphanDependents: bool
+    preconditions: Mapping[str, str]
+    propagationPolicy: Literal["Background", "Foreground", "Orphan"]

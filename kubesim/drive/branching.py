@@ -1,0 +1,115 @@
+"""``branch`` and ``branches``: call a function on an exact copy of a simulation, made by ``os.fork``."""
+
+import os
+import random
+from collections.abc import Callable, Iterable
+from functools import partial
+from numbers import Integral
+from typing import NoReturn, Self, SupportsIndex, TypeVar
+
+from kubesim.callables import check_plain, plain_result
+from kubesim.errors import ForkError
+from kubesim.kernel.loop import Kernel
+
+Result = TypeVar("Result")
+SEED_MAX = 2**64 - 1
+
+
+class Branching:
+    """The base of a simulation that can be branched. A subclass names its kernel, and may add obstacles."""
+
+    _other_copies = ""  # for the error of pickle and deepcopy
+
+    def _branch_kernel(self) -> Kernel:
+        raise NotImplementedError
+
+    def _branch_obstacle(self) -> str:
+        """Why a forked process would not be an exact copy; empty if it would."""
+        return "it is in the middle of an event" if self._branch_kernel().is_running else ""
+
+    def _reseed(self, seed: int) -> None:
+        self._branch_kernel().reseed(seed)
+
+    def branch(
+        self, function: Callable[[Self], Result], seed: int | None = None, *, progress: Callable[[str], object] | None = None
+    ) -> Result:
+        """Call ``function(copy)`` on an exact copy, with its faults and callbacks, and return the result. This one does not change.
+
+        The copy is a forked process, so its cost does not depend on the history, and whatever the function changes in memory is lost.
+        Branches nest. An exception of the function is raised here.
+
+        Args:
+            function: Any function of one argument. Its result must be picklable.
+            seed: Changes all random draws from now on, those of the ``random`` module included. Without it, the copy goes on exactly
+                as this one would.
+            progress: Called here with each line that the function passes to ``kubesim.drive.child_process.report``.
+
+        Raises:
+            ForkError: It is served, has running spawned functions or operators, or is in the middle of an event; or the result cannot
+                be pickled.
+        """
+        return self._run_branches([(function, seed)], 1, progress)[0]
+
+    def branches(
+        self,
+        functions: Callable[[Self], Result] | Iterable[Callable[[Self], Result]],
+        seeds: int | Iterable[int | None] | None = None,
+        *,
+        workers: int | None = None,
+    ) -> list[Result]:
+        """Run many branches side by side, and return their results in order. These do not depend on ``workers``.
+
+        Args:
+            functions: One function, which is called once for each seed; or several.
+            seeds: Seeds, or their number. With several functions, one for each.
+            workers: How many run at a time. Default: the number of CPUs.
+
+        Raises:
+            ForkError: As for ``branch``. If functions raise, the exception of the first is raised.
+        """
+        from kubesim.drive.child_process import cpu_count
+
+        if workers is not None and (not isinstance(workers, Integral) or workers < 1):
+            raise ValueError(f"workers is {workers!r}; expected 1 or more")
+        return self._run_branches(_pairs(functions, seeds), workers or cpu_count(), None)
+
+    def _run_branches(
+        self, pairs: list[tuple[Callable[[Self], Result], int | None]], workers: int, progress: Callable[[str], object] | None
+    ) -> list[Result]:
+        from kubesim.drive.child_process import in_children  # multiprocessing is slow to import
+
+        for function, seed in pairs:
+            check_plain("the function of a branch", function)
+            _check_seed(seed)
+        obstacle = self._branch_obstacle() if hasattr(os, "fork") else "this system has no os.fork"
+        if obstacle:
+            raise ForkError(f"the {type(self).__name__} cannot be copied: {obstacle}")
+        return in_children((partial(self._in_branch, *pair) for pair in pairs), workers, progress)
+
+    def _in_branch(self, function: Callable[[Self], Result], seed: int | None) -> Result:
+        if seed is not None:
+            self._reseed(int(seed))
+            random.seed(self._branch_kernel().seed)
+        return plain_result("the function of a branch", function(self))
+
+    def __reduce_ex__(self, protocol: SupportsIndex) -> NoReturn:
+        name = type(self).__name__
+        raise TypeError(f"a {name} cannot be pickled or copied as an object; branch() calls a function on a copy{self._other_copies}")
+
+
+def _pairs(functions: Result | Iterable[Result], seeds: int | Iterable[int | None] | None) -> list[tuple[Result, int | None]]:
+    """The function and the seed of each branch."""
+    if seeds is None:
+        if not isinstance(functions, Iterable):
+            raise ValueError("seeds is missing; expected the seeds with which to call the function, or their number")
+        return [(function, None) for function in functions]
+    seed_list = list(seeds if isinstance(seeds, Iterable) else range(seeds))
+    function_list = list(functions) if isinstance(functions, Iterable) else [functions] * len(seed_list)
+    if len(function_list) != len(seed_list):
+        raise ValueError(f"there are {len(function_list)} functions and {len(seed_list)} seeds; expected one seed for each function")
+    return list(zip(function_list, seed_list))
+
+
+def _check_seed(seed: object) -> None:
+    if seed is not None and (isinstance(seed, bool) or not isinstance(seed, Integral) or not 0 <= int(seed) <= SEED_MAX):
+        raise ValueError(f"seed is {seed!r}; expected a number from 0 to {SEED_MAX}")
