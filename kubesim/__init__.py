@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from kubesim.faults.scenario import ScenarioError as ScenarioError
     from kubesim.results import Results as Results
     from kubesim.results import Table as Table
+    from kubesim.scheduler.engine import SchedulingEngine as SchedulingEngine
     from kubesim.snapshot.model import SnapshotError as SnapshotError
     from kubesim.studies.compare.comparison import Comparison as Comparison
     from kubesim.studies.compare.run import compare as compare
@@ -51,6 +52,7 @@ _HOMES = {
     "ManifestError": "kubesim.workload.manifests",
     "NotConverged": "kubesim.cluster.cluster",
     "ScenarioError": "kubesim.faults.scenario",
+    "SchedulingEngine": "kubesim.scheduler.engine",
     "SnapshotError": "kubesim.snapshot.model",
     "Store": "kubesim.etcd.library.store",
     "Results": "kubesim.results",
@@ -80,6 +82,7 @@ __all__ = [
     "NotConverged",
     "Results",
     "ScenarioError",
+    "SchedulingEngine",
     "SnapshotError",
     "SteppedReplay",
     "Store",

@@ -75,7 +75,6 @@ MOVED = {
     "kubesim.scheduler.volume_writes": "kubesim.scheduler.plugins.volumes.writes",
     "kubesim.scheduler.configuration_fields": "kubesim.scheduler.config.fields",
     "kubesim.scheduler.extender_preemption": "kubesim.scheduler.preemption.extenders",
-    "kubesim.scheduler.trial": "kubesim.scheduler.preemption.node_check",
     "kubesim.scheduler.queueing_hints": "kubesim.scheduler.queue.hints",
     "kubesim.scheduler.scenario_checks": "kubesim.scheduler.scenarios.checks",
     "kubesim.scheduler.scenario_volumes": "kubesim.scheduler.scenarios.volumes",

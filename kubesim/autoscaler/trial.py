@@ -1,16 +1,13 @@
-"""Changes to a view that are taken back: move Pods, add nodes, hide nodes, and ask where a Pod would fit then.
-
-A move first changes only the amounts of its row, which is all that plain Pods can see. The rest is done when a filter needs it.
-"""
+"""A trial of the scheduling engine, in an autoscaler's terms: nodes come from templates, and Pods take the first row that fits."""
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
-from typing import Any
+from types import TracebackType
+from typing import Self
 
-from kubesim._core.autoscaler.moves import DONE, HIDE, PLACE, Moves
+from kubesim._core.autoscaler.moves import Moves
 from kubesim._core.autoscaler.search import Search
-from kubesim._core.scheduler.verdicts import Mask
 from kubesim.api.node_template import NodeTemplate
 from kubesim.autoscaler.records import Pod
 from kubesim.autoscaler.view import View
@@ -19,85 +16,58 @@ from kubesim.types import Object
 
 
 class Trial(Moves):
-    """Use it in a ``with`` block, whose end takes everything back. The view must not be updated meanwhile."""
+    """Opens ``view.engine.trial()`` for a ``with`` block. The view must not be updated meanwhile."""
 
     def __init__(self, view: View) -> None:
-        super().__init__(view.table)
-        self.view, self._table = view, view.table
+        super().__init__(view.table, view.filters)
+        self.view = view
+        self._table = view.table
+        self._trial = view.engine.trial()
         self._added_count = 0
 
-    # ---- changes -------------------------------------------------------------------------------------------------------------
+    def __enter__(self) -> Self:
+        self._trial.__enter__()
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None) -> None:
+        self._trial.__exit__(kind, error, traceback)
 
     def add_node(self, template: NodeTemplate) -> int:
         """Add a fresh node with its DaemonSet and static Pods; return its row."""
         self._added_count += 1
         name = f"trial/{self._added_count}"
-        engine, node = self.view.engine, template.named(name)
-        engine.add_node(node)
+        node = template.named(name)
+        self._trial.add_node(node)
         self.view.columns.grow(self._table.capacity)
-        row = self._table.find(name)
-        self._steps.append((DONE, partial(engine.remove_node, name), row))
         for resource, obj in template.companions(node):
-            engine.set_object(WATCHED[resource], obj)
-            self._steps.append((DONE, partial(engine.remove_object, WATCHED[resource], obj), row))
+            self.view.engine.set_object(WATCHED[resource], obj)
+        row = self._table.find(name)
         for pod in self.view.daemons.on(template):
             self.place(pod, row)
         return row
 
     def replace_node(self, row: int, template: NodeTemplate) -> None:
         """Give a node of ``add_node`` the labels, taints and size of another template."""
-        self._complete()
-        self._steps.append((DONE, self._set_node(row, template.named(str(self._table.names[row]))), row))
+        self._table.undo_log.complete()
+        self._trial.add_node(template.named(str(self._table.names[row])))
 
-    def _set_node(self, row: int, node: Object) -> Callable[[], object]:
+    def hide(self, row: int, taint: Object | None = None) -> None:
+        """Take a node out of all topology domains, or only give it a taint. The caller keeps it out of searches."""
+        self._table.undo_log.defer(self._hide_in_full, taint, row, None, 0)
+
+    def _hide_in_full(self, taint: Object | None, row: int) -> Callable[[], object]:
         before = self._table.nodes[row]
         assert before is not None
-        self._table.set_node(node)
+        self._table.set_node(_hidden(self.view.at[row].obj, taint))
         return partial(self._table.set_node, before)
 
-    def _complete(self) -> None:
-        """Make the table show all steps in full."""
-        for step, subject, row in self._steps[len(self._undos) :]:
-            if step == DONE:
-                self._undos.append(subject)
-            elif step == HIDE:
-                self._undos.append(self._set_node(row, _hidden(self.view.at[row].obj, subject)))
-            else:
-                self._table.rows.add(row, subject.demand, -step)
-                self._undos.append(self._move(step, subject, row))
-
-    def _move(self, step: int, pod: Pod, row: int) -> Callable[[], object]:
-        table, name = self._table, str(self._table.names[row])
-        if step == PLACE:
-            info = pod.elsewhere()
-            table.add_pod(info, name)
-            return partial(table.remove_pod, info)
-        info = table.pods[row][pod.uid]
-        table.remove_pod(info)
-        return partial(table.add_pod, info, name)
-
-    # ---- questions -----------------------------------------------------------------------------------------------------------
-
     def search(self, rows: Sequence[int], wraps: bool = False, cursor: int = 0) -> Search:
-        """A first-fit search over these rows, for ``find``."""
+        """Return a first-fit search over these rows, for ``find``."""
         return Search(self._table.rows, rows, wraps, cursor)
 
-    def _find(self, pod: Pod, search: Search) -> int:
-        filters = self.view.filters
-        if (mask := filters.plain_mask(pod)) is not None:
-            return search.find(pod, mask)
-        if filters.amounts_must_fit and not search.has_room(pod):
-            return -1
-        return search.find(pod, Mask(self.feasible_N(pod)), False)
-
-    def feasible_N(self, pod: Pod) -> Any:
-        """The rows where a Pod passes all filters: a bool array (row_count,)."""
-        self._complete()
-        return self.view.filters.feasible_N(pod)
-
     def rejections(self, pod: Pod, rows: Iterable[int]) -> Counter[str]:
-        """The filters' reasons against a Pod, each with the number of these rows that it rejects."""
-        self._complete()
+        """Return the filters' reasons against a Pod, each with the number of these rows that it rejects."""
+        self._table.undo_log.complete()
         diagnosis = self.view.filters.diagnosis(pod)
         return Counter(reason for row in rows if (found := diagnosis.rejection(row)) for reason in found[1].reasons)
 

@@ -9,6 +9,7 @@ from kubesim.scheduler.runtime.explanation import Explanation
 from kubesim.scheduler.scheduler import Scheduler
 from kubesim.scheduler.state.node_table import NodeTable
 from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.trial import Trial
 
 __all__ = [
     "SKIP",
@@ -29,5 +30,6 @@ __all__ = [
     "SchedulerConfig",
     "SchedulingEngine",
     "Scope",
+    "Trial",
     "scheduler_config",
 ]

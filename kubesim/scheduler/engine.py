@@ -8,7 +8,7 @@
 The shell (scheduler.py) drives the same engine from a cluster. Decisions are read-only views: explanations cost only who asks.
 """
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import takewhile
@@ -24,17 +24,20 @@ from kubesim.collector import POSTPONEMENT
 from kubesim.kernel.rng import Stream
 from kubesim.scheduler.config.profile import SEEDED
 from kubesim.scheduler.config.settings import SchedulerSource, Transport, configure_scheduler, scheduler_warnings
-from kubesim.scheduler.framework.contract import CycleError, Handle, Plugin
-from kubesim.scheduler.framework.diagnosis import fit_message
+from kubesim.scheduler.copying import copy_contents
+from kubesim.scheduler.framework.contract import CycleError, Handle, Plugin, Rejection
+from kubesim.scheduler.framework.diagnosis import FITS
 from kubesim.scheduler.framework.extender import named_plugin, nobody
 from kubesim.scheduler.placement.placer import Placer
 from kubesim.scheduler.placement.runs import is_alike
 from kubesim.scheduler.placement.sampling import ALL, Sampler
 from kubesim.scheduler.preemption.nominations import Nominations
 from kubesim.scheduler.runtime.cycle import SignatureState, States
-from kubesim.scheduler.runtime.decision import FAILED, GATED, IGNORED, SCHEDULED, UNSCHEDULABLE, WAITING, Decision, unschedulable
+from kubesim.scheduler.runtime.decision import FAILED, GATED, IGNORED, SCHEDULED, UNSCHEDULABLE, WAITING, Decision, refused, unschedulable
 from kubesim.scheduler.runtime.explanation import Explanation
 from kubesim.scheduler.runtime.framework import Framework
+from kubesim.scheduler.runtime.undo import Recorder
+from kubesim.scheduler.state.arrays import Bools
 from kubesim.scheduler.state.cache import NOTHING, Cache
 from kubesim.scheduler.state.gangs import Gangs
 from kubesim.scheduler.state.node_table import NodeTable
@@ -42,6 +45,7 @@ from kubesim.scheduler.state.nominator import Nominator
 from kubesim.scheduler.state.objects import Objects
 from kubesim.scheduler.state.pod_facts import HOST_PORTS, STORAGE, FactsMemo, PodInfo
 from kubesim.scheduler.state.waiting_pods import WaitingPod, WaitingPods
+from kubesim.scheduler.trial import Trial
 from kubesim.types import Object
 
 CHECKED_PODS_MAX = 16
@@ -51,13 +55,15 @@ class SchedulingEngine:
     """The scheduler without a cluster: add nodes, then schedule Pods. It has no queue, apiserver or clock.
 
     Args:
-        config: A KubeSchedulerConfiguration as a file or a dict, or a ``SchedulerConfig``; by default upstream's default profile.
+        config: The same as ``scheduler_config``, by position.
+        scheduler_config: A KubeSchedulerConfiguration as a file or a dict, or a ``SchedulerConfig``; by default upstream's profile.
         seed: Decides ties between equally good nodes.
         tie_break: ``"first"`` takes the first of equally good nodes instead.
-        plugins: Custom plugin classes. Without ``config`` they join the default profile; with it, only those that it enables run.
+        scheduler_plugins: Custom plugin classes. They join the default profile; with a configuration, only those that it enables run.
         extender_transport: As for ``Cluster``.
         stream: A ``kubesim.kernel.rng.Stream`` to use in place of ``seed``.
         copies_input: Copy objects on input. Pass False only if they are never modified afterwards.
+        plugins: The former name of ``scheduler_plugins``.
         door: The former name of ``extender_transport``.
 
     Attributes:
@@ -70,19 +76,24 @@ class SchedulingEngine:
         *,
         seed: int = 0,
         tie_break: str | None = None,
-        plugins: Iterable[type[Plugin]] = (),
+        scheduler_config: SchedulerSource | None = None,
+        scheduler_plugins: Iterable[type[Plugin]] = (),
         extender_transport: Transport | None = None,
         stream: Stream | None = None,
         copies_input: bool = True,
+        plugins: Iterable[type[Plugin]] = (),
         door: Transport = nobody,
     ) -> None:
-        plugins, transport = tuple(plugins), extender_transport or door
-        self.config = configure_scheduler(config, plugins, tie_break)
+        if config is not None and scheduler_config is not None:
+            raise TypeError("the configuration is given twice; pass it by position or as scheduler_config")
+        plugins, transport = (*scheduler_plugins, *plugins), extender_transport or door
+        self.config = configure_scheduler(scheduler_config if config is None else config, plugins, tie_break)
         self.warnings = scheduler_warnings(self.config, plugins, transport)
         if seed and (stream or self.config.tie_break != SEEDED):
             self.warnings.append(Problem("seed", f"has no effect beside {'stream' if stream else 'tie_break=first'}"))
         for problem in self.warnings if copies_input else ():  # a cluster reports its own
             warn(str(problem), stacklevel=2)
+        self._plugins, self._transport = plugins, transport
         self.table = NodeTable()
         self.objects = Objects()
         self.nominator = Nominator()
@@ -100,6 +111,8 @@ class SchedulingEngine:
         extenders = [named_plugin(number, found)(found, transport, handle) for number, found in enumerate(self.config.extenders)]
         self.frameworks = {profile.scheduler_name: Framework(profile, handle, own, extenders) for profile in self.config.profiles}
         self.table.logs_every_update = bool(plugins)
+        self.open_trials: list[Trial] = []  # the innermost is last
+        self.recorder = Recorder(self.cache, self.objects, self.nominator, self.gangs, self.frameworks)
         self._states = States()
         self._nominations = Nominations(self.table, self.nominator)
         self._sampler = Sampler(self.table)
@@ -113,7 +126,8 @@ class SchedulingEngine:
     def __repr__(self) -> str:
         return f"<SchedulingEngine: {sum(map(bool, self.table.names)):,} nodes, profiles {', '.join(self.frameworks)}>"
 
-    def _info(self, pod: Object) -> PodInfo:
+    def parse(self, pod: Object) -> PodInfo:
+        """Return a Pod as plugins see it. Raises ValueError for a malformed Pod."""
         pod = self._own(pod)
         try:
             return self.memo.info(pod)
@@ -129,97 +143,191 @@ class SchedulingEngine:
         status = node.get("status") or NOTHING
         if status.get("allocatable") is None and status.get("capacity"):
             node = {**node, "status": {**status, "allocatable": status["capacity"]}}
+        if self.open_trials:
+            self._save_node(node["metadata"]["name"], node["metadata"].get("labels") or {})
         self.table.set_node(node)
         if self._samples:
             self._sampler.order.set(node["metadata"]["name"], node["metadata"].get("labels") or {})
 
     def remove_node(self, name: str) -> None:
         """Remove a node. Its Pods stay in the cache until ``remove_pod``."""
+        if self.open_trials:
+            self._save_node(name, None)
         self.table.remove_node(name)
         if self._samples:
             self._sampler.order.remove(name)
 
     def add_pod(self, pod: Object) -> None:
         """Add a bound Pod (``spec.nodeName``). While it is being resized, the requests in its status count too."""
-        info = self._info(pod)
+        info = self.parse(pod)
         if "status" in info.obj and (held := held_spec(info.obj)) is not info.obj["spec"]:
             info = PodInfo(info.obj, self.memo.facts(held))
+        if self.open_trials:
+            self.recorder.save_pod(info)
         self.cache.add(info)
         self.gangs.saw(info)
 
     def remove_pod(self, pod: Object) -> None:
         """Remove a bound Pod and free its resources."""
-        info = self._info(pod)
+        info = self.parse(pod)
+        if self.open_trials:
+            self.recorder.release(info.uid)
+            self.recorder.save_pod(info)
+        self.waiting.remove(info.uid)
         self.cache.remove(info.uid)
         self.gangs.lost(info)
 
     def set_object(self, resource: str, obj: Object) -> None:
         """Add or replace another object that plugins read. ``resource`` is its plural name, such as ``"persistentvolumeclaims"``."""
+        if self.open_trials:
+            self.recorder.save_object(resource, obj)
         self.objects.set(resource, self._own(obj))
 
     def remove_object(self, resource: str, obj: Object) -> None:
         """Undo ``set_object``."""
+        if self.open_trials:
+            self.recorder.save_object(resource, obj)
         self.objects.remove(resource, self._own(obj))
 
     def nominate(self, pod: Object, node_name: str) -> None:
         """Nominate a pending Pod to a node, as preemption does."""
-        self.nominator.add(self._info(pod), node_name)
+        info = self.parse(pod)
+        if self.open_trials:
+            self.recorder.save_pod(info)
+        self.nominator.add(info, node_name)
+
+    def nodes(self) -> list[Object]:
+        """Return the nodes. Do not modify them."""
+        return [node for node in self.table.nodes if node is not None]
+
+    def node(self, name: str) -> Object:
+        """Return one node. Raises KeyError for an unknown name."""
+        row = self.table.find(name)
+        node = self.table.nodes[row] if row >= 0 else None
+        if node is None:
+            raise KeyError(f"there is no node {name!r}")
+        return node
+
+    def pods(self, node_name: str) -> list[Object]:
+        """Return the Pods on a node, each as it was added or scheduled. Do not modify them. Raises KeyError for an unknown node."""
+        self.node(node_name)
+        return [info.obj for info in self.table.pods[self.table.find(node_name)].values()]
+
+    # ---- trials and copies ---------------------------------------------------------------------------------------------------
+
+    def trial(self) -> Trial:
+        """Return a context manager that undoes all changes to this engine at its end, unless ``keep`` is called on it."""
+        return Trial(self)
+
+    def copy(self) -> "SchedulingEngine":
+        """Return an independent engine that decides as this one would; O(nodes + Pods).
+
+        It has new plugin instances. Their state is rebuilt by running Reserve for the Pods that this engine has scheduled.
+        """
+        stream = Stream(0, "scheduler") if self._stream else None
+        other = SchedulingEngine(
+            self.config, scheduler_plugins=self._plugins, extender_transport=self._transport, stream=stream, copies_input=False
+        )
+        self.table.undo_log.complete()
+        copy_contents(self, other)
+        other.warnings = list(self.warnings)
+        other._own = self._own
+        other._sampler.order = self._sampler.order.copy()
+        other._set_draws(*self._draws())
+        return other
+
+    def save_draws(self) -> None:
+        """Record the state of the tie-break and of node sampling in the undo log."""
+        self.table.undo_log.record(self._set_draws, *self._draws())
+
+    def _draws(self) -> tuple[bytes, int]:
+        return self._stream.position if self._stream else b"", self._sampler.next_start
+
+    def _set_draws(self, position: bytes, next_start: int) -> None:
+        if self._stream:
+            self._stream.position = position
+        self._sampler.next_start = next_start
+
+    def _save_node(self, name: str, labels: Mapping[str, str] | None) -> None:
+        if self._samples:
+            self._sampler.save_node(name, labels)
+        self.table.save_node(name)
 
     # ---- decisions -----------------------------------------------------------------------------------------------------------
 
-    def schedule(self, pod: Object) -> Decision:
-        """Choose a node for a Pod and, if one fits, count the Pod on it. Raises ValueError for a malformed Pod."""
-        info = self._info(pod)
-        self.gangs.saw(info)
-        return self._schedule(info)
+    def schedule(self, pod: Object, *, node_name: str = "") -> Decision:
+        """Choose a node for a Pod and, if one fits, count the Pod on it. Raises ValueError for a malformed Pod.
 
-    def _schedule(self, info: PodInfo) -> Decision:
+        With ``node_name``, filters and scores are skipped, and Reserve and Permit run for that node.
+        """
+        info = self.parse(pod)
+        if node_name:
+            self.node(node_name)
+        self._admit([info])
+        decision = self._schedule(info, node_name)
+        if self.open_trials and decision.node_name:
+            self.recorder.after_reserve(info)
+        return decision
+
+    def _admit(self, infos: list[PodInfo]) -> None:
+        for info in infos:
+            if self.open_trials:
+                self.recorder.save_pod(info)
+            self.gangs.saw(info)
+
+    def _schedule(self, info: PodInfo, node_name: str = "") -> Decision:
         framework = self.frameworks.get(info.facts.scheduler_name)
         if framework is None:
             return Decision(info, IGNORED)
         gate = framework.gate(info)
         if gate is not None:
             return Decision(info, GATED, message=str(gate[1]))
-        decision = self.decide(info)
-        if decision.node_name:
-            self.cache.assume(info, decision.node_name)
-            if self.nominator:
-                self.nominator.remove(info.uid)
-            if framework.acts_after(info):
-                return self._reserved(framework, decision)
-        return decision
-
-    def _reserved(self, framework: Framework, decision: Decision) -> Decision:
-        """Run Reserve and Permit for an assumed Pod. WAITING: ``self.waiting`` has it, and it keeps its place."""
-        info, row = decision.pod, decision.pod.row
-        refused = framework.run_reserve(info, row)
-        if refused is None and framework.permit:
-            outcome = framework.run_permit(info, row, 0)
-            if isinstance(outcome, tuple):
-                framework.run_unreserve(info, row)
-                refused = outcome
-            elif outcome:
-                decision.result = WAITING
-                self.waiting.add(WaitingPod(info, row, outcome))
-        if refused is None:
+        decision = Decision(info, SCHEDULED, node_name) if node_name else self.decide(info)
+        if not decision.node_name:
             return decision
-        self.cache.forget(info)
-        taken_back = Decision(info, UNSCHEDULABLE, message=fit_message(1, "", dict.fromkeys(refused[1].reasons, 1), ""))
-        taken_back.unschedulable_plugins = (refused[0],)
-        return taken_back
+        refusal = self.reserve(info, decision.node_name)
+        if refusal is not None:
+            return refused(info, *refusal)
+        return self._permit(framework, decision) if framework.permit and framework.acts_after(info) else decision
+
+    def reserve(self, info: PodInfo, node_name: str) -> tuple[str, Rejection] | None:
+        """Drop a Pod's nomination, assume it on a node and run Reserve. If a plugin refuses, forget it and return (plugin, rejection)."""
+        if self.nominator:
+            self.nominator.remove(info.uid)
+        self.cache.assume(info, node_name)
+        framework = self.frameworks[info.facts.scheduler_name]
+        refusal = framework.run_reserve(info, info.row) if framework.acts_after(info) else None
+        if refusal is not None:
+            self.cache.forget(info)
+        return refusal
+
+    def _permit(self, framework: Framework, decision: Decision) -> Decision:
+        """Run Permit for a reserved Pod. One that must wait keeps its place, and joins ``self.waiting``."""
+        info = decision.pod
+        outcome = framework.run_permit(info, info.row, 0)
+        if isinstance(outcome, tuple):
+            framework.run_unreserve(info, info.row)
+            self.cache.forget(info)
+            return refused(info, *outcome)
+        if outcome:
+            decision.result = WAITING
+            self.waiting.add(WaitingPod(info, info.row, outcome))
+        return decision
 
     @POSTPONEMENT.during_call()
     def schedule_all(self, pods: Iterable[Object]) -> list[Decision]:
         """Schedule Pods in order, with the same results as ``schedule``. Consecutive Pods of one template are placed as a batch."""
-        infos = [self._info(pod) for pod in pods]
-        for info in infos:
-            self.gangs.saw(info)
+        infos = [self.parse(pod) for pod in pods]
+        self._admit(infos)
         decisions: list[Decision] = []
         while (start := len(decisions)) < len(infos):
             if start + 1 < len(infos) and infos[start].facts is infos[start + 1].facts:
                 decisions += self._schedule_run(self.run_of(infos, start))
             else:
                 decisions.append(self._schedule(infos[start]))
+        for decision in decisions if self.open_trials else ():
+            if decision.node_name:
+                self.recorder.after_reserve(decision.pod)
         return decisions
 
     def _schedule_run(self, run: list[PodInfo]) -> list[Decision]:
@@ -310,11 +418,19 @@ class SchedulingEngine:
             rejections.learn(decision)
         return decision
 
+    def feasible_N(self, info: PodInfo) -> Bools:
+        """Return which rows of the node table pass all filters. Raises ValueError if no profile has the Pod's ``schedulerName``."""
+        framework = self._framework(info)
+        try:
+            return self.placers[framework.profile.scheduler_name].feasible(info)
+        except CycleError:  # a filter failed on some node, which rules out only that one
+            return self._state(info).diagnosis().filter_N == FITS
+
     # ---- explanations --------------------------------------------------------------------------------------------------------
 
     def state(self, pod: Object) -> SignatureState:
         """The reasons and scores of a Pod as of now."""
-        info = self._info(pod)
+        info = self.parse(pod)
         state = self._state(info)
         return state.with_diagnosis(self._nominations.diagnosis(state, info))
 
@@ -324,12 +440,13 @@ class SchedulingEngine:
 
     def explanation(self, pod: Object) -> Explanation:
         """Like ``explain``, but return an object that can rank and compare nodes. A bound Pod does not count against its own node."""
-        info = self._info(pod)
+        info = self.parse(pod)
         known = self.cache.get(info.uid)
         if known is None or self.table.find(known.node_name) < 0:
             return Explanation(info, self.state(pod), "")
         anew = self.memo.info(_unbound(info.obj))
-        with self.table.without(known):
+        with self.table.trial(known.row):
+            self.table.remove_pod(known)
             state = SignatureState(self._framework(anew), anew, is_plain=True)
             return Explanation(anew, state, known.node_name)
 

@@ -108,7 +108,7 @@ class Growth:
         self.apply(self.nothing)
         forecast, pods, victims = Forecast(cluster), self.new_pods(), self._victims()
         for pod in filter(node_of, pods):
-            forecast.lift(pod, node_of(pod))
+            forecast.remove_pod(pod)
         for pod in victims:
             forecast.add_pod(pod, node_of(pod))
         pods += [forecast.sibling(pod, name) for pod in pods if not node_of(pod) for name in _waiting_behind(cluster, pod)]
@@ -116,7 +116,7 @@ class Growth:
         outcome = cache(lambda counts: self._forecast(forecast, pods, names, counts))
         start = Greedy(self.offers, self.supplies, self._sizes, outcome).grow(self.nothing)
         needs = self._needs([pod for pod in pods if names[uid_of(pod)] not in outcome(start).reasons])
-        size = sum(map(len, forecast.pods.values())) + len(pods) if self._spare.survive else len(pods)
+        size = sum(len(forecast.pods(name)) for name in forecast.nodes) + len(pods) if self._spare.survive else len(pods)
         best = self._improve(start, outcome, needs, forecast_budget(size, len(self._spare.losses(forecast)))).best
         return best, outcome(best)
 

@@ -38,7 +38,8 @@ def _rejection(engine: SchedulingEngine, pod: Object) -> str:
         return ""
     pinned = with_field(pod, ("spec", "affinity"), {**(value_at(pod, "spec.affinity") or {}), **pinned_to(node)})
     info = engine.memo.info({**pinned, "spec": {key: value for key, value in pinned["spec"].items() if key != "nodeName"}})
-    with engine.table.without(known):
+    with engine.table.trial(known.row):
+        engine.table.remove_pod(known)
         if engine.frameworks[info.facts.scheduler_name].only_row(info) >= 0:
             return ""
     own = [(plugin, rejection) for name, plugin, rejection in engine.explanation(pinned).rejected() if name == node]

@@ -37,7 +37,7 @@ class Shrinkage:
     def __init__(self, cluster: Cluster, pools: Sequence[Pool], spare: Spare, trials: Trials) -> None:
         self._cluster, self._pools, self._spare, self._trials = cluster, pools, spare, trials
         self._forecast, self._observer = Forecast(cluster), Observer(cluster)
-        nodes = self._nodes = dict(self._forecast.nodes)
+        nodes = self._nodes = self._forecast.nodes
         self.movable = {name: self._forecast.movable(name) for name in nodes}
         members = [(name, pool) for pool in pools for name, node in nodes.items() if pool.has(node)]
         members.sort(key=lambda member: (demand_of(self.movable[member[0]])["cpu"] + 1) / member[1].price)

@@ -84,7 +84,7 @@ class Spare:
         for group, names in groups.items():
             used = _used(forecast, names)
             for resource, unit in UNITS.items() if any(map(forecast.movable, names)) else ():
-                total = sum(node_amounts(forecast.nodes[name]["status"]["allocatable"]).get(resource, 0) for name in names)
+                total = sum(node_amounts(forecast.node(name)["status"]["allocatable"]).get(resource, 0) for name in names)
                 if total and (lack := used[resource] - (1 - self.headroom) * total) > EPSILON * total:
                     lacks[f"{resource} of {group}"] = lack / unit, f"{1 - used[resource] / total:.1%} is free, not {self.headroom:.0%}"
         return lacks
@@ -108,7 +108,7 @@ def read_spare(cluster: Cluster, headroom: float | str, survive: str | None, has
 
 
 def _used(forecast: Forecast, nodes: list[str]) -> Counter[str]:
-    requests = [info.facts.requests.real for name in nodes for info in forecast.pods[name].values()]
+    requests = [info.facts.requests.real for name in nodes for info in forecast.pods(name)]
     return Counter({resource: sum(each.get(resource, 0) for each in requests) for resource in UNITS})
 
 

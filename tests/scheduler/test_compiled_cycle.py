@@ -8,7 +8,7 @@ from kubesim.api.resources import pod_requests, pod_scored_requests
 from kubesim.scheduler import PluginConfig, Profile, SchedulerConfig, SchedulingEngine
 from kubesim.scheduler.placement.placer import Placer
 from kubesim.scheduler.placement.plan import Planner
-from kubesim.scheduler.preemption.node_check import Trial
+from kubesim.scheduler.preemption.node_check import NodeCheck
 from kubesim.scheduler.state.requests import requests_of
 from tests.scheduler.builders import node, pod
 from tests.scheduler.random_clusters import APPS, HOST, PREFERRED, REQUIRED, random_node, random_profile, random_template
@@ -141,9 +141,8 @@ def test_nominated_amounts_agree_with_a_trial_on_each_node(seed):
         state = engine.state(rng.choice(pods))
         diagnosis, fitting = state.diagnosis(), []
         for row in engine.table.node_rows():
-            trial = Trial(state, row, engine.nominator, state.pod)
-            verdict = trial.rejection()
-            trial.restore()
+            with engine.table.trial(row):
+                verdict = NodeCheck(state, row, engine.nominator, state.pod).rejection()
             assert (diagnosis.filter_N[row], diagnosis.code_N[row]) == (verdict or (-1, 0))
             fitting += [] if verdict else [engine.table.names[row]]
         assert engine.decide(state.pod).node_name in (fitting or [""])

@@ -1,84 +1,70 @@
-"""The steps of an autoscaler's trial. The reference is ``NodeTable.check``, in tests/autoscaler/test_search.py."""
+"""First-fit moves of an autoscaler's Pods, deferred in the node table's undo log. The reference is tests/autoscaler/test_search.py."""
 
 from kubesim._core.autoscaler.records cimport Host, Movable
 from kubesim._core.autoscaler.search cimport Search
-from kubesim._core.scheduler.placement cimport Rows
 from kubesim._core.scheduler.room cimport ChangeLog
+from kubesim._core.scheduler.undo cimport UndoLog
+from kubesim._core.scheduler.verdicts cimport Mask
 
-cpdef enum:  # the steps of a trial; DONE took effect at once
-    LIFT = -1
-    HIDE = 0
-    PLACE = 1
-    DONE = 2
+from functools import partial
 
 
 cdef class Moves:
-    """The base of ``Trial``, which defines ``_complete`` and ``_find``: the steps, as far as they change amounts."""
+    """Moves Pods between the rows of a node table, and finds the first row that takes a Pod. ``filters`` is the view's ``Filters``."""
 
-    cdef Rows rows
+    cdef UndoLog log
     cdef ChangeLog node_log
-    cdef object index_of_pods
-    cdef readonly list _steps  # (step, its Pod, taint or undoing function, row)
-    cdef readonly list _undos  # of the first steps, which the table has in full
-    cdef dict placed
+    cdef object filters, index_of_pods
+    cdef object add_in_full, remove_in_full  # complete a deferred move
 
-    def __init__(self, table):
-        self.rows, self.node_log, self.index_of_pods = table.rows, table.node_log, table.index_of_pods
-        self._steps, self._undos, self.placed = [], [], {}
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, kind, error, trace):
-        self.undo(0)
+    def __init__(self, table, filters):
+        self.log = table.undo_log
+        self.node_log = table.node_log
+        self.index_of_pods = table.index_of_pods
+        self.filters = filters
+        self.add_in_full = partial(add_pod, table)
+        self.remove_in_full = partial(remove_pod, table)
 
     def mark(self):
-        """The present state, for ``undo``."""
-        return len(self._steps)
+        """Return the current position in the undo log."""
+        return len(self.log.changes)
 
-    cpdef undo(self, Py_ssize_t mark):
-        """Take back what was done since ``mark``."""
-        cdef int step
-        while len(self._steps) > mark:
-            step, subject, row = self._steps.pop()
-            if step == PLACE:
-                (<list> self.placed[row]).pop()
-            if len(self._undos) > len(self._steps):
-                self._undos.pop()()
-            elif step == DONE:
-                subject()
-            elif step != HIDE:
-                self.rows.take(row, (<Movable?> subject).demand, -step)
+    def undo(self, Py_ssize_t mark):
+        """Revert the changes made since ``mark``."""
+        self.log.undo(mark)
 
-    cpdef place(self, Movable pod, row):
+    cpdef place(self, Movable pod, Py_ssize_t row):
         """Put a Pod on a row."""
-        self.rows.take(row, (<Movable?> pod).demand, PLACE)
-        self._steps.append((<int> PLACE, pod, row))
-        self.placed.setdefault(row, []).append(pod)
-        if pod.facts.has_pod_terms:  # they decide which other Pods are plain
-            self._complete()
+        self.log.defer(self.add_in_full, pod, row, (<Movable?> pod).demand, 1)
+        if pod.facts.has_pod_terms:  # its anti-affinity may make other Pods need all filters
+            self.log.complete()
 
-    def lift(self, pods, row):
+    def lift(self, pods, Py_ssize_t row):
         """Take Pods off their row."""
         for pod in pods:
-            self.rows.take(row, (<Movable?> pod).demand, LIFT)
-            self._steps.append((<int> LIFT, pod, row))
-
-    def hide(self, row, taint=None):
-        """Take a node out of all topology domains, or only give it a taint. The caller keeps it out of searches."""
-        self._steps.append((<int> HIDE, taint, row))
+            self.log.defer(self.remove_in_full, pod, row, (<Movable?> pod).demand, -1)
 
     def movable(self, Host node not None):
-        """The Pods that would have to leave a node: its own, and those that this trial has put there."""
-        return [*node.movable.values(), *self.placed.get(node.row, ())]
+        """Return the Pods that would have to leave a node: its own, and those that ``place`` has put there."""
+        return [*node.movable.values(), *self.log.arrivals.get(node.row, ())]
 
     cpdef Py_ssize_t find(self, Movable pod, Search search) except -2:
-        """The first row of a search where a Pod passes all filters, or -1."""
+        """Return the first row of a search where a Pod passes all filters, or -1."""
         if pod is None or search is None:
             raise TypeError("expected a Pod and a search")
-        if pod.mask is None or pod.mask.position != self.node_log.end or self.index_of_pods.carriers:
-            return self._find(pod, search)
-        return search.first(pod, pod.mask, pod.demand)
+        if pod.mask is not None and pod.mask.position == self.node_log.end and not self.index_of_pods.carriers:
+            return search.first(pod, pod.mask, pod.demand)
+        mask = self.filters.plain_mask(pod)
+        if mask is not None:
+            return search.find(pod, mask)
+        if self.filters.amounts_must_fit and not search.has_room(pod):
+            return -1
+        return search.find(pod, Mask(self.feasible_N(pod)), False)
+
+    cpdef feasible_N(self, Movable pod):
+        """Return the rows where a Pod passes all filters: a bool array (row_count,)."""
+        self.log.complete()
+        return self.filters.feasible_N(pod)
 
     def place_all(self, pods, Search search not None):
         """Place each Pod that fits on a row of the search; return the others."""
@@ -92,8 +78,22 @@ cdef class Moves:
         return None
 
     cpdef Py_ssize_t fit(self, Movable pod, Search search) except -2:
-        """Place a Pod on the row that ``find`` returns, and return that."""
+        """Place a Pod on the row that ``find`` returns, and return that row."""
         cdef Py_ssize_t row = self.find(pod, search)
         if row >= 0:
             self.place(pod, row)
         return row
+
+
+def add_pod(table, pod, row):
+    """Add a Pod's replacement to a row; return the function that reverts this."""
+    info = pod.elsewhere()
+    table.add_pod(info, table.names[row])
+    return partial(table.remove_pod, info)
+
+
+def remove_pod(table, pod, row):
+    """Remove a Pod from a row; return the function that reverts this."""
+    info = table.pods[row][pod.uid]
+    table.remove_pod(info)
+    return partial(table.add_pod, info, table.names[row])

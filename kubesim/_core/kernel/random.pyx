@@ -99,6 +99,17 @@ cdef class Stream:
     def __cinit__(self, seed, str name not None):
         self.reseed(seed, name)
 
+    @property
+    def position(self):
+        """The generator's state. Assigning an earlier value repeats the draws made since."""
+        return (<char*>self.state)[: sizeof(self.state)]
+
+    @position.setter
+    def position(self, bytes position not None):
+        if len(position) != sizeof(self.state):
+            raise ValueError(f"position has {len(position)} bytes; expected {sizeof(self.state)}")
+        memcpy(self.state, <char*>position, sizeof(self.state))
+
     def reseed(self, seed, str name not None):
         """Continue as a new stream of this seed and name would begin."""
         cdef bytes digest

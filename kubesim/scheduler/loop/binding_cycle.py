@@ -16,8 +16,8 @@ from kubesim.kernel.loop import PRIORITY_STANDING, Kernel
 from kubesim.kernel.time import format_duration
 from kubesim.scheduler.engine import SchedulingEngine
 from kubesim.scheduler.framework.contract import ERROR, UNSCHEDULABLE, Rejection, Until
-from kubesim.scheduler.framework.diagnosis import fit_message, histogram_of
 from kubesim.scheduler.queue.queued_pod import QueuedPod
+from kubesim.scheduler.runtime.decision import refusal_message
 from kubesim.scheduler.runtime.framework import Framework
 from kubesim.scheduler.state.waiting_pods import WaitingPod
 from kubesim.types import Object
@@ -67,17 +67,14 @@ class BindingCycles:
     def begin(self, queued: QueuedPod, node_name: str) -> None:
         """Assume the Pod on its node and bring it as far as it gets now."""
         info, engine = queued.info, self._engine
-        if len(engine.nominator):
-            engine.nominator.remove(info.uid)
-        engine.cache.assume(info, node_name)
+        refusal = engine.reserve(info, node_name)
+        if refusal is not None:
+            self._report(queued, "Reserve", *refusal)
+            return
         framework = engine.frameworks[info.facts.scheduler_name]
         flight = Flight(queued, framework, self._kernel.now_ns)
         if not framework.acts_after(info):
             self._bind(flight)
-            return
-        refused = framework.run_reserve(info, flight.row)
-        if refused is not None:
-            self._undo(flight, "Reserve", *refused, is_reserved=False)
             return
         outcome = framework.run_permit(info, flight.row, self._kernel.now_ns) if framework.permit else {}
         if isinstance(outcome, tuple):
@@ -207,16 +204,18 @@ class BindingCycles:
             self._stop_waiting(flight)
             flight.framework.run_unreserve(flight.info, flight.row)
 
-    def _undo(self, flight: Flight, point: str, plugin: str, rejection: Rejection, *, is_reserved: bool = True) -> None:
-        """Take the placement back and say why."""
-        if is_reserved:
-            flight.framework.run_unreserve(flight.info, flight.row)
+    def _undo(self, flight: Flight, point: str, plugin: str, rejection: Rejection) -> None:
+        """Unreserve and forget the Pod, and report why."""
+        flight.framework.run_unreserve(flight.info, flight.row)
         self._engine.cache.forget(flight.info)
+        self._report(flight.queued, point, plugin, rejection)
+
+    def _report(self, queued: QueuedPod, point: str, plugin: str, rejection: Rejection) -> None:
         if rejection.code == ERROR:
             where = f'running {point} plugin "{plugin}": ' if plugin else ""  # an extender is no plugin
-            self._on_failed(flight.queued, where + ", ".join(rejection.reasons), True, ())
+            self._on_failed(queued, where + ", ".join(rejection.reasons), True, ())
         else:
-            self._on_failed(flight.queued, refusal_message(rejection), False, (plugin,))
+            self._on_failed(queued, refusal_message(rejection), False, (plugin,))
 
     def _stop_waiting(self, flight: Flight) -> None:
         if flight.timer:
@@ -228,8 +227,3 @@ class BindingCycles:
                 if not self._blocked[about]:
                     del self._blocked[about]
             flight.blocked_on = None
-
-
-def refusal_message(rejection: Rejection) -> str:
-    """What is said of a Pod that the one node which was chosen for it did not get, after all."""
-    return fit_message(1, "", histogram_of([(rejection, 1)]), "")

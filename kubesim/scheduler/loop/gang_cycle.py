@@ -3,15 +3,13 @@
 Upstream: pkg/scheduler/schedule_one_podgroup.go.
 """
 
-from contextlib import ExitStack
-
 from kubesim.scheduler.engine import SchedulingEngine
-from kubesim.scheduler.loop.binding_cycle import refusal_message
 from kubesim.scheduler.plugins.gang_scheduling import GangScheduling
 from kubesim.scheduler.preemption.candidates import Candidate
 from kubesim.scheduler.queue.queued_pod import QueuedPod
-from kubesim.scheduler.runtime.decision import FAILED, UNSCHEDULABLE, Decision
+from kubesim.scheduler.runtime.decision import FAILED, Decision, refused
 from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler.trial import Trial
 
 
 def missing_count(engine: SchedulingEngine, pod: PodInfo) -> int:
@@ -34,11 +32,11 @@ class GangTrial:
         self._engine, self._members = engine, members
         self.places: dict[QueuedPod, Candidate] = {}
         self._rejections: dict[QueuedPod, Decision] = {}
-        with ExitStack() as undo:
+        with Trial(engine, restores_draws=False) as trial:  # its choices become the real ones
             for index, queued in enumerate(members):
                 if len(self.places) == missing or (self._rejections and len(self.places) + len(members) - index < missing):
                     break
-                self._try(queued, undo)
+                self._try(queued, trial)
         if len(self.places) < missing:
             self.places.clear()
         is_nominated = bool(self.places) or any(queued.info.uid in engine.nominator for queued in members)
@@ -69,7 +67,7 @@ class GangTrial:
             return True
         return (facts.priority, facts.node_rules, demand(facts).items()) == (first.priority, first.node_rules, demand(first).items())
 
-    def _try(self, queued: QueuedPod, undo: ExitStack) -> None:
+    def _try(self, queued: QueuedPod, trial: Trial) -> None:
         table, pod = self._engine.table, queued.info
         decision = self._engine.decide(pod, brief=True)
         if decision.node_name:
@@ -79,26 +77,12 @@ class GangTrial:
             if decision.post_filter is None or decision.post_filter.preemption is None:
                 return
             place = decision.post_filter.preemption.chosen
+        if place.victims:
+            table.save_pods(place.row)
         for victim in place.victims:
             table.remove_pod(victim)
-            undo.callback(table.add_pod, victim, place.node_name)
-        if self._reserve(queued, place, undo):
+        refusal = trial.reserve(pod, place.node_name)
+        if refusal is None:
             self.places[queued] = place
-
-    def _reserve(self, queued: QueuedPod, place: Candidate, undo: ExitStack) -> bool:
-        engine, pod = self._engine, queued.info
-        if nominated := engine.nominator.node_of(pod.uid):
-            engine.nominator.remove(pod.uid)
-            undo.callback(engine.nominator.add, pod, nominated)
-        engine.cache.assume(pod, place.node_name)
-        framework = engine.frameworks[pod.facts.scheduler_name]
-        refused = framework.run_reserve(pod, place.row) if framework.acts_after(pod) else None
-        if refused is not None:
-            engine.cache.forget(pod)
-            decision = self._rejections[queued] = Decision(pod, UNSCHEDULABLE, message=refusal_message(refused[1]))
-            decision.unschedulable_plugins = (refused[0],)
-            return False
-        undo.callback(engine.cache.forget, pod)
-        if framework.acts_after(pod):
-            undo.callback(framework.run_unreserve, pod, place.row)
-        return True
+        else:
+            self._rejections[queued] = refused(pod, *refusal)

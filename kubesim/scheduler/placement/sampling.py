@@ -45,7 +45,7 @@ class NodeOrder:
 
     def set(self, name: str, labels: Mapping[str, str]) -> None:
         """A node came, or its labels changed; one that changes its zone goes to the end of the new one."""
-        zone = _first(labels, REGION_LABELS), _first(labels, ZONE_LABELS)
+        zone = _zone(labels)
         if self._zone_of.get(name) == zone:
             return
         self.remove(name)
@@ -62,6 +62,17 @@ class NodeOrder:
                 del self._zones[zone]
             self._names = None
 
+    def copy(self) -> "NodeOrder":
+        """Return an independent copy; O(nodes)."""
+        other = NodeOrder()
+        other._zones = {zone: dict(names) for zone, names in self._zones.items()}
+        other._zone_of = dict(self._zone_of)
+        return other
+
+    def changes_with(self, name: str, labels: Mapping[str, str] | None) -> bool:
+        """Return whether giving a known node these labels, or removing it (None), moves other nodes in the order."""
+        return name in self._zone_of and (labels is None or self._zone_of[name] != _zone(labels))
+
     def names(self) -> list[str]:
         """All names in order; O(nodes) after a change."""
         if self._names is None:
@@ -69,6 +80,10 @@ class NodeOrder:
             longest = max(map(len, zones), default=0)
             self._names = [zone[index] for index in range(longest) for zone in zones if index < len(zone)]
         return self._names
+
+
+def _zone(labels: Mapping[str, str]) -> tuple[str, str]:
+    return _first(labels, REGION_LABELS), _first(labels, ZONE_LABELS)
 
 
 def _first(labels: Mapping[str, str], keys: tuple[str, ...]) -> str:
@@ -88,6 +103,18 @@ class Sampler:
     def next_start(self) -> int:
         """The place in the order where the next search begins."""
         return self._step.start
+
+    @next_start.setter
+    def next_start(self, start: int) -> None:
+        self._step.start = start
+
+    def save_node(self, name: str, labels: Mapping[str, str] | None) -> None:
+        """Record in the table's undo log how to restore the order, before a node gets these labels or is removed (None)."""
+        log = self._table.undo_log
+        if self.order.changes_with(name, labels):
+            log.record(setattr, self, "order", self.order.copy())
+        elif self._table.find(name) < 0:
+            log.record(lambda: self.order.remove(name))
 
     def restart(self) -> None:
         """Begin the next search at the first node, as after a search among one node."""

@@ -16,7 +16,7 @@ from kubesim._core.scheduler.reprieve import Reprieve
 from kubesim.scheduler.framework.contract import ERROR, Rejection, Scope
 from kubesim.scheduler.preemption.candidates import NO_VICTIMS, Candidate, importance, reprieve_order
 from kubesim.scheduler.preemption.evictable import Evictable
-from kubesim.scheduler.preemption.node_check import Trial, entangled_rows
+from kubesim.scheduler.preemption.node_check import NodeCheck, entangled_rows
 from kubesim.scheduler.runtime.cycle import SignatureState
 from kubesim.scheduler.state.affinity_terms import REQUIRED_AFFINITY
 from kubesim.scheduler.state.pod_facts import PodInfo
@@ -140,20 +140,20 @@ def try_on_table(state: SignatureState, pod: PodInfo, row: int, evictable: Evict
     lower, violating_count = reprieve_order(state.table.pods[row].values(), pod.facts.priority, evictable.objects)
     if not lower:
         return NO_VICTIMS
-    trial, name = Trial(state, row, evictable.nominator, pod), state.table.names[row] or ""
-    for info in lower:
-        trial.remove(info)
-    if (found := trial.rejection()) is not None:
-        trial.restore()
+    check, name = NodeCheck(state, row, evictable.nominator, pod), state.table.names[row] or ""
+    victims: dict[int, PodInfo] = {}
+    with state.table.trial(row):
+        for info in lower:
+            check.remove(info)
+        found = check.rejection()
+        for position, info in enumerate(lower if found is None else ()):
+            check.add(info)
+            if check.rejection() is not None:
+                check.remove(info)
+                victims[position] = info
+    if found is not None:
         plugin, kept = state.filters[found[0]]
         return plugin.rejection(kept, found[1])
-    victims: dict[int, PodInfo] = {}
-    for position, info in enumerate(lower):
-        trial.add(info)
-        if trial.rejection() is not None:
-            trial.remove(info)
-            victims[position] = info
-    trial.restore()
     if not victims:  # a filter that judges a removal approximately may cause this
         return Rejection(ERROR, (f'expected at least one victim pod on node "{name}"',))
     return Candidate(row, name, tuple(sorted(victims.values(), key=importance)), sum(position < violating_count for position in victims))

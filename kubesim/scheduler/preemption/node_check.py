@@ -1,7 +1,7 @@
-"""What would the filters say of one node if other Pods were on it? Tried on the table itself, and taken back.
+"""Run the filters for one node while Pods are added to it or removed from it.
 
-Upstream clones NodeInfo and cycle state (AddPod, RemovePod hooks); here the counts of the table are changed and put back, so every
-plugin answers from the one picture that it knows.
+Upstream clones NodeInfo and the cycle state (the AddPod and RemovePod hooks). Here the node table itself is changed inside
+``NodeTable.trial``, so plugins need no hooks.
 
 Upstream: pkg/scheduler/framework/runtime/framework.go (RunFilterPluginsWithNominatedPods).
 """
@@ -21,8 +21,8 @@ from kubesim.scheduler.state.spread_constraints import HARD, compiled
 VOLUME_FILTERS = ("VolumeRestrictions", "NodeVolumeLimits", "VolumeBinding", "VolumeZone")
 
 
-class Trial:
-    """One row, tried with other Pods on it. The state must be fresh; ``restore`` must be called in the end."""
+class NodeCheck:
+    """The filters of a Pod on one row. Create it with a fresh state, and use it inside ``table.trial(row)``."""
 
     def __init__(self, state: SignatureState, row: int, nominator: Nominator, pod: PodInfo) -> None:
         self._filters = state.filters
@@ -31,12 +31,10 @@ class Trial:
         self._rows = np.array([row], np.int64)
         self._name: str = state.table.names[row] or ""
         self._nominated = nominator.before(pod, self._name) if len(nominator) else []
-        self._pods = dict(state.table.pods[row])
         self._before: list[Any] = [
             plugin.row_counts(kept, row) if plugin.filter_scope is Scope.CLUSTER else None for plugin, kept in state.filters
         ]
         self._is_changed = False
-        self._log_end = state.table.pod_log.end
 
     def add(self, info: PodInfo) -> None:
         """Put a Pod on the row."""
@@ -70,16 +68,6 @@ class Trial:
             if code:
                 return index, code
         return None
-
-    def restore(self) -> None:
-        """Put the row's Pods back as they were, in their order."""
-        pods = self._table.pods[self._row]
-        for uid, info in self._pods.items():
-            if uid not in pods:
-                self._table.add_pod(info, self._name)
-        pods.clear()
-        pods.update(self._pods)
-        self._table.rewind(self._log_end)
 
 
 def entangled_rows(state: SignatureState, pod: PodInfo, nominator: Nominator) -> list[int] | None:

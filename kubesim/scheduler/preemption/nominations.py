@@ -1,7 +1,7 @@
 """What nominated Pods mean for another Pod: on their nodes, the filters must pass with those of at least its priority added.
 
 Where only amounts decide, the nominated requests are arrays and all nodes are checked in one compiled pass. Any other nominated
-node gets a ``Trial``.
+node gets a ``NodeCheck``.
 
 Dimension key: N rows. Upstream: pkg/scheduler/framework/runtime/framework.go (RunFilterPluginsWithNominatedPods).
 """
@@ -15,7 +15,7 @@ import numpy as np
 from kubesim._core.scheduler.placement import FitKernel, Rows
 from kubesim.api.memo import make_room
 from kubesim.scheduler.framework.diagnosis import OUTSIDE, Diagnosis
-from kubesim.scheduler.preemption.node_check import Trial, entangled_rows
+from kubesim.scheduler.preemption.node_check import NodeCheck, entangled_rows
 from kubesim.scheduler.runtime.cycle import SignatureState
 from kubesim.scheduler.state.node_table import NodeTable
 from kubesim.scheduler.state.nominator import Nominator
@@ -101,10 +101,10 @@ class Nominations:
         """Row -> (filter, code) of the rows that reject the Pod."""
         verdicts = {}
         for row in rows.tolist():
-            trial = Trial(state, row, self.nominator, pod)
-            if (found := trial.rejection()) is not None:
+            with self._table.trial(row):
+                found = NodeCheck(state, row, self.nominator, pod).rejection()
+            if found is not None:
                 verdicts[row] = found
-            trial.restore()
         return verdicts
 
     @contextmanager

@@ -2,8 +2,8 @@
 
 from typing import Any
 
-from kubesim.scheduler.framework.contract import ERROR, PostFilterResult
-from kubesim.scheduler.framework.diagnosis import Diagnosis
+from kubesim.scheduler.framework.contract import ERROR, PostFilterResult, Rejection
+from kubesim.scheduler.framework.diagnosis import Diagnosis, fit_message, histogram_of
 from kubesim.scheduler.runtime.cycle import SignatureState
 from kubesim.scheduler.state.pod_facts import PodInfo
 
@@ -44,6 +44,18 @@ class Decision:
 
     def __repr__(self) -> str:
         return f"<Decision {self.pod.key}: {self.result} {self.node_name or self.message}>"
+
+
+def refused(info: PodInfo, plugin: str, rejection: Rejection) -> Decision:
+    """Return the outcome for a Pod that Reserve or Permit rejected on its chosen node."""
+    decision = Decision(info, UNSCHEDULABLE, message=refusal_message(rejection))
+    decision.unschedulable_plugins = (plugin,)
+    return decision
+
+
+def refusal_message(rejection: Rejection) -> str:
+    """Return upstream's message for such a Pod, which counts only the chosen node."""
+    return fit_message(1, "", histogram_of([(rejection, 1)]), "")
 
 
 def unschedulable(info: PodInfo, state: SignatureState, diagnosis: Diagnosis) -> Decision:

@@ -1,12 +1,22 @@
-"""Arrays that grow with the node table."""
+"""Array types, and arrays that grow with the node table. A variable's suffix gives its shape: ``_N`` has one entry per row."""
 
-from typing import Any
+from typing import TypeVar
 
 import numpy as np
+from numpy.typing import NDArray
+
+Bools = NDArray[np.bool_]
+Flags = NDArray[np.uint8]  # 0 or 1, for compiled code
+Ids = NDArray[np.int32]  # interned values
+Ints = NDArray[np.int64]
+Floats = NDArray[np.float64]
+RowsOrAll = Ints | None  # row numbers of the node table; None stands for all rows
+
+Scalar = TypeVar("Scalar", bound=np.generic)
 
 
-def grown(array: Any, size: int) -> Any:
-    """A copy of an array with its first axis grown to ``size``, zeros behind."""
+def grown(array: NDArray[Scalar], size: int) -> NDArray[Scalar]:
+    """Return a copy of an array with its first axis grown to ``size``, filled with zeros."""
     larger = np.zeros((size, *array.shape[1:]), array.dtype)
     larger[: len(array)] = array
     return larger

@@ -6,6 +6,7 @@ Upstream: pkg/scheduler/backend/podgroupmanager.
 """
 
 from collections.abc import Callable, Iterable
+from copy import deepcopy
 
 from kubesim.scheduler.state.pod_facts import PodInfo
 
@@ -38,6 +39,25 @@ class Gangs:
         """The uids of a group's Pods."""
         gang = self.by_name.get((namespace, name))
         return [] if gang is None else list(gang.members)
+
+    def membership(self, pod: PodInfo) -> tuple[bool, bool]:
+        """Return whether a Pod is a member of its gang, and whether it is placed."""
+        gang = self.by_name.get((pod.namespace, pod.facts.group)) or Gang()
+        return pod.uid in gang.members, pod.uid in gang.placed
+
+    def restore(self, pod: PodInfo, membership: tuple[bool, bool]) -> None:
+        """Return a Pod to an earlier ``membership``."""
+        is_member, is_placed = membership
+        if not is_member:
+            self.lost(pod)
+            return
+        self.place(pod)
+        if not is_placed:
+            self.take_back(pod)
+
+    def copy_from(self, other: "Gangs") -> None:
+        """Replace all gangs by copies of those of another scheduler."""
+        self.by_name = deepcopy(other.by_name)
 
     def saw(self, pod: PodInfo) -> None:
         """A Pod exists."""

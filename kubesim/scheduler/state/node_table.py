@@ -18,6 +18,7 @@ import numpy as np
 from kubesim._core.scheduler.placement import Demand, Rows
 from kubesim._core.scheduler.residents import Residents
 from kubesim._core.scheduler.resources import ROWS_PER_BLOCK
+from kubesim._core.scheduler.undo import UndoLog
 from kubesim.api.resources import node_amounts
 from kubesim.scheduler.state.affinity_terms import NO_TERMS
 from kubesim.scheduler.state.arrays import grown
@@ -76,6 +77,7 @@ class NodeTable:
         self.rows = Rows(self.allocatable_NR, self.used_NR, self.nominal_used_N2, self.pod_count_N, self.pod_count_max_N, self.alive_N)
         self.rows.column_count = len(self.columns)
         self.residents = Residents(self)
+        self.undo_log = UndoLog(self.rows)
         self.logs_every_update = False  # for custom plugins, which may read any field of a Node
         self._row_of: dict[str, int] = {}
         self._free: list[int] = []
@@ -180,6 +182,18 @@ class NodeTable:
             self.rows.touch(row)
             self.node_log.append(row)
             self.node_epoch += 1
+
+    def copy_nodes(self, other: "NodeTable") -> None:
+        """Fill this empty table with the nodes of another, each in the same row, since rows break ties."""
+        for name in other.columns:
+            self.column(name)
+        for row, node_name in enumerate(other.names):
+            self._row(node_name or f"/{row}")  # no node has such a name
+        for row, node in enumerate(other.nodes):
+            if node is not None:
+                self.set_node(node)
+            elif other.names[row] is None:
+                self._release(row)
 
     def remove_node(self, name: str) -> None:
         """Take a node away; its Pods stay until they are removed. Unknown names are ignored."""
@@ -301,25 +315,61 @@ class NodeTable:
             self.claims.add(info.namespace, info.facts.claims, -1)
         self._release(row)
 
+    # ---- trials --------------------------------------------------------------------------------------------------------------
+
     @contextmanager
-    def without(self, info: PodInfo) -> Iterator[None]:
-        """Take a Pod off its node for a moment, and put everything back as it was."""
-        row, end = info.row, self.pod_log.end
-        order = list(self.pods[row])
-        self.remove_pod(info)
+    def trial(self, row: int) -> Iterator[None]:
+        """Restore a row's Pods at the end of the block, and drop the changes from ``pod_log``, so that no cache is invalidated.
+
+        No cache that follows ``pod_log`` may be refreshed inside the block, except through ``changed_rows``.
+        """
+        self.undo_log.complete()
+        mark = self.undo_log.mark()
+        self.undo_log.record(self._rewind, self.pod_log.end)
+        self.save_pods(row)
         try:
             yield
         finally:
-            self.add_pod(info, self.names[row] or "")
-            pods = self.pods[row]
-            for uid in order:
-                pods[uid] = pods.pop(uid)
-            self.rewind(end)
+            self.undo_log.undo(mark)
 
-    def rewind(self, end: int) -> None:
-        """The Pods are again as they were when their log ended here: nobody needs to learn of it, but who has looked in between."""
+    def _rewind(self, end: int) -> None:
         if not self._asked or self._asked[-1] <= end:
             self.pod_log.rewind(end)
+
+    def save_pods(self, row: int) -> None:
+        """Record a row's Pods, and their order, in the undo log."""
+        self.undo_log.complete()
+        self.undo_log.record(self.restore_pods, row, self.names[row] or "", dict(self.pods[row]))
+
+    def restore_pods(self, row: int, name: str, saved: dict[str, PodInfo]) -> None:
+        """Make a row hold exactly the saved Pods, in their order."""
+        pods = self.pods[row]
+        if saved != pods:
+            for info in [info for uid, info in pods.items() if saved.get(uid) is not info]:
+                self.remove_pod(info)
+            for info in [info for uid, info in saved.items() if uid not in pods]:
+                self.reclaim(row, name)
+                self.add_pod(info, name)
+        pods.clear()
+        pods.update(saved)
+
+    def save_node(self, name: str) -> None:
+        """Record a node's current state, or its absence, in the undo log."""
+        row = self.find(name)
+        node = self.nodes[row] if row >= 0 else None
+        if node is None:
+            self.undo_log.record(self.remove_node, name)
+        else:
+            self.undo_log.record(self.set_node, node)
+            self.undo_log.record(self.reclaim, row, name)
+
+    def reclaim(self, row: int, name: str) -> None:
+        """Give a freed row back to its last node. Rows break ties, so an undone removal must not move a node to a lower free row."""
+        if self.names[row] is None:
+            self._free.remove(row)
+            heapq.heapify(self._free)
+            self.names[row] = name
+            self._row_of[name] = row
 
     # ---- rows ----------------------------------------------------------------------------------------------------------------
 

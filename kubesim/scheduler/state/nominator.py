@@ -43,6 +43,11 @@ class Nominator(dict[str, str]):
         """The node promised to a Pod, or ""."""
         return self.get(uid, "")
 
+    def nomination(self, uid: str) -> tuple[PodInfo, str] | None:
+        """Return the arguments of ``add`` for a nominated Pod, or None."""
+        node_name = self.get(uid)
+        return None if node_name is None else (self._by_node[node_name][uid], node_name)
+
     def on(self, node_name: str) -> list[PodInfo]:
         """The Pods that a node is promised to, in the order of the promises."""
         return list(self._by_node.get(node_name, {}).values())

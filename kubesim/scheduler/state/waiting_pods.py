@@ -60,6 +60,14 @@ class WaitingPods:
         """Forget a Pod without deciding; what waited, or None."""
         return self._pods.pop(uid, None)
 
+    def snapshot(self) -> list[WaitingPod]:
+        """Return copies of the waiting Pods, for ``restore``."""
+        return [WaitingPod(pod.info, pod.row, pod.plugins) for pod in self._pods.values()]
+
+    def restore(self, snapshot: list[WaitingPod]) -> None:
+        """Replace the waiting Pods by those of a snapshot."""
+        self._pods = {pod.info.uid: pod for pod in snapshot}
+
     def allow(self, uid: str, plugin: str) -> None:
         """A plugin lets the Pod go; Pods that do not wait for it are left alone."""
         pod = self._pods.get(uid)

@@ -57,7 +57,8 @@ class GpuDevices(Plugin):
                 continue
             devices, amount = pod.gpus or _written(pod)
             for device in devices:
-                free[device] -= amount
+                if device < len(free):  # the node may have lost GPUs, or be gone
+                    free[device] -= amount
             if amount and not devices:
                 unassigned += [amount] * (demand(pod)[0] or 1)
         for amount in unassigned if free else ():

@@ -1,0 +1,96 @@
+"""The undo log behind every trial: of preemption, gangs, autoscalers, ``plan`` and users.
+
+A change is either recorded with the function that reverts it, or deferred. A deferred change moves only a row's amounts, which is all
+that most Pods can see; ``complete`` makes the rest of it when a filter needs that. An autoscaler tries and reverts millions of moves
+that are never completed.
+
+The reference is an engine that never made the changes, in tests/scheduler/test_trial.py and tests/autoscaler/test_search.py.
+"""
+
+cimport cython
+
+from kubesim._core.scheduler.placement cimport Demand, Rows
+
+from functools import partial
+
+
+@cython.final
+@cython.freelist(64)
+cdef class Change:
+    """One entry of the log."""
+
+
+@cython.final
+cdef class UndoLog:
+    """The changes made to one node table since the outermost trial began."""
+
+    def __init__(self, Rows rows not None):
+        self.rows = rows
+        self.changes = []
+        self.arrivals = {}
+
+    def mark(self):
+        """Return the current position, for ``undo``."""
+        return len(self.changes)
+
+    def record(self, function, *arguments):
+        """Have ``undo`` call ``function(*arguments)``."""
+        cdef Change change = Change.__new__(Change)
+        change.undo = partial(function, *arguments)
+        self.changes.append(change)
+
+    cpdef int defer(self, apply, subject, Py_ssize_t row, Demand demand, int sign) except -1:
+        """Add (``sign`` 1) or subtract (-1) a demand on a row now, and leave ``apply(subject, row)`` to ``complete``."""
+        cdef Change change = Change.__new__(Change)
+        if demand is not None:
+            self.rows.take(row, demand, sign)
+        change.apply = apply
+        change.subject = subject
+        change.demand = demand
+        change.row = row
+        change.sign = sign
+        self.changes.append(change)
+        if sign > 0:
+            self.arrivals.setdefault(row, []).append(subject)
+        return 0
+
+    cpdef int complete(self) except -1:
+        """Make all deferred changes in full."""
+        cdef Change change
+        while self.complete_count < len(self.changes):
+            change = <Change> self.changes[self.complete_count]
+            if change.undo is None:
+                restore_amounts(self.rows, change)  # ``apply`` moves them again
+                change.demand = None
+                change.undo = change.apply(change.subject, change.row)
+            self.complete_count += 1
+        return 0
+
+    cpdef int undo(self, Py_ssize_t mark) except -1:
+        """Revert the changes made since ``mark``, newest first."""
+        cdef Change change
+        while len(self.changes) > mark:
+            change = <Change> self.changes.pop()
+            self.complete_count = min(self.complete_count, len(self.changes))
+            if change.sign > 0:
+                (<list> self.arrivals[change.row]).pop()
+            if change.undo is None:
+                restore_amounts(self.rows, change)
+            else:
+                change.undo()
+        return 0
+
+    def keep_all(self):
+        """Make all changes permanent, and empty the log."""
+        self.complete()
+        self.changes.clear()
+        self.arrivals.clear()
+        self.complete_count = 0
+
+    def arrived(self, Py_ssize_t row):
+        """Return the subjects that ``defer`` has added to a row."""
+        return self.arrivals.get(row, ())
+
+
+cdef inline int restore_amounts(Rows rows, Change change) except -1:
+    return 0 if change.demand is None else rows.take(change.row, change.demand, -change.sign)

@@ -1,0 +1,120 @@
+"""Record in the node table's undo log how to restore a Pod, a Reserve or an object before the engine changes it."""
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from kubesim.scheduler.runtime.framework import Framework
+from kubesim.scheduler.state.cache import Cache
+from kubesim.scheduler.state.gangs import Gangs
+from kubesim.scheduler.state.nominator import Nominator
+from kubesim.scheduler.state.objects import Objects, key_of
+from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.types import Object
+
+
+class _Placement(NamedTuple):
+    """A Pod as the cache holds it."""
+
+    info: PodInfo
+    obj: Object
+    node_name: str
+    row: int
+    gpus: tuple[tuple[int, ...], int] | None
+    is_assumed: bool
+
+
+class Recorder:
+    """Each ``save`` method is called before the change, and only while a trial is open."""
+
+    def __init__(self, cache: Cache, objects: Objects, nominator: Nominator, gangs: Gangs, frameworks: Mapping[str, Framework]) -> None:
+        self._cache = cache
+        self._table = cache.table
+        self._log = cache.table.undo_log
+        self._objects = objects
+        self._nominator = nominator
+        self._gangs = gangs
+        self._frameworks = frameworks
+        self._reserved: dict[str, PodInfo] = {}  # by uid: the Pods that went through Reserve in the open trials
+
+    def keep_all(self) -> None:
+        """Make all recorded changes permanent."""
+        self._log.keep_all()
+        self._reserved.clear()
+
+    def save_object(self, resource: str, obj: Object) -> None:
+        """Record the current state of the object with this one's key."""
+        old = self._objects.get(resource, key_of(resource, obj))
+        if old is None:
+            self._log.record(self._objects.remove, resource, obj)
+        else:
+            self._log.record(self._objects.set, resource, old)
+
+    def save_pod(self, pod: PodInfo) -> None:
+        """Record the node, the nomination and the gang membership of the Pod with this one's uid."""
+        if pod.facts.group:
+            self._log.record(self._gangs.restore, pod, self._gangs.membership(pod))
+        self._log.record(self._restore_nomination, pod.uid, self._nominator.nomination(pod.uid))
+        known = self._cache.get(pod.uid)
+        if known is not None:
+            self._table.save_pods(known.row)
+            is_assumed = self._cache.is_assumed(pod.uid)
+            self._log.record(self._put_back, _Placement(known, known.obj, known.node_name, known.row, known.gpus, is_assumed))
+        self._log.record(self._take_off, pod.uid)
+
+    def _restore_nomination(self, uid: str, nomination: tuple[PodInfo, str] | None) -> None:
+        if nomination is None:
+            self._nominator.remove(uid)
+        elif nomination != self._nominator.nomination(uid):
+            self._nominator.add(*nomination)
+
+    def _take_off(self, uid: str) -> None:
+        known = self._cache.get(uid)
+        if known is not None and self._cache.is_assumed(uid):
+            self._cache.forget(known)
+        else:
+            self._cache.remove(uid)
+
+    def _put_back(self, saved: _Placement) -> None:
+        info = saved.info
+        info.obj = saved.obj
+        info.node_name = saved.node_name
+        info.gpus = saved.gpus
+        self._table.reclaim(saved.row, saved.node_name)
+        if saved.is_assumed:
+            self._cache.assume(info, saved.node_name)
+        else:
+            self._cache.add(info)
+
+    # ---- Reserve -------------------------------------------------------------------------------------------------------------
+
+    def after_reserve(self, pod: PodInfo) -> None:
+        """Record that a Pod was assumed and has passed Reserve."""
+        if self._frameworks[pod.facts.scheduler_name].acts_after(pod):
+            self._reserved[pod.uid] = pod
+            self._log.record(self._unreserve, pod)
+
+    def release(self, uid: str) -> None:
+        """Run Unreserve for a Pod that is about to be removed, if an open trial reserved it. Earlier Pods count as bound."""
+        pod = self._reserved.get(uid)
+        if pod is not None:
+            self._log.record(self._reserve_again, pod, pod.gpus)
+            self._unreserve(pod)
+
+    def _unreserve(self, pod: PodInfo) -> None:
+        del self._reserved[pod.uid]
+        self._frameworks[pod.facts.scheduler_name].run_unreserve(pod, pod.row)
+
+    def _reserve_again(self, pod: PodInfo, gpus: tuple[tuple[int, ...], int] | None) -> None:
+        self._reserved[pod.uid] = pod
+        reserve_again(self._frameworks[pod.facts.scheduler_name], pod, gpus)
+
+
+def reserve_again(framework: Framework, pod: PodInfo, gpus: tuple[tuple[int, ...], int] | None) -> None:
+    """Repeat Reserve for a Pod that is on its node, and give it the GPUs that it had, which Reserve might not choose now."""
+    framework.run_reserve(pod, pod.row)
+    if pod.gpus != gpus:
+        table, row = framework.table, pod.row
+        order = dict(table.pods[row])
+        table.remove_pod(pod)
+        pod.gpus = gpus
+        table.restore_pods(row, pod.node_name, order)

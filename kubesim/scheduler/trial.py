@@ -1,0 +1,204 @@
+"""``Trial``: change a scheduling engine, look at the result, and undo it."""
+
+from collections import Counter
+from collections.abc import Iterable
+from types import TracebackType
+from typing import TYPE_CHECKING, Self
+
+import numpy as np
+
+from kubesim.api.gpus import DEVICES_ANNOTATION
+from kubesim.api.meta import annotations_of, with_annotations, with_field, without_field
+from kubesim.scheduler.framework.contract import Rejection
+from kubesim.scheduler.runtime.decision import IGNORED, UNSCHEDULABLE, Decision
+from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.types import Object
+
+if TYPE_CHECKING:
+    from kubesim.scheduler.engine import SchedulingEngine
+
+COPIES_MAX = 1_000_000
+COPIES_PER_BATCH = 256
+
+
+class Trial:
+    """The changes to an engine within a ``with engine.trial()`` block. They are undone at its end, unless ``keep`` was called.
+
+    The engine's own methods, such as ``schedule_all`` and ``set_object``, are part of the trial too. Trials nest, and undoing an outer
+    one also undoes what an inner one kept. A Pod is identified by its uid, or without one by its namespace and name.
+
+    >>> from kubesim.testing import builders
+    >>> from kubesim import SchedulingEngine
+    >>> engine = SchedulingEngine()
+    >>> with engine.trial() as trial:
+    ...     trial.add_node(builders.node("extra", cpu="4"))
+    ...     trial.place(builders.pod("web", cpu="1")).node_name
+    'extra'
+    >>> engine.nodes()
+    []
+    """
+
+    def __init__(self, engine: "SchedulingEngine", *, restores_draws: bool = True) -> None:
+        self._engine = engine
+        self._log = engine.table.undo_log
+        self._restores_draws = restores_draws
+        self._mark = 0
+        self._is_kept = False
+
+    def __enter__(self) -> Self:
+        if self in self._engine.open_trials:
+            raise RuntimeError("this trial is open already; call engine.trial() again to nest another")
+        self._mark = self._log.mark()
+        self._is_kept = False
+        self._engine.open_trials.append(self)
+        if self._restores_draws:
+            self._engine.save_draws()
+        self._log.record(self._engine.waiting.restore, self._engine.waiting.snapshot())
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None) -> None:
+        self._check_innermost()
+        self._engine.open_trials.pop()
+        if kind is not None or not self._is_kept:
+            self._log.undo(self._mark)
+        elif not self._engine.open_trials:
+            self._engine.recorder.keep_all()
+
+    def _check_innermost(self) -> None:
+        trials = self._engine.open_trials
+        if self not in trials:
+            raise RuntimeError("this trial is not open; use it inside `with engine.trial() as trial:`")
+        if trials[-1] is not self:
+            raise RuntimeError("another trial is open inside this one; use the inner trial until its block ends")
+
+    def keep(self) -> None:
+        """Keep the changes when the block ends. An exception still undoes them."""
+        self._check_innermost()
+        self._is_kept = True
+
+    # ---- nodes ---------------------------------------------------------------------------------------------------------------
+
+    def add_node(self, node: Object) -> None:
+        """Add a node, or replace the one of its name."""
+        self._check_innermost()
+        self._engine.add_node(node)
+
+    def cordon(self, name: str, is_cordoned: bool = True) -> None:
+        """Set a node's ``spec.unschedulable``. Raises KeyError for an unknown node."""
+        self.add_node(with_field(self._engine.node(name), ("spec", "unschedulable"), is_cordoned))
+
+    def remove_node(self, name: str) -> list[Object]:
+        """Remove a node with its Pods, and return those Pods. Raises KeyError for an unknown node."""
+        self._check_innermost()
+        pods = self._engine.pods(name)
+        for pod in pods:
+            self._engine.remove_pod(pod)
+        self._engine.remove_node(name)
+        return pods
+
+    # ---- Pods ----------------------------------------------------------------------------------------------------------------
+
+    def add_pod(self, pod: Object, node_name: str) -> None:
+        """Put a Pod on a node without filters or Reserve, as if it had that ``spec.nodeName``. It leaves any other node.
+
+        Raises KeyError for an unknown node.
+        """
+        self._check_innermost()
+        self._engine.node(node_name)
+        self._engine.remove_pod(pod)
+        is_there = pod["spec"].get("nodeName") == node_name
+        self._engine.add_pod(pod if is_there else with_field(as_pending(pod), ("spec", "nodeName"), node_name))
+
+    def remove_pod(self, pod: Object) -> None:
+        """Take a Pod off its node. Raises KeyError if it is on none."""
+        self._check_innermost()
+        info = self._engine.parse(pod)
+        if self._engine.cache.get(info.uid) is None:
+            raise KeyError(f"pod {info.key} is on no node")
+        self._engine.remove_pod(pod)
+
+    def place(self, pod: Object, first_fit: Iterable[str] | None = None) -> Decision:
+        """Schedule a Pod. One that is on a node moves, as its replacement would; if it fits nowhere, it stays. Nothing is preempted.
+
+        Args:
+            pod: The Pod. Its ``spec.nodeName`` is ignored.
+            first_fit: Node names. The Pod takes the first of these that passes the filters, and no scores are computed.
+        """
+        self._check_innermost()
+        if first_fit is None and self._engine.cache.get(self._engine.parse(pod).uid) is None:
+            return self._engine.schedule(as_pending(pod))
+        with Trial(self._engine, restores_draws=False) as move:
+            self._engine.remove_pod(pod)
+            outcome = self._engine.schedule(as_pending(pod)) if first_fit is None else self._first_fit(as_pending(pod), first_fit)
+            if outcome.node_name:
+                move.keep()
+        return outcome
+
+    def _first_fit(self, pod: Object, names: Iterable[str]) -> Decision:
+        if isinstance(names, str):
+            raise TypeError(f"first_fit is the string {names!r}; expected a list of node names")
+        names = [self._engine.node(name)["metadata"]["name"] for name in names]
+        info = self._engine.parse(pod)
+        if info.facts.scheduler_name not in self._engine.frameworks:
+            return Decision(info, IGNORED)
+        feasible = set(self._feasible(info))
+        node_name = next((name for name in names if name in feasible), "")
+        if node_name:
+            return self._engine.schedule(pod, node_name=node_name)
+        return Decision(info, UNSCHEDULABLE, message=f"none of the {len(names)} nodes of first_fit passes the filters")
+
+    def reserve(self, pod: PodInfo, node_name: str) -> tuple[str, Rejection] | None:
+        """``SchedulingEngine.reserve`` as part of the trial, for the scheduler's own components."""
+        self._engine.recorder.save_pod(pod)
+        refusal = self._engine.reserve(pod, node_name)
+        if refusal is None:
+            self._engine.recorder.after_reserve(pod)
+        return refusal
+
+    # ---- questions -----------------------------------------------------------------------------------------------------------
+
+    def feasible(self, pod: Object) -> list[str]:
+        """Return the names of the nodes that pass all filters. A Pod that is on a node does not count against itself.
+
+        Raises ValueError if no profile has the Pod's ``schedulerName``.
+        """
+        self._check_innermost()
+        with Trial(self._engine):
+            self._engine.remove_pod(pod)
+            return self._feasible(self._engine.parse(as_pending(pod)))
+
+    def _feasible(self, info: PodInfo) -> list[str]:
+        names = self._engine.table.names
+        return [str(names[row]) for row in np.flatnonzero(self._engine.feasible_N(info))]
+
+    def copies(self, pod: Object, limit: int = COPIES_MAX) -> Counter[str]:
+        """Return how many more copies of a Pod each node would get, if they were scheduled until one fails or ``limit`` are placed."""
+        self._check_innermost()
+        if limit < 0:
+            raise ValueError(f"limit is {limit}; expected at least 0")
+        pod = as_pending(self._engine.parse(pod).obj)
+        counts: Counter[str] = Counter()
+        with Trial(self._engine):
+            for start in range(0, limit, COPIES_PER_BATCH):
+                numbers = range(start, min(start + COPIES_PER_BATCH, limit))
+                outcomes = self._engine.schedule_all(_copy_of(pod, number) for number in numbers)
+                counts.update(outcome.node_name for outcome in outcomes if outcome.node_name)
+                if counts.total() < numbers.stop:
+                    break
+        return counts
+
+
+def as_pending(pod: Object) -> Object:
+    """Return a Pod as its replacement would be created: without a node, GPU devices or status, but with its generated claims."""
+    if not pod["spec"].get("nodeName"):
+        return pod
+    claims = (pod.get("status") or {}).get("resourceClaimStatuses")
+    pod = without_field(pod, ("spec", "nodeName"))
+    if DEVICES_ANNOTATION in annotations_of(pod):
+        pod = with_annotations(pod, {DEVICES_ANNOTATION: None})
+    return {**pod, "status": {"resourceClaimStatuses": claims} if claims else {}}
+
+
+def _copy_of(pod: Object, number: int) -> Object:
+    name = f"{pod['metadata']['name']}/copy-{number}"  # no real name has a slash
+    return {**pod, "metadata": {**pod["metadata"], "name": name, "uid": name}}
