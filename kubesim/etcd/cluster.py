@@ -21,7 +21,8 @@ from kubesim.etcd.disk import Disk, DiskProfile
 from kubesim.etcd.errors import EtcdError
 from kubesim.etcd.member import Member, MemberSettings, Observer
 from kubesim.etcd.membership import MemberInfo, member_id_of
-from kubesim.etcd.raft.messages import PROPOSE, ConfChange, Message
+from kubesim.etcd.raft import ConfChange, Message
+from kubesim.etcd.raft import messages as raft_messages
 from kubesim.etcd.service import Service
 from kubesim.etcd.streams import Streams
 from kubesim.kernel.loop import Kernel
@@ -50,7 +51,7 @@ class Machine:
 
     def send(self, destination: str, message: Any) -> None:
         """Send what the member says. A proposal goes over a connection: see ``_take_once``."""
-        if type(message) is Message and message.type == PROPOSE:
+        if type(message) is Message and message.type == raft_messages.PROPOSE:
             message = ("proposal", self.network.kernel.now_ns, message)
         self.network.send(self.host, destination, message)
 

@@ -11,8 +11,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from kubesim.etcd.raft.log import EMPTY_SNAPSHOT, MemoryStorage
-from kubesim.etcd.raft.messages import Entry, HardState, Snapshot
+from kubesim.etcd.raft import EMPTY_SNAPSHOT, Entry, HardState, MemoryStorage, Snapshot
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import MICROSECOND
 

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import Any
 
 from kubesim.etcd.member import Member, Proposal
-from kubesim.etcd.raft.messages import NONE
+from kubesim.etcd.raft import NONE
 from kubesim.etcd.requests import Request, execute
 from kubesim.etcd.unavailable import ConnectionLost, RequestTimeout
 from kubesim.kernel.time import MILLISECOND, SECOND

@@ -18,22 +18,27 @@ from kubesim.etcd.clock import MemberClock
 from kubesim.etcd.disk import Disk
 from kubesim.etcd.errors import EtcdError
 from kubesim.etcd.membership import MemberInfo, Members
-from kubesim.etcd.raft.core import FOLLOWER, LEADER, Settings
-from kubesim.etcd.raft.merging import merged
-from kubesim.etcd.raft.messages import (
+from kubesim.etcd.raft import (
     CONF_CHANGE,
+    FOLLOWER,
+    LEADER,
     NONE,
     NORMAL,
-    SNAPSHOT,
     ConfChange,
     ConfState,
     Entry,
     HardState,
     Message,
+    Node,
+    Raft,
     RaftError,
+    RaftLog,
+    Ready,
+    Settings,
     Snapshot,
 )
-from kubesim.etcd.raft.node import Node, Ready
+from kubesim.etcd.raft import messages as raft_messages
+from kubesim.etcd.raft.merging import merged
 from kubesim.etcd.reads import Reads
 from kubesim.etcd.requests import execute
 from kubesim.etcd.state import State, StateDump
@@ -199,7 +204,8 @@ class Member:
             check_quorum=True,
             pre_vote=True,
         )
-        self.node = Node(raft_settings, self.disk.storage, self._stream, recovered.snapshot.index)
+        log = RaftLog(self.disk.storage, raft_settings.applying_bytes_max)
+        self.node = Node(Raft(raft_settings, log, self._stream, recovered.snapshot.index))
         self.reads = Reads(self, settings.request_timeout_ns)
         self._is_trusted = True
         self._last_tick_ns = self.clock.now_ns
@@ -319,7 +325,7 @@ class Member:
                     return
                 self._remotes[message.from_] = source  # it joined after what this member has heard of
             self.step(message)
-            if message.type == SNAPSHOT:
+            if message.type == raft_messages.SNAPSHOT:
                 self._send(source, ("snapshot_arrived", self.member_id))
             return
         if message[0] == "snapshot_arrived":
@@ -482,7 +488,7 @@ class Member:
             if observer is not None:
                 observer.sending(self, message)
             self._send(host, message)
-            if message.type == SNAPSHOT:
+            if message.type == raft_messages.SNAPSHOT:
                 self._await_snapshot(message.to)
 
     def send(self, host: str, message: Any) -> None:

@@ -20,7 +20,7 @@ from kubesim.etcd.leasing import Leasing
 from kubesim.etcd.local import LEASE_ID_MAX
 from kubesim.etcd.member import Member, Proposal
 from kubesim.etcd.membership import MemberInfo, member_id_of
-from kubesim.etcd.raft.messages import NONE, ConfChange
+from kubesim.etcd.raft import NONE, ConfChange
 from kubesim.etcd.requests import HANDLERS, Request, execute
 from kubesim.etcd.txn import TxnRequest, check_txn
 from kubesim.etcd.unavailable import (

@@ -20,7 +20,7 @@ from typing import Any
 from kubesim._core.store.revision_store import Compacted
 from kubesim.etcd.errors import EtcdError
 from kubesim.etcd.member import Member
-from kubesim.etcd.raft.messages import NONE
+from kubesim.etcd.raft import NONE
 from kubesim.etcd.unavailable import NoLeader
 from kubesim.etcd.watch import Watcher, WatchHub
 

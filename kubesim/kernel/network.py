@@ -10,8 +10,8 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any
 
-from kubesim.kernel.loop import PRIORITY_NORMAL, PRIORITY_STANDING, Kernel
-from kubesim.kernel.rng import Stream
+from kubesim._core.kernel.link import Link, NetworkCounts
+from kubesim.kernel.loop import Kernel
 
 Receive = Callable[[str, Any], object]  # (source, message)
 
@@ -44,27 +44,6 @@ class LinkProfile:
                 raise ValueError(f"{field} is {getattr(self, field)}; expected a probability, 0 to 1")
 
 
-@dataclass(slots=True)
-class NetworkCounts:
-    """What became of the messages: sent + duplicated = delivered + lost + those under way."""
-
-    sent: int = 0
-    duplicated: int = 0
-    delivered: int = 0
-    lost: int = 0
-
-
-@dataclass(slots=True)
-class _Link:
-    source: str
-    destination: str
-    profile: LinkProfile
-    stream: Stream
-    is_cut: bool = False
-    last_arrival_ns: int = -1
-    batch: list[Any] | None = None  # what arrives at ``last_arrival_ns`` with a quantum
-
-
 class Network:
     """Hosts and the links between them.
 
@@ -81,35 +60,89 @@ class Network:
     def __init__(self, kernel: Kernel, profile: LinkProfile | None = None, name: str = "network") -> None:
         self.kernel = kernel
         self.name = name
-        self.counts = NetworkCounts()
+        self.counts = NetworkCounts(0, 0, 0, 0)
+        self.links: dict[tuple[str, str], Link] = {}  # by (source, destination)
+        self.fault_listeners: list[Callable[[], object]] = []  # see ``announce_fault``
         self._profile = profile or LinkProfile()
         self._receivers: dict[str, Receive] = {}
         self._down: set[str] = set()
-        self._links: dict[tuple[str, str], _Link] = {}
-        self._group_of: dict[str, int] = {}
+        self._cut: set[tuple[str, str]] = set()
+        self._group_of: dict[str, int] = {}  # empty without a partition
 
-    # -- hosts and links --------------------------------------------------------------------------------------------------
+    # -- hosts and links
 
     def add_host(self, host: str, receive: Receive) -> None:
         """Add a host; ``receive(source, message)`` is called for every message that arrives. Raises ValueError if it exists."""
         if host in self._receivers:
             raise ValueError(f"host {host!r} exists already; expected a new name")
+        self.announce_fault()
         self._receivers[host] = receive
 
+    def has_host(self, host: str) -> bool:
+        """Whether the host was added."""
+        return host in self._receivers
+
+    def link(self, source: str, destination: str) -> Link:
+        """Return the link in this direction. Raises ValueError for an unknown host."""
+        link = self.links.get((source, destination))
+        if link is None:
+            self._require(source)
+            self._require(destination)
+            self.announce_fault()
+            stream = self.kernel.rng(f"{self.name}/{source}/{destination}")
+            link = Link(self.kernel, stream, self.counts, source, self._receivers[destination], self._profile)
+            self.links[source, destination] = link
+            self._update(source, destination)
+        return link
+
+    def send(self, source: str, destination: str, message: Any) -> None:
+        """Send a message. It arrives in a later event, even without latency, or never. Raises ValueError for an unknown host."""
+        (self.links.get((source, destination)) or self.link(source, destination)).send(message)
+
+    def linger_ns(self, source: str, destination: str) -> int:
+        """How long a sender can wait without delaying the arrival of its message: up to a quantum, and 0 with jitter."""
+        return self.link(source, destination).linger_ns()
+
+    def is_up(self, host: str) -> bool:
+        """Whether a host is up."""
+        self._require(host)
+        return host not in self._down
+
+    def reaches(self, source: str, destination: str) -> bool:
+        """Whether a message would get through now, random loss aside."""
+        return self.link(source, destination).is_open
+
+    @property
+    def is_connected(self) -> bool:
+        """Whether there is no partition and no cut link. Hosts may be down."""
+        return not self._cut and not self._group_of
+
+    # -- faults
+
+    def announce_fault(self) -> None:
+        """Tell ``fault_listeners`` that the network, or a process on it, is about to change.
+
+        Whatever skips idle time listens here, and catches up before the change takes effect.
+        """
+        for listener in self.fault_listeners:
+            listener()
+
     def set_link(self, source: str, destination: str, profile: LinkProfile, *, one_way: bool = False) -> None:
-        """Change how messages between two hosts fare from now on, in both directions or in one."""
-        for link in self._both(source, destination, one_way):
-            link.profile = profile
+        """Set the profile of the link between two hosts, in both directions or in one."""
+        for pair in self._changing(source, destination, one_way):
+            self.links[pair].profile = profile
 
     def cut(self, source: str, destination: str, *, one_way: bool = False) -> None:
-        """Let no message pass between two hosts, in both directions or in one."""
-        for link in self._both(source, destination, one_way):
-            link.is_cut = True
+        """Drop all messages between two hosts, in both directions or in one."""
+        for pair in self._changing(source, destination, one_way):
+            self._cut.add(pair)
+            self._update(*pair)
 
     def mend(self, source: str, destination: str, *, one_way: bool = False) -> None:
         """Undo ``cut``."""
-        for link in self._both(source, destination, one_way):
-            link.is_cut = False
+        for pair in self._changing(source, destination, one_way):
+            self._cut.discard(pair)
+            self._update(*pair)
 
     def partition(self, *groups: Iterable[str]) -> None:
         """Let messages pass only inside a group; hosts that are named in none are one more group. Replaces an earlier partition.
@@ -123,117 +156,47 @@ class Network:
                 if host in group_of:
                     raise ValueError(f"host {host!r} is in two groups; expected every host in one")
                 group_of[host] = number
+        self.announce_fault()
         self._group_of = group_of
+        self._update_all()
 
     def heal(self) -> None:
         """End the partition and mend every link. Hosts that are down stay down."""
-        self._group_of = {}
-        for link in self._links.values():
-            link.is_cut = False
+        self._cut.clear()
+        self.partition()
 
     def host_down(self, host: str) -> None:
-        """Make a host deaf and mute; what arrives meanwhile is lost."""
-        self._require(host)
-        self._down.add(host)
+        """Disconnect a host: it sends nothing, and what arrives for it is lost."""
+        if self.is_up(host):
+            self.announce_fault()
+            self._down.add(host)
+            self._update_all(host)
 
     def host_up(self, host: str) -> None:
         """Undo ``host_down``."""
-        self._require(host)
-        self._down.discard(host)
+        if not self.is_up(host):
+            self.announce_fault()
+            self._down.discard(host)
+            self._update_all(host)
 
-    def is_up(self, host: str) -> bool:
-        """Whether a host is up."""
-        self._require(host)
-        return host not in self._down
+    def _changing(self, source: str, destination: str, one_way: bool) -> list[tuple[str, str]]:
+        """Announce a change of the links between two hosts, and return their keys."""
+        pairs = [(source, destination)] if one_way else [(source, destination), (destination, source)]
+        for pair in pairs:
+            self.link(*pair)
+        self.announce_fault()
+        return pairs
 
-    def reaches(self, source: str, destination: str) -> bool:
-        """Whether a message sent now and arriving now would pass, loss aside."""
-        link = self._link(source, destination)
-        return source not in self._down and self._passes(link)
+    def _update_all(self, host: str | None = None) -> None:
+        for pair in self.links:
+            if host is None or host in pair:
+                self._update(*pair)
 
-    # -- messages ---------------------------------------------------------------------------------------------------------
-
-    def send(self, source: str, destination: str, message: Any) -> None:
-        """Send a message; it arrives as an event later (also at latency 0), or never. Raises ValueError for an unknown host."""
-        link = self._links.get((source, destination)) or self._link(source, destination)
-        profile, draw = link.profile, link.stream.uniform
-        self.counts.sent += 1
-        copies = 1
-        if profile.duplication and draw() < profile.duplication:
-            self.counts.duplicated += 1
-            copies = 2
-        if source in self._down or not self._passes(link):
-            self.counts.lost += copies
-            return
-        for copy in range(copies):
-            if profile.loss and draw() < profile.loss:
-                self.counts.lost += 1
-                continue
-            self._deliver_later(link, message, out_of_order=copy > 0)
-
-    def linger_ns(self, source: str, destination: str) -> int:
-        """How long a sender can wait for more to say without its message arriving later: up to a quantum. 0 with jitter."""
-        profile = self._link(source, destination).profile
-        if not profile.quantum_ns or profile.jitter_ns:
-            return 0
-        return -(self.kernel.now_ns + profile.latency_ns) % profile.quantum_ns
-
-    def _deliver_later(self, link: _Link, message: Any, *, out_of_order: bool) -> None:
-        profile = link.profile
-        arrival_ns = self.kernel.now_ns + profile.latency_ns
-        if profile.jitter_ns:
-            arrival_ns += link.stream.between(0, profile.jitter_ns)
-        if profile.reorder and link.stream.uniform() < profile.reorder:
-            out_of_order = True
-        priority = PRIORITY_STANDING if profile.standing else PRIORITY_NORMAL
-        if profile.quantum_ns:
-            arrival_ns += -arrival_ns % profile.quantum_ns
-            if not out_of_order:
-                if link.batch is not None and arrival_ns <= link.last_arrival_ns:
-                    link.batch.append(message)
-                    return
-                link.last_arrival_ns, link.batch = arrival_ns, [message]
-                self.kernel.at(arrival_ns, self._arrive_together, link, link.batch, priority=priority)
-                return
-        elif not out_of_order:
-            # Strictly after the one before: equal times would lose their order when ties are shuffled.
-            arrival_ns = max(arrival_ns, link.last_arrival_ns + 1)
-            link.last_arrival_ns = arrival_ns
-        self.kernel.at(arrival_ns, self._arrive, link, message, priority=priority)
-
-    def _arrive(self, link: _Link, message: Any) -> None:
-        if not self._passes(link):
-            self.counts.lost += 1
-            return
-        self.counts.delivered += 1
-        self._receivers[link.destination](link.source, message)
-
-    def _arrive_together(self, link: _Link, batch: list[Any]) -> None:
-        if link.batch is batch:
-            link.batch = None
-        for message in batch:
-            self._arrive(link, message)
-
-    # -- inside -----------------------------------------------------------------------------------------------------------
-
-    def _passes(self, link: _Link) -> bool:
-        if link.is_cut or link.destination in self._down:
-            return False
-        groups = self._group_of
-        return not groups or groups.get(link.source, 0) == groups.get(link.destination, 0)
-
-    def _link(self, source: str, destination: str) -> _Link:
-        link = self._links.get((source, destination))
-        if link is None:
-            self._require(source)
-            self._require(destination)
-            link = _Link(source, destination, self._profile, self.kernel.rng(f"{self.name}/{source}/{destination}"))
-            self._links[source, destination] = link
-        return link
-
-    def _both(self, source: str, destination: str, one_way: bool) -> tuple[_Link, ...]:
-        there = self._link(source, destination)
-        return (there,) if one_way else (there, self._link(destination, source))
+    def _update(self, source: str, destination: str) -> None:
+        link = self.links[source, destination]
+        in_one_group = self._group_of.get(source, 0) == self._group_of.get(destination, 0)
+        link.can_send = source not in self._down
+        link.can_deliver = in_one_group and destination not in self._down and (source, destination) not in self._cut
 
     def _require(self, host: str) -> None:
         if host not in self._receivers:

@@ -148,6 +148,12 @@ cdef class Stream:
     cdef inline double draw_uniform(self) noexcept nogil:
         return <double>(self.draw() >> 11) * TWO_TO_MINUS_53
 
+    def skip(self, uint64_t count):
+        """Advance as ``count`` calls of ``u64`` would. About a nanosecond each."""
+        cdef uint64_t _
+        for _ in range(count):
+            self.draw()
+
     def u64(self):
         """Draw an integer, 0 <= n < 2^64."""
         return self.draw()

@@ -17,7 +17,7 @@ from kubesim.etcd.auth.store import Caller
 from kubesim.etcd.auth.tokens import TOKEN_TTL_NS
 from kubesim.etcd.errors import EtcdError
 from kubesim.etcd.member import Member
-from kubesim.etcd.raft.messages import NONE
+from kubesim.etcd.raft import NONE
 from kubesim.etcd.service import Service
 from kubesim.etcd.state import State
 from kubesim.etcd.txn import OPERATIONS_MAX

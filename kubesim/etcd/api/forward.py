@@ -9,7 +9,7 @@ from typing import Any
 from kubesim.etcd.api.calls import Answer
 from kubesim.etcd.errors import EtcdError, status_of
 from kubesim.etcd.member import Member
-from kubesim.etcd.raft.messages import NONE
+from kubesim.etcd.raft import NONE
 from kubesim.etcd.service import Service
 from kubesim.etcd.unavailable import NotLeader, RequestTimeout
 

@@ -4,7 +4,7 @@ import re
 
 from kubesim.etcd.api.context import CLUSTER_VERSION, VERSION, Call, Context
 from kubesim.etcd.errors import EtcdError
-from kubesim.etcd.raft.messages import NONE
+from kubesim.etcd.raft import NONE
 from kubesim.etcd.wire.codec import Fields
 
 DOWNGRADE_VERSION = "3.5"

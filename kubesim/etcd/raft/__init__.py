@@ -4,23 +4,33 @@ It behaves as go.etcd.io/raft/v3 does and is tested against that library's data-
 learners, leadership transfer, ReadIndex and lease reads, flow control, and asynchronous storage writes.
 """
 
-from kubesim.etcd.raft import messages, quorum
-from kubesim.etcd.raft.core import CANDIDATE, FOLLOWER, LEADER, PRE_CANDIDATE, Raft, Settings
-from kubesim.etcd.raft.log import EMPTY_SNAPSHOT, Compacted, MemoryStorage, RaftLog, Unavailable
-from kubesim.etcd.raft.messages import (
+from kubesim._core.raft import messages, quorum
+from kubesim._core.raft.log import MemoryStorage, RaftLog
+from kubesim._core.raft.messages import (
+    CANDIDATE,
     CONF_CHANGE,
     CONF_CHANGE_V2,
+    EMPTY_SNAPSHOT,
+    FOLLOWER,
+    LEADER,
     NONE,
     NORMAL,
+    PRE_CANDIDATE,
+    Compacted,
     ConfChange,
     ConfState,
     Entry,
     HardState,
     Message,
     RaftError,
+    Ready,
+    Settings,
     Snapshot,
+    Unavailable,
 )
-from kubesim.etcd.raft.node import Node, Ready
+from kubesim._core.raft.node import Node
+from kubesim._core.raft.progress import REPLICATE, Progress
+from kubesim._core.raft.state import Raft
 
 __all__ = [
     "CANDIDATE",
@@ -32,6 +42,7 @@ __all__ = [
     "NONE",
     "NORMAL",
     "PRE_CANDIDATE",
+    "REPLICATE",
     "Compacted",
     "ConfChange",
     "ConfState",
@@ -40,6 +51,7 @@ __all__ = [
     "MemoryStorage",
     "Message",
     "Node",
+    "Progress",
     "Raft",
     "RaftError",
     "RaftLog",

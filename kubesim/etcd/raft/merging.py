@@ -6,7 +6,7 @@ state, and answers once.
 
 from collections.abc import Iterable
 
-from kubesim.etcd.raft.messages import APPEND, APPEND_RESPONSE, Message
+from kubesim._core.raft.messages import APPEND, APPEND_RESPONSE, Message
 
 
 def merged(messages: Iterable[Message]) -> list[Message]:

@@ -12,7 +12,7 @@ from kubesim.etcd.auth.store import AuthDump, Permission, User
 from kubesim.etcd.lease import LeaseRecord
 from kubesim.etcd.member import Proposal, SnapshotData
 from kubesim.etcd.membership import MemberInfo
-from kubesim.etcd.raft.messages import ConfChange, ConfState, Entry, HardState, Message, Snapshot
+from kubesim.etcd.raft import ConfChange, ConfState, Entry, HardState, Message, Snapshot
 from kubesim.etcd.state import StateDump
 from kubesim.etcd.wire.codec import DecodeError, decode
 from kubesim.etcd.wire.schema import MESSAGES

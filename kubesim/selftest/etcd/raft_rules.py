@@ -23,10 +23,20 @@ from typing import Any
 
 from kubesim.errors import PicklableError
 from kubesim.etcd.member import Member
-from kubesim.etcd.raft import quorum
-from kubesim.etcd.raft.core import CANDIDATE, FOLLOWER, LEADER, Raft
-from kubesim.etcd.raft.log import Compacted, MemoryStorage, RaftLog, Unavailable
-from kubesim.etcd.raft.messages import APPEND, APPEND_RESPONSE, PRE_VOTE, PRE_VOTE_RESPONSE, VOTE, VOTE_RESPONSE, Entry, Message
+from kubesim.etcd.raft import (
+    CANDIDATE,
+    FOLLOWER,
+    LEADER,
+    Compacted,
+    Entry,
+    MemoryStorage,
+    Message,
+    Raft,
+    RaftLog,
+    Unavailable,
+    messages,
+    quorum,
+)
 
 NAMES = {
     "S1": "commits-agree", "S2": "one-leader-per-term", "S3": "leader-has-its-term", "S4": "log-matching", "S5": "quorum-holds-commits",
@@ -118,20 +128,20 @@ class RaftRules:
 
     def sending(self, member: Member, message: Message) -> None:
         """Check that what a message promises is durable (S9)."""
-        if message.type in (PRE_VOTE, PRE_VOTE_RESPONSE):
+        if message.type in (messages.PRE_VOTE, messages.PRE_VOTE_RESPONSE):
             return
         name = member.name
         storage = member.disk.storage
         durable = storage.hard_state
         require(durable.term >= message.term, "S9", f"{name} sends {message.type} of term {message.term}, durable is {durable.term}")
         self.promised_terms[member.member_id] = max(message.term, self.promised_terms.get(member.member_id, 0))
-        if message.type == APPEND:
+        if message.type == messages.APPEND:
             for entry in message.entries:
                 self.appended[message.term, entry.index] = entry.term
-        if message.type == APPEND_RESPONSE and not message.reject and message.index:
+        if message.type == messages.APPEND_RESPONSE and not message.reject and message.index:
             self._check_acknowledged(member, message)
-        if message.type == VOTE or (message.type == VOTE_RESPONSE and not message.reject):
-            candidate = member.member_id if message.type == VOTE else message.to
+        if message.type == messages.VOTE or (message.type == messages.VOTE_RESPONSE and not message.reject):
+            candidate = member.member_id if message.type == messages.VOTE else message.to
             self._note_vote(member, message.term, candidate)
             is_durable = durable.term > message.term or durable.vote == candidate
             require(is_durable, "S9", f"{name} votes for {candidate:x} in term {message.term}, durable is {durable}")

@@ -16,7 +16,7 @@ from kubesim._core.store.records import Change, DeleteResult, KeyValue
 from kubesim._core.store.revision_store import Compacted, FutureRevision
 from kubesim.etcd.errors import EtcdError
 from kubesim.etcd.member import Member, Proposal
-from kubesim.etcd.raft.messages import NORMAL, Entry, Message
+from kubesim.etcd.raft import NORMAL, Entry, Message
 from kubesim.etcd.requests import execute
 from kubesim.etcd.state import State
 from kubesim.kernel.time import SECOND

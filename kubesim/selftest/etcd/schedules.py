@@ -14,7 +14,7 @@ from kubesim.etcd.client import EtcdClient
 from kubesim.etcd.cluster import EtcdCluster
 from kubesim.etcd.disk import DiskProfile
 from kubesim.etcd.member import Member, MemberSettings
-from kubesim.etcd.raft.messages import Entry, Message
+from kubesim.etcd.raft import Entry, Message
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.network import LinkProfile, Network
 from kubesim.kernel.time import MICROSECOND, MILLISECOND, SECOND

@@ -16,7 +16,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from kubesim.etcd import wal
 from kubesim.etcd.disk import DiskStorage, Record, Recovered, replay
-from kubesim.etcd.raft.messages import CONF_CHANGE, CONF_CHANGE_V2, NORMAL, Entry, HardState, Snapshot
+from kubesim.etcd.raft import CONF_CHANGE, CONF_CHANGE_V2, NORMAL, Entry, HardState, Snapshot
 from kubesim.etcd.wire.codec import DecodeError
 from kubesim.etcd.wire.plain import pack, unpack
 from kubesim.server.datadir.log import SegmentLog

@@ -8,7 +8,7 @@ from prometheus_client import CollectorRegistry, Counter, Gauge, generate_latest
 
 from kubesim.etcd.api.calls import start
 from kubesim.etcd.api.context import CLUSTER_VERSION, VERSION, Context
-from kubesim.etcd.raft.messages import NONE
+from kubesim.etcd.raft import NONE
 
 Answer = Callable[[int, bytes, str], object]
 JSON, TEXT = "application/json", "text/plain; charset=utf-8"

@@ -12,7 +12,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from kubesim.etcd.membership import MemberInfo
-from kubesim.etcd.raft.messages import Message
+from kubesim.etcd.raft import Message
 from kubesim.etcd.wire.codec import DecodeError
 from kubesim.etcd.wire.plain import pack, unpack
 from kubesim.server.http import hpack
@@ -58,7 +58,7 @@ class Heard:
         try:
             for _, message in self._messages.take(data):
                 self._take(unpack(message))
-        except (DecodeError, KeyError, TypeError, IndexError):
+        except (DecodeError, KeyError, TypeError, IndexError, OverflowError):
             self._fail()
 
     def end_of_request(self) -> None:

@@ -19,7 +19,7 @@ from kubesim.etcd.api.context import Context
 from kubesim.etcd.errors import EtcdError
 from kubesim.etcd.member import Member
 from kubesim.etcd.membership import MemberInfo, cluster_id_of, member_id_of
-from kubesim.etcd.raft.messages import NONE
+from kubesim.etcd.raft import NONE
 from kubesim.etcd.service import Service
 from kubesim.kernel.loop import Kernel
 from kubesim.server.datadir.directory import RELEASE_LOOK_SECONDS, RELEASE_SECONDS_MAX, BadDataDir

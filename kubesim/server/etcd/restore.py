@@ -9,7 +9,7 @@ from pathlib import Path
 from kubesim.etcd import wal
 from kubesim.etcd.member import SnapshotData
 from kubesim.etcd.membership import MemberInfo, Members, cluster_id_of, member_id_of
-from kubesim.etcd.raft.messages import NONE, ConfState, Snapshot
+from kubesim.etcd.raft import NONE, ConfState, Snapshot
 from kubesim.etcd.snapshot_file import BadSnapshot, SnapshotStatus, read_file, status_of_file
 from kubesim.etcd.wire.plain import pack
 from kubesim.server.datadir.filesystem import FileSystem

@@ -2,11 +2,11 @@
 
 import pytest
 
+from kubesim._core.raft.quorum import majority_size, tolerated_failures
 from kubesim.api.errors import ApiError
 from kubesim.etcd.client import run
 from kubesim.etcd.errors import LeaseNotFound, TooManyOperations, status_of
 from kubesim.etcd.kv import PutRequest, RangeRequest
-from kubesim.etcd.raft.quorum import majority_size, tolerated_failures
 from kubesim.etcd.requests import READS, execute
 from kubesim.etcd.state import State
 from kubesim.etcd.txn import Compare, TxnRequest

@@ -4,7 +4,7 @@ import pytest
 
 from kubesim.etcd.clock import MemberClock
 from kubesim.etcd.disk import Disk, DiskProfile, replay
-from kubesim.etcd.raft.messages import ConfState, Entry, HardState, Snapshot
+from kubesim.etcd.raft import ConfState, Entry, HardState, Snapshot
 from kubesim.kernel import Kernel
 from kubesim.kernel.time import MILLISECOND, SECOND
 

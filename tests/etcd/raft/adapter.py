@@ -7,20 +7,34 @@ applied data) and, with asynchronous storage writes, an append and an apply queu
 import math
 from typing import Any
 
-from kubesim.etcd.raft import membership, messages, quorum
-from kubesim.etcd.raft.core import Settings
-from kubesim.etcd.raft.log import MemoryStorage
-from kubesim.etcd.raft.membership import Config, Tracker
-from kubesim.etcd.raft.messages import APPEND_THREAD, APPLY_THREAD, ConfChange, ConfState, Entry, Message, RaftError, Snapshot
-from kubesim.etcd.raft.node import Node, Ready
-from kubesim.etcd.raft.progress import Progress
+from kubesim._core.raft import membership
+from kubesim._core.raft.membership import Config, Tracker
+from kubesim._core.raft.messages import APPEND_THREAD, APPLY_THREAD
+from kubesim._core.raft.progress import UNLIMITED_INDEX, majority_match
+from kubesim.etcd.raft import (
+    ConfChange,
+    ConfState,
+    Entry,
+    MemoryStorage,
+    Message,
+    Node,
+    Raft,
+    RaftError,
+    RaftLog,
+    Ready,
+    Settings,
+    Snapshot,
+    messages,
+    quorum,
+)
 
 LOCAL_NAMES = {APPEND_THREAD: "append", APPLY_THREAD: "apply"}
 
 
 def committed_index(config: tuple[set[int], set[int]], acked: dict[int, int]) -> float:
-    index = quorum.committed_index(config, acked)
-    return math.inf if index == quorum.INFINITY else index
+    halves = ([Tracker(1).new_progress(acked.get(voter, 0), 0) for voter in half] for half in config)
+    index = min(map(majority_match, halves))
+    return math.inf if index == UNLIMITED_INDEX else index
 
 
 def vote_result(config: tuple[set[int], set[int]], votes: dict[int, bool]) -> str:
@@ -32,7 +46,7 @@ def apply_conf_change(cmd: str, state: dict, changes: list, last_index: int, aut
     halves = (frozenset(state[name]) for name in ("voters", "voters_outgoing", "learners", "learners_next"))
     tracker.config = Config(*halves, state["auto_leave"])
     for member, item in state["progress"].items():
-        tracker.progress[member] = Progress(item["match"], item["next"], tracker.inflights(), item["learner"])
+        tracker.progress[member] = tracker.new_progress(item["match"], item["next"], item["learner"])
     if cmd == "simple":
         config, progress = membership.simple(tracker, last_index, changes)
     elif cmd == "enter-joint":
@@ -134,7 +148,7 @@ class Member:
             self.storage.apply_snapshot(start)
             self.snapshots = [start]
             applied = start.index
-        self.node = Node(settings, self.storage, FixedRandom(), applied)
+        self.node = Node(Raft(settings, RaftLog(self.storage, settings.applying_bytes_max), FixedRandom(), applied))
         self.append_queue: list[Message] = []
         self.apply_queue: list[Message] = []
 

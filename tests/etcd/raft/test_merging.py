@@ -3,8 +3,9 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
+from kubesim._core.raft.messages import APPEND, APPEND_RESPONSE, HEARTBEAT
+from kubesim.etcd.raft import Entry, Message
 from kubesim.etcd.raft.merging import merged
-from kubesim.etcd.raft.messages import APPEND, APPEND_RESPONSE, HEARTBEAT, Entry, Message
 
 
 def append(to: int, index: int, count: int, commit: int, term: int = 2) -> Message:

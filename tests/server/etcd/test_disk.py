@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 
 from kubesim.etcd import wal
 from kubesim.etcd.member import Proposal, SnapshotData
-from kubesim.etcd.raft.messages import NORMAL, ConfState, Entry, HardState, Snapshot
+from kubesim.etcd.raft import NORMAL, ConfState, Entry, HardState, Snapshot
 from kubesim.etcd.state import State
 from kubesim.server.etcd import disk as disk_module
 from kubesim.server.etcd.disk import FileDisk

@@ -7,9 +7,10 @@ from typing import Any
 
 import pytest
 
+from kubesim._core.raft.messages import SNAPSHOT
 from kubesim._core.store.records import record_of
 from kubesim.etcd.membership import MemberInfo
-from kubesim.etcd.raft.messages import SNAPSHOT, ConfState, Message, Snapshot
+from kubesim.etcd.raft import ConfState, Message, Snapshot
 from kubesim.etcd.wire.plain import unpack
 from kubesim.server.etcd.peers import MEMBERS, Incoming, Peers, ask_members
 from tests.server.etcd.members import free_port

@@ -9,7 +9,7 @@ from kubesim.etcd.kv import RangeRequest
 from kubesim.etcd.lease import Leases
 from kubesim.etcd.leasing import Leasing
 from kubesim.etcd.member import Member, Proposal, SnapshotData
-from kubesim.etcd.raft.messages import Entry, Message
+from kubesim.etcd.raft import Entry, Message
 from kubesim.etcd.state import State
 from kubesim.etcd.unavailable import UNAVAILABLE
 from kubesim.selftest.etcd.bugs.switch import Bug, Patch

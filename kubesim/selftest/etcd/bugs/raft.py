@@ -2,32 +2,63 @@
 
 from typing import Any
 
+from kubesim.etcd import member
 from kubesim.etcd.disk import Disk, Recovered
 from kubesim.etcd.member import Member
-from kubesim.etcd.raft import core, messages, roles
-from kubesim.etcd.raft.core import Raft
-from kubesim.etcd.raft.log import RaftLog
-from kubesim.etcd.raft.messages import NONE, Message
-from kubesim.etcd.raft.node import Node
+from kubesim.etcd.raft import NONE, Message, Node, Raft, RaftLog, Snapshot, messages
 from kubesim.selftest.etcd.bugs.switch import Bug, Patch
 
 
-def _commit_any_term(original: Any) -> Any:
-    def maybe_commit(self: RaftLog, index: int, term: int) -> bool:
+def _subclass(bug: type) -> Patch:
+    """Have members that start from now on use a subclass of a compiled class, whose methods cannot be patched."""
+    return Patch(member, bug.__bases__[0].__name__, lambda original: bug)
+
+
+class _CommitsAnyTerm(RaftLog):
+    def maybe_commit(self, index: int, term: int) -> bool:
         if index <= self.committed:
             return False
         self.commit_to(index)
         return True
 
-    return maybe_commit
+
+class _VotesTwice(Raft):
+    def may_vote(self, request: Message) -> bool:
+        return request.type == messages.VOTE or super().may_vote(request)
 
 
-def _vote_again(original: Any) -> Any:
-    def on_vote_request(raft: Raft, message: Message) -> None:
-        raft.vote = raft.lead = NONE
-        original(raft, message)
+class _VotesForAnyLog(RaftLog):
+    def is_up_to_date(self, index: int, term: int) -> bool:
+        return True
 
-    return on_vote_request
+
+class _ReadsAlone(Raft):
+    def request_read(self, request: Message) -> None:
+        self.answer_read(request, self.log.committed)
+
+
+class _ReadsBeforeItsTerm(Raft):
+    def request_read(self, request: Message) -> None:
+        self.confirm_read(request)
+
+
+class _HeartbeatsCommit(Raft):
+    def broadcast_heartbeat(self, context: Any = None) -> None:
+        context = context or self.read_only.last_context()
+        for peer, _ in self.tracker.members():
+            if peer != self.id:
+                self.send(Message(messages.HEARTBEAT, to=peer, commit=self.log.committed, context=context))
+
+
+class _TrustsIndex(RaftLog):
+    def stable_to(self, index: int, term: int) -> None:
+        is_unstable = self.unstable_offset <= index <= self.last_index
+        super().stable_to(index, self.term(index) if is_unstable else term)
+
+
+class _WritesWithoutTerm(Node):
+    def write_responses(self, snapshot: Snapshot | None) -> tuple[Message, ...]:
+        return tuple(message._replace(term=0) for message in super().write_responses(snapshot))
 
 
 def _forget_vote(original: Any) -> Any:
@@ -38,16 +69,6 @@ def _forget_vote(original: Any) -> Any:
         return recovered._replace(hard_state=hard_state)
 
     return recover
-
-
-def _confirm_at_once(original: Any) -> Any:
-    def read_index(raft: Raft, message: Message) -> None:
-        if raft.committed_in_term():
-            original(raft, message)
-        else:
-            roles.confirm_read(raft, message)
-
-    return read_index
 
 
 def _send_first(original: Any) -> Any:
@@ -67,53 +88,20 @@ def _lose_synced(original: Any) -> Any:
     return synced
 
 
-def _answer_alone(original: Any) -> Any:
-    def read_index(raft: Raft, message: Message) -> None:
-        roles.answer_read(raft, message, raft.log.committed)
-
-    return read_index
-
-
-def _commit_everywhere(original: Any) -> Any:
-    def broadcast_heartbeat(self: Raft, context: Any = None) -> None:
-        for member, _ in self.tracker.members():
-            if member != self.id:
-                self.send(
-                    Message(messages.HEARTBEAT, to=member, commit=self.log.committed, context=context or self.read_only.last_context())
-                )
-
-    return broadcast_heartbeat
-
-
-def _trust_index(original: Any) -> Any:
-    def stable_to(self: RaftLog, index: int, term: int) -> None:
-        own = self._unstable_term(index)
-        original(self, index, term if own is None else own)
-
-    return stable_to
-
-
-def _no_term(original: Any) -> Any:
-    def append_response(self: Node, snapshot: Any) -> Any:
-        return tuple(message._replace(term=0) for message in original(self, snapshot))
-
-    return append_response
-
-
 RAFT_BUGS = (
     Bug(
         "commits-older-terms",
         "Raft, figure 8",
         "a leader counts copies of entries of older terms",
         ("S12",),
-        (Patch(RaftLog, "maybe_commit", _commit_any_term),),
+        (_subclass(_CommitsAnyTerm),),
     ),
     Bug(
         "votes-twice",
         "Raft 5.2",
         "a member votes for two candidates of a term",
         ("S9", "S2"),
-        (Patch(core._COMMON, messages.VOTE, _vote_again),),
+        (_subclass(_VotesTwice),),
     ),
     Bug(
         "forgets-its-vote",
@@ -127,7 +115,7 @@ RAFT_BUGS = (
         "Raft 5.4.1",
         "a member votes for a candidate whose log is behind its own",
         ("S7", "S6", "S5", "S1", "AssertionError"),
-        (Patch(RaftLog, "is_up_to_date", lambda original: lambda self, index, term: True),),
+        (_subclass(_VotesForAnyLog),),
     ),
     Bug(
         "answers-before-fsync",
@@ -148,27 +136,27 @@ RAFT_BUGS = (
         "etcd-20418",
         "a leader answers reads though it may be deposed",
         ("K1",),
-        (Patch(roles._LEADER, messages.READ_INDEX, _answer_alone),),
+        (_subclass(_ReadsAlone),),
     ),
     Bug(
         "reads-before-its-term",
         "etcd-7331",
         "a new leader answers reads before it knows what older terms have committed",
         ("K1",),
-        (Patch(roles._LEADER, messages.READ_INDEX, _confirm_at_once),),
+        (_subclass(_ReadsBeforeItsTerm),),
     ),
     Bug(
         "heartbeats-commit",
         "Raft 5.3",
         "a heartbeat commits what the follower may not have",
         ("S1", "AssertionError"),
-        (Patch(Raft, "broadcast_heartbeat", _commit_everywhere),),
+        (_subclass(_HeartbeatsCommit),),
     ),
     Bug(
         "append-aba",
         "etcd raft, async_storage_writes_append_aba_race",
         "an entry that was replaced while it was written is taken for durable",
         ("S8", "S9", "S4", "S5", "S1", "AssertionError", "Unavailable"),
-        (Patch(RaftLog, "stable_to", _trust_index), Patch(Node, "_append_response", _no_term)),
+        (_subclass(_TrustsIndex), _subclass(_WritesWithoutTerm)),
     ),
 )

@@ -5,18 +5,7 @@ Invariant: applied <= applying <= committed <= last_index. Upstream: raft/log.go
 
 from collections.abc import Sequence
 
-from kubesim.etcd.raft.messages import ConfState, Entry, HardState, Snapshot
-
-NO_LIMIT = (1 << 64) - 1
-EMPTY_SNAPSHOT = Snapshot(0, 0, ConfState())
-
-
-class Compacted(Exception):
-    """The entry was discarded: a snapshot is needed."""
-
-
-class Unavailable(Exception):
-    """The entry is not there (yet)."""
+from kubesim._core.raft.messages import EMPTY_SNAPSHOT, NO_LIMIT, Compacted, Entry, HardState, Snapshot, Unavailable
 
 
 def limit_size(entries: Sequence[Entry], size_max: int) -> list[Entry]:
@@ -349,3 +338,8 @@ class RaftLog:
         self.applying = max(self.applying, index)
         self.applying_bytes = max(0, self.applying_bytes - size_bytes)
         self.applying_paused = self.applying_bytes >= self.applying_bytes_max
+
+
+def payload_size(entries: tuple[Entry, ...] | list[Entry]) -> int:
+    """Return the bytes of the entries' data."""
+    return sum(entry.size_bytes for entry in entries)

@@ -4,11 +4,22 @@ Ids are positive ints; ``NONE`` (0) is nobody. ``APPEND_THREAD`` and ``APPLY_THR
 storage writes.
 """
 
+from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 NONE = 0
 APPEND_THREAD = -1
 APPLY_THREAD = -2
+
+NO_LIMIT = (1 << 64) - 1
+
+FOLLOWER = "follower"
+CANDIDATE = "candidate"
+PRE_CANDIDATE = "precandidate"
+LEADER = "leader"
+
+SAFE = "safe"  # a round of heartbeats confirms each read
+LEASE_BASED = "lease-based"  # the leader relies on its election timeout, which needs bounded clock drift
 
 NORMAL = "normal"
 CONF_CHANGE = "conf_change"  # one change, the old kind
@@ -68,6 +79,35 @@ class RaftError(Exception):
         self.name = name
 
 
+class Compacted(Exception):
+    """The entry was discarded, so a snapshot is needed."""
+
+
+class Unavailable(Exception):
+    """The log does not have the entry yet."""
+
+
+@dataclass(frozen=True, slots=True)
+class Settings:
+    """How a member behaves. Times are ticks, sizes bytes."""
+
+    id: int
+    election_ticks: int = 10
+    heartbeat_ticks: int = 1
+    message_bytes_max: int = NO_LIMIT
+    applying_bytes_max: int = NO_LIMIT
+    uncommitted_bytes_max: int = NO_LIMIT
+    inflight_max: int = 256
+    inflight_bytes_max: int = 0  # 0: no limit
+    check_quorum: bool = False
+    pre_vote: bool = False
+    read_only: str = SAFE
+    async_storage_writes: bool = False
+    disable_proposal_forwarding: bool = False
+    disable_conf_change_validation: bool = False
+    step_down_on_removal: bool = False
+
+
 class ConfChange(NamedTuple):
     """A membership change: ``changes`` is ((op, id), ...), op is voter, learner, remove or update; none: leave a joint configuration."""
 
@@ -117,6 +157,9 @@ class Snapshot(NamedTuple):
     data: Any = None
 
 
+EMPTY_SNAPSHOT = Snapshot(0, 0, ConfState())
+
+
 class HardState(NamedTuple):
     """What must be durable before messages leave."""
 
@@ -158,10 +201,18 @@ class Message(NamedTuple):
     responses: tuple["Message", ...] = ()
 
     def signed(self, sender: int, term: int) -> "Message":
-        """This message from ``sender`` in ``term``. As ``_replace``, at a third of its cost: every message goes this way."""
+        """This message from ``sender`` in ``term``. Like ``_replace``, at a third of its cost."""
         return Message._make((self.type, self.to, sender, term, *self[4:]))
 
 
-def payload_size(entries: tuple[Entry, ...] | list[Entry]) -> int:
-    """Return the bytes of the entries' data."""
-    return sum(entry.size_bytes for entry in entries)
+class Ready(NamedTuple):
+    """What a member wants done; None or empty: nothing of that kind."""
+
+    soft_state: SoftState | None
+    hard_state: HardState | None
+    entries: tuple[Entry, ...]
+    snapshot: Snapshot | None
+    committed: tuple[Entry, ...]
+    messages: tuple[Message, ...]
+    read_states: tuple[ReadState, ...]
+    must_sync: bool

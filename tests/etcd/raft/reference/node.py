@@ -5,17 +5,14 @@ an fsync if ``must_sync``), then the messages are sent, then the committed entri
 ``async_storage_writes`` the writes and the application are messages themselves, to APPEND_THREAD and APPLY_THREAD, and there is no advance.
 """
 
-from typing import Any, NamedTuple
+from typing import Any
 
-from kubesim.etcd.raft import messages
-from kubesim.etcd.raft.core import Raft, Random, Settings
-from kubesim.etcd.raft.log import MemoryStorage
-from kubesim.etcd.raft.messages import (
+from kubesim._core.raft import messages
+from kubesim._core.raft.messages import (
     APPEND_THREAD,
     APPLY_THREAD,
     CONF_CHANGE,
     CONF_CHANGE_V2,
-    NONE,
     NORMAL,
     ConfChange,
     ConfState,
@@ -23,25 +20,13 @@ from kubesim.etcd.raft.messages import (
     HardState,
     Message,
     RaftError,
-    ReadState,
+    Ready,
+    Settings,
     Snapshot,
-    SoftState,
-    payload_size,
 )
-from kubesim.etcd.raft.roles import step_role
-
-
-class Ready(NamedTuple):
-    """What a member wants done; None or empty: nothing of that kind."""
-
-    soft_state: SoftState | None
-    hard_state: HardState | None
-    entries: tuple[Entry, ...]
-    snapshot: Snapshot | None
-    committed: tuple[Entry, ...]
-    messages: tuple[Message, ...]
-    read_states: tuple[ReadState, ...]
-    must_sync: bool
+from tests.etcd.raft.reference.core import Raft, Random
+from tests.etcd.raft.reference.log import MemoryStorage, payload_size
+from tests.etcd.raft.reference.roles import step_role
 
 
 class Node:
@@ -209,8 +194,3 @@ class Node:
         steps, self._on_advance = self._on_advance, []
         for message in steps:
             self.raft.step(message)
-
-    @property
-    def lead(self) -> int:
-        """The leader's id, NONE if unknown."""
-        return self.raft.lead if self.raft.lead else NONE

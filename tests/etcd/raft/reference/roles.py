@@ -5,11 +5,26 @@ Upstream: stepLeader, stepCandidate, stepFollower of raft/raft.go.
 
 from collections.abc import Callable
 
-from kubesim.etcd.raft import messages
-from kubesim.etcd.raft import progress as states
-from kubesim.etcd.raft.core import CANDIDATE, FOLLOWER, LEADER, LOST, PRE_CANDIDATE, WON, Raft
-from kubesim.etcd.raft.messages import CONF_CHANGE, CONF_CHANGE_V2, NONE, NORMAL, ConfChange, Entry, Message, RaftError, ReadState
-from kubesim.etcd.raft.reads import LEASE_BASED, SAFE
+from kubesim._core.raft import messages
+from kubesim._core.raft.messages import (
+    CANDIDATE,
+    CONF_CHANGE,
+    CONF_CHANGE_V2,
+    FOLLOWER,
+    LEADER,
+    LEASE_BASED,
+    NONE,
+    NORMAL,
+    PRE_CANDIDATE,
+    SAFE,
+    ConfChange,
+    Entry,
+    Message,
+    RaftError,
+    ReadState,
+)
+from tests.etcd.raft.reference import progress as states
+from tests.etcd.raft.reference.core import LOST, WON, Raft
 
 Handler = Callable[[Raft, Message], None]
 
@@ -64,7 +79,7 @@ def confirm_read(raft: Raft, message: Message) -> None:
     """Answer a read at the commit index of now, once a quorum has confirmed that this member leads."""
     if raft.tracker.is_singleton():
         answer_read(raft, message, raft.log.committed)
-    elif raft.read_only.option == SAFE:
+    elif raft.settings.read_only == SAFE:
         context = message.entries[0].data
         raft.read_only.add(raft.log.committed, message)
         raft.read_only.acknowledge(raft.id, context)
@@ -138,7 +153,7 @@ def _heartbeat_response(raft: Raft, message: Message) -> None:
     progress.append_paused = False
     if progress.match < raft.log.last_index or progress.state == states.PROBE:
         raft.send_append(message.from_)
-    if raft.read_only.option != SAFE or message.context is None:
+    if raft.settings.read_only != SAFE or message.context is None:
         return
     if raft.tracker.quorum_of(sorted(raft.read_only.acknowledge(message.from_, message.context))):
         for read in raft.read_only.advance(message.context):
@@ -247,7 +262,7 @@ def _forward_proposal(raft: Raft, message: Message) -> None:
 
 
 def _forget_leader(raft: Raft, _: Message) -> None:
-    if raft.read_only.option != LEASE_BASED:  # a lease is a promise not to help another leader
+    if raft.settings.read_only != LEASE_BASED:  # a lease is a promise not to help another leader
         raft.lead = NONE
 
 

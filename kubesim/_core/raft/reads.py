@@ -5,10 +5,7 @@ Upstream: raft/read_only.go.
 
 from typing import Any
 
-from kubesim.etcd.raft.messages import Message
-
-SAFE = "safe"  # a heartbeat round confirms the leader
-LEASE_BASED = "lease-based"  # the leader trusts its election timeout: needs bounded clock drift
+from kubesim._core.raft.messages import Message
 
 
 class PendingRead:
@@ -25,10 +22,9 @@ class PendingRead:
 class ReadOnly:
     """The reads that wait, in order; an answer to a later one answers all before it."""
 
-    __slots__ = ("option", "pending")
+    __slots__ = ("pending",)
 
-    def __init__(self, option: str) -> None:
-        self.option = option
+    def __init__(self) -> None:
         self.pending: dict[Any, PendingRead] = {}  # by context, in order of arrival
 
     def add(self, index: int, request: Message) -> None:

@@ -1,7 +1,7 @@
-"""Majorities, and joint majorities: which index is committed, which vote is won.
+"""Majorities and joint majorities, for votes.
 
-A configuration is (incoming, outgoing), two collections of voter ids; an empty half is always content. The rule for one half of
-n voters: the index that at least n//2 + 1 of them have acknowledged. Upstream: raft/quorum.
+A configuration is (incoming, outgoing), two collections of voter IDs. Each half needs a majority of its own, and an empty half always
+agrees. Upstream: raft/quorum.
 """
 
 from collections.abc import Collection, Mapping
@@ -9,7 +9,6 @@ from collections.abc import Collection, Mapping
 WON = "won"
 LOST = "lost"
 PENDING = "pending"
-INFINITY = (1 << 64) - 1
 
 Voters = tuple[Collection[int], Collection[int]]
 
@@ -24,14 +23,6 @@ def tolerated_failures(voter_count: int) -> int:
     return voter_count - majority_size(voter_count) if voter_count else 0
 
 
-def majority_committed(voters: Collection[int], acked: Mapping[int, int]) -> int:
-    """Return the largest index that a majority acknowledged; INFINITY for no voters, 0 for who did not acknowledge."""
-    if not voters:
-        return INFINITY
-    indexes = sorted(acked.get(voter, 0) for voter in voters)
-    return indexes[len(indexes) - majority_size(len(indexes))]
-
-
 def majority_vote(voters: Collection[int], votes: Mapping[int, bool]) -> str:
     """Return WON, LOST or PENDING; an empty half is won."""
     if not voters:
@@ -42,11 +33,6 @@ def majority_vote(voters: Collection[int], votes: Mapping[int, bool]) -> str:
     if granted >= needed:
         return WON
     return PENDING if granted + missing >= needed else LOST
-
-
-def committed_index(voters: Voters, acked: Mapping[int, int]) -> int:
-    """Return the index committed by both halves."""
-    return min(majority_committed(voters[0], acked), majority_committed(voters[1], acked))
 
 
 def vote_result(voters: Voters, votes: Mapping[int, bool]) -> str:

@@ -6,11 +6,11 @@ ValueError with the name of the rule. Upstream: raft/tracker, raft/confchange.
 """
 
 from collections.abc import Iterable, Mapping
-from typing import NamedTuple
+from typing import NamedTuple, Self
 
-from kubesim.etcd.raft import quorum
-from kubesim.etcd.raft.messages import ConfState
-from kubesim.etcd.raft.progress import Inflights, Progress
+from kubesim._core.raft import quorum
+from kubesim._core.raft.messages import ConfChange, ConfState
+from kubesim._core.raft.progress import Inflights, Progress
 
 
 class Config(NamedTuple):
@@ -57,18 +57,17 @@ class Tracker:
         self.progress: ProgressMap = {}
         self.votes: dict[int, bool] = {}
 
-    def inflights(self) -> Inflights:
-        """A fresh window."""
-        return Inflights(self.inflight_max, self.inflight_bytes_max)
+    def empty(self) -> Self:
+        """Return a tracker with the same limits and no members."""
+        return type(self)(self.inflight_max, self.inflight_bytes_max)
+
+    def new_progress(self, match: int, next_: int, learner: bool = False, recently_active: bool = False) -> Progress:
+        """Return the Progress of a member to which nothing is in flight."""
+        return Progress(match, next_, Inflights(self.inflight_max, self.inflight_bytes_max), learner, recently_active)
 
     def members(self) -> list[tuple[int, Progress]]:
         """(id, progress) of every member, sorted by id."""
         return sorted(self.progress.items())
-
-    def committed(self) -> int:
-        """The largest index that a quorum has."""
-        acked = {member: progress.match for member, progress in self.progress.items()}
-        return quorum.committed_index((self.config.incoming, self.config.outgoing), acked)
 
     def quorum_active(self) -> bool:
         """Whether a quorum of the voters answered since the last check."""
@@ -152,7 +151,7 @@ class _Draft:
     def _add(self, member: int, learner: bool) -> None:
         (self.learners if learner else self.incoming).add(member)
         # Recently active, so that check-quorum gives a new member the time to answer.
-        self.progress[member] = Progress(0, max(self.last_index, 1), self.tracker.inflights(), learner, recently_active=True)
+        self.progress[member] = self.tracker.new_progress(0, max(self.last_index, 1), learner, recently_active=True)
 
     def finish(self, auto_leave: bool = False) -> tuple[Config, ProgressMap]:
         config = Config(
@@ -212,9 +211,18 @@ def leave_joint(tracker: Tracker, last_index: int) -> tuple[Config, ProgressMap]
     return draft.finish()
 
 
+def changed(tracker: Tracker, last_index: int, change: ConfChange) -> tuple[Config, ProgressMap]:
+    """Apply a change of any kind. Raises ValueError with the name of the broken rule."""
+    if change.leaves_joint():
+        return leave_joint(tracker, last_index)
+    if change.enters_joint():
+        return enter_joint(tracker, last_index, change.leaves_automatically(), change.changes)
+    return simple(tracker, last_index, change.changes)
+
+
 def restore(tracker: Tracker, last_index: int, state: ConfState) -> tuple[Config, ProgressMap]:
     """Build the configuration of a snapshot, by the same changes that made it."""
-    current = Tracker(tracker.inflight_max, tracker.inflight_bytes_max)
+    current = tracker.empty()
     incoming = [("voter", member) for member in state.voters]
     incoming += [("learner", member) for member in state.learners]
     incoming += [("learner", member) for member in state.learners_next]

@@ -6,18 +6,20 @@ and ``after_append`` (promises, which leave when the state they promise is durab
 
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import Any, Protocol
 
-from kubesim.etcd.raft import membership, messages, quorum
-from kubesim.etcd.raft import progress as progress_states
-from kubesim.etcd.raft.log import NO_LIMIT, Compacted, MemoryStorage, RaftLog, Unavailable
-from kubesim.etcd.raft.membership import Config, ProgressMap, Tracker
-from kubesim.etcd.raft.messages import (
+from kubesim._core.raft import membership, messages, quorum
+from kubesim._core.raft.membership import Config, ProgressMap
+from kubesim._core.raft.messages import (
+    CANDIDATE,
     CONF_CHANGE,
     CONF_CHANGE_V2,
+    FOLLOWER,
+    LEADER,
     NONE,
     NORMAL,
+    PRE_CANDIDATE,
+    Compacted,
     ConfChange,
     ConfState,
     Entry,
@@ -25,17 +27,15 @@ from kubesim.etcd.raft.messages import (
     Message,
     RaftError,
     ReadState,
+    Settings,
     Snapshot,
     SoftState,
-    payload_size,
+    Unavailable,
 )
-from kubesim.etcd.raft.progress import Progress
-from kubesim.etcd.raft.reads import SAFE, ReadOnly
-
-FOLLOWER = "follower"
-CANDIDATE = "candidate"
-PRE_CANDIDATE = "precandidate"
-LEADER = "leader"
+from kubesim._core.raft.reads import ReadOnly
+from tests.etcd.raft.reference import progress as progress_states
+from tests.etcd.raft.reference.log import MemoryStorage, RaftLog, payload_size
+from tests.etcd.raft.reference.progress import Progress, Tracker
 
 
 class Random(Protocol):
@@ -43,27 +43,6 @@ class Random(Protocol):
 
     def below(self, limit: int) -> int:
         """Return an int in [0, limit)."""
-
-
-@dataclass(frozen=True, slots=True)
-class Settings:
-    """How a member behaves. Times are ticks, sizes bytes."""
-
-    id: int
-    election_ticks: int = 10
-    heartbeat_ticks: int = 1
-    message_bytes_max: int = NO_LIMIT
-    applying_bytes_max: int = NO_LIMIT
-    uncommitted_bytes_max: int = NO_LIMIT
-    inflight_max: int = 256
-    inflight_bytes_max: int = 0  # 0: no limit
-    check_quorum: bool = False
-    pre_vote: bool = False
-    read_only: str = SAFE
-    async_storage_writes: bool = False
-    disable_proposal_forwarding: bool = False
-    disable_conf_change_validation: bool = False
-    step_down_on_removal: bool = False
 
 
 class Raft:
@@ -86,7 +65,7 @@ class Raft:
         self.messages: list[Message] = []
         self.after_append: list[Message] = []
         self.read_states: list[ReadState] = []
-        self.read_only = ReadOnly(settings.read_only)
+        self.read_only = ReadOnly()
         self.pending_reads: list[Message] = []  # reads before the leader's first commit of its term
         self.transferee = NONE
         self.pending_conf_index = 0  # a new change is taken only when this is applied
@@ -245,10 +224,10 @@ class Raft:
         last_index = self.log.last_index
         for member, old in self.tracker.members():
             match = last_index if member == self.id else 0
-            self.tracker.progress[member] = Progress(match, last_index + 1, self.tracker.inflights(), old.learner)
+            self.tracker.progress[member] = self.tracker.new_progress(match, last_index + 1, old.learner)
         self.pending_conf_index = 0
         self.uncommitted_bytes = 0
-        self.read_only = ReadOnly(self.read_only.option)
+        self.read_only = ReadOnly()
 
     def _randomize_election(self) -> None:
         self.randomized_election_ticks = self.settings.election_ticks + self.random.below(self.settings.election_ticks)
@@ -439,14 +418,7 @@ class Raft:
 
     def apply_conf_change(self, change: ConfChange) -> ConfState:
         """Switch to the configuration after ``change``. Raises ValueError with the broken rule."""
-        last_index = self.log.last_index
-        if change.leaves_joint():
-            new = membership.leave_joint(self.tracker, last_index)
-        elif change.enters_joint():
-            new = membership.enter_joint(self.tracker, last_index, change.leaves_automatically(), change.changes)
-        else:
-            new = membership.simple(self.tracker, last_index, change.changes)
-        return self._switch_config(*new)
+        return self._switch_config(*membership.changed(self.tracker, self.log.last_index, change))
 
     def _switch_config(self, config: Config, progress: ProgressMap) -> ConfState:
         self.tracker.config, self.tracker.progress = config, progress

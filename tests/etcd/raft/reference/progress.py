@@ -9,6 +9,8 @@ Upstream: raft/tracker/progress.go, inflights.go.
 
 from collections import deque
 
+from kubesim._core.raft import membership
+
 PROBE = "probe"
 REPLICATE = "replicate"
 SNAPSHOT = "snapshot"
@@ -139,3 +141,15 @@ class Progress:
     def paused(self) -> bool:
         """Whether sending must wait for an answer."""
         return self.state == SNAPSHOT or self.append_paused
+
+
+class Tracker(membership.Tracker):
+    """A tracker of this module's Progress."""
+
+    def new_progress(self, match: int, next_: int, learner: bool = False, recently_active: bool = False) -> Progress:
+        return Progress(match, next_, Inflights(self.inflight_max, self.inflight_bytes_max), learner, recently_active)
+
+    def committed(self) -> int:
+        """The largest index that a majority of each half of the configuration has."""
+        halves = [sorted(self.progress[voter].match for voter in half) for half in (self.config.incoming, self.config.outgoing) if half]
+        return min((matches[(len(matches) - 1) // 2] for matches in halves), default=1 << 64)

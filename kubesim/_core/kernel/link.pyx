@@ -1,0 +1,153 @@
+"""One direction of a network connection between two hosts: it delays, loses, duplicates and reorders messages.
+
+The reference implementation is in ``tests/kernel/reference_link.py``.
+"""
+
+cimport cython
+from libc.stdint cimport int32_t, int64_t, uint64_t
+
+from kubesim._core.kernel.agenda cimport Agenda
+from kubesim._core.kernel.random cimport Stream
+
+from kubesim._core.kernel.agenda import PRIORITY_STANDING
+
+
+@cython.dataclasses.dataclass
+cdef class NetworkCounts:
+    """What became of the messages: sent + duplicated = delivered + lost + those in flight. Skipped heartbeats do not count."""
+
+    cdef readonly int64_t sent
+    cdef readonly int64_t duplicated
+    cdef readonly int64_t delivered
+    cdef readonly int64_t lost
+
+
+@cython.final
+cdef class Link:
+    """The link from ``source`` to a host. ``receive(source, message)`` is called for every message that arrives."""
+
+    cdef readonly str source
+    cdef readonly int64_t in_flight         # messages that were sent and are not yet due
+    cdef public bint can_send               # the source is up
+    cdef public bint can_deliver            # the destination is up, and no cut or partition is in between
+    cdef public object before_send          # called before every send, or None
+    cdef Agenda agenda
+    cdef Stream stream
+    cdef NetworkCounts counts
+    cdef object receive
+    cdef int64_t last_arrival_ns            # of the last message that keeps its order
+    cdef list batch                         # with a quantum: the messages that arrive at last_arrival_ns, or None
+
+    # The LinkProfile, and its fields.
+    cdef object settings
+    cdef int64_t latency_ns, jitter_ns, quantum_ns
+    cdef double loss, duplication, reorder
+    cdef int32_t priority
+
+    def __init__(self, Agenda agenda not None, Stream stream not None, NetworkCounts counts not None, str source, receive, profile):
+        self.agenda = agenda
+        self.stream = stream
+        self.counts = counts
+        self.source = source
+        self.receive = receive
+        self.profile = profile
+        self.can_send = self.can_deliver = True
+        self.last_arrival_ns = -1
+
+    @property
+    def profile(self):
+        """The LinkProfile. A new one applies to the messages that are sent afterwards."""
+        return self.settings
+
+    @profile.setter
+    def profile(self, profile):
+        self.settings = profile
+        self.latency_ns = profile.latency_ns
+        self.jitter_ns = profile.jitter_ns
+        self.quantum_ns = profile.quantum_ns
+        self.loss = profile.loss
+        self.duplication = profile.duplication
+        self.reorder = profile.reorder
+        self.priority = PRIORITY_STANDING if profile.standing else 0
+
+    @property
+    def is_open(self):
+        """Whether a message would get through now, random loss aside."""
+        return self.can_send and self.can_deliver
+
+    def send(self, message):
+        """Send a message. It arrives in a later event, even without latency, or never."""
+        cdef int copy, copy_count = 1
+        if self.before_send is not None:
+            self.before_send()
+        self.counts.sent += 1
+        if self.happens(self.duplication):
+            self.counts.duplicated += 1
+            copy_count = 2
+        for copy in range(copy_count):
+            if not (self.can_send and self.can_deliver) or self.happens(self.loss):
+                self.counts.lost += 1
+            else:
+                self.transmit(message, copy > 0)
+
+    def linger_ns(self):
+        """Return how long a sender can wait without delaying the arrival of its message: up to a quantum, and 0 with jitter."""
+        cdef int64_t arrival_ns = self.agenda.now_ns + self.latency_ns
+        return 0 if self.jitter_ns else self.round_up(arrival_ns) - arrival_ns
+
+    def skip(self, uint64_t message_count):
+        """Advance the random stream as if so many messages had been sent. For an open link without loss, duplication or reordering."""
+        if self.jitter_ns:
+            self.stream.skip(message_count)
+
+    def send_backdated(self, int64_t sent_ns, int64_t done_until_ns, message):
+        """Send a skipped message as of an earlier time, and return its time of arrival. For the same links as ``skip``.
+
+        The message is delivered only if it arrives after ``done_until_ns``. Otherwise the caller must apply its effect.
+        """
+        cdef int64_t arrival_ns = self.round_up(sent_ns + self.draw_delay())
+        self.last_arrival_ns = arrival_ns
+        if arrival_ns > done_until_ns:
+            self.counts.sent += 1
+            self.in_flight += 1
+            self.agenda.insert(arrival_ns, self.priority, self, ([message],))
+        return arrival_ns
+
+    def __call__(self, list messages):
+        """Deliver messages that are due."""
+        if messages is self.batch:
+            self.batch = None
+        self.in_flight -= len(messages)
+        for message in messages:
+            if self.can_deliver:
+                self.counts.delivered += 1
+                self.receive(self.source, message)
+            else:
+                self.counts.lost += 1
+
+    cdef int transmit(self, object message, bint is_duplicate) except -1:
+        cdef int64_t arrival_ns = self.round_up(self.agenda.now_ns + self.draw_delay())
+        cdef bint keeps_order = not self.happens(self.reorder) and not is_duplicate
+        cdef list messages = [message]
+        self.in_flight += 1
+        if keeps_order and self.quantum_ns:
+            if self.batch is not None and arrival_ns <= self.last_arrival_ns:
+                self.batch.append(message)
+                return 0
+            self.batch = messages
+            self.last_arrival_ns = arrival_ns
+        elif keeps_order:
+            # Strictly after the previous message: events of one instant lose their order when ties are shuffled.
+            arrival_ns = max(arrival_ns, self.last_arrival_ns + 1)
+            self.last_arrival_ns = arrival_ns
+        self.agenda.insert(arrival_ns, self.priority, self, (messages,))
+        return 0
+
+    cdef bint happens(self, double probability) noexcept:
+        return probability != 0 and self.stream.draw_uniform() < probability
+
+    cdef int64_t draw_delay(self) noexcept:
+        return self.latency_ns + (<int64_t>self.stream.draw_below(self.jitter_ns + 1) if self.jitter_ns else 0)
+
+    cdef int64_t round_up(self, int64_t time_ns) except? -1:
+        return time_ns + (self.quantum_ns - time_ns % self.quantum_ns) % self.quantum_ns if self.quantum_ns else time_ns

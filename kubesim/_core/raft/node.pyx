@@ -1,0 +1,217 @@
+"""A Raft member as its host drives it: propose, step and tick; then take a Ready, handle it, and advance.
+
+To handle a Ready, the host makes its snapshot, entries and hard state durable (with an fsync if ``must_sync``), sends its messages,
+applies its committed entries, and calls ``advance()``. With ``async_storage_writes``, writing and applying are themselves messages, to
+APPEND_THREAD and APPLY_THREAD, and ``advance()`` is not called.
+
+Upstream: raft/rawnode.go, doc.go.
+"""
+
+from libc.stdint cimport int64_t
+
+from kubesim._core.raft cimport roles
+from kubesim._core.raft.fields cimport Incoming, index_of, new_entry, new_message, total_size, unpack
+from kubesim._core.raft.log cimport RaftLog
+from kubesim._core.raft.state cimport Raft
+
+from kubesim._core.raft import messages
+from kubesim._core.raft.messages import (
+    APPEND_THREAD,
+    APPLY_THREAD,
+    NONE,
+    NORMAL,
+    PROPOSE,
+    STORAGE_APPEND_RESPONSE,
+    STORAGE_APPLY_RESPONSE,
+    Entry,
+    HardState,
+    Message,
+    RaftError,
+    Ready,
+    SoftState,
+)
+
+cdef object new_tuple = tuple.__new__
+cdef frozenset LOCAL_TYPES = messages.LOCAL_TYPES
+cdef frozenset RESPONSE_TYPES = messages.RESPONSE_TYPES
+
+
+cdef class Node:
+    """The interface of one member to its storage and its network."""
+
+    cdef readonly Raft raft
+    cdef bint is_async
+    cdef list on_advance        # the member's messages to itself, stepped when the host has handled the last Ready
+    # The soft and hard state as of the last Ready.
+    cdef object lead
+    cdef str role
+    cdef int64_t term
+    cdef object vote
+    cdef int64_t commit
+
+    def __init__(self, Raft raft not None):
+        self.raft = raft
+        self.is_async = raft.settings.async_storage_writes
+        self.on_advance = []
+        self.remember_state()
+
+    # -- input
+
+    def tick(self):
+        """Let one tick pass."""
+        roles.tick(self.raft)
+
+    def campaign(self):
+        """Start an election."""
+        self.step_local(Message(messages.HUP, from_=self.raft.id))
+
+    def propose(self, data, size_bytes=0):
+        """Propose an entry. Raises RaftError("proposal_dropped")."""
+        self.propose_entries((new_entry(0, 0, NORMAL, data, size_bytes),))
+
+    cpdef propose_entries(self, tuple entries):
+        """Propose several entries in one step: all of them, or none. Raises RaftError("proposal_dropped")."""
+        self.step_local(new_message(PROPOSE, NONE, self.raft.id, 0, 0, 0, entries, 0, None))
+
+    def propose_conf_change(self, change, v1=False):
+        """Propose a membership change; ``v1`` selects the old entry type, for a single change. Raises RaftError("proposal_dropped")."""
+        self.propose_entries((Entry(0, 0, messages.CONF_CHANGE if v1 else messages.CONF_CHANGE_V2, change),))
+
+    def apply_conf_change(self, change):
+        """Switch to the configuration of a committed change. The host calls this when it applies the entry."""
+        return self.raft.apply_conf_change(change)
+
+    def step(self, message):
+        """Take a message from another member. Raises RaftError: local_message, peer_not_found, proposal_dropped."""
+        cdef Incoming incoming = unpack(message)
+        if incoming.sender not in (APPEND_THREAD, APPLY_THREAD):
+            if incoming.type in LOCAL_TYPES:
+                raise RaftError("local_message")
+            if incoming.type in RESPONSE_TYPES and incoming.sender not in self.raft.progress:
+                raise RaftError("peer_not_found")
+        roles.step(self.raft, incoming)
+
+    def transfer_leader(self, target):
+        """Ask the leader to hand over to ``target``."""
+        self.step_local(Message(messages.TRANSFER_LEADER, from_=target))
+
+    def forget_leader(self):
+        """Forget the leader, so that this member grants votes at once."""
+        self.step_local(Message(messages.FORGET_LEADER))
+
+    def read_index(self, context):
+        """Request a linearizable read; a later Ready has the ReadState with this context."""
+        request = (new_entry(0, 0, NORMAL, context, 0),)
+        self.step_local(new_message(messages.READ_INDEX, NONE, self.raft.id, 0, 0, 0, request, 0, None))
+
+    def report_unreachable(self, member):
+        """Report that the last message to ``member`` was lost."""
+        self.step_local(Message(messages.UNREACHABLE, from_=member))
+
+    def report_snapshot(self, member, failed):
+        """Report whether a snapshot has reached ``member``."""
+        self.step_local(Message(messages.SNAPSHOT_STATUS, from_=member, reject=failed))
+
+    cdef int step_local(self, object message) except -1:
+        return roles.step(self.raft, unpack(message))
+
+    # -- output
+
+    def has_ready(self):
+        """Whether ``ready()`` would hold anything."""
+        cdef Raft raft = self.raft
+        if raft.messages or raft.after_append or raft.read_states or self.hard_state_changed() or self.soft_state_changed():
+            return True
+        if raft.log.has_unwritten_entries() or raft.log.next_unstable_snapshot() is not None:
+            return True
+        return raft.log.has_committed_entries(not self.is_async)
+
+    def ready(self):
+        """Return the work for the host, and count it as begun."""
+        cdef Raft raft = self.raft
+        cdef tuple entries = raft.log.next_unstable_entries()
+        cdef tuple committed = raft.log.next_committed_entries(not self.is_async)
+        snapshot = raft.log.next_unstable_snapshot()
+        soft = SoftState(raft.lead, raft.role) if self.soft_state_changed() else None
+        hard = new_tuple(HardState, (raft.term, raft.vote, raft.log.committed)) if self.hard_state_changed() else None
+        must_sync = len(entries) > 0 or self.term != raft.term or self.vote != raft.vote
+        if self.is_async:
+            self.queue_storage_messages(entries, hard, snapshot, committed)
+        else:
+            self.queue_responses(snapshot, committed)
+        ready = new_tuple(Ready, (soft, hard, entries, snapshot, committed, tuple(raft.messages), tuple(raft.read_states), must_sync))
+        self.accept(committed)
+        return ready
+
+    def advance(self):
+        """Report that the last Ready is handled."""
+        steps, self.on_advance = self.on_advance, []
+        for message in steps:
+            self.step_local(message)
+
+    cdef bint soft_state_changed(self) except -1:
+        return self.role != self.raft.role or self.lead != self.raft.lead
+
+    cdef bint hard_state_changed(self) except -1:
+        return self.commit != self.raft.log.committed or self.term != self.raft.term or self.vote != self.raft.vote
+
+    cdef int remember_state(self) except -1:
+        self.lead = self.raft.lead
+        self.role = self.raft.role
+        self.term = self.raft.term
+        self.vote = self.raft.vote
+        self.commit = self.raft.log.committed
+        return 0
+
+    cdef int accept(self, tuple committed) except -1:
+        cdef Raft raft = self.raft
+        self.remember_state()
+        raft.messages = []
+        raft.after_append = []
+        raft.read_states = []
+        raft.log.accept_unstable()
+        if committed:
+            raft.log.accept_applying(index_of(committed[len(committed) - 1]), total_size(committed), not self.is_async)
+        return 0
+
+    cdef int queue_responses(self, object snapshot, tuple committed) except -1:
+        # With synchronous writes: responses to others go into the Ready, and those to this member wait for advance().
+        assert not self.on_advance, "ready() before advance()"
+        for message in self.raft.after_append:
+            if message.to == self.raft.id:
+                self.on_advance.append(message)
+            else:
+                self.raft.messages.append(message)
+        self.on_advance.extend(self.write_responses(snapshot))
+        if committed:
+            self.on_advance.append(self.apply_response(committed))
+        return 0
+
+    cdef int queue_storage_messages(self, tuple entries, object hard, object snapshot, tuple committed) except -1:
+        # With asynchronous writes: the storage threads send the responses when they are done.
+        cdef Raft raft = self.raft
+        if entries or hard is not None or snapshot is not None or raft.after_append:
+            responses = tuple(raft.after_append) + self.write_responses(snapshot)
+            write = Message(messages.STORAGE_APPEND, APPEND_THREAD, raft.id, entries=entries, snapshot=snapshot, responses=responses)
+            if hard is not None:
+                write = write._replace(term=hard.term, vote=hard.vote, commit=hard.commit)
+            raft.messages.append(write)
+        if committed:
+            responses = (self.apply_response(committed),)
+            raft.messages.append(Message(messages.STORAGE_APPLY, APPLY_THREAD, raft.id, entries=committed, responses=responses))
+        return 0
+
+    cpdef tuple write_responses(self, object snapshot):
+        """Return the message, if one is needed, that reports the unstable log as durable. Its term makes a late one harmless."""
+        cdef RaftLog log = self.raft.log
+        cdef int64_t index = 0, log_term = 0
+        if log.unstable_entries:
+            index = log.last()
+            log_term = log.term(index)
+        elif snapshot is None:
+            return ()
+        response = new_message(STORAGE_APPEND_RESPONSE, self.raft.id, APPEND_THREAD, self.raft.term, log_term, index, (), 0, None)
+        return (response if snapshot is None else response._replace(snapshot=snapshot),)
+
+    cdef object apply_response(self, tuple committed):
+        return new_message(STORAGE_APPLY_RESPONSE, self.raft.id, APPLY_THREAD, 0, 0, 0, committed, 0, None)

@@ -1,0 +1,6 @@
+from kubesim._core.raft.fields cimport Incoming
+from kubesim._core.raft.state cimport Raft
+
+
+cdef int tick(Raft raft) except -1
+cdef int step(Raft raft, Incoming message) except -1

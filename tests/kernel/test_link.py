@@ -1,0 +1,42 @@
+"""The compiled link against its reference implementation."""
+
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from kubesim._core.kernel.link import Link, NetworkCounts
+from kubesim.kernel import Kernel, LinkProfile
+from tests.kernel.reference_link import ReferenceLink
+
+TIMES = st.sampled_from((0, 1, 7, 50))
+CHANCES = st.sampled_from((0.0, 0.0, 0.3))
+PROFILES = st.builds(LinkProfile, TIMES, TIMES, CHANCES, CHANCES, CHANCES, TIMES, st.booleans())
+CHANGES = st.tuples(st.sampled_from(("can_send", "can_deliver")), st.booleans()) | st.tuples(st.just("profile"), PROFILES)
+
+
+def deliveries(is_compiled, profile, steps):
+    kernel, log = Kernel(seed=1), []
+
+    def receive(source, message):
+        log.append((kernel.now_ns, source, message))
+
+    stream = kernel.rng("link")
+    if is_compiled:
+        link = Link(kernel, stream, NetworkCounts(0, 0, 0, 0), "a", receive, profile)
+    else:
+        link = ReferenceLink(kernel, stream, "a", receive, profile)
+    for number, step in enumerate(steps):
+        if isinstance(step, tuple):
+            setattr(link, *step)
+        else:
+            link.send(number)
+            kernel.run_due(kernel.now_ns + step)
+            log.append(kernel.quiet)
+    kernel.drain()
+    assert not is_compiled or link.in_flight == 0
+    return log, stream.u64()
+
+
+@settings(max_examples=100)
+@given(PROFILES, st.lists(st.one_of(TIMES, TIMES, CHANGES), min_size=5, max_size=40))
+def test_the_compiled_link_delivers_what_the_reference_does(profile, steps):
+    assert deliveries(True, profile, steps) == deliveries(False, profile, steps)
