@@ -98,8 +98,7 @@ class Pipeline:
 
     def _prepare(self, resource: Resource, request: Request, obj: Object, old: Object | None) -> Object:
         """Set defaults and managed fields."""
-        # A status update that shares the stored spec is the stored, already defaulted object with a new status.
-        if old is None or request.subresource != "status" or request.verb == "patch" or obj.get("spec") is not old.get("spec"):
+        if old is None or request.subresource != "status" or is_from_client(request, obj, old):
             obj = resource.kind.default(obj)
         is_tracked = "managedFields" in obj["metadata"]
         if old is None:
@@ -192,6 +191,11 @@ class Pipeline:
             return None
         is_admitted = self.admission.known(EVENTS, event["metadata"]["namespace"], event) is event
         return size_limits(event) if is_admitted and not self.storage.registry.resource(EVENTS).kind.validate(event) else None
+
+
+def is_from_client(request: Request, new: Object, old: Object) -> bool:
+    """Whether a status write may be incomplete. A simulated component sends the stored object, sharing its spec, with a valid status."""
+    return request.verb == "patch" or new.get("spec") is not old.get("spec") or "userInfo" in request.options
 
 
 def with_version_of(obj: Object, old: Object) -> Object:

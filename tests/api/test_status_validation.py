@@ -61,7 +61,7 @@ ROWS: list[tuple[str, Object, Object, list[str]]] = [
         {"podIPs": [{"ip": "10.0.0.1"}, {"ip": "10.0.0.2"}]},
         ['podIPs: Invalid value: [{"IP":"10.0.0.1"},{"IP":"10.0.0.2"}]: may specify no more than one IP for each IP family'],
     ),
-    ("pods", {}, {"hostIPs": [{"ip": "10.0.0.256"}]}, [f"hostIPs[0]: Invalid value: \"10.0.0.256\": {ADDRESS}"]),
+    ("pods", {}, {"hostIP": "10.0.0.256", "hostIPs": [{"ip": "10.0.0.256"}]}, [f"hostIPs[0]: Invalid value: \"10.0.0.256\": {ADDRESS}"]),
     ("pods", ENDED, RUNNING, []),
     (
         "nodes",
@@ -75,8 +75,8 @@ ROWS: list[tuple[str, Object, Object, list[str]]] = [
         {"conditions": [{"type": "A", "status": "X"}, {"type": "A", "status": "True", "reason": "R", "lastTransitionTime": "t"}]},
         [
             'conditions[0].status: Unsupported value: "X": supported values: "False", "True", "Unknown"',
-            "conditions[0].lastTransitionTime: Required value: must be set",
-            "conditions[0].reason: Required value: must be set",
+            "conditions[0].lastTransitionTime: Required value",
+            "conditions[0].reason: Required value",
             'conditions[1].type: Duplicate value: "A"',
         ],
     ),

@@ -16,6 +16,7 @@ from kubesim.api.kinds.parts.shape import change, changed_spec, fill, get_in, ke
 from kubesim.types import Object
 
 GROUP_PRIORITY_MAX, VERSION_PRIORITY_MAX = 20000, 1000
+CONDITION_STATES = ("True", "False", "Unknown")
 LOCAL = {"type": "Available", "status": "True", "reason": "Local", "message": "Local APIServices are always available"}
 
 
@@ -76,6 +77,15 @@ def _available_cell(service: Object, now_ns: int) -> str:
     return status if status == "True" else f"{status} ({condition.get('reason', '')})"
 
 
+def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
+    states = [condition.get("status", "") for condition in get_in(new, "status", "conditions") or ()]
+    return metadata_update_errors(new, old) + [
+        field.not_supported(f"status.conditions[{index}].status", state, CONDITION_STATES)
+        for index, state in enumerate(states)
+        if state not in CONDITION_STATES
+    ]
+
+
 KIND = Kind(
     update_order="mMS",
     group="apiregistration.k8s.io",
@@ -92,7 +102,7 @@ KIND = Kind(
     prepare_status=keep_all_but_status,
     validate=_validate,
     validate_update=metadata_update_errors,
-    validate_status=metadata_update_errors,
+    validate_status=_validate_status,
     columns=(NAME, Column("Service", "string", _service_cell), Column("Available", "string", _available_cell), AGE),
     has_generation=False,
     allow_unconditional_update=False,

@@ -63,6 +63,7 @@ class Kind:
     validate_create: Callable[[Object], Sequence[FieldError]] | None = None  # beside ``validate``, for a new object only
     validate_update: Callable[[Object, Object], Sequence[FieldError]] = _no_errors
     validate_status: Callable[[Object, Object], Sequence[FieldError]] = _no_errors
+    validate_client_status: Callable[[Object, Object], Sequence[FieldError]] = _no_errors  # checks that simulated components skip
     columns: tuple[Column, ...] = ()
     row_order: Callable[[Object], Any] | None = None  # the key by which a table sorts its rows, if not as the list has them
     field_annotations: tuple[str, ...] = ()  # that are fields of the internal type: answers made of it do not show them

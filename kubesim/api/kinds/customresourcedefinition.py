@@ -60,6 +60,14 @@ def _prepare_update(new: Object, old: Object) -> Object:
     return {**new, "status": {**status, "storedVersions": stored}}
 
 
+def _prepare_status(new: Object, old: Object) -> Object:
+    """Without stored versions, the storage version is the only one."""
+    status = new.get("status") or {}
+    if not status.get("storedVersions"):
+        new = {**new, "status": {**status, "storedVersions": _prepare_create(old)["status"]["storedVersions"]}}
+    return keep_all_but_status(new, old)
+
+
 def prepare_delete(definition: Object, now: str) -> Object:
     """What a first delete makes of a definition: it is marked and waits until its objects are gone."""
     metadata = {**definition["metadata"], "deletionTimestamp": now, "resourceVersion": ""}
@@ -237,22 +245,22 @@ def _versions_error(versions: list[Object], why: str) -> FieldError:
     return FieldError("spec.versions", "FieldValueInvalid", f"Invalid value: {orjson.dumps(shown).decode()}: {why}")
 
 
-def _name_errors(given: Object) -> Iterator[FieldError]:
+def _name_errors(given: Object, path: str = "spec.names") -> Iterator[FieldError]:
     check = names.check_dns_1035_label
     for key in ("plural", "singular"):
         if given.get(key) and (messages := check(given[key])):
-            yield field.invalid(f"spec.names.{key}", given[key], ",".join(messages))
+            yield field.invalid(f"{path}.{key}", given[key], ",".join(messages))
     for key in ("kind", "listKind"):
         if given.get(key) and (messages := check(given[key].lower())):
-            yield field.invalid(f"spec.names.{key}", given[key], "may have mixed case, but should otherwise match: " + ",".join(messages))
+            yield field.invalid(f"{path}.{key}", given[key], "may have mixed case, but should otherwise match: " + ",".join(messages))
     for index, short in enumerate(given.get("shortNames") or ()):
         if messages := check(short):
-            yield field.invalid(f"spec.names.shortNames[{index}]", short, ",".join(messages))
+            yield field.invalid(f"{path}.shortNames[{index}]", short, ",".join(messages))
     if given.get("kind") and given["kind"] == given.get("listKind"):
-        yield field.invalid("spec.names.listKind", given["listKind"], "kind and listKind may not be the same")
+        yield field.invalid(f"{path}.listKind", given["listKind"], "kind and listKind may not be the same")
     for index, category in enumerate(given.get("categories") or ()):
         if messages := check(category):
-            yield field.invalid(f"spec.names.categories[{index}]", category, ",".join(messages))
+            yield field.invalid(f"{path}.categories[{index}]", category, ",".join(messages))
 
 
 def _part_errors(given: Object, path: str, no_schema: str) -> Iterator[FieldError]:
@@ -339,6 +347,11 @@ def _stored_errors(spec: Object, stored: list[str] | None) -> Iterator[FieldErro
             return
 
 
+def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
+    accepted = new["status"].get("acceptedNames") or {}
+    return [*metadata_update_errors(new, old), *_name_errors(accepted, "status.acceptedNames")]
+
+
 def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
     after, before = new.get("spec") or {}, old.get("spec") or {}
     wrong = list(metadata_update_errors(new, old))
@@ -363,10 +376,10 @@ KIND = Kind(
     default=_default,
     prepare_create=_prepare_create,
     prepare_update=_prepare_update,
-    prepare_status=keep_all_but_status,
+    prepare_status=_prepare_status,
     prepare_delete=prepare_delete,
     validate=_validate,
     validate_update=_validate_update,
-    validate_status=metadata_update_errors,
+    validate_status=_validate_status,
     columns=NAME_AND_AGE,
 )

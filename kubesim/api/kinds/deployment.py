@@ -109,7 +109,7 @@ _COUNTS = (
 def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
     status = new.get("status") or {}
     wrong = metadata_update_errors(new, old)
-    wrong += status_count_errors(status, _COUNTS, ("updatedReplicas", "readyReplicas", "availableReplicas"))
+    wrong += status_count_errors(status, (*_COUNTS, "terminatingReplicas"), ("updatedReplicas", "readyReplicas", "availableReplicas"))
     return wrong + available_errors(status, "readyReplicas") + collision_errors(new, old)
 
 

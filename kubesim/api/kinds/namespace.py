@@ -10,7 +10,7 @@ from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.shape import get_in, keep_all_but_status, put
+from kubesim.api.kinds.parts.shape import get_in, keeping_phase, put
 from kubesim.types import Object
 
 FINALIZER = "kubernetes"
@@ -78,7 +78,7 @@ KIND = Kind(
     default=_default,
     prepare_create=_prepare_create,
     prepare_update=_prepare_update,
-    prepare_status=keep_all_but_status,
+    prepare_status=keeping_phase("Active"),
     validate=_validate,
     validate_create=lambda namespace: finalizer_errors(namespace, "spec.finalizers"),
     validate_update=metadata_update_errors,

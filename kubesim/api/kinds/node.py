@@ -12,7 +12,8 @@ from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.containers import canonical_amounts
 from kubesim.api.kinds.parts.metadata import metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.shape import change, fill, get_in, keep_all_but_status, keep_status
+from kubesim.api.kinds.parts.resource_validation import NOT_INTEGER, amount_errors
+from kubesim.api.kinds.parts.shape import change, fill, get_in, keep_all_but_status, keep_status, without
 from kubesim.api.kinds.parts.table import NONE, UNKNOWN
 from kubesim.api.memo import IdentityMemo
 from kubesim.types import Object
@@ -59,9 +60,9 @@ def _default_status(status: Object) -> Object:
 
 
 def _prepare_status(new: Object, old: Object) -> Object:
-    """Allocatable is defaulted from what a status write says, whatever it says of the rest."""
+    """Allocatable defaults to the new capacity. ``config`` belongs to a removed feature, and is dropped."""
     status = new.get("status")
-    return keep_all_but_status({**new, "status": _default_status(status)} if status else new, old)
+    return keep_all_but_status({**new, "status": without(_default_status(status), "config")} if status else new, old)
 
 
 def _validate(node: Object) -> Sequence[FieldError]:
@@ -144,6 +145,16 @@ def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
     return wrong + _status_errors(new) + _repeated_address_errors((new.get("status") or {}).get("addresses") or ())
 
 
+def _fraction_errors(new: Object, old: Object) -> list[FieldError]:
+    """Fractions of Pods and of extended resources."""
+    wrong: list[FieldError] = []
+    for which in ("capacity", "allocatable"):
+        for name, amount in (get_in(new, "status", which) or {}).items():
+            if amount != get_in(old, "status", which, name):
+                wrong += [error for error in amount_errors(name, amount, f"status.{which}.{name}") if error.message.endswith(NOT_INTEGER)]
+    return wrong
+
+
 def _repeated_address_errors(addresses: Sequence[Object]) -> list[FieldError]:
     return [
         field.duplicate(f"status.addresses[{index}]", {"Type": address.get("type", ""), "Address": address.get("address", "")})
@@ -206,6 +217,7 @@ KIND = Kind(
     validate=_validate,
     validate_update=_validate_update,
     validate_status=_validate_status,
+    validate_client_status=_fraction_errors,
     columns=(
         NAME,
         Column("Status", "string", _status_cell),

@@ -14,7 +14,7 @@ from kubesim.api.kinds.parts.columns import AGE, NAME
 from kubesim.api.kinds.parts.containers import canonical_amounts
 from kubesim.api.kinds.parts.metadata import IMMUTABLE, immutable_errors, metadata_errors, metadata_update_errors
 from kubesim.api.kinds.parts.placement_validation import node_selector_errors
-from kubesim.api.kinds.parts.shape import change, changed_spec, fill, get_in, keep_all_but_status, keep_status
+from kubesim.api.kinds.parts.shape import change, changed_spec, fill, get_in, keep_status, keeping_phase
 from kubesim.api.kinds.parts.volume_sources import sources_errors
 from kubesim.types import Object
 
@@ -110,7 +110,7 @@ def _validate_update(new: Object, old: Object) -> Sequence[FieldError]:
 
 def _prepare_status(new: Object, old: Object) -> Object:
     """The time of the last phase moves with the phase; who writes the phase may leave it out."""
-    kept = keep_all_but_status(new, old)
+    kept = keeping_phase("Pending")(new, old)
     status, before = kept.get("status") or {}, old.get("status") or {}
     if status.get("phase") == before.get("phase") and "lastPhaseTransitionTime" not in status and "lastPhaseTransitionTime" in before:
         return {**kept, "status": {**status, "lastPhaseTransitionTime": before["lastPhaseTransitionTime"]}}

@@ -2,18 +2,23 @@
 
 from collections.abc import Sequence
 
-from kubesim.api import field, quantity
+from kubesim.api import field, names, quantity
 from kubesim.api.errors import FieldError
 from kubesim.api.go_dump import CLAIM_SPEC, diff
 from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.cells import at
+from kubesim.api.kinds.parts.checks import text_errors
 from kubesim.api.kinds.parts.claim import claim_spec_errors, class_cell, default_claim, modes_text
 from kubesim.api.kinds.parts.columns import AGE, NAME
+from kubesim.api.kinds.parts.containers import canonical_amounts
 from kubesim.api.kinds.parts.metadata import immutable_errors, metadata_errors, metadata_update_errors
-from kubesim.api.kinds.parts.shape import get_in, keep_all_but_status, keep_status, without
+from kubesim.api.kinds.parts.shape import change, get_in, keep_status, keeping_phase, without
 from kubesim.types import Object
 
 _SOURCES = (("", "PersistentVolumeClaim"), ("snapshot.storage.k8s.io", "VolumeSnapshot"))
+_RESIZE_STATES = (
+    "ControllerResizeInProgress", "ControllerResizeInfeasible", "NodeResizeInProgress", "NodeResizeInfeasible", "NodeResizePending",
+)  # fmt: skip
 _FORBIDDEN = "spec is immutable after creation except resources.requests and volumeAttributesClassName for bound claims"
 
 
@@ -23,6 +28,14 @@ def _prepare_create(claim: Object) -> Object:
 
 def _prepare_update(new: Object, old: Object) -> Object:
     return keep_status(_with_both_sources(new, old.get("spec") or {}), old)
+
+
+def _prepare_status(new: Object, old: Object) -> Object:
+    return change(keeping_phase("Pending")(new, old), "status", _with_canonical_amounts)
+
+
+def _with_canonical_amounts(status: Object) -> Object:
+    return change(change(status, "capacity", canonical_amounts), "allocatedResources", canonical_amounts)
 
 
 def _with_both_sources(claim: Object, before: Object) -> Object:
@@ -101,12 +114,27 @@ def _modes_cell(claim: Object, now_ns: int) -> str:
 
 
 def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
-    capacity = get_in(new, "status", "capacity") or {}
-    return metadata_update_errors(new, old) + [
-        field.invalid(f"status.capacity[{name}]", quantity.value(amount), "must be a valid resource quantity")
-        for name, amount in sorted(capacity.items())
-        if quantity.value(amount) < 0
-    ]
+    status, wrong = new.get("status") or {}, metadata_update_errors(new, old)
+    for name, amount in sorted((status.get("capacity") or {}).items()):
+        wrong += _amount_errors(amount, f"status.capacity[{name}]")
+    for name, amount in sorted((status.get("allocatedResources") or {}).items()):
+        wrong += _key_errors(name, "status.allocatedResources") or _amount_errors(amount, f"status.allocatedResources[{name}]")
+    for name, state in sorted((status.get("allocatedResourceStatuses") or {}).items()):
+        wrong += _key_errors(name, "status.allocatedResourceStatuses")
+        if state not in _RESIZE_STATES:
+            wrong.append(field.not_supported("status.allocatedResourceStatuses", name, _RESIZE_STATES))
+    return wrong
+
+
+def _amount_errors(amount: str, path: str) -> list[FieldError]:
+    value = quantity.value(amount)
+    return [field.invalid(path, value, "must be a valid resource quantity")] if value < 0 else []
+
+
+def _key_errors(name: str, path: str) -> list[FieldError]:
+    wrong = text_errors(name, path, names.check_qualified_name)
+    is_native = "/" not in name or "kubernetes.io/" in name
+    return wrong or ([field.not_supported(path, name, ("storage",))] if is_native and name != "storage" else [])
 
 
 KIND = Kind(
@@ -120,7 +148,7 @@ KIND = Kind(
     default=default_claim,
     prepare_create=_prepare_create,
     prepare_update=_prepare_update,
-    prepare_status=keep_all_but_status,
+    prepare_status=_prepare_status,
     validate=_validate,
     validate_update=_validate_update,
     validate_status=_validate_status,

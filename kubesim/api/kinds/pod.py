@@ -17,9 +17,10 @@ from kubesim.api.kinds.parts.own_fields import joined, shared_part
 from kubesim.api.kinds.parts.pod_annotations import mirror_errors, pod_annotation_errors
 from kubesim.api.kinds.parts.pod_columns import COLUMNS
 from kubesim.api.kinds.parts.pod_spec import default_pod_spec
+from kubesim.api.kinds.parts.pod_status import client_status_errors, default_status
 from kubesim.api.kinds.parts.pod_update import spec_update_errors
 from kubesim.api.kinds.parts.pod_validation import own_field_errors, pod_only_errors, pod_spec_errors
-from kubesim.api.kinds.parts.shape import get_in, keep_all_but_status, keep_status
+from kubesim.api.kinds.parts.shape import change, get_in, keep_all_but_status, keep_status
 from kubesim.api.memo import IdentityMemo
 from kubesim.types import Object
 
@@ -33,6 +34,8 @@ _GATED = {
 
 
 def _default(pod: Object) -> Object:
+    if "status" in pod:
+        pod = change(pod, "status", default_status)
     spec = pod.get("spec")
     if spec is None:
         spec = {}
@@ -56,7 +59,7 @@ def _prepare_create(pod: Object) -> Object:
 
 
 def _prepare_status(new: Object, old: Object) -> Object:
-    """Status and metadata of ``new``; the QoS class never changes by being left out, and one address is a list of one."""
+    """Status and metadata of ``new``; the QoS class never changes by being left out, and ``podIP`` is the first of ``podIPs``."""
     kept = keep_all_but_status(new, old)
     status = kept.get("status") or {}
     if "qosClass" not in status and "qosClass" in (before := old.get("status") or {}):
@@ -65,6 +68,8 @@ def _prepare_status(new: Object, old: Object) -> Object:
         addresses = status.get("podIPs")
         if not addresses or addresses[0].get("ip") != address:
             kept["status"] = {**status, "podIPs": [{"ip": address}]}
+    elif (addresses := status.get("podIPs")) and addresses[0].get("ip"):
+        kept["status"] = {**status, "podIP": addresses[0]["ip"]}
     return kept
 
 
@@ -175,6 +180,7 @@ KIND = Kind(
     validate_create=_validate_create,
     validate_update=_validate_update,
     validate_status=_validate_status,
+    validate_client_status=client_status_errors,
     columns=COLUMNS,
     selectable_fields={
         "spec.nodeName": _field("spec", "nodeName"),

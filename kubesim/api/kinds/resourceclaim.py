@@ -6,6 +6,7 @@ from kubesim.api import errors
 from kubesim.api.errors import FieldError
 from kubesim.api.kinds.contract import Column, Kind
 from kubesim.api.kinds.parts.columns import AGE, NAME
+from kubesim.api.kinds.parts.device_status import claim_status_errors
 from kubesim.api.kinds.parts.devices import SPEC, default_spec, spec_errors
 from kubesim.api.kinds.parts.go_struct import go_text
 from kubesim.api.kinds.parts.metadata import IMMUTABLE, metadata_errors, metadata_update_errors
@@ -49,6 +50,7 @@ KIND = Kind(
     validate=_validate,
     validate_update=_validate_update,
     validate_status=metadata_update_errors,
+    validate_client_status=claim_status_errors,
     columns=(NAME, Column("State", "string", _state_cell), AGE),
     has_generation=False,
 )

@@ -43,8 +43,11 @@ def _validate(policy: Object) -> Sequence[FieldError]:
 
 
 def _validate_status(new: Object, old: Object) -> Sequence[FieldError]:
-    conditions = (new.get("status") or {}).get("conditions") or ()
-    return metadata_update_errors(new, old) + condition_list_errors(conditions, "status.conditions")
+    status, wrong = new.get("status") or {}, metadata_update_errors(new, old)
+    for index, warning in enumerate((status.get("typeChecking") or {}).get("expressionWarnings") or ()):
+        path = f"status.typeChecking.expressionWarnings[{index}]"
+        wrong += [field.required(f"{path}.{name}") for name in ("warning", "fieldRef") if not warning.get(name, "").strip()]
+    return wrong + condition_list_errors(status.get("conditions") or (), "status.conditions")
 
 
 KIND = Kind(

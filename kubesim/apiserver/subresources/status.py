@@ -7,7 +7,7 @@ Upstream: the status strategies under pkg/registry/*/*/strategy.go.
 
 from kubesim.api.kinds.certificatesigningrequest import with_times
 from kubesim.api.kinds.parts.judgement import status_errors
-from kubesim.apiserver.pipeline import Pipeline
+from kubesim.apiserver.pipeline import Pipeline, is_from_client
 from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.verbs.update import refuse
@@ -15,7 +15,7 @@ from kubesim.types import Object
 
 
 def _phase_time(api: Pipeline, volume: Object, old: Object) -> Object:
-    """A PersistentVolume says since when it is in its phase."""
+    """A PersistentVolume records when it entered its phase."""
     status, before = volume.get("status") or {}, old.get("status") or {}
     since = status.get("lastPhaseTransitionTime")
     if since is not None and (status.get("phase") == before.get("phase") or since != before.get("lastPhaseTransitionTime")):
@@ -24,11 +24,11 @@ def _phase_time(api: Pipeline, volume: Object, old: Object) -> Object:
 
 
 def _condition_times(api: Pipeline, request: Object, old: Object) -> Object:
-    """A request for a certificate says since when its conditions are as they are."""
+    """A CertificateSigningRequest records when each condition changed."""
     return with_times(request, old, api.storage.now_text())
 
 
-# What a status says of the time at which it is written.
+# The timestamps that the apiserver sets in a status.
 STAMPS = {"persistentvolumes": _phase_time, "certificatesigningrequests.certificates.k8s.io": _condition_times}
 
 
@@ -37,6 +37,6 @@ def status_update(api: Pipeline, resource: Resource, request: Request, new: Obje
     kind = resource.kind
     obj = kind.prepare_status(new, old)
     obj = STAMPS[resource.name](api, obj, old) if resource.name in STAMPS else obj
-    if errors := status_errors(kind, obj, old):
+    if errors := status_errors(kind, obj, old, is_from_client(request, new, old)):
         refuse(resource, obj, errors)
     return obj

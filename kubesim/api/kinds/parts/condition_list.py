@@ -38,9 +38,9 @@ def _condition_errors(condition: Object, path: str) -> list[FieldError]:
     if generation < 0:
         wrong.append(field.invalid(f"{path}.observedGeneration", generation, "must be greater than or equal to zero"))
     if not condition.get("lastTransitionTime"):
-        wrong.append(field.required(f"{path}.lastTransitionTime", "must be set"))
+        wrong.append(field.required(f"{path}.lastTransitionTime"))
     if not reason:
-        wrong.append(field.required(f"{path}.reason", "must be set"))
+        wrong.append(field.required(f"{path}.reason"))
     elif not re.fullmatch(_REASON, reason):
         wrong.append(field.invalid(f"{path}.reason", reason, _REASON_WRONG))
     if len(reason) > REASON_SIZE_MAX:

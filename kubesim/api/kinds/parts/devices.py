@@ -49,16 +49,15 @@ def spec_errors(spec: Object, path: str) -> list[FieldError]:
     devices, at = spec.get("devices") or {}, f"{path}.devices"
     requests = devices.get("requests") or ()
     wrong = _named_errors(requests, f"{at}.requests", _request_errors, REQUESTS_MAX)
-    known = {request.get("name", "") for request in requests}
-    known |= {f"{request.get('name', '')}/{part.get('name', '')}" for request in requests for part in request.get("firstAvailable") or ()}
+    known = request_names(spec)
 
-    def reference_errors(item: Object, place: str) -> list[FieldError]:
+    def requests_errors(item: Object, place: str) -> list[FieldError]:
         chosen = item.get("requests") or ()
-        found = each_errors(chosen, f"{place}.requests", lambda name, where: _reference_errors(name, where, known))
+        found = each_errors(chosen, f"{place}.requests", lambda name, where: reference_errors(name, where, known))
         return found + repetition_errors(chosen, f"{place}.requests")
 
     def constraint_errors(constraint: Object, place: str) -> list[FieldError]:
-        found = reference_errors(constraint, place)
+        found = requests_errors(constraint, place)
         for name in ("matchAttribute", "distinctAttribute"):
             if constraint.get(name) is not None:
                 return found + full_name_errors(constraint[name], f"{place}.{name}")
@@ -69,7 +68,7 @@ def spec_errors(spec: Object, path: str) -> list[FieldError]:
     wrong += each_errors(devices.get("constraints") or (), f"{at}.constraints", constraint_errors)
     configurations = devices.get("config") or ()
     return wrong + each_errors(
-        configurations, f"{at}.config", lambda item, place: reference_errors(item, place) + configuration_errors(item, place)
+        configurations, f"{at}.config", lambda item, place: requests_errors(item, place) + configuration_errors(item, place)
     )
 
 
@@ -108,7 +107,15 @@ def _exact_errors(request: Object, path: str) -> list[FieldError]:
     return wrong + [error for index, each in enumerate(tolerations) for error in toleration_errors(each, f"{path}.tolerations[{index}]")]
 
 
-def _reference_errors(name: str, path: str, known: set[str]) -> list[FieldError]:
+def request_names(spec: Object) -> set[str]:
+    """The names of a claim's requests, and ``request/subrequest`` for their alternatives."""
+    requests = (spec.get("devices") or {}).get("requests") or ()
+    parts = {f"{request.get('name', '')}/{part.get('name', '')}" for request in requests for part in request.get("firstAvailable") or ()}
+    return {request.get("name", "") for request in requests} | parts
+
+
+def reference_errors(name: str, path: str, known: set[str]) -> list[FieldError]:
+    """Errors of a reference to one of the ``known`` requests."""
     parts = name.split("/")
     wrong = [error for part in parts for error in required_text_errors(part, path, names.check_dns_label)] if len(parts) <= 2 else []
     if name not in known:

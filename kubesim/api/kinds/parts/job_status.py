@@ -101,7 +101,7 @@ def _end_errors(now: set[str], was: set[str], after: Object, before: Object) -> 
             yield field.invalid("status.uncountedTerminatedPods", uncounted, detail)
         if after.get("terminating") and (ends or changed("terminating")):
             yield field.invalid("status.terminating", after["terminating"], "terminating>0 is invalid for finished job")
-    if (after.get("ready") or 0) > (after.get("active") or 0) and (changed("ready") or changed("active")):
+    if after.get("ready") is not None and after["ready"] > (after.get("active") or 0) and (changed("ready") or changed("active")):
         yield field.invalid("status.ready", after["ready"], "cannot set more ready pods than active")
 
 

@@ -57,9 +57,11 @@ def with_empty(obj: Any, decoded: Any) -> Any:
     return obj
 
 
-def status_errors(kind: Kind, new: Object, old: Object) -> Sequence[FieldError]:
+def status_errors(kind: Kind, new: Object, old: Object, is_from_client: bool = True) -> Sequence[FieldError]:
     """Errors of a change of an object through its status."""
     errors = kind.validate_status(new, old)
+    if is_from_client:
+        errors = [*errors, *kind.validate_client_status(new, old)]
     return [*common_errors(kind, new, old), *errors] if errors else ()
 
 

@@ -168,4 +168,4 @@ def is_quota_resource(name: str) -> bool:
     if name.startswith("count/"):
         return True
     bare = name.partition(".")[2] if name.startswith(("requests.", "limits.")) else name
-    return name in _COUNTED or name in _STANDARD or bare.startswith("hugepages-")
+    return (name in _STANDARD and name != "storage") or bare.startswith("hugepages-")

@@ -102,6 +102,16 @@ def keep_all_but_bare_status(new: Object, old: Object) -> Object:
     return keep_all_but_status({**new, "metadata": metadata}, old)
 
 
+def keeping_phase(phase: str) -> Callable[[Object, Object], Object]:
+    """``keep_all_but_status`` for a kind whose status has a default phase."""
+
+    def prepare(new: Object, old: Object) -> Object:
+        status = new.get("status") or {}
+        return keep_all_but_status(new if status.get("phase") else {**new, "status": {**status, "phase": phase}}, old)
+
+    return prepare
+
+
 def empty_status(obj: Object) -> Object:
     """The object with ``status: {}``, as a workload is born."""
     return obj if obj.get("status") == {} else {**obj, "status": {}}

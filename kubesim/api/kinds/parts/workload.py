@@ -108,7 +108,8 @@ _NOT_MORE_THAN_REPLICAS = "cannot be greater than status.replicas"
 def replica_status_errors(status: Object) -> list[FieldError]:
     """Errors of a ReplicaSet's status: no count negative, none above the replicas (ValidateReplicaSetStatus)."""
     bounded = ("fullyLabeledReplicas", "readyReplicas", "availableReplicas")
-    return status_count_errors(status, ("replicas", *bounded, "observedGeneration"), bounded) + available_errors(status, "readyReplicas")
+    counts = ("replicas", *bounded, "observedGeneration", "terminatingReplicas")
+    return status_count_errors(status, counts, bounded) + available_errors(status, "readyReplicas")
 
 
 def status_count_errors(status: Object, counts: Sequence[str], bounded: Sequence[str]) -> list[FieldError]:
