@@ -255,3 +255,14 @@ def test_what_a_custom_resource_does_not_know(namesakes, method: str, path: str,
 def test_a_custom_resource_with_parts_of_other_types(namesakes, part: Object, status: int, message: str) -> None:
     answer = namesakes.ask("POST", lions("v1"), {**lion("v1"), **part})
     assert (answer.status, answer.json["message"][-len(message) :]) == (status, message)
+
+
+def test_an_edit_of_the_webhook_takes_effect(zoo) -> None:
+    assert zoo.ask("POST", lions("v1"), lion("v1", first="a", last="b")).status == 201
+    path = f"{DEFINITIONS}/lions.zoo.example"
+    edit = {"spec": {"conversion": {"webhook": {"clientConfig": {"url": "https://moved.example/"}}}}}
+    assert zoo.ask("PATCH", path, edit, headers={"content-type": "application/merge-patch+json"}).status == 200
+    zoo.kernel.run_due(zoo.kernel.now_ns + MINUTE)
+    assert "moved.example" in zoo.ask("GET", lions("v2")).json["message"]
+    zoo.server.outside.register("https://moved.example/", convert)
+    assert zoo.ask("GET", lions("v2")).json["items"][0]["spec"] == {"full": "a b"}

@@ -29,22 +29,22 @@ class CustomRoutes:
     def __init__(self, routes: Routes, resources: CustomResources) -> None:
         self._routes = routes
         self._resources = resources
-        self._added: dict[tuple[str, str, str], Object] = {}
+        self._added: dict[tuple[str, str, str], tuple[Object, Object]] = {}  # the row of each route, and its definition's spec
         resources.observers.append(self.refresh)
         self.refresh()
 
     def refresh(self) -> None:
         """Add and remove routes and groups. O(definitions)."""
-        wanted: dict[tuple[str, str, str], Object] = {}
+        wanted: dict[tuple[str, str, str], tuple[Object, Object]] = {}
         for definition in self._resources.served.values():
             for version in served_versions(definition):
                 row = row_of(definition, version)
-                wanted[row["group"], row["version"], row["plural"]] = row
-        for key, row in self._added.items():
-            if wanted.get(key) != row:
+                wanted[row["group"], row["version"], row["plural"]] = row, definition["spec"]
+        for key, source in self._added.items():
+            if wanted.get(key) != source:
                 self._routes.remove(*key)
-        for key, row in wanted.items():
-            if self._added.get(key) != row:
+        for key, (row, spec) in wanted.items():
+            if self._added.get(key) != (row, spec):
                 self._routes.add(route_of(row)._replace(view=_view_of(self._resources, row)))
         self._added = wanted
 
