@@ -18,11 +18,12 @@ BOOLEAN = "[true|false]"
 Command = Callable[..., Any]
 
 
-def _flag(name: str, metavar: str, help_text: str) -> Callable[[Command], Command]:
+def _flag(name: str, metavar: str, help_text: str, *aliases: str) -> Callable[[Command], Command]:
     default = getattr(DEFAULTS, name.replace("-", "_"))
     more: dict[str, Any] = {"is_flag": False, "flag_value": "true"} if metavar == BOOLEAN else {}
     shown = default != ""
-    return click.option(f"--{name}", type=type(default), default=default, show_default=shown, metavar=metavar, help=help_text, **more)
+    names = (f"--{name}", *aliases)
+    return click.option(*names, type=type(default), default=default, show_default=shown, metavar=metavar, help=help_text, **more)
 
 
 @click.command("serve", context_settings={"help_option_names": ["-h", "--help"]})
@@ -36,7 +37,7 @@ def _flag(name: str, metavar: str, help_text: str) -> Callable[[Command], Comman
 @_flag("time", "real|stepped", "With stepped, the clock moves only on POST /kubesim/advance.")
 @_flag("time-scale", "FACTOR", "Virtual seconds per real second.")
 @_flag("bind-address", "ADDRESS", "Address to listen on.")
-@_flag("port", "PORT", "HTTPS port; 0 picks a free one.")
+@_flag("port", "PORT", "HTTPS port; 0 picks a free one.", "--secure-port")
 @_flag("kubeconfig", "FILE", "Add the context 'kubesim' to this file and make it current. Default: a new file, printed at startup.")
 @_flag("data-dir", "DIR", "Store the cluster here, so that it survives a restart. Default: memory only.")
 @_flag("components", "LIST", "Components to simulate. Leave one out to run the real one.")
@@ -56,6 +57,13 @@ def _flag(name: str, metavar: str, help_text: str) -> Callable[[Command], Comman
 @_flag("advertise-address", "ADDRESS", "Address published in discovery and in the endpoints of the Service 'kubernetes'.")
 @_flag("advertise-port", "PORT", "Port published with --advertise-address.")
 @_flag("service-account-issuer", "URL", "Issuer and default audience of ServiceAccount tokens.")
+@_flag("service-account-signing-key-file", "FILE", "RSA or ECDSA key that signs ServiceAccount tokens. Default: sa.key in --cert-dir.")
+@click.option("--service-account-key-file", metavar="FILE", multiple=True, help="Also accept tokens signed with these keys.")
+@_flag("feature-gates", "LIST", "Accepted as by kube-apiserver. No gate can be changed, so each entry gets a warning.")
+@_flag("runtime-config", "LIST", "Accepted as by kube-apiserver. An entry that differs from the served APIs gets a warning.")
+@_flag("v", "N", "Accepted as by kube-apiserver, without effect.")
+@click.option("--unsupported", multiple=True, hidden=True)
+@click.option("--warn-clients", is_flag=True, hidden=True)
 @_flag("etcd-servers", "LIST", "Store the cluster in an external etcd, for example http://127.0.0.1:2379.")
 @_flag("etcd-cafile", "FILE", "CA certificate to verify etcd with.")
 @_flag("etcd-certfile", "FILE", "Client certificate for etcd.")

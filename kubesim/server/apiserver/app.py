@@ -85,6 +85,7 @@ class App:
         self.on_response: Callable[[Attempt, ApiError | None], object] = lambda attempt, error: None  # only while faults are armed
         self.control: Control | None = None
         self.audit: Audit | None = None
+        self.startup_warnings: list[str] = []  # for the first request of a resource
         self.is_stopping = False
         self.is_handling = False  # a request that can wait for a webhook without blocking the loop
 
@@ -294,6 +295,8 @@ class App:
         if form is None:
             raise media.not_acceptable()
         call.form = form
+        while self.startup_warnings:
+            call.warn(self.startup_warnings.pop(0))
         deprecation = call.route.row.get("deprecation") or DEPRECATED.get((target.group, target.version, target.resource))
         if deprecation is not None:
             call.warn(deprecation)
@@ -528,6 +531,8 @@ class App:
                     data = stream.bookmark()
                 else:
                     continue
+                if self._is_redefined(call):
+                    break
                 if data and not gone.done():
                     await self._send_events(data, send)
             if not gone.done():
@@ -538,6 +543,14 @@ class App:
             self.streams.pop(stream, None)
             stream.close()
             gone.cancel()
+
+    def _is_redefined(self, call: Call) -> bool:
+        """Whether a watch converts by a definition that has changed since. It ends, as upstream, and the client resumes it."""
+        route = call.route
+        if route.view is None or "definition" not in route.row:
+            return False
+        current = self.routes.find(route.group, route.version, route.plural)
+        return current is not None and current.view is not route.view
 
     async def _until_gone(self, receive: Receive, stream: Stream) -> None:
         await _until_gone(receive)

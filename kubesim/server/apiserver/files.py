@@ -8,6 +8,7 @@ from pathlib import Path
 
 from kubesim.api.files import read_text
 from kubesim.server.apiserver.auth import certificates, kubeconfig
+from kubesim.server.apiserver.auth.token_keys import TokenKeys, read_private_key, read_public_keys
 from kubesim.server.apiserver.flags import Flags
 from kubesim.server.apiserver.storage.journal import BadJournal, Journal
 
@@ -48,6 +49,17 @@ class ServerFiles:
         if flags.client_ca_file:
             with file_errors("--client-ca-file"):
                 self._trust(read_text(flags.client_ca_file))
+        self.token_keys = self._token_keys(flags)
+
+    def _token_keys(self, flags: Flags) -> TokenKeys:
+        with file_errors("--service-account-key-file"):
+            accepted = tuple(key for path in flags.service_account_key_file for key in read_public_keys(Path(path)))
+        if not flags.service_account_signing_key_file:
+            return TokenKeys(self.certificates.file("sa.key"), accepted)
+        keys = TokenKeys(accepted=accepted)
+        with file_errors("--service-account-signing-key-file"):
+            keys.signing = read_private_key(Path(flags.service_account_signing_key_file))
+        return keys
 
     def _trust(self, authorities: str) -> None:
         self.context.load_verify_locations(cadata=authorities.encode("ascii", "ignore").decode())

@@ -8,6 +8,7 @@ from typing import Any
 from kubesim.apiserver.admission import IMPLEMENTED, serve_profile
 from kubesim.controllers import all_controllers
 from kubesim.kernel.time import MINUTE, SECOND, read_duration
+from kubesim.server.apiserver.api_switches import gate_warnings, runtime_warnings, switches
 from kubesim.server.apiserver.outbound.dialer import is_loopback
 from kubesim.server.etcd.client import BadEndpoint, Endpoint, read_endpoints
 
@@ -31,12 +32,12 @@ ADMISSION_PLUGINS = """
 
 
 class BadFlags(Exception):
-    """Flags that cannot be; the message names flag, value and expectation."""
+    """Invalid flags. The message names the flag, its value and what is expected."""
 
 
 @dataclass(slots=True)
 class Flags:
-    """What a server is to be like."""
+    """The configuration of a server."""
 
     nodes: str = "10"
     time: str = "real"
@@ -74,9 +75,16 @@ class Flags:
     recursive: bool = False
     dumps: tuple[str, ...] = ()
     cluster: Mapping[str, Any] = field(default_factory=dict)  # further arguments of Cluster
+    service_account_signing_key_file: str = ""
+    service_account_key_file: tuple[str, ...] = ()
+    feature_gates: str = ""
+    runtime_config: str = ""
+    v: int = 0
+    unsupported: tuple[str, ...] = ()  # flags of kube-apiserver that its stand-in was given
+    warn_clients: bool = False  # also send the warnings as Warning headers, because envtest hides the server's output
 
     def check(self) -> None:
-        """Raise BadFlags for the first flag that cannot be."""
+        """Raise BadFlags for the first invalid flag."""
         if self.time not in TIMES:
             raise BadFlags(f"--time is {self.time!r}; expected one of {', '.join(TIMES)}")
         if not 0 < self.time_scale <= TIME_SCALE_MAX:
@@ -93,6 +101,7 @@ class Flags:
         self.allows_privileged()
         self._check_addresses()
         self._check_names()
+        self._check_switches()
         modes = self.authorization_mode.split(",")
         unknown = [mode for mode in modes if mode not in AUTHORIZATION_MODES]
         if unknown:
@@ -124,6 +133,19 @@ class Flags:
             if name[0] == "-" and name[1:] not in _controller_names():
                 yield f"--controllers {name} has no effect; the controllers are {', '.join(_controller_names())}"
         yield from self._plugin_warnings()
+        yield from gate_warnings(self.feature_gates)
+        yield from runtime_warnings(self.runtime_config)
+        if self.v:
+            yield "--v has no effect; for a log of the requests, use --audit-log-path"
+        for flag in self.unsupported:
+            yield f"{flag} has no effect, because kubesim does not implement it"
+
+    def _check_switches(self) -> None:
+        for flag, text in (("--feature-gates", self.feature_gates), ("--runtime-config", self.runtime_config)):
+            try:
+                switches(text)
+            except ValueError as error:
+                raise BadFlags(f"{flag} {error}") from None
 
     def _plugin_warnings(self) -> Iterator[str]:
         for name in _names(self.enable_admission_plugins):

@@ -165,7 +165,7 @@ class Process:
         server = await self._start_apiserver(kernel, etcd, loop, kinds)
         modes = flags.authorization_mode.split(",")
         authorizer = AlwaysAllow() if "AlwaysAllow" in modes else Rbac(server) if "RBAC" in modes else AlwaysDeny(server)
-        self._issuer = Issuer(server, flags.service_account_issuer, self.certificates.file("sa.key"))
+        self._issuer = Issuer(server, flags.service_account_issuer, self._files.token_keys)
         kubelets = self._start_components(config, etcd, server, authorizer)
         has_storage = any(item.object.get("kind") == "StorageClass" for item in manifest.items)
         has_storage |= snapshot is not None and not snapshot.lacks("StorageClass")
@@ -303,6 +303,7 @@ class Process:
         app = self.app = App(server, self.guest.wake, routes, authenticator, authorizer)
         app.journal = self._files.journal
         app.remote = self._remote
+        app.startup_warnings = [f"kubesim: {each}" for each in flags.warnings()] if flags.warn_clients else []
         if policy is not None and flags.audit_log_path:
             try:
                 app.audit = Audit(policy, flags.audit_log_path, lambda: server.kernel.now_ns, kernel.rng("kube-apiserver/audit").uuid)

@@ -1,28 +1,23 @@
-"""Tokens of service accounts: signed by the server, good while the account and what the token is bound to are there.
+"""ServiceAccount tokens: JSON Web Tokens that are valid while the account and the object that they are bound to exist.
 
-JSON web tokens, RS256. A token that was good is good for ten more seconds, as upstream's cache has it. Upstream:
+A successful check is cached for ten seconds, as upstream does. Upstream:
 pkg/serviceaccount/{jwt,claims}.go.
 """
 
-import hashlib
 from base64 import b64decode
-from pathlib import Path
+from contextlib import suppress
 from typing import Any
 
 import jwt
-from cryptography.hazmat.primitives import serialization
-from cryptography.hazmat.primitives.asymmetric import rsa
-from jwt.utils import base64url_encode, to_base64url_uint
 
 from kubesim.api.errors import ApiError, conflict
 from kubesim.apiserver.server import ApiServer
 from kubesim.controllers.service_account_tokens import LEGACY_ISSUER
 from kubesim.kernel.time import SECOND, parse_time
-from kubesim.server.apiserver.auth.certificates import write_private
+from kubesim.server.apiserver.auth.token_keys import TokenKeys, algorithm, web_key
 from kubesim.server.apiserver.auth.users import CREDENTIAL, SERVICE_ACCOUNT_PREFIX, User, authenticated
 from kubesim.types import Object
 
-KEY_BITS = 2048
 REMEMBERED_NS = 10 * SECOND
 REMEMBERED_MAX = 4096
 LEEWAY_SECONDS = 60
@@ -32,35 +27,14 @@ DECODE_OPTIONS: Any = {"verify_exp": False, "verify_nbf": False, "verify_iat": F
 
 
 class Issuer:
-    """Signs and verifies. The key is made at its first use, or read from ``path`` and kept there."""
+    """Signs and verifies tokens."""
 
-    def __init__(self, server: ApiServer, url: str, path: Path | None = None) -> None:
+    def __init__(self, server: ApiServer, url: str, keys: TokenKeys | None = None) -> None:
         self.url = url
         self._server = server
-        self._path = path
-        self._private: rsa.RSAPrivateKey | None = None
+        self._keys = keys or TokenKeys()
         self._jti = server.kernel.rng("kube-apiserver/token-id")
         self._good: dict[str, tuple[int, User, tuple[str, ...]]] = {}
-
-    @property
-    def _key(self) -> rsa.RSAPrivateKey:
-        if self._private is None:
-            if self._path is not None and self._path.exists():
-                key = serialization.load_pem_private_key(self._path.read_bytes(), None)
-                if not isinstance(key, rsa.RSAPrivateKey):
-                    raise ValueError(f"{self._path}: expected an RSA key")
-                self._private = key
-            else:
-                self._private = rsa.generate_private_key(65537, KEY_BITS)
-                if self._path is not None:
-                    pem = serialization.PrivateFormat.PKCS8
-                    data = self._private.private_bytes(serialization.Encoding.PEM, pem, serialization.NoEncryption())
-                    write_private(self._path, data)
-        return self._private
-
-    def _key_id(self) -> str:
-        spki = serialization.PublicFormat.SubjectPublicKeyInfo
-        return base64url_encode(hashlib.sha256(self._key.public_key().public_bytes(serialization.Encoding.DER, spki)).digest()).decode()
 
     def sign(self, account: Object, audiences: list[str], seconds: int, bound: Object | None) -> str:
         """A token for a service account."""
@@ -88,19 +62,25 @@ class Issuer:
 
     def encode(self, claims: Object) -> str:
         """A token with these claims."""
-        return jwt.encode(claims, self._key, "RS256", headers={"kid": self._key_id(), "typ": None})
+        key_id, key = next(iter(self._keys.public.items()))
+        return jwt.encode(claims, self._keys.signing, algorithm(key), headers={"kid": key_id, "typ": None})
 
     def claims(self, token: str) -> Object | None:
         """What a token of this issuer says, or None when it is none, or its time is over. A Secret's token has no time."""
         if token.count(".") != 2:  # not worth generating the key for
             return None
-        try:
-            claims: Object = jwt.decode(token, self._key.public_key(), ["RS256"], DECODE_OPTIONS, issuer=[self.url, LEGACY_ISSUER])
-        except jwt.InvalidTokenError:
+        claims = self._decode(token)
+        if claims is None:
             return None
         if claims["iss"] == LEGACY_ISSUER:
             return self._legacy_claims(token, claims)
         return claims if claims["nbf"] - LEEWAY_SECONDS <= self._server.kernel.now_ns // SECOND <= claims["exp"] + LEEWAY_SECONDS else None
+
+    def _decode(self, token: str) -> Object | None:
+        for key in self._keys.public.values():
+            with suppress(jwt.InvalidTokenError):
+                return jwt.decode(token, key, [algorithm(key)], DECODE_OPTIONS, issuer=[self.url, LEGACY_ISSUER])
+        return None
 
     def _legacy_claims(self, token: str, claims: Object) -> Object | None:
         """The same in today's form, if the Secret still holds the token."""
@@ -177,14 +157,12 @@ class Issuer:
             "jwks_uri": f"https://{server_address}/openid/v1/jwks",
             "response_types_supported": ["id_token"],
             "subject_types_supported": ["public"],
-            "id_token_signing_alg_values_supported": ["RS256"],
+            "id_token_signing_alg_values_supported": sorted(set(map(algorithm, self._keys.public.values()))),
         }
 
     def keys(self) -> Object:
         """The public keys."""
-        numbers = self._key.public_key().public_numbers()
-        modulus, exponent = (to_base64url_uint(number).decode() for number in (numbers.n, numbers.e))
-        return {"keys": [{"use": "sig", "kty": "RSA", "kid": self._key_id(), "alg": "RS256", "n": modulus, "e": exponent}]}
+        return {"keys": [web_key(key) for key in self._keys.public.values()]}
 
 
 def _user_of(claims: Object) -> User:

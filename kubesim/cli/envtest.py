@@ -1,0 +1,73 @@
+"""``kubesim envtest``: let the envtest suites of Go operators run on kubesim. Run as a module, this is their kube-apiserver."""
+
+import sys
+from pathlib import Path
+
+import click
+
+from kubesim.cli.errors import BadInput
+from kubesim.cli.main import entry
+from kubesim.cli.reporting import print_json
+
+CLEANUP_CONTROLLERS = (
+    "garbage-collector-controller",
+    "namespace-controller",
+    "persistentvolumeclaim-protection-controller",
+    "persistentvolume-protection-controller",
+)
+
+
+@click.command()
+@click.option("--garbage-collection", is_flag=True, help="Delete the dependents of deleted objects, and finish deleting namespaces.")
+@click.option("--nodes", type=click.IntRange(min=1), metavar="N", help="Run a whole cluster of N nodes, with controllers and running Pods.")
+@click.option("--dir", "folder", type=click.Path(file_okay=False, path_type=Path), help="Where to write.  [default: in ~/.cache/kubesim]")
+@click.option("--json", "as_json", is_flag=True, help="Print the folder as JSON.")
+def envtest(garbage_collection: bool, nodes: int | None, folder: Path | None, as_json: bool) -> None:
+    """Run the envtest suite of a Go operator on kubesim.
+
+    Writes stand-ins for etcd and kube-apiserver, and prints their folder. By default only the apiserver runs, as in envtest.
+
+    \b
+    Example:
+      export KUBEBUILDER_ASSETS=$(kubesim envtest)
+      go test ./...
+    """
+    from kubesim.server.envtest.assets import write_assets
+
+    _check_server_extra()
+    arguments = ["--components=apiserver"]
+    if nodes is not None:
+        arguments = [f"--nodes={nodes}"]
+    elif garbage_collection:
+        arguments = ["--components=apiserver,controller-manager", f"--controllers={','.join(CLEANUP_CONTROLLERS)}"]
+    try:
+        written = write_assets(arguments, folder)
+    except OSError as error:
+        raise BadInput(f"{error.filename}: {error.strerror}; choose another folder with --dir") from None
+    except ValueError as error:
+        raise BadInput(str(error)) from None
+    print_json({"assets": str(written)}) if as_json else click.echo(written)
+
+
+def _check_server_extra() -> None:
+    """envtest hides the output of its programs, so a missing package has to be reported here."""
+    from importlib.util import find_spec
+
+    for package in ("uvicorn", "cryptography", "jwt"):
+        if find_spec(package) is None:
+            raise BadInput(f'kubesim envtest needs the package {package}; run pip install ".[server]" in the checkout')
+
+
+def _be_kube_apiserver() -> None:
+    """Run ``serve``. The arguments before ``--`` are its own, and those after it are kube-apiserver's."""
+    from kubesim.cli.serve import serve
+    from kubesim.server.envtest.arguments import translate
+
+    split = sys.argv.index("--")
+    known = {name for option in serve.params for name in option.opts}
+    sys.argv[1:] = ["serve", "--warn-clients", *sys.argv[1:split], *translate(sys.argv[split + 1 :], known)]
+    entry()
+
+
+if __name__ == "__main__":
+    _be_kube_apiserver()

@@ -1,0 +1,59 @@
+"""The folder for ``KUBEBUILDER_ASSETS``: shell scripts named ``etcd`` and ``kube-apiserver``, and ``kubectl`` if it is installed."""
+
+import hashlib
+import os
+import shlex
+import shutil
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+
+from kubesim.output import write_file
+
+MARK = "# Written by `kubesim envtest`."
+# envtest calls --help before each start and looks for flags in the output. The shell answers that without starting Python.
+SCRIPT = """#!/bin/sh
+{mark}
+if [ "$1" = --help ]; then echo "kubesim's stand-in for {name}"; exit 0; fi
+exec {command} "$@"
+"""
+
+
+def write_assets(serve_arguments: Sequence[str], folder: Path | None = None) -> Path:
+    """Write the scripts and return their folder, by default one in the user's cache for this Python and these arguments.
+
+    Raises:
+        OSError: The folder cannot be written.
+        ValueError: It holds real programs of these names.
+    """
+    commands = {
+        "etcd": [sys.executable, "-I", "-S", str(Path(__file__).with_name("etcd.py"))],
+        "kube-apiserver": [sys.executable, "-P", "-m", "kubesim.cli.envtest", *serve_arguments, "--"],
+    }
+    folder = (folder or _cache_folder(repr(commands))).absolute()
+    for name in commands:
+        if (folder / name).exists() and not _is_stand_in(folder / name):
+            raise ValueError(f"{folder / name} exists and is not a stand-in; expected another folder")
+    kubectl, own = shutil.which("kubectl"), folder / "kubectl"
+    if kubectl and not _is_stand_in(Path(kubectl)) and (not own.exists() or _is_stand_in(own)):
+        commands["kubectl"] = [str(Path(kubectl).absolute())]
+    folder.mkdir(parents=True, exist_ok=True)
+    for name, command in commands.items():
+        _write_script(folder / name, SCRIPT.format(mark=MARK, name=name, command=shlex.join(command)).encode())
+    return folder
+
+
+def _cache_folder(identity: str) -> Path:
+    cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
+    return cache / "kubesim" / "envtest" / hashlib.sha256(identity.encode()).hexdigest()[:12]
+
+
+def _is_stand_in(path: Path) -> bool:
+    with path.open("rb") as file:
+        return MARK.encode() in file.read(100)
+
+
+def _write_script(path: Path, content: bytes) -> None:
+    if not path.exists() or path.read_bytes() != content:  # a suite may be running from this folder
+        write_file(path, content)
+    path.chmod(0o755)
