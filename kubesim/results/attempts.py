@@ -10,9 +10,10 @@ from typing import Any, NamedTuple
 from kubesim.observe.pod_outcome import PREEMPTED
 from kubesim.observe.pod_outcome import _cause as cause
 
-__all__ = ["STATES", "TIMED_OUT", "Attempts", "State", "Status", "cause"]
+__all__ = ["STATES", "SUSPENDED", "TIMED_OUT", "Attempts", "State", "Status", "cause"]
 
 TIMED_OUT = "DeadlineExceeded"
+SUSPENDED = "Suspended"
 
 
 class State(IntEnum):
@@ -28,6 +29,7 @@ class State(IntEnum):
     DELETED = 7
     EVICTED = 8
     SCHEDULER_ERROR = 9
+    SUSPENDED = 10  # by a batch queue; its next attempt does the rest of the work
 
 
 class Status(NamedTuple):
@@ -49,6 +51,7 @@ STATES = {
     State.DELETED: Status("Running", "Deleted"),
     State.EVICTED: Status("Running", "EvictionByEvictionAPI"),
     State.SCHEDULER_ERROR: Status("Pending", "SchedulerError"),
+    State.SUSPENDED: Status("Running", SUSPENDED),
 }
 
 

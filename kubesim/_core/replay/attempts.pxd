@@ -31,7 +31,7 @@ cdef class DirectPods(Feed):
     cdef dict current   # by Pod, until they end
     cdef readonly Py_ssize_t attempt_count
     cdef int64_t[:, ::1] log_FA
-    cdef const int64_t[::1] duration_ns_J, deadline_ns_J
+    cdef const int64_t[::1] duration_ns_P, deadline_ns_P
     cdef set endless    # Pods whose duration no longer counts
     cdef int64_t latency_ns
     cdef Fifo writes    # three items each: the change, the attempt and a detail

@@ -3,7 +3,7 @@
 A write reaches the scheduler and the kubelets in a batch that leaves with the first write and takes ``latency_ns``. A kubelet starts a
 Pod at once, and reports at the end of the instant. The reference is cluster mode (tests/property/test_replay_modes.py).
 
-Dimension key: J jobs, A attempts, F fields of the log.
+Dimension key: P Pods, A attempts, F fields of the log.
 """
 
 cimport cython
@@ -70,10 +70,10 @@ cdef class Fifo:
 cdef class DirectPods(Feed):
     """The base of ``DirectPlayer``. ``watcher`` passes each write to the scheduler, which knows a Pod as ``attempt.info``."""
 
-    def __init__(self, kernel, trace, duration_ns_J, deadline_ns_J, set endless not None, int64_t latency_ns):
+    def __init__(self, kernel, trace, duration_ns_P, deadline_ns_P, set endless not None, int64_t latency_ns):
         Feed.__init__(self, kernel, trace)
         self.endless = endless
-        self.duration_ns_J, self.deadline_ns_J, self.latency_ns = integers(duration_ns_J), integers(deadline_ns_J), latency_ns
+        self.duration_ns_P, self.deadline_ns_P, self.latency_ns = integers(duration_ns_P), integers(deadline_ns_P), latency_ns
         self.log_FA = np.empty((FIELDS, trace.pod_count + 1), np.int64)
         self.attempts, self.current, self.node_numbers = [], {}, {}
         self.writes, self.reporting = Fifo(), Fifo()
@@ -224,16 +224,16 @@ cdef class DirectPods(Feed):
 
     cdef int start(self, Attempt attempt) except -1:
         """Timers are not cancelled when a Pod ends early: like a kubelet's, they keep a run from being idle."""
-        cdef Py_ssize_t job = self.job_P[attempt.pod]
+        cdef Py_ssize_t pod = attempt.pod
         cdef int64_t now_ns = self.kernel.now_ns
         if self.log_FA[ENDED_NS, attempt.number] != NEVER:
             return 0
         self.report(attempt, RUNNING)
-        if self.duration_ns_J[job] != NEVER and not (self.endless and attempt.pod in self.endless):
-            self.exits.insert(now_ns + self.duration_ns_J[job], 0, self.exit_call, (attempt, COMPLETED))
-            self.await_exit(now_ns + self.duration_ns_J[job])
-        if self.deadline_ns_J[job] != NEVER:
-            self.kernel.insert(now_ns + self.deadline_ns_J[job], PRIORITY_STANDING, self.exit_call, (attempt, TIMED_OUT))
+        if self.duration_ns_P[pod] != NEVER and not (self.endless and attempt.pod in self.endless):
+            self.exits.insert(now_ns + self.duration_ns_P[pod], 0, self.exit_call, (attempt, COMPLETED))
+            self.await_exit(now_ns + self.duration_ns_P[pod])
+        if self.deadline_ns_P[pod] != NEVER:
+            self.kernel.insert(now_ns + self.deadline_ns_P[pod], PRIORITY_STANDING, self.exit_call, (attempt, TIMED_OUT))
         return 0
 
     cdef int await_exit(self, int64_t time_ns) except -1:

@@ -3,7 +3,7 @@ from libc.stdint cimport int64_t, uint8_t
 from kubesim._core.kernel.agenda cimport Agenda
 
 cdef enum:  # kubesim.results.attempts.State
-    UNSCHEDULED, UNSCHEDULABLE, STARTING, RUNNING, COMPLETED, PREEMPTED, TIMED_OUT, DELETED, EVICTED, SCHEDULER_ERROR
+    UNSCHEDULED, UNSCHEDULABLE, STARTING, RUNNING, COMPLETED, PREEMPTED, TIMED_OUT, DELETED, EVICTED, SCHEDULER_ERROR, SUSPENDED
 
 cdef enum:
     NEVER = -1
@@ -13,7 +13,7 @@ cdef class Feed:
     cdef readonly Agenda kernel
     cdef readonly object trace
     cdef readonly int64_t origin_ns
-    cdef public object gate
+    cdef public object gate, requeue
     cdef public bint stops_when_done
     cdef readonly list on_bind, on_unschedulable, on_end, on_job_end
     cdef readonly Py_ssize_t arrived_count, ended_count  # jobs
@@ -25,8 +25,10 @@ cdef class Feed:
     cdef object arrive_call
 
     cpdef int submit(self, Py_ssize_t job) except -1
+    cpdef int release(self, Py_ssize_t pod) except -1
     cpdef int settle(self, Py_ssize_t pod, int state) except -1
     cpdef int create(self, Py_ssize_t pod) except -1
     cpdef int interrupt(self, Py_ssize_t pod, int state) except -1
     cdef int create_job(self, Py_ssize_t job) except -1
+    cdef int plan_departure(self, Py_ssize_t pod) except -1
     cdef int plan(self) except -1

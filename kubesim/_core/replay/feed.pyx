@@ -52,14 +52,28 @@ cdef class Feed:
     cpdef int submit(self, Py_ssize_t job) except -1:
         """Create the Pods of a job. Raises ValueError unless it has arrived and has no Pods."""
         cdef Py_ssize_t pod
-        cdef int64_t time_ns
         if not 0 <= job < self.arrived_count or self.live_J[job]:
             raise ValueError(f"job {job} has not arrived, or was submitted already")
         self.create_job(job)
         for pod in range(self.first_pod_J[job], self.first_pod_J[job] + self.size_J[job] * self.has_departures):
-            if self.gone_ns_P[pod] != NEVER:
-                time_ns = max(self.origin_ns + self.gone_ns_P[pod], self.kernel.now_ns + LIFE_NS_MIN)
-                self.kernel.insert(time_ns, DEPARTURE_PRIORITY, (<object> self).interrupt, (pod, DELETED))
+            self.plan_departure(pod)
+        return 0
+
+    cpdef int release(self, Py_ssize_t pod) except -1:
+        """Create one Pod of a job of independent Pods, or the whole gang of a Pod."""
+        cdef Py_ssize_t job = self.job_P[pod]
+        if self.gang_J[job]:
+            return self.submit(job)
+        if not self.live_J[job]:
+            self.live_J[job] = self.size_J[job]
+        self.create(pod)
+        return self.plan_departure(pod)
+
+    cdef int plan_departure(self, Py_ssize_t pod) except -1:
+        cdef int64_t time_ns
+        if self.has_departures and self.gone_ns_P[pod] != NEVER:
+            time_ns = max(self.origin_ns + self.gone_ns_P[pod], self.kernel.now_ns + LIFE_NS_MIN)
+            self.kernel.insert(time_ns, DEPARTURE_PRIORITY, (<object> self).interrupt, (pod, DELETED))
         return 0
 
     cdef int create_job(self, Py_ssize_t job) except -1:
@@ -76,16 +90,22 @@ cdef class Feed:
         for callback in self.on_end:
             callback(pod, state)
         if not is_final and not self.gang_J[job]:
-            return self.create(pod)
+            if self.requeue is None:
+                return self.create(pod)
+            self.requeue(pod)
+            return 0
         self.live_J[job] -= 1
         if not is_final and not self.restarts_J[job]:
             self.restarts_J[job] = True
             for other in range(self.first_pod_J[job], self.first_pod_J[job] + self.size_J[job]):
-                self.interrupt(other, PREEMPTED if state == PREEMPTED else EVICTED)
+                self.interrupt(other, state if state == PREEMPTED or state == SUSPENDED else EVICTED)
         if self.live_J[job]:
             return 0
         if self.restarts_J[job]:
-            return self.create_job(job)
+            if self.requeue is None:
+                return self.create_job(job)
+            self.requeue(self.first_pod_J[job])
+            return 0
         self.ended_count += 1
         for callback in self.on_job_end:
             callback(job)
@@ -98,7 +118,7 @@ cdef class Feed:
         raise NotImplementedError
 
     cpdef int interrupt(self, Py_ssize_t pod, int state) except -1:
-        """End a Pod now as PREEMPTED, EVICTED or DELETED; nothing happens if it does not exist."""
+        """End a Pod now as PREEMPTED, EVICTED, SUSPENDED or DELETED; nothing happens if it does not exist."""
         raise NotImplementedError
 
 

@@ -6,7 +6,7 @@ takes the assumption back and the Pod waits for its back-off. A subclass feeds t
 Upstream: pkg/scheduler (schedule_one.go, eventhandlers.go).
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 from kubesim._core.scheduler.batches import Batches
@@ -34,7 +34,8 @@ class SchedulingLoop(Batches):
     """The engine, its queue and its timers.
 
     Attributes:
-        pauses: Stop the kernel whenever a Pod has left the queue. It is then ``held`` until ``resume``.
+        pauses: Hold each Pod that leaves the queue, with its gang, until ``resume``.
+        on_hold: Called when a Pod has become ``held``. By default it stops the kernel.
     """
 
     def __init__(
@@ -63,6 +64,7 @@ class SchedulingLoop(Batches):
         self.scheduled_count = 0
         self.failed_count = 0
         self.held: QueuedPod | None = None
+        self.on_hold: Callable[[], object] = kernel.stop
 
     def begin(self) -> None:
         """Start scheduling."""
@@ -117,11 +119,11 @@ class SchedulingLoop(Batches):
 
     def _attempt(self, queued: QueuedPod, count_max: int) -> int:
         """Decide about a popped Pod, and about those that go with it; how many."""
-        if queued.info.facts.group and not queued.info.is_terminating and (missing := self._missing_count(queued.info)) > 1:
-            return self._attempt_gang(queued, missing)
         if self.pauses:
             self.held, self.is_busy = queued, True
-            self.kernel.stop()
+            self.on_hold()
+        elif missing := self._gang_size(queued.info):
+            return self._attempt_gang(queued, missing)
         elif self.config.cycle_ns:
             self.is_busy = True
             self.kernel.after(self.config.cycle_ns, self._end_cycle, queued, self._decide(queued))
@@ -132,10 +134,24 @@ class SchedulingLoop(Batches):
             self._apply(queued, self._decide(queued))
         return 1
 
-    def resume(self, node_name: str | None) -> None:
-        """Bind the held Pod to a node that can take it, or with None decide as usual, and go on."""
-        queued, self.held = self.held, None
+    def held_pods(self) -> list[PodInfo]:
+        """Return the held Pod, or all Pods of its gang that are in the queue."""
+        assert self.held is not None
+        info = self.held.info
+        if not self._gang_size(info):
+            return [info]
+        members = map(self.queue.get, self.engine.gangs.members(info.namespace, info.facts.group))
+        return [queued.info for queued in members if queued is not None]
+
+    def resume(self, node_names: Sequence[str] | None) -> None:
+        """Bind each of the ``held_pods`` to its node, which can take it, or with None decide as usual. Then go on."""
+        queued = self.held
         assert queued is not None
+        if missing := self._gang_size(queued.info):
+            self._resume_gang(queued, missing, node_names)
+            return
+        self.held = None
+        node_name = None if node_names is None else node_names[0]
         if node_name is not None and self.shortcut is not None and self.shortcut.bind_at(queued, self.engine.table.find(node_name)):
             self.is_busy = False
             self.run_batch()
@@ -241,6 +257,21 @@ class SchedulingLoop(Batches):
         self._report_failure(queued, message, reason, nominated)
 
     # ---- gangs ---------------------------------------------------------------------------------------------------------------
+
+    def _gang_size(self, info: PodInfo) -> int:
+        """How many Pods must be placed together with this one, itself included; 0 if it is placed alone."""
+        missing = self._missing_count(info) if info.facts.group and not info.is_terminating else 0
+        return missing if missing > 1 else 0
+
+    def _resume_gang(self, popped: QueuedPod, missing: int, node_names: Sequence[str] | None) -> None:
+        infos = self.held_pods()
+        self.held, self.is_busy = None, False
+        if node_names is None:
+            self._attempt_gang(popped, missing)
+        for info, node_name in zip(infos, node_names or ()):
+            if (queued := popped if info.uid == popped.info.uid else self.queue.take(info.uid)) is not None:
+                self._bind(queued, node_name)
+        self.run_batch()
 
     def _missing_count(self, info: PodInfo) -> int:
         return missing_count(self.engine, info)

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from kubesim.cluster.config import ClusterConfig
 from kubesim.scheduler import Plugin
 from kubesim.scheduler.state.pod_facts import DEFAULT_SCHEDULER_NAME
-from kubesim.studies.replay.direct.player import LATENCY_NS
+from kubesim.studies.replay.direct.player import LATENCIES_NS
 from kubesim.studies.replay.gpu_devices import GpuDevices
 from kubesim.studies.variant import InstantModel
 from kubesim.types import Object
@@ -38,7 +38,7 @@ def cluster_needs(config: ClusterConfig, trace: Trace) -> Iterator[str]:
     needs = {
         "a kubelet model": not isinstance(config.model, InstantModel) or config.kubelet is not None,
         "control_planes and etcd_members": config.is_spread,
-        "watch_latency": config.watch_latency_ns != LATENCY_NS,
+        "watch_latency": config.watch_latency_ns not in LATENCIES_NS,
         "shuffle_ties": config.shuffle_ties,
         "debug": config.debug,
         "record": not config.record,

@@ -105,7 +105,7 @@ class Player(Feed):
         scheduler.pauses, self.stops_when_done = True, True
         while True:
             if scheduler.held is not None:
-                if (pod := self._pod_of(scheduler.held.info)) is not None:
+                if not scheduler.held.info.facts.group and (pod := self._pod_of(scheduler.held.info)) is not None:
                     return pod
                 self.decide()
             elif self.done or self._is_over(end_ns):
@@ -137,7 +137,7 @@ class Player(Feed):
         table = scheduler.engine.table
         if row is not None and not (0 <= row < table.row_count and (self.feasible() if feasible is None else feasible)[row]):
             raise ValueError(f"row {row} cannot take the Pod {info.key}; expected a row for which feasible() is true, or None")
-        scheduler.resume(None if row is None else table.names[row])
+        scheduler.resume(None if row is None else [str(table.names[row])])
         self.kernel.stopped()
 
     def _held(self) -> PodInfo:

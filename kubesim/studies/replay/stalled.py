@@ -46,7 +46,7 @@ class Stalled:
     def _run_ns(self, pod: int) -> int:
         """How long a Pod must run without a break; 0 if it is not meant to end."""
         pods, job = self._player.pods, self._player.trace.job_P[pod]
-        run_ns = int(pods.duration_ns_J[job] if pods.deadline_ns_J[job] == NEVER else pods.deadline_ns_J[job])
+        run_ns = int(pods.work_ns_J[job])
         return 0 if run_ns == NEVER else run_ns
 
     def _give_up(self, pod: int) -> None:

@@ -9,6 +9,7 @@ import numpy as np
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import Request, create, delete, patch
 from kubesim.cluster.cluster import Cluster, NotConverged
+from kubesim.kernel.durations import Nanoseconds
 from kubesim.kernel.wake import Wakeup
 from kubesim.observe.pod_outcome import PodOutcome
 from kubesim.results import Results
@@ -24,7 +25,7 @@ from kubesim.types import Object
 from kubesim.workload.traces.reading import Trace
 
 PASSING_REFUSALS = ("exceeded quota", "status unknown for quota")
-ENDS = {STATES[state].reason: state for state in (State.PREEMPTED, State.TIMED_OUT, State.DELETED)}
+ENDS = {STATES[state].reason: state for state in (State.PREEMPTED, State.TIMED_OUT, State.DELETED, State.SUSPENDED)}
 
 
 class ClusterPlayer(Player):
@@ -58,9 +59,9 @@ class ClusterPlayer(Player):
         self._prepare_run(until_ns)
         try:
             if until_ns is not None:
-                self.cluster.run_for(until_ns - self.now_ns, progress)
+                self.cluster.run_for(Nanoseconds(until_ns - self.now_ns), progress)
             elif not self.done:
-                self.cluster.run_until_converged(TIMEOUT_NS, progress)
+                self.cluster.run_until_converged(Nanoseconds(TIMEOUT_NS), progress)
         except NotConverged:
             if not self.done:
                 raise

@@ -51,6 +51,31 @@ class TracePods:
         is_cut_J = (self._trace.duration_ns_J == NEVER) & (self.deadline_ns_J != NEVER)
         return np.where(is_cut_J, self.deadline_ns_J + SECOND, self._trace.duration_ns_J)
 
+    @cached_property
+    def work_ns_J(self) -> Any:
+        """How long each job runs: until its deadline, or else for its duration."""
+        return np.where(self.deadline_ns_J == NEVER, self.duration_ns_J, self.deadline_ns_J)
+
+    @cached_property
+    def duration_ns_P(self) -> Any:
+        """The duration of each Pod's next attempt; ``resume_after`` changes it."""
+        return np.repeat(self.duration_ns_J, self._trace.size_J)
+
+    @cached_property
+    def deadline_ns_P(self) -> Any:
+        """The deadline of each Pod's next attempt, or NEVER."""
+        return np.repeat(self.deadline_ns_J, self._trace.size_J)
+
+    def resume_after(self, pods: range, done_ns: int) -> None:
+        """Shorten the next attempts of some Pods of one job by the work that they have done."""
+        job, span = self._trace.job_P[pods[0]], slice(pods.start, pods.stop)
+        duration_ns, deadline_ns = int(self.duration_ns_J[job]), int(self.deadline_ns_J[job])
+        if deadline_ns != NEVER:
+            self.deadline_ns_P[span] = left_ns = max(-((done_ns - deadline_ns) // SECOND), 1) * SECOND
+            self.duration_ns_P[span] = left_ns + duration_ns - deadline_ns
+        elif duration_ns != NEVER:
+            self.duration_ns_P[span] = duration_ns - done_ns
+
     def group_name(self, job: int) -> str:
         """Return the name of a gang's PodGroup."""
         return f"gang-{job}"
@@ -66,10 +91,10 @@ class TracePods:
         obj, job = self._trace.pod(pod), self._trace.job_P[pod]
         if self._trace.gang_J[job]:
             obj = {**obj, "spec": {**obj["spec"], "schedulingGroup": {"podGroupName": self.group_name(job)}}}
-        if (deadline_ns := int(self.deadline_ns_J[job])) != NEVER:
-            annotations = {**obj["metadata"].get("annotations", {}), RUN_FOR: format_duration(int(self.duration_ns_J[job]))}
-            spec = {**obj["spec"], "activeDeadlineSeconds": deadline_ns // SECOND}
-            obj = {**obj, "metadata": {**obj["metadata"], "annotations": annotations}, "spec": spec}
+        if (deadline_ns := int(self.deadline_ns_P[pod])) != NEVER:
+            obj = {**obj, "spec": {**obj["spec"], "activeDeadlineSeconds": deadline_ns // SECOND}}
+        if (duration_ns := int(self.duration_ns_P[pod])) != self._trace.duration_ns_J[job]:
+            obj = with_annotations(obj, {RUN_FOR: format_duration(duration_ns)})
         if pod in self.endless:
             obj = with_annotations(obj, {RUN_FOR: "never"})
         return obj

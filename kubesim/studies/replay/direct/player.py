@@ -26,23 +26,24 @@ from kubesim.studies.variant import with_share_resource
 from kubesim.types import Object
 from kubesim.workload.traces.reading import Trace
 
-LATENCY_NS = MILLISECOND  # a cluster's default, of every watch
-BOOT_NS = 11 * MILLISECOND  # after which a cluster is idle; it matters, because back-offs end on whole seconds
+LATENCIES_NS = (0, MILLISECOND)  # of a watch: that with a batch queue, and a cluster's default
+BOOT_NS = 10 * MILLISECOND  # after this and a latency, a cluster is idle; it matters, because back-offs end on whole seconds
 KUBELET = KubeletConfig()
 
 
 class DirectPlayer(DirectPods, Player):
-    """Gives each Pod the node and the times that it gets in a cluster. ``modes.cluster_reason`` says for which inputs."""
+    """Gives each Pod the node and the times that it gets in a cluster. ``modes.cluster_needs`` says for which inputs."""
 
     @virtual.POSTPONEMENT.during_call()
     def __init__(self, config: ClusterConfig, trace: Trace) -> None:
         kernel = Kernel(config.seed, config.start_ns)
-        origin_ns = config.start_ns + (BOOT_NS if config.nodes else BOOT_NS - LATENCY_NS)
+        self._latency_ns = config.watch_latency_ns
+        origin_ns = config.start_ns + BOOT_NS + (self._latency_ns if config.nodes else 0)
         self.pods = TracePods(trace, origin_ns)
         self._scheduler = DirectScheduler(kernel, config, self, trace, self.pods)
         self.watcher = self._scheduler.watcher
         kernel.run_due(origin_ns)
-        DirectPods.__init__(self, kernel, trace, self.pods.duration_ns_J, self.pods.deadline_ns_J, self.pods.endless, LATENCY_NS)
+        DirectPods.__init__(self, kernel, trace, self.pods.duration_ns_P, self.pods.deadline_ns_P, self.pods.endless, self._latency_ns)
         self._nodes: dict[str, list[NodeState]] = {name: [] for name in sorted(map(name_of, config.nodes))}  # as a cluster lists them
         self.node_numbers = {name: number for number, name in enumerate(self._nodes)}
         is_read = bool(config.scheduler_plugins) or any("beta.kubernetes.io" in repr(template.spec) for template in trace.templates)
@@ -120,8 +121,8 @@ class DirectPlayer(DirectPods, Player):
             new, states = {**named, "status": old["status"]}, self._nodes[name]
             is_same = traits(old) in (traits(new), traits({**node, "status": old["status"]}))  # then a cluster records no change
             states.append(NodeState(states.pop().time_ns if is_same else self.now_ns, new, True))
-        self.kernel.after(LATENCY_NS, self._scheduler.node_changed, old, new)
+        self.kernel.after(self._latency_ns, self._scheduler.node_changed, old, new)
 
     def _remove_node(self, name: str) -> None:
-        self.kernel.after(LATENCY_NS, self._scheduler.node_changed, self._stored(name), None)
+        self.kernel.after(self._latency_ns, self._scheduler.node_changed, self._stored(name), None)
         self._nodes[name].append(NodeState(self.now_ns, None, False))
