@@ -11,6 +11,7 @@ from types import CodeType, ModuleType
 from typing import Any
 
 MOVED = {
+    "kubesim.server.operators.loop": "kubesim.process.loop",
     "kubesim.drive.collector": "kubesim.collector",
     "kubesim.drive.http_door": "kubesim.drive.extender_http",
     "kubesim.testing.bugs": "kubesim.selftest.bugs",

@@ -14,6 +14,7 @@ from kubesim.apiserver.server import ApiServer, Audit
 from kubesim.client.network_link import NetworkLink
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import MINUTE
+from kubesim.process import in_process, wait_until
 from kubesim.types import Object
 
 PATIENCE_NS = 5 * MINUTE
@@ -56,9 +57,12 @@ class HAClient:
     def wait(self, is_answered: Callable[[], bool]) -> None:
         """Run until ``is_answered()`` is true. Raises ApiError 504 after five minutes."""
         deadline_ns = self.kernel.now_ns + PATIENCE_NS
+        is_waiting = in_process(self.kernel)
+        if is_waiting:
+            wait_until(self.kernel, is_answered, PATIENCE_NS)
         while not is_answered():
             next_ns = self.kernel.next_time()
-            if not 0 <= next_ns <= deadline_ns:
+            if is_waiting or not 0 <= next_ns <= deadline_ns:
                 raise ApiError(504, "Timeout", "no apiserver has answered in five minutes")
             self.kernel.run_due(next_ns)
 

@@ -3,7 +3,8 @@
 Upstream: kubectl/pkg/cmd/apply (client-side apply); the order follows helm and kustomize.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from typing import Any
 
 from kubesim.api.errors import ApiError
 from kubesim.api.kinds.parts.judgement import create_errors
@@ -20,6 +21,7 @@ from kubesim.cluster.offered import DEFINITIONS, await_served, serve_offered
 from kubesim.cluster.three_way import LAST_APPLIED, LastApplied
 from kubesim.kernel.time import MILLISECOND
 from kubesim.kubelet.kubelets import Kubelets
+from kubesim.process import sleep
 from kubesim.types import Object
 from kubesim.workload.manifests import PROBLEMS_MAX, Item, Manifest
 
@@ -44,8 +46,9 @@ def apply(apiserver: ApiClient, manifest: Manifest) -> list[Object]:
 class Applier:
     """Applies manifests to one cluster. New Nodes get a kubelet from ``kubelets``."""
 
-    def __init__(self, apiserver: ApiClient, kubelets: Kubelets | None = None) -> None:
+    def __init__(self, apiserver: ApiClient, kubelets: Kubelets | None = None, call: Callable[[Request], Any] | None = None) -> None:
         self._apiserver = apiserver
+        self._call = call or apiserver.call
         self._kubelets = kubelets
         self._last_applied = LastApplied()
 
@@ -130,14 +133,14 @@ class Applier:
         kernel = self._apiserver.kernel
         for delay_ns in RETRY_DELAYS_NS:
             try:
-                return self._apiserver.call(request)
+                return self._call(request)
             except ApiError as error:
                 if _is_early(error):
-                    kernel.run_due(kernel.now_ns + delay_ns)
+                    sleep(kernel, delay_ns)
                 elif error.reason != "AlreadyExists":  # the response to a create was lost, or a controller was faster
                     raise
             request = self._request(decoded)
-        return self._apiserver.call(request)
+        return self._call(request)
 
     def _write(self, decoded: Decoded, request: Request, kubelets: Kubelets | None) -> Object:
         resource, _, name = decoded.key

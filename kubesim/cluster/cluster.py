@@ -30,6 +30,7 @@ from kubesim.cluster.conditions import holds, parse_condition, state_hint
 from kubesim.cluster.config import ClusterConfig, Duration, Nodes, configure, duration_ns, given_options
 from kubesim.cluster.control_plane import ControlPlane
 from kubesim.cluster.copies import Copies
+from kubesim.cluster.custom import spawned
 from kubesim.cluster.custom.contract import HotLoop
 from kubesim.cluster.custom.hosting import Hosting
 from kubesim.cluster.custom.supervisor import Supervisor
@@ -53,6 +54,7 @@ from kubesim.observe.report import summary_report
 from kubesim.observe.summary import summarize
 from kubesim.observe.timeline import Entry, Timeline
 from kubesim.observe.waits import Lister, Wait, waits
+from kubesim.process import in_process
 from kubesim.scheduler.config.profile import SchedulerConfig
 from kubesim.scheduler.config.settings import SchedulerSource, Transport
 from kubesim.scheduler.framework.contract import Plugin
@@ -199,7 +201,7 @@ class Cluster(Operations, Copies, Hosting, Failing):
         self.apiserver.outside.functions.simulated.listeners.append(self.warnings.append)
         self.parts.kubelets.on_warning.append(self.warnings.append)
         self._intern = Interner()
-        self._applier = Applier(self.apiserver, self.parts.kubelets)
+        self._applier = Applier(self.apiserver, self.parts.kubelets, lambda request: spawned.send(self.supervisor, request))
         self.supervisor = Supervisor(self.parts)
         self._is_served = parts is not None
         self.journal = Journal(self.kernel)
@@ -278,8 +280,9 @@ class Cluster(Operations, Copies, Hosting, Failing):
         return items
 
     def _is_stored(self, resource: str) -> bool:
-        """Whether a read can go to the store. One of an aggregated API, or while the control plane is down, is a request."""
-        return resource in self.apiserver.registry.by_name and self.parts.is_serving
+        """Whether a read can go to the store. It is a request for an aggregated API, in an outage, and in a spawned function."""
+        is_spawned = spawned.calling_process(self.supervisor) is not None
+        return resource in self.apiserver.registry.by_name and self.parts.is_serving and not is_spawned
 
     def delete(self, kind: str, name: str, namespace: str = "default", **options: Unpack[DeleteOptions]) -> None:
         """Delete an object as kubectl does: in the background, with its own grace period. Raises ApiError 404.
@@ -307,7 +310,7 @@ class Cluster(Operations, Copies, Hosting, Failing):
         request = Request(verb, resource.name, namespace, name, user=USER, **rest)
         if verb == "patch":
             request.options = {**request.options, "warnings": []}
-        result = self.apiserver.call(request)
+        result = spawned.send(self.supervisor, request)
         self.warnings += (Problem(f"{kind} {name}", text) for text in request.options.get("warnings", ()))
         return copy(result)
 
@@ -453,6 +456,8 @@ class Cluster(Operations, Copies, Hosting, Failing):
     def _drive(self, until_ns: int, progress: Callable[[], object] | None, **how: Any) -> str:
         if self._closed:
             raise RuntimeError("the cluster is closed; run it inside its with block")
+        if in_process(self.kernel):
+            return spawned.wait_for_cluster(self.kernel, until_ns, **how)
         try:
             return self.supervisor.drive(partial(self._run, progress=progress), until_ns, **how)
         except HotLoop as error:

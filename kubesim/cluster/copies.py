@@ -14,6 +14,7 @@ from kubesim.cluster.callbacks import Callbacks
 from kubesim.cluster.config import ClusterConfig, configure
 from kubesim.cluster.control_plane import ControlPlane
 from kubesim.cluster.custom.reconciler import Reconciler
+from kubesim.cluster.custom.spawned import SpawnedFunction
 from kubesim.cluster.custom.supervisor import Supervisor
 from kubesim.cluster.journal import Journal, recorded
 from kubesim.cluster.options import ClusterOptions
@@ -96,7 +97,10 @@ class Copies(Branching):
     @property
     def copy_obstacle(self) -> str:
         """Why neither a fork nor a branch can copy the cluster now; empty if they can."""
-        if self._is_served or not all(isinstance(each, Reconciler) for each in self.supervisor.controllers.values()):
+        controllers = self.supervisor.controllers.values()
+        if alive := [each.name for each in controllers if isinstance(each, SpawnedFunction) and each.process.is_alive]:
+            return f"the spawned function {alive[0]} is alive, and its thread cannot be copied"
+        if self._is_served or not all(isinstance(each, Reconciler | SpawnedFunction) for each in controllers):
             return "a server or an operator is connected to it"
         return "it is in the middle of an event" if self.parts.kernel.is_running else ""
 

@@ -12,6 +12,7 @@ from typing import Any, NamedTuple, TypeVar, cast
 from kubesim.cluster.callbacks import CALLER
 from kubesim.errors import ForkError
 from kubesim.kernel.loop import Kernel
+from kubesim.process.current import check_alive
 
 CALLS_MAX = 200_000
 Method = TypeVar("Method", bound=Callable[..., Any])
@@ -45,6 +46,7 @@ class Journal:
 
     def record(self, function: Callable[..., Any], bound: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
         """Call ``bound``, and note that ``function`` does the same to another cluster. Nested and simulated calls are not noted."""
+        check_alive()
         caller = CALLER.get()
         if caller is not None and self._lineage[-1] in caller.journal._lineage[:-1]:
             raise ForkError("a callback of a fork changes the parent cluster; use the cluster that the callback receives")

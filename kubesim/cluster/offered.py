@@ -13,11 +13,12 @@ from kubesim.apiserver.registry import Resource
 from kubesim.apiserver.requests import create
 from kubesim.cluster.api_client import ApiClient
 from kubesim.controllers.volume import snapshots
-from kubesim.kernel.time import MINUTE
+from kubesim.kernel.time import MILLISECOND, MINUTE
 from kubesim.kubelet.models import behaviors
 from kubesim.kubelet.stages.definition import DEFINITION as STAGES
 from kubesim.kubelet.stages.functions import FUNCTIONS
 from kubesim.kubelet.stages.stage import read_stage
+from kubesim.process import in_process, sleep
 from kubesim.types import Object
 
 DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
@@ -76,7 +77,10 @@ def await_served(apiserver: ApiClient, name: str, before: Resource | None) -> No
         conditions = value_at(apiserver.peek(DEFINITIONS, "", name), "status.conditions") or ()
         if any(each["type"] == "NamesAccepted" and each["status"] == "False" for each in conditions):
             return
-        kernel.run_due(kernel.next_time())
+        if in_process(kernel):
+            sleep(kernel, MILLISECOND)
+        else:
+            kernel.run_due(kernel.next_time())
 
 
 def wrong_values(resource: str, obj: Object) -> Iterable[tuple[str, str]]:

@@ -22,6 +22,9 @@ GC_THRESHOLDS = (100_000, 50, 10)
 @contextmanager
 def session(kernel: Kernel) -> Iterator[None]:
     """Run a kernel inside: Ctrl-C held back to the end of the present event and raised then."""
+    if kernel.is_running:  # a spawned function has called, inside the session of the driver
+        yield
+        return
     if not kernel.dispatched_count:  # a new simulation, so an earlier one may be garbage by now
         POSTPONEMENT.catch_up()
     with POSTPONEMENT.during_call(), interruptible(kernel) as interrupted:

@@ -19,8 +19,10 @@ from typing import Any, Self, TypeVar
 
 from kubesim.cluster.cluster import Cluster, NotConverged
 from kubesim.cluster.config import OPTIONS, Duration, Nodes, duration_ns, make_nodes
+from kubesim.cluster.custom.spawned import calling_process
 from kubesim.drive.stepped import Stepped
 from kubesim.kernel.time import format_duration
+from kubesim.process.current import current
 from kubesim.server.apiserver.auth import kubeconfig
 from kubesim.server.apiserver.auth.certificates import make_client
 from kubesim.server.apiserver.control import condition
@@ -122,7 +124,7 @@ class Embedded:
 
     def call(self, function: Callable[..., T], *arguments: Any, **options: Any) -> T:
         """Call a function in the server's thread and return what it returns."""
-        if threading.current_thread() is self._thread:  # from a condition of ``wait_for``
+        if threading.current_thread() is self._thread or self._is_called_by_function():  # the server's loop waits for the caller
             return function(*arguments, **options)
 
         async def called() -> T:
@@ -211,7 +213,8 @@ class Embedded:
             self.call(operator.supervisor.add, operator)
             self.call(operator.poll)
             self._repeat(operator.has_started, operator.timeout)
-            yield operator.thread  # type: ignore[misc]
+            assert operator.runtime is not None
+            yield operator.runtime.main.thread
         finally:
             self._operators.remove(operator)
             try:
@@ -219,6 +222,10 @@ class Embedded:
             finally:
                 self.call(operator.supervisor.remove, operator.name)
         operator.check()
+
+    def _is_called_by_function(self) -> bool:
+        """Whether the caller is a function that was spawned on the served cluster."""
+        return current.thread is not None and calling_process(self._process.supervisor) is not None
 
     def _repeat(self, is_done: Callable[[float], bool], seconds: float) -> None:
         deadline = monotonic() + seconds

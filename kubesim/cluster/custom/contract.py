@@ -4,9 +4,12 @@ from collections import deque
 from collections.abc import Callable
 
 from kubesim.errors import Error
-from kubesim.kernel.time import MINUTE
+from kubesim.kernel.time import MINUTE, SECOND
 
 TIMER_NS_MAX = 10 * MINUTE  # convergence does not wait for a longer timer, such as an hourly resync
+QUIET_NS = 70 * SECOND  # without a change, before code with timers of its own counts as converged: more than kopf's default back-off
+RESTART_NS = 10 * SECOND  # the kubelet's first back-off
+EXITS_MAX = 3  # in a row, without a new fault
 LOG_LINES_MAX = 10_000
 
 

@@ -6,14 +6,44 @@ from typing import Any
 
 from kubesim.cluster.custom.contract import Controller, OperatorError
 from kubesim.cluster.custom.reconciler import Mapper, Reconciler
+from kubesim.cluster.custom.spawned import ClusterProcess, SpawnedFunction
 from kubesim.cluster.custom.supervisor import Supervisor
-from kubesim.cluster.journal import recorded
+from kubesim.cluster.journal import Journal, recorded
+from kubesim.process.process import TIMEOUT_SECONDS, Process, bind, default_name
 
 
 class Hosting:
     """The part of ``Cluster`` that runs the user's controllers."""
 
     supervisor: Supervisor
+    journal: Journal
+    run_until: Callable[..., Any]
+
+    def spawn(self, function: Callable[..., Any], *arguments: Any, name: str | None = None, timeout: float = TIMEOUT_SECONDS) -> Process:
+        """Run a plain or ``async`` function on the cluster's clock, until it returns or the cluster's ``with`` block ends.
+
+        It starts when the cluster next runs, and takes turns with it. ``time.sleep``, ``asyncio``, the clocks, this cluster's methods
+        and the Kubernetes clients work in it. Its exception is raised by the ``run_*`` method that is running.
+
+        Args:
+            function: Called as ``function(*arguments)``, and again after each crash that a fault causes.
+            *arguments: Its arguments.
+            name: The name in the timeline and in faults; by default the function's.
+            timeout: After so many real seconds without waiting for the cluster, it counts as hanging.
+
+        Returns:
+            A ``Process``, with ``join``, ``kill``, ``pause``, ``resume`` and ``restart``.
+
+        Raises:
+            TypeError: ``function`` is not callable.
+            ValueError: The name is taken.
+        """
+        call = bind(function, arguments)
+        name = self.supervisor.free_name(name, default_name(function))
+        process = ClusterProcess(self.supervisor, call, name, timeout, self.run_until)
+        self.journal.abandon("a function was spawned in it")
+        self.supervisor.add(SpawnedFunction(self.supervisor, process))
+        return process
 
     @recorded
     def add_controller(

@@ -34,6 +34,7 @@ class Supervisor:
         self.blocking: deque[Callable[[], object]] = deque()
         self.response_observers: list[Callable[[Attempt, ApiError | None], object]] = []
         self.shuffles_work = False  # reconcile queued objects in random order, as several workers would
+        self.restarts_functions = False  # a spawned function that raises after a fault is started again, as an operator is
         self._down: Counter[Controller] = Counter()  # how many faults keep it from running
         self._waived_count = -1
         self._collected_count = 0  # when no watch lagged last

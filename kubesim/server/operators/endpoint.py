@@ -1,17 +1,18 @@
 """Where one operator finds its cluster: a loopback port, a bearer token, and a kubeconfig with both."""
 
-import secrets
+import os
 import shutil
 import socket
 import ssl
 import tempfile
 import weakref
 from base64 import b64encode
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import orjson
 
-from kubesim.server.apiserver.auth import certificates
 from kubesim.types import Object
 
 HOST = "127.0.0.1"
@@ -27,13 +28,16 @@ class Endpoint:
         self.socket.listen()
         self.home = Path(tempfile.mkdtemp(prefix="kubesim-"))
         self.close = weakref.finalize(self, _remove, self.socket, self.home)
-        self.url = f"{'https' if uses_tls else 'http'}://{HOST}:{self.socket.getsockname()[1]}"
-        self.token = secrets.token_hex()
+        self.port: int = self.socket.getsockname()[1]
+        self.url = f"{'https' if uses_tls else 'http'}://{HOST}:{self.port}"
+        self.token = os.urandom(32).hex()  # not from `secrets`, which is seeded in a process
         self.tls: ssl.SSLContext | None = None
         self.kubeconfig = self.home / "kubeconfig"
         self.kubeconfig.write_bytes(orjson.dumps(self._config({"certificate-authority-data": self._secure()} if uses_tls else {})))
 
     def _secure(self) -> str:
+        from kubesim.server.apiserver.auth import certificates  # needs the server extra
+
         authority = certificates.make_authority()
         server = certificates.make_server(authority, [HOST])
         certificates.write_private(self.home / "server.pem", server.certificate + server.key)
@@ -50,6 +54,30 @@ class Endpoint:
             "users": [{"name": "operator", "user": {"token": self.token}}],
             "contexts": [{"name": "kubesim", "context": {"cluster": "kubesim", "user": "operator", "namespace": "default"}}],
         }
+
+
+_free_endpoints: list[Endpoint] = []
+
+
+def _forget_endpoints() -> None:
+    """A forked child must neither accept connections at its parent's ports nor remove its files."""
+    while _free_endpoints:
+        endpoint = _free_endpoints.pop()
+        endpoint.close.detach()
+        endpoint.socket.close()
+
+
+os.register_at_fork(after_in_child=_forget_endpoints)
+
+
+@contextmanager
+def reused_endpoint() -> Iterator[Endpoint]:
+    """An endpoint without TLS. They are reused, because client libraries cache their configuration for the life of the interpreter."""
+    endpoint = _free_endpoints.pop() if _free_endpoints else Endpoint(uses_tls=False)
+    try:
+        yield endpoint
+    finally:
+        _free_endpoints.append(endpoint)
 
 
 def _remove(listener: socket.socket, home: Path) -> None:

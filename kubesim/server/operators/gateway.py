@@ -10,6 +10,7 @@ from uvicorn.server import ServerState
 from kubesim.api.limits import BODY_BYTES_MAX
 from kubesim.apiserver.server import ApiServer
 from kubesim.cluster.custom.supervisor import Supervisor
+from kubesim.process.loop import SteppedLoop
 from kubesim.server.apiserver.app import App, Receive, Scope, Send
 from kubesim.server.apiserver.auth.issuer import Issuer
 from kubesim.server.apiserver.auth.rbac import AlwaysAllow
@@ -24,7 +25,6 @@ from kubesim.server.apiserver.exec.streams import Streams
 from kubesim.server.apiserver.pages import Pages
 from kubesim.server.apiserver.protocol import Protocol, configuration
 from kubesim.server.operators.endpoint import Endpoint
-from kubesim.server.operators.loop import SteppedLoop
 
 KEEP_ALIVE_SECONDS = 10**8
 
@@ -55,18 +55,20 @@ class Gateway:
         on_request: Called with the path of each request.
     """
 
-    def __init__(self, app: App, endpoint: Endpoint, user: str, loop: SteppedLoop) -> None:
+    def __init__(self, app: App, endpoint: Endpoint, user: str, loop: SteppedLoop, is_open: bool = False) -> None:
         self.app = app
         self.serve: Callable[[Scope, Receive, Send], Awaitable[None]] = app
         self.endpoint = endpoint
         self.loop = loop
-        self.is_open = False
+        self.is_open = is_open
         self.ordered_ports: set[int] = set()
         self.open_count = 0
         self.on_request: Callable[[str], object] = bool
         self.waiting: list[tuple[tuple[Any, ...], asyncio.Event]] = []
         app.authenticator.tokens[endpoint.token] = authenticated(User(user, ("system:masters",)))
         config = configuration(self, log_config=None, timeout_keep_alive=KEEP_ALIVE_SECONDS)
+        loop.ports.add(endpoint.port)
+        loop.has_open_requests = lambda: self.is_open and self.open_count > 0
         self._state = ServerState()
         protocol = partial(_Connection, config, self._state, {}, loop)
         self._server = loop.create_task(loop.create_server(protocol, sock=endpoint.socket.dup(), ssl=endpoint.tls))

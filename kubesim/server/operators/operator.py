@@ -2,17 +2,14 @@
 
 from collections.abc import Callable
 
-from kubesim.cluster.custom.contract import Controller, HotLoop, OperatorError
+from kubesim.cluster.custom.contract import EXITS_MAX, RESTART_NS, Controller, HotLoop, OperatorError
 from kubesim.cluster.custom.supervisor import Supervisor
 from kubesim.kernel.loop import PRIORITY_LATE, PRIORITY_STANDING
-from kubesim.kernel.time import SECOND
 from kubesim.kernel.wake import Wakeup
 from kubesim.server.operators.gateway import Gateway
 
 OUTPUT_LINES_MAX = 30
 TURNS_MAX = 5_000  # in one instant
-EXITS_MAX = 3  # in a row, without a new fault
-RESTART_NS = 10 * SECOND  # the kubelet's first back-off
 
 
 class Operator(Controller):

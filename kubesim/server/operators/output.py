@@ -4,7 +4,8 @@ import logging
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from kubesim.server.operators.threads import current
+from kubesim.process.current import current
+from kubesim.server.operators.kopf_runtime import KopfRuntime
 
 HANDLERS = "kopf.objects"  # the logger that handlers get
 CHATTER = ("kopf._", "aiohttp", "httpx")
@@ -26,16 +27,21 @@ def captured_log() -> Iterator[None]:
         logger.setLevel(level)
 
 
+def _calling_operator() -> KopfRuntime | None:
+    runtime = current.thread and current.thread.runtime
+    return runtime if isinstance(runtime, KopfRuntime) else None
+
+
 def _take(record: logging.LogRecord) -> bool:
-    loop = current.loop
-    if loop is not None and not loop.is_dead and record.levelno >= logging.INFO:
+    operator = _calling_operator()
+    if operator is not None and not operator.is_dead and record.levelno >= logging.INFO:
         reference = getattr(record, "k8s_ref", {})
         subject = "/".join(filter(None, (reference.get("namespace"), reference.get("name"))))
         try:
             text = logging.Formatter().format(record)
         except (TypeError, ValueError):  # arguments that do not fit the message must not fail the handler
             text = f"{record.msg} {record.args}"
-        loop.on_output(f"[{subject}] {text}" if subject else text, record.levelno)
+        operator.on_output(f"[{subject}] {text}" if subject else text, record.levelno)
     return True
 
 
@@ -43,7 +49,7 @@ class _Others(logging.Handler):
     """Takes the operator's other loggers. For other threads it stands in for the last resort, which its presence turns off."""
 
     def emit(self, record: logging.LogRecord) -> None:
-        if current.loop is None:
+        if _calling_operator() is None:
             last_resort = logging.lastResort
             if last_resort is not None and record.levelno >= last_resort.level and not self._has_other_handler(record.name):
                 last_resort.handle(record)

@@ -17,9 +17,9 @@ from kubesim.cluster.custom.supervisor import Supervisor
 from kubesim.faults import api
 from kubesim.faults.interceptor import Attempt
 from kubesim.kernel.time import SECOND
+from kubesim.process.loop import SteppedLoop
 from kubesim.server.operators.endpoint import HOST, IN_CLUSTER, Endpoint
 from kubesim.server.operators.gateway import Gateway, application
-from kubesim.server.operators.loop import SteppedLoop
 from kubesim.server.operators.operator import Operator
 
 POLL_SECONDS = 0.005

@@ -15,9 +15,8 @@ from kubesim.kernel.time import MICROSECOND, MILLISECOND, SECOND
 from kubesim.server.apiserver.app import Receive, Scope, Send
 from kubesim.server.apiserver.process import Process
 from kubesim.server.operators.kopf_operator import KopfOperator
-from kubesim.server.operators.kopf_thread import KopfThread
+from kubesim.server.operators.kopf_runtime import KopfRuntime
 from kubesim.server.operators.program import Program
-from kubesim.server.operators.threads import Worker
 
 READY_SECONDS_MAX = 30.0
 BACKOFFS = (0.01, 0.02, 0.05, 0.1, 0.2, 0.2, 0.2, 0.2, 0.2, 0.2)
@@ -42,14 +41,20 @@ class ServedKopf(KopfOperator):
         self._server_loop = asyncio.get_running_loop()
         self.is_in_step = isinstance(process.guest, Stepped) and not process.flags.data_dir
         if not self.is_in_step:
-            self.gateway.serve, self.blocked_seconds = self._serve_in_server_loop, 0.001
+            self.gateway.serve = self._serve_in_server_loop
         self.is_stopping = False
         self.error: OperatorError | None = None
         self._polled = time.monotonic_ns(), self.kernel.now_ns
         self._paused_ns = 0
         self._short_timers = _ShortTimers()
         self._active = time.monotonic(), time.process_time()
-        self._detached: list[Worker] = []
+
+    def _new_runtime(self) -> KopfRuntime:
+        runtime = super()._new_runtime()
+        runtime.is_stalled = self._is_stalled
+        if not self.is_in_step:
+            runtime.silence_seconds = 0.001
+        return runtime
 
     def _settings(self) -> kopf.OperatorSettings:
         settings = super()._settings()
@@ -97,36 +102,37 @@ class ServedKopf(KopfOperator):
 
     def has_started(self, deadline: float) -> bool:
         """Whether the startup handlers have succeeded. Raises OperatorError if they failed, or after a ``time.monotonic`` deadline."""
-        thread = self.thread
-        if thread is not None and thread.ready.is_set():
+        runtime = self.runtime
+        if runtime is not None and runtime.ready.is_set():
             return True
         self.check()
-        if thread is None or thread.exit is not None or time.monotonic() > deadline:
+        if runtime is None or runtime.exit is not None or time.monotonic() > deadline:
             raise self.failure("did not start")
         return False
 
     def has_stopped(self, deadline: float) -> bool:
         """Take one step towards a regular exit, with cleanup handlers. Timers are skipped; the cluster's clock stays where it is."""
-        thread, gateway = self.thread, self.gateway
-        if thread is None or not gateway.is_open:
+        runtime, gateway = self.runtime, self.gateway
+        if runtime is None or not gateway.is_open:
             return True
         if not self.is_stopping:
             self.is_stopping = True
-            thread.loop.call_soon_threadsafe(thread.stopping.set)
+            runtime.loop.call_soon_threadsafe(runtime.stopping.set)
         gateway.release()
-        if not self.run_round(thread) or thread.exit is not None or time.monotonic() > deadline:
+        if not self.run_round(runtime) or runtime.exit is not None or time.monotonic() > deadline:
             self.kill()
             return True
         if not self.is_in_step:
             self._lead_ns += POLL_NS
         elif not gateway.waiting:
-            thread.skip_to_next_timer()
+            runtime.skip_to_next_timer()
         return False
 
     @property
     def waits_in_real_time(self) -> bool:
         """Whether a handler is blocked on something that the cluster's clock cannot bring about."""
-        return not self.is_in_step or any(each.is_alive() for each in self._detached)
+        threads = [] if self.runtime is None else self.runtime.threads
+        return not self.is_in_step or any(each.is_detached and each.is_running for each in threads)
 
     def turn(self) -> None:
         """Answer the requests of the last round, and run the next."""
@@ -143,23 +149,21 @@ class ServedKopf(KopfOperator):
         if error is not None:
             raise error
 
-    def _on_silence(self, thread: KopfThread) -> None:
-        """Stop waiting for a blocked handler: it may be waiting for the test, which is waiting for the server."""
+    def _is_stalled(self) -> bool:
+        """Whether to stop waiting for a blocked handler: it may be waiting for the test, which is waiting for the server."""
         now = time.monotonic(), time.process_time()
-        if now[1] - self._active[1] > STALL_CPU_SECONDS:
+        is_working = now[1] - self._active[1] > STALL_CPU_SECONDS
+        is_stalled = not is_working and now[0] - self._active[0] > STALL_SECONDS
+        if is_working or is_stalled:
             self._active = now
-        elif now[0] - self._active[0] > STALL_SECONDS:
-            self._active = now
-            for worker in [*thread.loop.running]:
-                self._detached = [*filter(Worker.is_alive, self._detached), worker]
-                thread.loop.carry_on(worker)
+        return is_stalled
 
-    def _follow_timers(self, thread: KopfThread) -> None:
+    def _follow_timers(self, runtime: KopfRuntime) -> None:
         if self.is_in_step:
-            super()._follow_timers(thread)
+            super()._follow_timers(runtime)
 
-    def _own_timers(self, thread: KopfThread) -> list[int]:
-        return self._short_timers.spaced(super()._own_timers(thread), self.kernel.now_ns)
+    def _own_timers(self, runtime: KopfRuntime) -> list[int]:
+        return self._short_timers.spaced(super()._own_timers(runtime), self.kernel.now_ns)
 
 
 def _in_loop(loop: asyncio.AbstractEventLoop, work: Any) -> Awaitable[Any]:

@@ -1,0 +1,85 @@
+"""Redirects ``time.sleep`` and the monotonic clocks, however they were imported.
+
+Assigning to ``time.sleep`` misses every ``from time import sleep`` that has run already. All those names refer to one built-in function,
+so its C function pointer is replaced instead, as time-machine does for the wall clock. That needs C; speed is not the reason.
+"""
+
+import time
+
+from cpython.object cimport PyObject
+
+cdef extern from "Python.h":
+    """
+    typedef PyObject* (*kubesim_function)(PyObject*, PyObject*);
+    #define kubesim_set_function(builtin, function) (((PyCFunctionObject*)(builtin))->m_ml->ml_meth = (function))
+    """
+    ctypedef PyObject* (*kubesim_function)(PyObject*, PyObject*) except NULL
+    kubesim_function PyCFunction_GetFunction(object) except NULL
+    int PyCFunction_GetFlags(object) except -1
+    void kubesim_set_function(object, kubesim_function)
+    void Py_DECREF(PyObject*)
+    int METH_O, METH_NOARGS
+
+cdef enum:
+    SLEEP, MONOTONIC, MONOTONIC_NS, PERF_COUNTER, PERF_COUNTER_NS, FUNCTION_COUNT
+
+cdef tuple functions = (time.sleep, time.monotonic, time.monotonic_ns, time.perf_counter, time.perf_counter_ns)
+cdef kubesim_function[FUNCTION_COUNT] originals
+cdef tuple hooks = None
+
+
+cdef object call(int index, PyObject* module, PyObject* argument):
+    cdef PyObject* real
+    hook = hooks[index]
+    result = hook(<object>argument) if index == SLEEP else hook()
+    if result is NotImplemented:
+        real = originals[index](module, argument)
+        result = <object>real
+        Py_DECREF(real)
+    return result
+
+
+cdef object on_sleep(PyObject* module, PyObject* seconds):
+    return call(SLEEP, module, seconds)
+
+
+cdef object on_monotonic(PyObject* module, PyObject* unused):
+    return call(MONOTONIC, module, unused)
+
+
+cdef object on_monotonic_ns(PyObject* module, PyObject* unused):
+    return call(MONOTONIC_NS, module, unused)
+
+
+cdef object on_perf_counter(PyObject* module, PyObject* unused):
+    return call(PERF_COUNTER, module, unused)
+
+
+cdef object on_perf_counter_ns(PyObject* module, PyObject* unused):
+    return call(PERF_COUNTER_NS, module, unused)
+
+
+def install(sleep, monotonic, monotonic_ns):
+    """Call these in place of their namesakes, and of ``perf_counter``. One that returns NotImplemented leaves the call to the original."""
+    global hooks
+    if hooks is not None:
+        raise RuntimeError("the clock hooks are installed already")
+    for index in range(FUNCTION_COUNT):
+        if PyCFunction_GetFlags(functions[index]) != (METH_O if index == SLEEP else METH_NOARGS):
+            raise RuntimeError(f"{functions[index]!r} has an unknown calling convention in this version of Python")
+        originals[index] = PyCFunction_GetFunction(functions[index])
+    hooks = (sleep, monotonic, monotonic_ns, monotonic, monotonic_ns)
+    kubesim_set_function(functions[SLEEP], <kubesim_function>on_sleep)
+    kubesim_set_function(functions[MONOTONIC], <kubesim_function>on_monotonic)
+    kubesim_set_function(functions[MONOTONIC_NS], <kubesim_function>on_monotonic_ns)
+    kubesim_set_function(functions[PERF_COUNTER], <kubesim_function>on_perf_counter)
+    kubesim_set_function(functions[PERF_COUNTER_NS], <kubesim_function>on_perf_counter_ns)
+
+
+def uninstall():
+    """Restore the original functions."""
+    global hooks
+    if hooks is not None:
+        for index in range(FUNCTION_COUNT):
+            kubesim_set_function(functions[index], originals[index])
+        hooks = None

@@ -1,0 +1,180 @@
+"""A spawned function as a controller of a cluster, so that faults can name it and convergence waits for its timers."""
+
+import traceback
+from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext, suppress
+from typing import Any
+
+from kubesim.apiserver.requests import Request
+from kubesim.cluster.custom.connection import Connection, Crashed
+from kubesim.cluster.custom.contract import EXITS_MAX, QUIET_NS, RESTART_NS, TIMER_NS_MAX, Controller
+from kubesim.cluster.custom.supervisor import Supervisor
+from kubesim.kernel.durations import Nanoseconds
+from kubesim.kernel.loop import Kernel
+from kubesim.process import Killed, Process, in_process, sleep, wait_until
+from kubesim.process.current import current, outside
+
+RunUntil = Callable[[Callable[[Any], bool], int], object]
+
+
+class ClusterProcess(Process):
+    """A process whose Kubernetes clients and ``Cluster`` methods make requests under its own name.
+
+    Attributes:
+        is_crashed: A fault has killed it, and it will be started again.
+    """
+
+    def __init__(self, supervisor: Supervisor, function: Callable[[], Any], name: str, timeout: float, run_until: RunUntil) -> None:
+        super().__init__(supervisor.kernel, function, name, timeout)
+        self.is_crashed = False
+        self._supervisor = supervisor
+        self._run_until = run_until
+        self._api: Any = None
+        self._connection: Connection | None = None
+        self._life = 0
+        self._exits = (0, 0)  # the number of faults so far, and the exits since the last of them
+
+    def kill(self) -> None:
+        """End it at once and for good; see ``Process.kill``."""
+        self.is_crashed = False
+        super().kill()
+
+    def crash(self) -> None:
+        """End it until ``restart``. One that has ended by itself stays ended, like a completed Job."""
+        self.is_crashed |= self.is_alive
+        self._end()
+
+    def _prepare(self, runtime: Any) -> None:
+        from kubesim.server.operators.function_api import FunctionApi
+
+        self.is_crashed = False
+        self._life += 1
+        self._api = FunctionApi(self._supervisor, self)
+        runtime.on_connect = self._api.on_connect
+        runtime.on_real_wait = self._api.accept_helpers
+        runtime.after_close.callback(self._api.close)
+
+    def _environment(self) -> AbstractContextManager[object]:
+        return self._api.turn()
+
+    def _turn(self) -> None:
+        if delay_ns := self._supervisor.throttle_ns():
+            self.kernel.after(delay_ns, self.wake)
+        else:
+            super()._turn()
+
+    def _on_exit(self, error: BaseException | None) -> None:
+        if error is None or not self._is_restarted_after(error):
+            super()._on_exit(error)
+            return
+        self._supervisor.controllers[self.name].last_error = "".join(traceback.format_exception(error, limit=-3)).rstrip()
+        self._supervisor.restart(self.name, RESTART_NS)
+
+    def _is_restarted_after(self, error: BaseException) -> bool:
+        """Under ``explore``, an exception that a fault may have caused ends a container, which the kubelet starts again."""
+        fault_count = len(self._supervisor.faults.log)
+        exit_count = self._exits[1] + 1 if self._exits[0] == fault_count else 1
+        self._exits = fault_count, exit_count
+        is_failed_check = isinstance(error, AssertionError) or not isinstance(error, Exception)
+        may_be_fault = fault_count > 0 or self._life > 1
+        return self._supervisor.restarts_functions and may_be_fault and exit_count <= EXITS_MAX and not is_failed_check
+
+    def _end(self) -> None:
+        if self.is_alive:
+            self._api.disconnect()
+        if self._connection is not None:
+            self._connection.close()
+            self._connection = None
+        super()._end()
+
+    def _has_ended(self) -> bool:
+        return not self.is_alive and not self.is_crashed
+
+    def _wait_for_end(self, timeout_ns: int) -> None:
+        """The cluster has to run the kernel itself, for its callbacks and controllers."""
+        if in_process(self.kernel):
+            super()._wait_for_end(timeout_ns)
+            return
+        deadline_ns = self.kernel.now_ns + timeout_ns
+        self._on_end.append(self.kernel.stop)
+        try:
+            self._run_until(lambda _: self._has_ended() or self.kernel.now_ns >= deadline_ns, Nanoseconds(timeout_ns))
+        finally:
+            with suppress(ValueError):
+                self._on_end.remove(self.kernel.stop)
+
+    def call(self, request: Request) -> Any:
+        """Make a request of a ``Cluster`` method, with the faults that hit it. Raises ApiError."""
+        current.thread.check_alive()
+        connection = self._connection = self._connection or Connection(self._supervisor, self.name, self._life)
+        try:
+            with nullcontext() if connection.is_remote else outside():  # webhooks and invariants are no part of the process
+                return connection.call(request)
+        except Crashed:
+            raise Killed from None
+
+
+class SpawnedFunction(Controller):
+    """What the supervisor, and so each fault, sees of a spawned function."""
+
+    def __init__(self, supervisor: Supervisor, process: ClusterProcess) -> None:
+        super().__init__(process.name)
+        self.process = process
+        self._supervisor = supervisor
+        self._is_new = True
+        self._awaited = (-1, 0)  # the progress count, and the last of the timers that were pending then
+
+    def start(self) -> None:
+        if self._is_new or self.process.is_crashed:
+            self._is_new = False
+            self.process.restart()
+
+    def kill(self) -> None:
+        self.process.crash()
+
+    def pause(self) -> Callable[[], object]:
+        self.process.pause()
+        return self.process.resume
+
+    def busy_until_ns(self) -> int:
+        runtime, progress = self.process.runtime, self._supervisor.progress
+        if runtime is None or self.process.is_paused:
+            return 0
+        now_ns = self._supervisor.kernel.now_ns
+        timers = [each for each in runtime.timers_ns() if each <= now_ns + TIMER_NS_MAX]
+        if self._awaited[0] != progress.count or progress.time_ns == now_ns:
+            self._awaited = progress.count, max(timers, default=0)
+        if not timers:
+            return 0
+        quiet_ns = max(progress.time_ns, self._supervisor.faults.held_until_ns) + QUIET_NS
+        return max(quiet_ns, self._awaited[1])
+
+    def close(self) -> None:
+        self.process.kill()
+
+
+def wait_for_cluster(kernel: Kernel, until_ns: int, predicate: Callable[[], bool] | None = None, until_quiet: bool = False) -> str:
+    """What the ``run_*`` methods do in a process, where the kernel is running already: sleep, or poll."""
+    if until_quiet:
+        wait_until(kernel, lambda: kernel.quiet, until_ns - kernel.now_ns)
+    elif predicate is not None:
+        wait_until(kernel, predicate, until_ns - kernel.now_ns)
+    else:
+        sleep(kernel, until_ns - kernel.now_ns)
+    return ""
+
+
+def send(supervisor: Supervisor, request: Request) -> Any:
+    """Make a request of a ``Cluster`` method: as the spawned function that has called it, or else as the administrator."""
+    process = calling_process(supervisor)
+    return supervisor.plane.apiserver.call(request) if process is None else process.call(request)
+
+
+def calling_process(supervisor: Supervisor) -> ClusterProcess | None:
+    """The spawned function of this cluster in which the caller runs."""
+    if not in_process(supervisor.kernel):
+        return None
+    runtime = current.thread.runtime
+    current.thread.check_alive()
+    controller = supervisor.controllers.get(runtime.name)
+    return controller.process if isinstance(controller, SpawnedFunction) else None

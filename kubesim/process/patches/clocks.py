@@ -1,0 +1,83 @@
+"""Time and randomness in a process."""
+
+import asyncio
+import os
+import random
+import uuid
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from types import SimpleNamespace
+from typing import Any
+
+import time_machine
+
+from kubesim._core.kernel import clock_hooks
+from kubesim.process.current import current
+from kubesim.process.patches.redirect import Function, Replacement, assigned, redirected
+from kubesim.process.process_loop import ProcessLoop
+from kubesim.process.thread import ProcessThread
+
+# Only uuid's os.urandom is seeded, so that keys and nonces that other libraries draw stay random.
+_os_of_uuid = SimpleNamespace(**vars(os))
+
+
+@contextmanager
+def installed() -> Iterator[None]:
+    """Redirect the clocks, ``time.sleep``, new event loops and the system's randomness."""
+    with ExitStack() as stack:
+        _redirect_wall_clock(stack)
+        clock_hooks.install(_sleep, _monotonic, _monotonic_ns)
+        stack.callback(clock_hooks.uninstall)
+        stack.enter_context(assigned([(uuid, "os", _os_of_uuid)]))
+        stack.enter_context(redirected(REPLACEMENTS))
+        yield
+
+
+def _redirect_wall_clock(stack: ExitStack) -> None:
+    """time-machine redirects every reader of the wall clock, however it was imported, to the traveller's ``time_ns``."""
+    is_travelling = time_machine.escape_hatch.is_travelling()
+    outer = time_machine.traveller_stack[-1].time_ns if is_travelling else time_machine.escape_hatch.time.time_ns
+    traveller = stack.enter_context(time_machine.travel(0, tick=False))
+    vars(traveller)["time_ns"] = lambda: outer() if current.thread is None else current.thread.runtime.clock.read_ns()
+
+
+def _sleep(seconds: float) -> Any:
+    thread = current.thread
+    if thread is None or not seconds >= 0:  # the real function raises the error
+        return NotImplemented
+    return thread.block(deadline_ns=thread.runtime.clock.deadline_ns(seconds))
+
+
+def _is_virtual() -> bool:
+    """An ordinary event loop sleeps in real time, so its callbacks need the real clock even in a process."""
+    if current.thread is None:
+        return False
+    loop = asyncio._get_running_loop()
+    return loop is None or isinstance(loop, ProcessLoop)
+
+
+def _monotonic() -> Any:
+    return current.thread.runtime.clock.monotonic() if _is_virtual() else NotImplemented
+
+
+def _monotonic_ns() -> Any:
+    if not _is_virtual():
+        return NotImplemented
+    clock = current.thread.runtime.clock
+    return clock.read_ns() - clock.origin_ns
+
+
+def _new_event_loop(thread: ProcessThread, real: Function) -> Any:
+    return ProcessLoop(thread.runtime) if thread.runtime.adopts_threads else real()
+
+
+def _random_bytes(thread: ProcessThread, real: Function, count: int) -> bytes:
+    return thread.runtime.entropy.randbytes(count)
+
+
+REPLACEMENTS: list[Replacement] = [
+    (asyncio, "new_event_loop", _new_event_loop),
+    (asyncio.events, "new_event_loop", _new_event_loop),  # asyncio.run
+    (_os_of_uuid, "urandom", _random_bytes),
+    (random, "_urandom", _random_bytes),  # SystemRandom and secrets
+]

@@ -1,0 +1,169 @@
+"""Threads and locks in a process.
+
+``Condition``, ``Event``, ``Semaphore``, ``Queue`` and ``Future`` all wait on a lock that ``Condition.wait`` allocates for that one wait.
+Replacing that lock therefore covers them all, wherever they were created.
+"""
+
+import _thread
+import math
+import queue
+import sys
+import threading
+import traceback
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+from functools import partial
+from itertools import islice
+from typing import Any
+
+from kubesim.process.clock import real_seconds
+from kubesim.process.current import Killed, current, open_runtimes, outside
+from kubesim.process.patches.redirect import Function, Replacement, assigned, redirected
+from kubesim.process.thread import ProcessThread, serves_forever
+
+WAIT_SLICE_SECONDS = 0.1
+# kr8s's blocking API hands each call to one thread that serves the whole interpreter, so that thread cannot belong to a process.
+KR8S_THREAD, KR8S_MODULE = "Kr8sSyncRunnerThread", "kr8s._async_utils"
+
+
+class ProcessLock:
+    """A lock that a process waits for in virtual time. It may outlive the process, and is an ordinary lock for other threads."""
+
+    def __init__(self) -> None:
+        self._lock = _thread.allocate_lock()
+        self._waiters: list[ProcessThread] = []
+        self.locked = self._lock.locked
+        self._at_fork_reinit = self._lock._at_fork_reinit  # type: ignore[attr-defined]
+
+    def acquire(self, blocking: bool = True, timeout: float = -1) -> bool:
+        """As ``threading.Lock.acquire``."""
+        thread = current.thread
+        if thread is None or not blocking:
+            return self._lock.acquire(blocking, timeout)
+        if self._lock.acquire(False):
+            return True
+        seconds = None if timeout < 0 else timeout
+        if thread.runtime.adopts_threads and not _is_called_by_kr8s():
+            return self._acquire_in_virtual_time(thread, seconds)
+        return self._acquire_in_real_time(thread, math.inf if seconds is None else seconds)
+
+    def _acquire_in_virtual_time(self, thread: ProcessThread, seconds: float | None) -> bool:
+        self._waiters.append(thread)
+        try:
+            while thread.wait_for(lambda: not self.locked(), seconds):
+                if self._lock.acquire(False):
+                    return True
+            return False
+        finally:
+            self._waiters.remove(thread)
+
+    def _acquire_in_real_time(self, thread: ProcessThread, seconds: float) -> bool:
+        """Wait in slices, so that the process can be killed meanwhile."""
+        thread.begin_real_wait()
+        end = real_seconds() + seconds
+        while (left := end - real_seconds()) > 0:
+            if self._lock.acquire(timeout=min(left, WAIT_SLICE_SECONDS)):
+                return True
+            thread.check_alive()
+        return False
+
+    def release(self) -> None:
+        """As ``threading.Lock.release``."""
+        self._lock.release()
+        for thread in [*self._waiters]:
+            thread.runtime.wake()
+
+    __enter__ = acquire
+
+    def __exit__(self, *_: object) -> None:
+        self.release()
+
+
+def _is_called_by_kr8s() -> bool:
+    if KR8S_MODULE not in sys.modules:
+        return False
+    callers = islice(traceback.walk_stack(sys._getframe()), 8)
+    return any(frame.f_globals.get("__name__") == KR8S_MODULE for frame, _ in callers)
+
+
+def _adopts_threads() -> bool:
+    return current.thread is not None and current.thread.runtime.adopts_threads
+
+
+class _LockFactory(type):
+    """``threading.Lock`` is a class from Python 3.13 on, so its replacement has to work in annotations and ``isinstance``."""
+
+    def __call__(cls) -> Any:
+        return ProcessLock() if _adopts_threads() else _thread.allocate_lock()
+
+    def __instancecheck__(cls, instance: object) -> bool:
+        return isinstance(instance, ProcessLock | _thread.LockType)
+
+
+class Lock(metaclass=_LockFactory):
+    """Takes the place of ``threading.Lock``."""
+
+
+def _new_reentrant_lock(thread: ProcessThread, real: Function) -> Any:
+    return vars(threading)["_PyRLock"]() if thread.runtime.adopts_threads else real()
+
+
+def _timeout_clock(thread: ProcessThread, real: Function) -> float:
+    """``threading`` and ``queue`` measure timeouts on the clock on which their locks wait."""
+    return real() if thread.runtime.adopts_threads else real_seconds()
+
+
+def _start_thread(thread: ProcessThread, real: Function, new: threading.Thread) -> None:
+    thread.check_alive()
+    runtime = thread.runtime
+    if new.ident is not None:  # the real method raises the error
+        real(new)
+    elif runtime.adopts_threads and not serves_forever(new) and new.name != KR8S_THREAD:  # a server answers while the clock is paused
+        runtime.adopt(new, real)
+    else:
+        vars(new)["run"] = partial(_run_until_killed, new.run)
+        runtime.free_threads.append(new)
+        runtime.has_helpers = True
+        with outside():
+            real(new)
+
+
+def _run_until_killed(run: Function) -> None:
+    with suppress(Killed):
+        run()
+
+
+def _join_thread(thread: ProcessThread, real: Function, other: threading.Thread, timeout: float | None = None) -> None:
+    adopted = next((each for runtime in open_runtimes for each in runtime.threads if each.thread is other), None)
+    if adopted is None or adopted is thread:
+        if other.is_alive():
+            thread.begin_real_wait()
+        real(other, timeout)
+    elif thread.wait_for(lambda: adopted.is_finished, timeout):
+        real(other)
+
+
+def _new_executor(thread: ProcessThread, real: Function, executor: ThreadPoolExecutor, *arguments: Any, **options: Any) -> None:
+    """Idle workers block on a ``SimpleQueue``, and its C implementation does not use ``Condition``."""
+    real(executor, *arguments, **options)
+    if thread.runtime.adopts_threads:
+        executor._work_queue = vars(queue)["_PySimpleQueue"]()
+
+
+REPLACEMENTS: list[Replacement] = [
+    (threading, "_allocate_lock", lambda thread, real: ProcessLock()),
+    (threading, "RLock", _new_reentrant_lock),
+    (threading, "_time", _timeout_clock),
+    (queue, "time", _timeout_clock),
+    (threading.Thread, "start", _start_thread),
+    (threading.Thread, "join", _join_thread),
+    (ThreadPoolExecutor, "__init__", _new_executor),
+]
+
+
+@contextmanager
+def installed() -> Iterator[None]:
+    """Redirect threads and locks."""
+    with assigned([(threading, "Lock", Lock)]), redirected(REPLACEMENTS):
+        yield

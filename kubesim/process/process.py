@@ -1,0 +1,290 @@
+"""A function that runs on a kernel's clock, and the set of such functions on one kernel."""
+
+import inspect
+from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from kubesim.kernel.durations import Duration, duration_ns
+from kubesim.kernel.loop import PRIORITY_LATE, PRIORITY_STANDING, Kernel
+from kubesim.kernel.time import format_duration
+from kubesim.kernel.wake import Wakeup
+from kubesim.process.clock import Clock
+from kubesim.process.current import Killed, ProcessError, current
+from kubesim.process.waiting import wait
+
+if TYPE_CHECKING:  # these import asyncio and time-machine, which wait for the first spawn
+    from kubesim.process.loop import SteppedLoop
+    from kubesim.process.runtime import Runtime
+    from kubesim.process.server_loop import ServerLoop
+
+TIMEOUT_SECONDS = 30
+
+
+class Process:
+    """A plain or ``async`` function that takes turns with the simulation. ``spawn`` returns one.
+
+    It ends when the function returns or raises, or when it is killed; its other threads and tasks end with it. An exception is
+    raised again by the call that runs the simulation, such as ``run_for``.
+
+    Attributes:
+        name (str): Names it in errors and faults, and seeds its random numbers.
+        result (Any): What the function has returned.
+        error (BaseException | None): What it has raised.
+    """
+
+    def __init__(self, kernel: Kernel, function: Callable[[], Any], name: str, timeout: float = TIMEOUT_SECONDS) -> None:
+        if not timeout > 0:
+            raise ValueError(f"timeout is {timeout!r}; expected a number of real seconds above 0")
+        self.kernel = kernel
+        self.name = name
+        self.timeout = timeout
+        self.result: Any = None
+        self.error: BaseException | None = None
+        self.runtime: Runtime | None = None
+        self.servers: list[SteppedLoop] = []
+        self._function = function
+        self._wakeup = Wakeup(kernel, self._turn, 0, PRIORITY_LATE)
+        self._timer = 0
+        self._pause_count = 0
+        self._on_end: list[Callable[[], object]] = []
+
+    def __repr__(self) -> str:
+        state = "ended" if not self.is_alive else "paused" if self.is_paused else "running"
+        return f"<Process {self.name}: {state}>"
+
+    @property
+    def is_alive(self) -> bool:
+        """Whether it has neither ended nor been killed."""
+        return self.runtime is not None
+
+    @property
+    def is_paused(self) -> bool:
+        """Whether ``pause`` was called more often than ``resume``."""
+        return self._pause_count > 0
+
+    def kill(self) -> None:
+        """End it at once, as SIGKILL would. Its ``finally`` blocks run, but can neither wait nor send a request."""
+        runtime = self.runtime
+        self._end()
+        if current.thread is not None and current.thread.runtime is runtime:
+            raise Killed
+
+    def restart(self) -> None:
+        """Kill it if it is alive, and call the function anew. The first turn comes when the simulation next runs."""
+        from kubesim.process.runtime import Runtime
+
+        self._end()
+        kernel = self.kernel
+        self.result = self.error = None
+        clock = Clock(lambda: kernel.now_ns, kernel.start_ns)
+        runtime = self.runtime = Runtime(kernel, self.name, clock, kernel.rng(f"process/{self.name}").u64(), self.wake)
+        runtime.servers = self.servers
+        self._prepare(runtime)
+        runtime.start_thread(partial(self._main, runtime))
+        self.wake()
+
+    def pause(self) -> None:
+        """Freeze it, as SIGSTOP or a long garbage collection would. The clock goes on; timers and responses wait for ``resume``."""
+        self._pause_count += 1
+        if self.runtime is not None:
+            self.runtime.is_suspended = True
+        if current.thread is not None and current.thread.runtime is self.runtime:
+            current.thread.block(lambda: True)
+
+    def resume(self) -> None:
+        """Undo one ``pause``."""
+        self._pause_count = max(self._pause_count - 1, 0)
+        self.wake()
+
+    def join(self, timeout: Duration = "1h") -> Any:
+        """Let virtual time pass until it has ended, and return its result: None if it was killed.
+
+        Args:
+            timeout: A string such as ``"30s"``, or a ``timedelta``.
+
+        Raises:
+            TimeoutError: It is still alive then.
+            Exception: Whatever the function has raised.
+        """
+        timeout_ns = duration_ns("timeout", timeout)
+        if not self._has_ended():
+            self._wait_for_end(timeout_ns)
+        if not self._has_ended():
+            raise TimeoutError(f"{self.name} has not ended within {format_duration(timeout_ns)} of virtual time")
+        if self.error is not None:
+            raise self.error
+        return self.result
+
+    def _has_ended(self) -> bool:
+        return not self.is_alive
+
+    def _wait_for_end(self, timeout_ns: int) -> None:
+        def start(done: Callable[[None], None]) -> None:
+            # `wait` has a timeout too, but its TimeoutError could not be told from one that a function raises.
+            timer = self.kernel.after(timeout_ns, done, None, priority=PRIORITY_STANDING + 1)
+            self._on_end += (partial(self.kernel.cancel, timer), partial(done, None))
+
+        wait(self.kernel, start)
+
+    def wake(self) -> None:
+        """Give it a turn in this instant, to see whether what it waits for has happened."""
+        if self.runtime is not None:
+            self._wakeup.set()
+
+    def _main(self, runtime: "Runtime") -> None:
+        from kubesim.process.process_loop import ProcessLoop
+
+        try:
+            result = self._function()
+            if inspect.isgenerator(result) or inspect.isasyncgen(result):
+                raise TypeError(f"{self.name} is a generator; expected a plain or async function")
+            if inspect.isawaitable(result):
+                result = ProcessLoop(runtime).run_to_end(result)
+        except SystemExit as error:
+            if error.code:
+                raise ProcessError(f"{self.name} has exited with {error.code!r}") from error
+            result = None
+        if not runtime.is_dead:
+            self.result, runtime.is_dead = result, True
+
+    def _prepare(self, runtime: "Runtime") -> None:
+        """Called for each life, before its first turn."""
+
+    def _environment(self) -> AbstractContextManager[object]:
+        """What has to be in place while the process runs."""
+        return nullcontext()
+
+    def _turn(self) -> None:
+        from kubesim.process.runtime import Hang
+
+        runtime = self.runtime
+        if runtime is None or self._pause_count:
+            return
+        runtime.is_suspended = False
+        try:
+            with self._environment():
+                runtime.run_round(self.timeout)
+        except Hang as hang:
+            advice = "if it is only slow, raise timeout="
+            runtime.error = ProcessError(f"{self.name} hangs: it has kept running for {self.timeout:g} s of real time ({advice})\n{hang}")
+            runtime.is_dead = True
+        except ProcessError as error:
+            runtime.error, runtime.is_dead = error, True
+        if runtime is not self.runtime:
+            return
+        if runtime.is_dead:
+            self._on_exit(runtime.error)
+        else:
+            self._set_timer(runtime.next_timer_ns())
+
+    def _on_exit(self, error: BaseException | None) -> None:
+        self.error = error
+        self._end()
+        if error is not None:
+            elapsed = format_duration(self.kernel.now_ns - self.kernel.start_ns)
+            error.add_note(f"raised in the spawned function {self.name}, after {elapsed} of virtual time")
+            raise error
+
+    def _set_timer(self, time_ns: int | None) -> None:
+        self.kernel.cancel(self._timer)
+        self._timer = 0 if time_ns is None else self.kernel.at(time_ns, self._turn, priority=PRIORITY_STANDING)
+
+    def _end(self) -> None:
+        runtime, self.runtime = self.runtime, None
+        if runtime is None:
+            return
+        self._pause_count = 0
+        self._wakeup.cancel()
+        self._set_timer(None)
+        runtime.close()
+        for server in self.servers:  # its connections are closed now
+            server.on_work()
+        while self._on_end and self._has_ended():
+            self._on_end.pop(0)()
+
+
+class Processes:
+    """The functions that were spawned on one kernel. ``close`` ends them; until then each has a thread.
+
+    >>> import time
+    >>> processes = Processes(Kernel(seed=1))
+    >>> def nap():
+    ...     time.sleep(600)
+    ...     return time.monotonic()
+    >>> processes.spawn(nap).join()
+    600.0
+    """
+
+    def __init__(self, kernel: Kernel) -> None:
+        self.kernel = kernel
+        self._all: dict[str, Process] = {}
+        self._servers: list[Any] = []
+
+    @property
+    def alive(self) -> list[Process]:
+        """Those that have not ended, oldest first."""
+        return [each for each in self._all.values() if each.is_alive]
+
+    @property
+    def server_loop(self) -> "ServerLoop":
+        """An event loop for simulated servers, which these processes reach on loopback without real waiting."""
+        from kubesim.process.server_loop import ServerLoop
+
+        if not self._servers:
+            self._servers.append(ServerLoop(self.kernel, lambda: [each.wake() for each in self._all.values()]))
+        return self._servers[0]
+
+    def spawn(self, function: Callable[..., Any], *arguments: Any, name: str | None = None, timeout: float = TIMEOUT_SECONDS) -> Process:
+        """Call ``function(*arguments)`` as a process, once the kernel runs.
+
+        Args:
+            function: A plain or ``async`` function.
+            *arguments: Its arguments.
+            name: By default the function's, numbered if it is taken.
+            timeout: After so many real seconds without waiting for the simulation, it counts as hanging.
+
+        Raises:
+            TypeError: ``function`` is not callable.
+            ValueError: A live process has that name.
+        """
+        call = bind(function, arguments)
+        if name is None:
+            name = self._free_name(default_name(function))
+        elif name in self._all and self._all[name].is_alive:
+            raise ValueError(f"name is {name!r}; expected a name that no live process has")
+        process = self._all[name] = Process(self.kernel, call, name, timeout)
+        process.servers = self._servers
+        process.restart()
+        return process
+
+    def _free_name(self, stem: str) -> str:
+        name, number = stem, 1
+        while name in self._all:
+            number += 1
+            name = f"{stem}-{number}"
+        return name
+
+    def close(self) -> None:
+        """Kill all processes, and close the server loop."""
+        for process in reversed(self.alive):
+            process.kill()
+        while self._servers:
+            self._servers.pop().close()
+
+
+def bind(function: Callable[..., Any], arguments: tuple[Any, ...]) -> Callable[[], Any]:
+    """The call that a process makes. Raises TypeError for anything but a function."""
+    if inspect.iscoroutine(function):
+        function.close()
+        raise TypeError(f"expected a function, not a coroutine: write spawn({function.__name__}, *arguments), without calling it")
+    if not callable(function):
+        raise TypeError(f"expected a plain or async function to spawn, got {function!r}")
+    return partial(function, *arguments)
+
+
+def default_name(function: Callable[..., Any]) -> str:
+    """The name of a function, also through ``partial``."""
+    name = getattr(getattr(function, "func", function), "__name__", "")
+    return name if name.isidentifier() else "function"

@@ -1,0 +1,140 @@
+"""The asyncio event loop of a process. Where an ordinary loop sleeps, this one gives up its thread's turn."""
+
+import asyncio
+import signal
+import socket
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+from kubesim.process.clock import whole_microseconds_ns
+from kubesim.process.current import Killed, current
+from kubesim.process.loop import SteppedLoop
+
+LOOPBACK = "127.0.0.1"
+CANCELLATIONS_MAX = 50  # a task may catch its cancellation and wait again
+
+
+class ProcessLoop(SteppedLoop):
+    """Runs in a thread of ``runtime``. Each ``run_in_executor`` gets a thread of the process."""
+
+    def __init__(self, runtime: Any) -> None:
+        self.runtime = runtime
+        self._is_ending = False
+        self._executor_calls: dict[asyncio.Future[Any], None] = {}
+        self._background: set[asyncio.Task[Any]] = set()
+        super().__init__(runtime.clock.monotonic, runtime.wake)
+
+    def wait_for_events(self, select: Callable[[float], Any], timeout: float | None) -> Any:
+        """Wait in virtual time for a socket, a timer or a callback from another thread."""
+        if self._is_ending:
+            return super().wait_for_events(select, timeout)
+        thread, events = current.thread, select(0)
+        if events or timeout == 0 or self.reach_next_timer():
+            return events
+        callbacks, timers = vars(self)["_ready"], vars(self)["_scheduled"]
+        thread.loop = self
+        try:
+            thread.block(lambda: callbacks or select(0), self._time_ns(timers[0].when()) if timers else None)
+        finally:
+            thread.loop = None
+        self.reach_next_timer()
+        return select(0)
+
+    def _write_to_self(self) -> None:
+        """``call_soon_threadsafe`` calls this to end the loop's sleep."""
+        self.runtime.wake()
+
+    def timers_ns(self) -> list[int]:
+        """When the pending timers are due, as Unix times."""
+        return [self._time_ns(when) for when in self.timers()]
+
+    def _time_ns(self, when: float) -> int:
+        return self.runtime.clock.origin_ns + whole_microseconds_ns(when)
+
+    def spawn(self, work: Any) -> "asyncio.Task[Any]":
+        """Start a task and keep it alive."""
+        task = self.create_task(work)
+        self._background.add(task)
+        task.add_done_callback(self._background.discard)
+        return task
+
+    async def create_server(self, factory: Any, host: Any = None, port: Any = None, **options: Any) -> Any:  # type: ignore[override]
+        """Listen, on loopback in place of all interfaces."""
+        if options.get("sock") is None and host in (None, "", "0.0.0.0", "::"):
+            host = LOOPBACK
+        server = await super().create_server(factory, host, port, **options)
+        self.runtime.leftovers.callback(server.close)
+        self.runtime.listeners |= {each.getsockname()[1]: (factory, options.get("ssl")) for each in server.sockets}
+        return server
+
+    async def sock_connect(self, sock: socket.socket, address: Any) -> None:
+        """Connect a socket, and note its port."""
+        await super().sock_connect(sock, address)
+        if sock.family == socket.AF_INET:
+            self.runtime.async_ports.add(sock.getsockname()[1])
+
+    def add_signal_handler(self, *_: Any) -> None:  # type: ignore[override]
+        """Do nothing: a process is sent no signals."""
+
+    def call_at(self, when: float, callback: Any, *arguments: Any, context: Any = None) -> asyncio.TimerHandle:  # type: ignore[override]
+        """Set a timer, except the one with which kopf kills the whole interpreter ten minutes after it began to exit."""
+        timer = super().call_at(when, callback, *arguments, context=context)
+        if callback is signal.pthread_kill:
+            timer.cancel()
+        return timer
+
+    def run_in_executor(self, executor: Any, function: Any, *arguments: Any) -> Any:  # type: ignore[override]
+        """Make a call in a new thread of the process."""
+        future = self.create_future()
+        if self.runtime.is_dead:
+            future.cancel()
+            return future
+        self._executor_calls[future] = None
+        future.add_done_callback(self._executor_calls.pop)
+        self.runtime.start_thread(partial(self._execute, future, partial(function, *arguments)))
+        return future
+
+    def _execute(self, future: "asyncio.Future[Any]", function: Callable[[], object]) -> None:
+        try:
+            finish = partial(future.set_result, function())
+        except Killed:
+            raise
+        except BaseException as error:
+            finish = partial(future.set_exception, RuntimeError(repr(error)) if isinstance(error, StopIteration) else error)
+        with suppress(RuntimeError):  # the loop is closed
+            self.call_soon_threadsafe(lambda: future.done() or finish())
+
+    def run_to_end(self, work: Any) -> Any:
+        """Run a coroutine as ``asyncio.run`` does, and close the loop."""
+        asyncio.set_event_loop(self)
+        try:
+            return self.run_until_complete(work)
+        finally:
+            asyncio.set_event_loop(None)
+            self.close()
+
+    def close(self) -> None:
+        """Cancel the tasks that are left and close the connections, without letting time pass."""
+        if self.is_closed() or self.is_running():
+            super().close()
+            return
+        self._is_ending = True
+        self.set_exception_handler(lambda loop, context: None)
+        try:
+            self._cancel_all()
+            self.spawn(self.shutdown_asyncgens())
+            self.abort_connections()
+            self.run_until_idle()
+        finally:
+            super().close()
+
+    def _cancel_all(self) -> None:
+        for future in [*self._executor_calls]:  # a task may shield such a call from its own cancellation
+            future.cancel()
+        for _ in range(CANCELLATIONS_MAX):
+            if not self.cancel_tasks():
+                return
+            with suppress(SystemExit, KeyboardInterrupt):
+                self.run_until_idle()

@@ -1,0 +1,120 @@
+"""Blocking calls in virtual time. A process hands its turn to the kernel; any other caller runs the kernel itself."""
+
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+from kubesim._core.kernel.agenda import TIME_NS_MAX
+from kubesim.kernel.loop import Kernel
+from kubesim.kernel.time import MILLISECOND, SECOND, format_duration
+from kubesim.process.current import current, in_process
+
+Result = TypeVar("Result")
+Start = Callable[[Callable[[Result], None]], object]
+POLL_NS = MILLISECOND
+
+
+def wait(kernel: Kernel, start: Start[Result], timeout_ns: int | None = None) -> Result:
+    """Call ``start(done)``, let virtual time pass until ``done`` is called, and return its argument.
+
+    Raises:
+        TimeoutError: The timeout has passed; or there is none, and the kernel has no events left.
+        Killed: The calling process is dead. If it was dead before, ``start`` is not called.
+        RuntimeError: The caller is a kernel event, which cannot wait.
+    """
+    results: list[Result] = []
+    deadline_ns = None if timeout_ns is None else kernel.now_ns + timeout_ns
+    if in_process(kernel):
+        _wait_in_process(start, results, deadline_ns)
+    else:
+        _check_not_running(kernel)
+        start(results.append)
+        _run_until(kernel, results.__len__, deadline_ns)
+    if not results:
+        raise _timeout(timeout_ns)
+    return results[0]
+
+
+def _wait_in_process(start: Start[Result], results: list[Result], deadline_ns: int | None) -> None:
+    thread = current.thread
+    thread.check_alive()
+
+    def done(result: Result) -> None:
+        results.append(result)
+        thread.runtime.wake()
+
+    start(done)
+    if not results:
+        thread.block(results.__len__, deadline_ns)
+
+
+async def wait_async(kernel: Kernel, start: Start[Result], timeout_ns: int | None = None) -> Result:
+    """Like ``wait``, but in a process the other tasks of the event loop go on meanwhile."""
+    import asyncio
+
+    if not in_process(kernel):
+        return wait(kernel, start, timeout_ns)
+    current.thread.check_alive()
+    future: asyncio.Future[Result] = asyncio.get_running_loop().create_future()
+
+    def finish(result: Result) -> None:
+        if not future.done():
+            future.set_result(result)
+
+    def done(result: Result) -> None:
+        if not future.get_loop().is_closed():
+            future.get_loop().call_soon_threadsafe(finish, result)
+
+    start(done)
+    try:
+        async with asyncio.timeout(None if timeout_ns is None else timeout_ns / SECOND):
+            return await future
+    except TimeoutError:
+        raise _timeout(timeout_ns) from None
+
+
+def wait_until(kernel: Kernel, predicate: Callable[[], Any], timeout_ns: int) -> bool:
+    """Let virtual time pass until ``predicate()`` is true; return False if the timeout passes first.
+
+    A process cannot look after each event. It polls every millisecond, and less often the longer it has waited.
+    """
+    start_ns, deadline_ns = kernel.now_ns, kernel.now_ns + timeout_ns
+    if in_process(kernel):
+        while not predicate() and kernel.now_ns < deadline_ns:
+            interval_ns = max(POLL_NS, (kernel.now_ns - start_ns) // 20)
+            sleep(kernel, min(interval_ns, deadline_ns - kernel.now_ns))
+    else:
+        _check_not_running(kernel)
+        _run_until(kernel, predicate, deadline_ns)
+    return bool(predicate())
+
+
+def sleep(kernel: Kernel, duration_ns: int) -> None:
+    """Let virtual time pass."""
+    if in_process(kernel):
+        current.thread.block(deadline_ns=kernel.now_ns + duration_ns)
+    else:
+        wait_until(kernel, bool, duration_ns)
+
+
+def _run_until(kernel: Kernel, predicate: Callable[[], Any], deadline_ns: int | None) -> None:
+    """Run whole instants, so that the caller never sees the middle of one."""
+    limit_ns = TIME_NS_MAX if deadline_ns is None else deadline_ns
+    while not predicate():
+        kernel.stopped()  # a stop() is meant for a driver, and would keep this loop from making progress
+        next_ns = kernel.next_time()
+        if not 0 <= next_ns <= limit_ns:
+            if deadline_ns is not None:
+                kernel.run_due(deadline_ns)
+            return
+        kernel.drain(next_ns)
+
+
+def _check_not_running(kernel: Kernel) -> None:
+    if kernel.is_running:
+        raise RuntimeError("a blocking call was made inside an event of the simulation; make it from a spawned function")
+
+
+def _timeout(timeout_ns: int | None) -> TimeoutError:
+    if timeout_ns is None:
+        return TimeoutError("no response, and the simulation has no events left")
+    return TimeoutError(f"no response within {format_duration(timeout_ns)} of virtual time")

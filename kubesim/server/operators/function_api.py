@@ -1,0 +1,77 @@
+"""The HTTP API through which a spawned function's Kubernetes clients reach the cluster."""
+
+import selectors
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from typing import TYPE_CHECKING
+
+from kubesim.cluster.custom.supervisor import Supervisor
+from kubesim.process import Process, ProcessError
+from kubesim.process.current import outside
+from kubesim.process.server_loop import ServerLoop
+from kubesim.server.operators import cluster_dns
+from kubesim.server.operators.endpoint import reused_endpoint
+from kubesim.server.operators.login import Login
+
+if TYPE_CHECKING:
+    from kubesim.server.operators.gateway import Gateway
+
+
+class FunctionApi:
+    """A kubeconfig and a port for one life of a process. The server starts at the first connection, so most functions never pay for it."""
+
+    def __init__(self, supervisor: Supervisor, process: Process) -> None:
+        self._supervisor = supervisor
+        self._process = process
+        self._gateway: Gateway | None = None
+        self._resources = ExitStack()
+        self._resources.enter_context(cluster_dns.patched())
+        self._endpoint = self._resources.enter_context(reused_endpoint())
+        self._login = Login(self._endpoint, {})
+
+    @contextmanager
+    def turn(self) -> Iterator[None]:
+        """Log the clients in for one turn. Between turns, the caller's own clients keep their configuration."""
+        try:
+            with self._login.turn():
+                yield
+        finally:
+            self._login.close()
+
+    def on_connect(self, port: int) -> None:
+        """Start the server if a connection is about to be made to it. Raises ProcessError if it cannot run."""
+        if port == self._endpoint.port and self._gateway is None:
+            with outside():
+                self._gateway = self._start()
+
+    def accept_helpers(self) -> None:
+        """Start the server if a subprocess or a library's own thread has connected to it."""
+        with selectors.DefaultSelector() as selector:
+            selector.register(self._endpoint.socket, selectors.EVENT_READ)
+            if selector.select(0):
+                self.on_connect(self._endpoint.port)
+
+    def _start(self) -> "Gateway":
+        name = self._process.name
+        if self._supervisor.plane.hosts is not None:
+            raise ProcessError(f"{name}: HTTP clients need a Cluster without control_planes or etcd_members; use the cluster's methods")
+        try:
+            from kubesim.server.operators.gateway import Gateway, application
+        except ModuleNotFoundError as error:
+            raise ProcessError(f"{name}: HTTP clients need {error.name}; install kubesim's extra `server`") from None
+        loop = ServerLoop(self._supervisor.kernel, self._process.wake)
+        gateway = Gateway(application(self._supervisor), self._endpoint, name, loop, is_open=True)
+        self._resources.callback(gateway.close)
+        self._process.servers.append(loop)
+        self._resources.callback(self._process.servers.remove, loop)
+        return gateway
+
+    def disconnect(self) -> None:
+        """Break the connections, also in the middle of a request."""
+        if self._gateway is not None:
+            self._gateway.disconnect()
+
+    def close(self) -> None:
+        """Stop the server, and give the port back."""
+        with outside():
+            self._resources.close()

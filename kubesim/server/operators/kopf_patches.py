@@ -1,0 +1,93 @@
+"""What kopf operators need beyond the patches of ``kubesim.process``. These act in an operator's threads only."""
+
+import asyncio
+import builtins
+import inspect
+import logging
+import os
+import sys
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, contextmanager
+from importlib import import_module
+from importlib.util import find_spec
+from typing import Any
+
+from kubesim.process.patches.redirect import Function, Replacement, SharedPatches, redirected
+from kubesim.process.process_loop import ProcessLoop
+from kubesim.process.thread import ProcessThread
+from kubesim.server.apiserver.discovery.groups import built_in
+from kubesim.server.operators import cluster_dns
+from kubesim.server.operators.endpoint import IN_CLUSTER
+from kubesim.server.operators.kopf_runtime import KopfRuntime
+from kubesim.server.operators.output import captured_log
+
+_discovered: dict[tuple[str, str], Any] = {}
+
+
+@contextmanager
+def _installed() -> Iterator[None]:
+    replacements: list[Replacement] = [
+        (builtins, "print", _print),
+        (logging.Logger, "isEnabledFor", _is_logged),
+        (import_module("kopf._cogs.aiokits.aioenums").SyncFlagWaiter, "wait", _wait_until_stopped),
+        (import_module("kopf._cogs.aiokits.aiotasks").Scheduler, "spawn", _schedule),
+        (import_module("kopf._cogs.clients.scanning"), "_read_version", _discover),
+    ]
+    if find_spec("anyio"):  # kr8s and httpx use its own thread pool, which the clock would not wait for
+        replacements.append((import_module("anyio.to_thread"), "run_sync", _run_in_worker))
+    hidden = {name: os.environ.pop(name) for name in IN_CLUSTER if name in os.environ}
+    try:
+        with captured_log(), cluster_dns.patched(), redirected(replacements, KopfRuntime):
+            yield
+    finally:
+        os.environ.update(hidden)
+
+
+_shared = SharedPatches(_installed)
+
+
+def patched() -> AbstractContextManager[None]:
+    """Keep the changes in place. Blocks may overlap in any order."""
+    return _shared.use()
+
+
+def _wait_until_stopped(thread: ProcessThread, real: Function, stopped: Any, timeout: float | None = None) -> Any:
+    thread.block(stopped._setter.async_event.is_set, thread.runtime.clock.deadline_ns(timeout))
+    return stopped
+
+
+def _run_in_worker(thread: ProcessThread, real: Function, function: Function, *arguments: Any, **options: Any) -> Any:
+    is_own_loop = isinstance(asyncio._get_running_loop(), ProcessLoop)
+    return asyncio.to_thread(function, *arguments) if is_own_loop else real(function, *arguments, **options)
+
+
+async def _discover(thread: ProcessThread, real: Function, **options: Any) -> Any:
+    """Discovery of the built-in API groups is the same in every cluster, and a quarter of a short run."""
+    key = options["group"], options["version"]
+    if key not in built_in():
+        return await real(**options)
+    if key not in _discovered:
+        _discovered[key] = await real(**options)
+    return _discovered[key]
+
+
+def _print(thread: ProcessThread, real: Function, *values: object, **options: Any) -> None:
+    real(*values, **options)
+    if options.get("file") in (None, sys.stdout, sys.stderr) and not thread.runtime.is_dead:
+        thread.runtime.on_output((options.get("sep") or " ").join(map(str, values)), logging.NOTSET)
+
+
+def _is_logged(thread: ProcessThread, real: Function, logger: logging.Logger, level: int) -> bool:
+    """``kopf run`` lowers the level of the root logger from its default to INFO."""
+    source = logger
+    while not source.level and source.parent is not None:
+        source = source.parent
+    is_lowered = source is logging.root and logging.INFO <= level < source.level == logging.WARNING
+    return bool(real(logger, logging.WARNING if is_lowered else level))
+
+
+def _schedule(thread: ProcessThread, real: Function, scheduler: Any, coro: Any, **options: Any) -> Any:
+    """What a killed operator still queues never runs, and would be reported as never awaited."""
+    if thread.runtime.is_dead:
+        thread.runtime.leftovers.callback(lambda: inspect.getcoroutinestate(coro) == inspect.CORO_CREATED and coro.close())
+    return real(scheduler, coro, **options)

@@ -1,0 +1,138 @@
+"""One life of a kopf operator: its handlers, loaded anew, on the event loop of a process."""
+
+import asyncio
+import re
+import threading
+from collections.abc import Callable
+from functools import partial
+from importlib import import_module
+from typing import Any
+
+import aiohttp
+import kopf
+
+from kubesim.cluster.custom.contract import OperatorError
+from kubesim.kernel.loop import Kernel
+from kubesim.process.clock import Clock
+from kubesim.process.current import Killed
+from kubesim.process.process_loop import ProcessLoop
+from kubesim.process.runtime import EXIT_SECONDS, Runtime
+from kubesim.process.thread import ProcessThread, interrupt
+from kubesim.server.operators.environment import Environment
+from kubesim.server.operators.modules import top
+from kubesim.server.operators.program import SCRIPT
+
+KOPF_VERSIONS = (1, 45), (2,)
+
+
+def check_kopf() -> None:
+    """Raise OperatorError unless the installed kopf is one whose internals are known."""
+    version = str(getattr(kopf, "__version__", None))
+    try:
+        is_supported = KOPF_VERSIONS[0] <= tuple(map(int, re.findall(r"\d+", version)[:2])) < KOPF_VERSIONS[1]
+        is_supported &= hasattr(import_module("kopf._cogs.aiokits.aioenums"), "SyncFlagWaiter") and hasattr(kopf, "AiohttpSession")
+        is_supported &= hasattr(import_module("kopf._cogs.clients.scanning"), "_read_version")
+    except ImportError:
+        is_supported = False
+    if not is_supported:
+        raise OperatorError(
+            f"kopf {version} is not supported; run pip install 'kopf>=1.45,<2', or run the operator as a process with its own "
+            'Python: add_operator(["/path/to/kopf", "run", "--standalone", "--all-namespaces", "operator.py"])'
+        )
+
+
+class KopfRuntime(Runtime):
+    """Runs ``kopf.operator`` in its main thread, and each synchronous handler in a further one.
+
+    Attributes:
+        exit: Why the operator has ended; None while it runs.
+        on_output: Gets each text that the operator logs or prints, with its level.
+        is_stalled: Whether to stop waiting for a handler that is blocked on something real.
+    """
+
+    adopts_threads = False  # a library may keep a thread that it starts here, and use it for the next operator or for the test
+
+    def __init__(
+        self,
+        kernel: Kernel,
+        name: str,
+        clock: Clock,
+        on_wake: Callable[[], object],
+        environment: Environment,
+        settings: kopf.OperatorSettings,
+    ) -> None:
+        super().__init__(kernel, name, clock, environment.seed, on_wake)
+        self.environment = environment
+        self.exit: BaseException | None = None
+        self.on_output: Callable[[str, int], object] = lambda text, level: None
+        self.is_stalled: Callable[[], bool] = bool
+        self.ready, self.stopping = asyncio.Event(), asyncio.Event()
+        self._settings = settings
+        self.loop = ProcessLoop(self)
+        self.after_close.callback(self.loop.close)  # if it is killed before its first turn
+        self.main = self.start_thread(self._main)
+
+    def _main(self) -> None:
+        asyncio.set_event_loop(self.loop)
+        try:
+            self._run_operator()
+            self.main.block()  # until it is killed: the cancellation of what is left would only add noise to its output
+        finally:
+            self.loop.close()
+
+    def _run_operator(self) -> None:
+        try:
+            self.loop.run_until_complete(self._operate(self.environment.load(self)))
+        except Killed:
+            raise
+        except BaseException as error:
+            self.exit = self.exit or error
+
+    def run_round(self, timeout: float) -> None:
+        """Run a round with the operator's own modules and variables."""
+        with self.environment.turn():
+            super().run_round(timeout)
+
+    def on_silence(self, thread: ProcessThread) -> bool:
+        """Also go on without a synchronous handler that has stalled, and wait for it in no later round."""
+        if super().on_silence(thread):
+            return True
+        thread.is_detached = thread is not self.main and self.is_stalled()
+        return thread.is_detached
+
+    def skip_to_next_timer(self, limit_ns: int | None = None) -> None:
+        """Move the operator's clock ahead of the cluster's, up to ``limit_ns``."""
+        candidates = [each for each in (self.next_timer_ns(), limit_ns) if each is not None]
+        self.clock.skip_to(min(candidates, default=0))
+
+    async def _operate(self, registry: kopf.OperatorRegistry) -> None:
+        endpoint, namespaces = self.environment.endpoint, self.environment.program.namespaces
+        headers = {"Authorization": f"Bearer {endpoint.token}"}
+        async with aiohttp.ClientSession(headers=headers, connector=aiohttp.TCPConnector(limit=0)) as session:
+
+            @kopf.on.login(id="kubesim", registry=registry)
+            async def login(**_: Any) -> Any:
+                return kopf.AiohttpSession(server=endpoint.url, aiohttp_session=session, default_namespace="default", priority=10**9)
+
+            how: dict[str, Any] = {"ready_flag": self.ready, "stop_flag": self.stopping, "identity": "kubesim", "standalone": True}
+            try:
+                await kopf.operator(registry=registry, settings=self._settings, namespaces=namespaces, clusterwide=not namespaces, **how)
+                self.exit = SystemExit(0)
+            except Exception as error:
+                self.exit = error
+
+    def close(self) -> None:
+        """End the operator and what it has started, and restore the interpreter."""
+        with self.environment.turn():
+            super().close()
+        self.environment.close()
+        for each in self.free_threads:
+            if each.is_alive() and self._runs_own_code(each):
+                interrupt(each)
+                each.join(EXIT_SECONDS)
+
+    def _runs_own_code(self, thread: threading.Thread) -> bool:
+        """A library may keep its threads for the next operator."""
+        target = getattr(thread, "_target", None) or getattr(thread, "function", None) or type(thread).run
+        module = getattr(target.func if isinstance(target, partial) else target, "__module__", None) or ""
+        return module.startswith(SCRIPT) or top(module) in self.environment.packages
