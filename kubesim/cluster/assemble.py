@@ -3,9 +3,9 @@
 Each component has its own API client, so audit, trace and timeline name the actor of every write.
 """
 
-from collections import Counter
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 
 from kubesim._core.store.revision_store import RevisionStore
 from kubesim.apiserver.allocators import SERVICE_CIDR
@@ -19,7 +19,8 @@ from kubesim.cluster.kubelets import make_kubelets
 from kubesim.controllers import all_controllers
 from kubesim.controllers.runner import ControllerManager
 from kubesim.etcd.local import LocalEtcd
-from kubesim.faults.contract import End, for_each
+from kubesim.faults.contract import End
+from kubesim.faults.holds import Holds
 from kubesim.faults.scenario import ScenarioError
 from kubesim.kernel.loop import Kernel
 from kubesim.kubelet.kubelets import Kubelets
@@ -29,6 +30,7 @@ from kubesim.snapshot.admission import admission_profile
 
 CONTROLLER_MANAGER = "kube-controller-manager"
 SERVERS = ("kube-apiserver", "etcd")
+CRASHED, PAUSED = "crashed", "paused"
 STORAGE_CLASS, STORAGE_DRIVER = "standard", "csi.kubesim.dev"
 
 
@@ -45,13 +47,12 @@ class LocalControlPlane:
     controllers: ControllerManager
     scheduler: Scheduler
     kubelets: Kubelets
-    link: Callable[[str], DirectLink]
     links: list[DirectLink] = field(default_factory=list)
     config: ClusterConfig = field(default_factory=lambda: configure(0, 0))  # for restarted components
     hosts: None = None
     is_serving: bool = True
-    _crashes: Counter[str] = field(default_factory=Counter)  # active faults per component
-    _pauses: Counter[DirectLink] = field(default_factory=Counter)  # active faults per client
+    _holds: Holds = field(default_factory=Holds)
+    _down: list[str] = field(default_factory=list)  # crashed components that have not restarted yet
 
     @property
     def controller_names(self) -> Collection[str]:
@@ -83,19 +84,20 @@ class LocalControlPlane:
         """Kill a component; return the function that restarts it."""
         if component in SERVERS:
             return self.pause(component, host)
-        self._crashes[component] += 1
+        return self._holds.hold((CRASHED, component), partial(self._kill, component), self._apply_holds)
+
+    def _kill(self, component: str) -> None:
         for link in self.links:
             if link.user == component:
                 link.cut()
         if component == CONTROLLER_MANAGER:
             self.controllers.stop()
         self.links[:] = [link for link in self.links if not link.is_cut]
-        return lambda: self._restart(component)
+        if component not in self._down:
+            self._down.append(component)
 
     def _restart(self, component: str) -> None:
-        self._crashes[component] -= 1
-        if self._crashes[component]:
-            return
+        self._down.remove(component)
         if component == CONTROLLER_MANAGER:
             observers = self.controllers.observers
             self.controllers = start_controllers(self.config, self.kernel, self.apiserver, links=self.links)
@@ -105,16 +107,28 @@ class LocalControlPlane:
 
     def pause(self, component: str, host: str) -> End:
         """Hold a component's requests and watch events; return the function that releases them."""
-        paused = [link for link in self.links if not link.is_cut and component in (*SERVERS, link.user)]
-        for link in paused:
-            self._pauses[link] += 1
-            link.pause()
-        return for_each(self._resume, paused)
+        return self._holds.hold((PAUSED, component), self._apply_holds, self._apply_holds)
 
-    def _resume(self, link: DirectLink) -> None:
-        self._pauses[link] -= 1
-        if not self._pauses[link]:
-            link.resume()
+    def _is_paused(self, user: str) -> bool:
+        return any((PAUSED, component) in self._holds for component in (*SERVERS, user))
+
+    def _apply_holds(self) -> None:
+        """Pause and resume the clients. A crashed component restarts once it is neither crashed nor paused."""
+        for link in [link for link in self.links if not link.is_cut]:
+            if self._is_paused(link.user):
+                link.pause()
+            elif link.is_halted:
+                link.resume()
+        for component in list(self._down):
+            if (CRASHED, component) not in self._holds and not self._is_paused(component):
+                self._restart(component)
+
+    def link(self, user: str) -> DirectLink:
+        """Create an API client for the named user. It is paused during an outage, except kube-proxy's, which only starts late."""
+        link = link_of(self.config, self.kernel, self.apiserver, user, self.links)
+        if user != "kube-proxy" and self._is_paused(user):
+            link.pause()
+        return link
 
     def slow_disk(self, host: str, latency_ns: int) -> End:
         """Raise ScenarioError: this etcd has no disk."""
@@ -154,11 +168,7 @@ def assemble(config: ClusterConfig, audit: Sequence[Audit] = ()) -> ControlPlane
     controllers = start_controllers(config, kernel, apiserver, links=links)
     scheduler = start_scheduler(config, kernel, apiserver, links)
     kubelets = start_kubelets(config, kernel, apiserver, links)
-
-    def link(user: str) -> DirectLink:
-        return link_of(config, kernel, apiserver, user, links)
-
-    return LocalControlPlane(kernel, etcd, apiserver, controllers, scheduler, kubelets, link, links, config)
+    return LocalControlPlane(kernel, etcd, apiserver, controllers, scheduler, kubelets, links, config)
 
 
 def add_storage(config: ClusterConfig, kernel: Kernel, apiserver: ApiServer) -> None:

@@ -341,7 +341,8 @@ class Cluster(Operations, Copies, Hosting, Failing):
         """The Pod network: ``links`` between nodes, kube-proxy rules (``proxies``) and DNS (``resolve``). Started on first use."""
         from kubesim.cluster.networking import Networking  # most runs never ask
 
-        network: Networking = self.journal.record(attrgetter("network"), partial(Networking, self.parts, self.config.proxy_mode))
+        start = partial(Networking, self.parts, self.config.proxy_mode, self._links)
+        network: Networking = self.journal.record(attrgetter("network"), start)
         self.journal.track(network.links, attrgetter("network.links"), "cut", "mend", "partition", "heal", "set_latency")
         return self.journal.track(network, attrgetter("network"), "connect", "can_connect", "resolve")
 

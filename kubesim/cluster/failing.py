@@ -1,4 +1,4 @@
-"""How a cluster is made to fail: the faults of ``kubesim.faults`` as methods of ``Cluster``."""
+"""The methods of ``Cluster`` that inject and end faults."""
 
 from functools import cached_property
 from operator import attrgetter
@@ -10,8 +10,11 @@ from kubesim.cluster.durations import Duration
 from kubesim.cluster.fault_target import ClusterTarget
 from kubesim.cluster.journal import Journal, recorded
 from kubesim.cluster.selecting import select_nodes
+from kubesim.faults.contract import Fault
 from kubesim.faults.injector import Injector
+from kubesim.faults.node_sets import named_nodes
 from kubesim.faults.scenario import make_fault, read_scenario
+from kubesim.network.links import NodeLinks
 
 if TYPE_CHECKING:
     from kubesim.cluster.cluster import Cluster
@@ -21,10 +24,15 @@ POWER_FAULTS = ("fail-node", "shutdown-node")
 
 
 class Failing:
-    """The part of ``Cluster`` that breaks things."""
+    """The part of ``Cluster`` that injects faults."""
 
     journal: Journal
     parts: ControlPlane
+
+    @cached_property
+    def _links(self) -> NodeLinks:
+        """Apart from ``network``, which a fault cannot start: that takes requests."""
+        return NodeLinks()
 
     @cached_property
     def _target(self) -> ClusterTarget:
@@ -51,7 +59,7 @@ class Failing:
             kind: A kind from the reference of faults.
             at: The delay from now.
             duration: How long it lasts; by default until it is ended.
-            seed: Seeds the fault's random choices.
+            seed: Seeds the fault's random choices, together with the cluster's seed.
             **parameters: The fields of this kind.
 
         Returns:
@@ -81,10 +89,19 @@ class Failing:
 
     @recorded
     def restore_node(self, name: str) -> None:
-        """Boot a node, which ends its fault: its kubelet reports and starts its Pods again. Raises ValueError for an unknown node."""
+        """Boot a node, whichever faults have switched it off. Raises ValueError for an unknown node.
+
+        Its kubelet reports and starts its Pods again. A fault that names only nodes that now have power ends.
+        """
         select_nodes(self.parts.apiserver, [name])
-        self.parts.kubelets.restore(name)
-        self.faults.repaired(lambda fault: fault.kind.name in POWER_FAULTS and fault.parameters["node"] in (name, [name]))
+        agents, states = self.parts.kubelets.nodes, self._target.nodes
+        states.boot(self.parts.kubelets.node(name))
+
+        def is_repaired(fault: Fault) -> bool:
+            names = named_nodes(fault.parameters) if fault.kind.name in POWER_FAULTS else []
+            return name in names and not any(states.is_off(agents[each]) for each in names if each in agents)
+
+        self.faults.repaired(is_repaired)
 
     def partition(self, *nodes: str) -> int:
         """Disconnect nodes from the apiserver and the other nodes. Returns and raises as ``inject`` does."""

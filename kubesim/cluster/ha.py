@@ -29,7 +29,8 @@ from kubesim.controllers import all_controllers
 from kubesim.controllers.runner import ControllerManager
 from kubesim.etcd.cluster import EtcdCluster
 from kubesim.etcd.member import MemberSettings
-from kubesim.faults.contract import End, for_each
+from kubesim.faults.contract import End
+from kubesim.faults.holds import end_all
 from kubesim.faults.hosts import Host, Hosts, Process, etcd_process
 from kubesim.faults.scenario import ScenarioError
 from kubesim.kernel.loop import Kernel
@@ -75,6 +76,7 @@ class Candidate:
         self._place = Place(plane.network, f"{master}/{name}")
         self._again = 0
         self._start_count = 0
+        self._is_paused = False
 
     @property
     def is_leader(self) -> bool:
@@ -88,6 +90,8 @@ class Candidate:
         plane = self._plane
         self._start_count += 1
         self.link = plane.new_link(self._place, self.name)
+        if self._is_paused:  # it lost its Lease while it was paused
+            self.link.pause()
         identity = f"{self.master}_{plane.kernel.rng(f'{self._place.name}/{self._start_count}').uuid()}"
         self.elector = LeaderElector(plane.kernel, self.link, self.name, identity, self._lead, self._lost, plane.config.election)
         self.elector.start()
@@ -104,12 +108,14 @@ class Candidate:
         self._place.receiver = None
 
     def pause(self) -> None:
-        """Stop it where it is."""
+        """Freeze the process."""
+        self._is_paused = True
         if self.link is not None:
             self.link.pause()
 
     def resume(self) -> None:
-        """Let it go on."""
+        """Undo ``pause``."""
+        self._is_paused = False
         if self.link is not None:
             self.link.resume()
 
@@ -290,17 +296,11 @@ class HAControlPlane:
 
     def crash(self, component: str, host: str) -> End:
         """Kill a component; return the function that restarts it on the hosts that are up."""
-        hosts = self._hosts_with(component, host)
-        for each in hosts:
-            each.kill(component)
-        return for_each(lambda each: each.restart(component) if each.is_up else None, hosts)
+        return end_all(self.hosts.states.kill(each.name, component) for each in self._hosts_with(component, host))
 
     def pause(self, component: str, host: str) -> End:
         """Freeze a component; return the function that resumes it."""
-        hosts = self._hosts_with(component, host)
-        for each in hosts:
-            each.pause(component)
-        return for_each(lambda each: each.resume(component), hosts)
+        return end_all(self.hosts.states.pause(each.name, component) for each in self._hosts_with(component, host))
 
     def slow_disk(self, host: str, latency_ns: int) -> End:
         """Set an etcd member's fsync latency; return the function that restores it."""

@@ -1,6 +1,7 @@
 """``cluster.hosts``: the hosts of a control plane, whose methods inject and end faults."""
 
 from collections.abc import Iterable
+from itertools import chain
 from typing import Any
 
 from kubesim.cluster.durations import Duration, duration_ns
@@ -9,7 +10,7 @@ from kubesim.faults.contract import Fault
 from kubesim.faults.hosts import Host, Hosts
 
 UNDOES = {"restart": ("fail-host",), "resume": ("pause-host",), "rejoin": ("isolate-host",), "mend": ("cut-link", "slow-host")}
-HEALED = ("partition-hosts", *(kind for kinds in UNDOES.values() for kind in kinds))
+HEALED = ("partition-hosts", "partition-members", "lossy-links", *(kind for kinds in UNDOES.values() for kind in kinds))
 
 
 class _Proxy:
@@ -95,13 +96,14 @@ def _repair(cluster: Any, name: str, method: str, *arguments: str | None) -> Non
             return {found["host"], found["to"]} == {name, *arguments}
         return bool(found["host"] == name and arguments in ((), (None,), (found.get("process"),)))
 
-    getattr(cluster.parts.hosts[name], method)(*arguments)
+    getattr(cluster.parts.hosts.states, method)(name, *arguments)
     cluster.faults.repaired(is_undone)
 
 
 @recorded
 def _partition(cluster: Any, groups: list[list[str]]) -> None:
-    cluster.parts.hosts.partition(*groups)  # refuses an unknown host before the earlier partition ends
+    for name in chain(*groups):
+        cluster.parts.hosts.known(name)  # before the earlier partition ends
     cluster.faults.repaired(lambda fault: fault.kind.name == "partition-hosts")
     if groups:
         cluster._begin("partition-hosts", groups=groups)
@@ -109,5 +111,5 @@ def _partition(cluster: Any, groups: list[list[str]]) -> None:
 
 @recorded
 def _heal(cluster: Any) -> None:
-    cluster.parts.hosts.heal()
+    cluster.parts.hosts.states.heal()
     cluster.faults.repaired(lambda fault: fault.kind.name in HEALED)

@@ -61,9 +61,9 @@ class _End(Exception):
 class Networking:
     """The network of a cluster, as its Pods see it. ``links`` are the links between nodes, ``proxies`` the kube-proxies."""
 
-    def __init__(self, parts: ControlPlane, proxy_mode: str = "iptables") -> None:
+    def __init__(self, parts: ControlPlane, proxy_mode: str = "iptables", links: NodeLinks | None = None) -> None:
         self._parts = parts
-        self.links = NodeLinks()
+        self.links = links or NodeLinks()
         self._factory = InformerFactory(parts.link("kube-proxy"))
         self.proxies = Proxies(parts.kernel, self._factory.link, proxy_mode, self._factory)
         self._pods = self._factory.informer("pods")

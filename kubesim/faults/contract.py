@@ -1,24 +1,32 @@
 """What a fault is, what it can reach, and how its parameters are read.
 
-A kind of fault is a function ``begin(target, parameters, stream)`` that does the damage and returns what undoes it (None: there is
-nothing to undo). Randomness comes from the fault's own stream and from nothing else, so one fault more changes nothing about the others.
+A kind of fault is a function ``begin(target, parameters, stream)`` that does the damage and returns its undo, or None if there is nothing
+to undo. It changes lasting states only through holds (``holds.py``), so that faults can overlap. It draws only from its own stream, so
+that adding a fault changes nothing about the others.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from typing import Any, NamedTuple, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeVar
 
 from kubesim.api import checker
 from kubesim.api.problems import Problem
 from kubesim.api.selectors import Selector, parse
+from kubesim.faults.holds import End, Holds
 from kubesim.faults.interceptor import Faults
+from kubesim.faults.node_states import NodeStates
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import read_duration
 from kubesim.kubelet.kubelets import Kubelets
+from kubesim.network.links import NodeLinks
+
+if TYPE_CHECKING:
+    from kubesim.faults.injector import Injector
+
+__all__ = ["CONTROL_PLANE", "End", "Fault", "Kind", "Parameter", "Parameters", "Provider", "Target"]
 
 T = TypeVar("T")
 Parameters = Mapping[str, Any]
-End = Callable[[], object]
 Begin = Callable[["Target", Parameters, Stream], End | None]
 SEED_MAX = 2**64 - 1
 CONTROL_PLANE = ("kube-controller-manager", "kube-scheduler", "kube-apiserver", "etcd")
@@ -41,11 +49,18 @@ class Provider(Protocol):
 
 
 class Target(Protocol):
-    """What faults can be done to: a cluster, as far as they need to know one."""
+    """What faults need of a cluster."""
 
     kernel: Kernel
     kubelets: Kubelets
     api: Faults
+    holds: Holds
+    nodes: NodeStates
+    links: NodeLinks
+
+    @property
+    def faults(self) -> "Injector":
+        """The injector, for a fault that begins others."""
 
     def warn(self, problem: Problem) -> None:
         """Report a doubt about the input."""
@@ -62,26 +77,17 @@ class Target(Protocol):
     def host(self, name: str) -> Any:
         """One of these machines, a ``kubesim.faults.hosts.Host``."""
 
-    def partition_hosts(self, *groups: Iterable[str]) -> None:
-        """Let messages pass only within groups of these machines; without groups, between all."""
-
     def controllers(self) -> Sequence[str]:
         """The names of the user's own controllers."""
 
     def components(self) -> Sequence[str]:
-        """What of the control plane can crash or be paused."""
+        """The components that can crash or be paused."""
 
     def crash(self, component: str, host: str) -> End:
         """Kill a component (on one host, or everywhere when ``host`` is empty); returns what starts it again."""
 
     def pause(self, component: str, host: str) -> End:
-        """Stop a component where it is: what it is sent waits; returns what lets it go on."""
-
-    def cut_off(self, nodes: Sequence[str]) -> End:
-        """Let nothing pass between these nodes and all others, the control plane included; returns what mends it."""
-
-    def slow_link(self, source: str, destination: str, latency_ns: int) -> End:
-        """Make the link between two nodes slow; returns what mends it."""
+        """Freeze a component, and queue its messages; returns what resumes it."""
 
     def slow_disk(self, host: str, latency_ns: int) -> End:
         """Make the disk of an etcd member on a host slow; returns what mends it."""
@@ -113,11 +119,6 @@ class Kind(NamedTuple):
     check: Callable[[Target, Parameters], Iterable[tuple[str, str]]] = lambda target, parameters: ()
 
 
-def on_nodes(target: Target, function: Callable[[str], object], names: Sequence[str]) -> End:
-    """An end that calls a function for each of these nodes that has not been removed meanwhile."""
-    return for_each(lambda name: name in target.kubelets.nodes and function(name), names)
-
-
 def for_each(function: Callable[[T], object], items: Sequence[T]) -> End:
     """An end that calls a function for each of these."""
 
@@ -129,7 +130,7 @@ def for_each(function: Callable[[T], object], items: Sequence[T]) -> End:
 
 
 class Fault(NamedTuple):
-    """A fault with its time: ``at_ns`` from the start of the scenario, ``duration_ns`` None for one that is not taken back.
+    """A fault with its time: ``at_ns`` from the start of the scenario, ``duration_ns`` None for one that lasts until it is ended.
 
     ``is_rule`` marks an API fault that was written as ``{kind: ...}`` without times. The server responds with its rule, not its number.
     """
@@ -168,7 +169,7 @@ def node(value: Any, target: Target) -> str:
 
 def nodes(value: Any, target: Target) -> list[str]:
     """A list of nodes, not empty, or a single one."""
-    values = value if isinstance(value, list) else [value]
+    values = value if isinstance(value, list | tuple) else [value]
     if not values:
         raise ValueError("expected at least one node")
     return [node(each, target) for each in values]

@@ -1,6 +1,7 @@
-"""The machines under a control plane, and how they fail. ``cluster.hosts`` calls these methods through the fault injector.
+"""The machines under a control plane, and how they fail.
 
-A host is a few processes, each with its places in the network. What is done to a host is done to all of them; ``process`` names one.
+A host is a few processes, each with its addresses (``places``) in the network. The methods here act at once and unconditionally. Faults
+call them through ``HostStates``, which knows what other faults hold, and ``cluster.hosts`` goes through the faults.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -9,11 +10,13 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from kubesim.etcd.cluster import EtcdCluster
+from kubesim.faults.host_states import HostStates
 from kubesim.faults.member_faults import MemberFaults
 from kubesim.kernel.durations import Duration, Nanoseconds, duration_ns
 from kubesim.kernel.network import LinkProfile, Network
 from kubesim.kernel.time import MICROSECOND
 
+Partition = tuple[tuple[str, ...], ...]  # groups of hosts
 INSIDE = LinkProfile(latency_ns=20 * MICROSECOND, quantum_ns=100 * MICROSECOND)
 
 
@@ -56,6 +59,7 @@ class Host:
         self.name = name
         self.processes = {process.name: process for process in processes}
         self.is_up = True
+        self.states = hosts.states
         self._hosts = hosts
 
     def __repr__(self) -> str:
@@ -73,6 +77,16 @@ class Host:
             raise ValueError(f"process is {process!r}; expected one of {', '.join(self.processes)}")
         return [self.processes[process]]
 
+    def process_names(self, process: str | None) -> list[str]:
+        """All its processes for None, else this one. Raises ValueError for an unknown process."""
+        return [each.name for each in self._chosen(process)]
+
+    def power_on(self) -> None:
+        """Bring the host back onto the network, without starting a process."""
+        self.is_up = True
+        for place in self.places:
+            self._hosts.network.host_up(place)
+
     def kill(self, process: str | None = None) -> None:
         """Power off the host, losing unsynced data. With ``process``, kill only that one (SIGKILL), which resets its connections."""
         power_lost = process is None
@@ -86,9 +100,7 @@ class Host:
     def restart(self, process: str | None = None) -> None:
         """Power on the host, or start one process. Running processes are not affected."""
         if process is None:
-            self.is_up = True
-            for place in self.places:
-                self._hosts.network.host_up(place)
+            self.power_on()
         for each in self._chosen(process):
             each.start()
 
@@ -159,7 +171,8 @@ class Hosts(Mapping[str, Host]):
         self.usual = usual
         self.isolated: dict[str, None] = {}
         self._hosts: dict[str, Host] = {}
-        self._groups: list[tuple[str, ...]] = []
+        self._partitions: list[Partition] = []
+        self.states = HostStates(self)
         self.losses: dict[str, list[Losses]] = {}  # by the place of an etcd member
         self._member_links: dict[frozenset[str], LinkProfile] = {}  # as last set, without the losses
 
@@ -189,15 +202,23 @@ class Hosts(Mapping[str, Host]):
 
     def partition(self, *groups: Iterable[str]) -> None:
         """Allow traffic only within each group; unlisted hosts form one more group. Raises ValueError for an unknown host."""
-        self._groups = [tuple(group) for group in groups]
-        for group in self._groups:
-            for name in group:
-                self._known(name)
+        split = tuple(tuple(self.known(name).name for name in group) for group in groups)
+        self._partitions = [split] if split else []
+        self.draw_groups()
+
+    def add_partition(self, split: Partition) -> None:
+        """Add a partition to those in force."""
+        self._partitions.append(split)
+        self.draw_groups()
+
+    def remove_partition(self, split: Partition) -> None:
+        """Undo ``add_partition``."""
+        self._partitions = [each for each in self._partitions if each != split]
         self.draw_groups()
 
     def heal(self) -> None:
         """Repair all links, restart killed hosts and resume paused ones."""
-        self._groups = []
+        self._partitions = []
         self.isolated.clear()
         self.network.heal()
         for host in self._hosts.values():
@@ -206,13 +227,17 @@ class Hosts(Mapping[str, Host]):
             host.restart()
 
     def draw_groups(self) -> None:
-        """Apply the partition and the isolated hosts."""
-        alone = [self._hosts[name].places for name in self.isolated]
-        rest = [[place for name in group if name not in self.isolated for place in self._hosts[name].places] for group in self._groups]
-        self.network.partition(*alone, *rest)
+        """Tell the network which places reach one another: those of hosts that are on the same side of every partition."""
+        partitions = [*self._partitions, *(((name,),) for name in self.isolated)]
+        groups: dict[tuple[int, ...], list[str]] = {}
+        for name, host in self._hosts.items():
+            sides = tuple(next((number for number, group in enumerate(split, 1) if name in group), 0) for split in partitions)
+            if any(sides):
+                groups.setdefault(sides, []).extend(host.places)
+        self.network.partition(*groups.values())
 
     def set_link(self, place: str, there: str, profile: LinkProfile) -> None:
-        """Change a link; between etcd members there is always something under way."""
+        """Change a link; messages between etcd members are background events, since heartbeats never end."""
         is_etcd = place.endswith("/etcd") and there.endswith("/etcd")
         if is_etcd:
             self._member_links[frozenset((place, there))] = profile
@@ -230,10 +255,11 @@ class Hosts(Mapping[str, Host]):
     def for_links(self, host: Host, other: str, function: Callable[[str, str], Any]) -> None:
         """Call a function for each pair of places of two hosts."""
         for place in host.places:
-            for there in self._known(other).places:
+            for there in self.known(other).places:
                 function(place, there)
 
-    def _known(self, name: str) -> Host:
+    def known(self, name: str) -> Host:
+        """The host of this name. Raises ValueError."""
         if name not in self._hosts:
             raise ValueError(self._unknown(name))
         return self._hosts[name]

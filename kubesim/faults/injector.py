@@ -32,6 +32,7 @@ class Injector:
         self._open: dict[int, tuple[Fault, End]] = {}
         self._waiting: dict[int, Fault] = {}
         self._count = 0
+        self._stream_counts: Counter[str] = Counter()
         self.log: list[Entry] = []
 
     def __repr__(self) -> str:
@@ -58,11 +59,18 @@ class Injector:
     def _begin(self, fault: Fault, number: int) -> None:
         self._waiting.pop(number, None)
         self._note(fault, "begins", number)
-        end = fault.kind.begin(self.target, fault.parameters, Stream(fault.seed, f"fault/{fault.kind.name}"))
+        end = fault.kind.begin(self.target, fault.parameters, self._stream(fault))
         if end is not None:
             self._open[number] = (fault, end)
             if fault.duration_ns is not None:
                 self.target.kernel.after(fault.duration_ns, self.end, number)
+
+    def _stream(self, fault: Fault) -> Stream:
+        """A stream that depends on the cluster's seed and on this fault, but not on different faults."""
+        plain = [value for value in fault.parameters.values() if isinstance(value, str | int | list)]
+        name = f"fault/{fault.kind.name}/{fault.seed}/{fault.at_ns}/{plain}"
+        self._stream_counts[name] += 1
+        return self.target.kernel.rng(f"{name}/{self._stream_counts[name]}")
 
     def end(self, number: int) -> None:
         """End a fault; one that has ended, or has nothing to undo, stays as it is."""
@@ -82,9 +90,10 @@ class Injector:
         return {number: fault for number, (fault, _) in self._open.items()}
 
     def repaired(self, is_undone: Callable[[Fault], bool]) -> None:
-        """Log the end of the faults whose damage the caller has undone, as by booting a node."""
-        for number in [number for number, (fault, _) in self._open.items() if is_undone(fault)]:
-            self._note(self._open.pop(number)[0], "ends", number)
+        """End the faults whose damage the caller has undone, as by booting a node."""
+        for number, fault in self.active().items():
+            if is_undone(fault):
+                self.end(number)
 
     def counts(self) -> dict[str, int]:
         """How many faults of each kind have begun."""

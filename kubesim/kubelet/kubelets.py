@@ -55,6 +55,7 @@ class Kubelets(Shared):
         self._orphans: dict[str, dict[str, Object]] = {}  # Pods bound to nodes that are not here, by node and uid
         self.stages: Stages | None = None  # once the kind is served
         self.on_warning: list[Callable[[Problem], object]] = []
+        self.on_added: list[Callable[[NodeAgent], object]] = []  # called for each node that joins
         self._has_listed = False  # the owner decides about the Nodes that exist at the start
         self._pods = self.factory.informer("pods")
         self._pods.add_handler(self._on_pod)
@@ -86,6 +87,8 @@ class Kubelets(Shared):
         agent.register(is_stored)
         if isinstance(agent, AdoptingAgent):
             agent.adopt(self._orphans.pop(name).values())
+        for listener in list(self.on_added):
+            listener(agent)
         return agent
 
     def adopt_nodes(self, held: Container[str], down: Container[str], only: Container[str] | None = None) -> None:

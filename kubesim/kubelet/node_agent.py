@@ -21,7 +21,7 @@ from kubesim.kubelet.doors.cni import CniPlugin
 from kubesim.kubelet.doors.cri import PullOutcome
 from kubesim.kubelet.doors.simulated import SimulatedImages, SimulatedRuntime
 from kubesim.kubelet.eviction.monitor import NodeMonitor
-from kubesim.kubelet.eviction.pressure import admit_under_pressure
+from kubesim.kubelet.eviction.pressure import admit_under_pressure, condition_of
 from kubesim.kubelet.facts import TemplateFacts
 from kubesim.kubelet.models.annotations import PLAIN
 from kubesim.kubelet.models.contract import PodBehaviour
@@ -60,9 +60,9 @@ class NodeAgent:
     """A node of a simulated cluster, kubelet and runtime included."""
 
     __slots__ = (
-        "alive", "awaited_images", "connected", "host", "images", "inbox", "kernel", "kubelets", "lease", "link", "mirrors", "model",
-        "monitor", "name", "network", "node", "recorder", "registered_ns", "report_is_due", "reported", "resizes", "resources",
-        "runtime", "shutdown", "static", "stream", "user", "workers",
+        "alive", "awaited_images", "connected", "host", "images", "inbox", "is_lease_stopped", "kernel", "kubelets", "lease", "link",
+        "mirrors", "model", "monitor", "name", "network", "node", "recorder", "registered_ns", "report_is_due",
+        "reported", "resizes", "resources", "runtime", "shutdown", "static", "stream", "user", "workers",
     )  # fmt: skip
 
     def __init__(self, kubelets: Shared, node: Object) -> None:
@@ -87,7 +87,7 @@ class NodeAgent:
         self.resizes: dict[str, PodContext] = {}  # by uid: those that wait for room to grow
         self.alive = self.connected = True
         self.lease: Standing | None = None
-        self.report_is_due = False
+        self.is_lease_stopped = self.report_is_due = False
         self.reported: list[Object] = []
         self.registered_ns = self.kernel.now_ns
         self.static: dict[tuple[str, str], StaticPodWorker] = {}
@@ -273,7 +273,7 @@ class NodeAgent:
         self.report_is_due = False
         if self.alive and self.connected:
             if _is_given_up(self.node["status"].get("conditions") or ()) and self.shutdown is None:
-                self._write_status(ready_conditions(self.node["status"], self.kernel.now_ns))
+                self._write_status(self._ready_status())
             if not self.kubelets.config.report_images:
                 return
             images = reported_images(self.images, self.kernel.now_ns, self.kubelets.config.node_status_images_max)
@@ -379,7 +379,7 @@ class NodeAgent:
         self.link.send(Request("update", "nodes", "", self.name, body, "status", user=self.user), done)
 
     def _renew_lease(self) -> None:
-        if not self.alive:
+        if not (self.alive and self.connected) or self.is_lease_stopped or self.lease is not None:
             return
         config = self.kubelets.config
         lease = lease_of(self.node, config.lease_duration_seconds, self.kernel.now_ns)
@@ -394,13 +394,14 @@ class NodeAgent:
     # Faults
 
     def stop_lease(self) -> None:
-        """The Lease is not renewed any more; everything else goes on."""
+        """Stop renewing the Lease, also after a reboot. Everything else goes on."""
+        self.is_lease_stopped = True
         self._end_lease()
 
     def resume_lease(self) -> None:
         """Undo ``stop_lease``."""
-        if self.alive and self.connected and self.lease is None:
-            self._renew_lease()
+        self.is_lease_stopped = False
+        self._renew_lease()
 
     def slow_down(self, factor: int) -> None:
         """What the node does on its disk takes so many times longer from now on: sandboxes, pulls, starts."""
@@ -421,6 +422,8 @@ class NodeAgent:
         if not self.alive:
             return
         self.alive = False
+        if self.shutdown is not None:
+            self.shutdown.cancel()
         self.shutdown = None
         self._end_lease()
         now_ns = self.kernel.now_ns
@@ -477,9 +480,18 @@ class NodeAgent:
 
     def _come_back(self) -> None:
         """Say that the node is ready again."""
-        status = ready_conditions(self.node["status"], self.kernel.now_ns)
+        status = self._ready_status()
         self.node = {**self.node, "status": status}
         self.register()
+
+    def _ready_status(self) -> Object:
+        """The status of a ready node, with the pressure that it is under."""
+        now_ns = self.kernel.now_ns
+        status = ready_conditions(self.node["status"], now_ns)
+        if self.monitor is None or not self.monitor.conditions:
+            return status
+        held = {name: condition_of(name, True, now_ns) for name in self.monitor.conditions}
+        return {**status, "conditions": [held.get(each["type"], each) for each in status["conditions"]]}
 
     def _read(self, inbox: dict[str, Object | None]) -> None:
         for uid, pod in inbox.items():

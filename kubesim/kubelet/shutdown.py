@@ -63,7 +63,11 @@ class Shutdown:
                     own_ns = min(worker.state.facts.grace_ns, grace_ns)
                     worker.handle((KILL, "Terminated", MESSAGE, own_ns // SECOND * SECOND, MESSAGE))
                 return
-        agent.kernel.after(0, agent.fail)
+        self._timer = agent.kernel.after(0, agent.fail)
+
+    def cancel(self) -> None:
+        """Cancel the next step, so that a node that has lost power and booted is not shut down."""
+        self.agent.kernel.cancel(self._timer)
 
     def _index(self, worker: Worker) -> int:
         return group_of(self._periods, worker.pod["spec"].get("priority") or 0)
@@ -73,4 +77,5 @@ class Shutdown:
         if worker in self._left:
             self._left.remove(worker)
             if not self._left:
-                self.agent.kernel.soon(self._next)
+                self.cancel()
+                self._timer = self.agent.kernel.soon(self._next)

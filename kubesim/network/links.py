@@ -1,6 +1,6 @@
-"""The links between the nodes: which are cut, and how long a packet takes. All are whole and equally fast until somebody says otherwise."""
+"""The links between the nodes: which are cut, and how long a packet takes."""
 
-from collections.abc import Iterable
+from collections.abc import Callable, Container, Iterable
 
 from kubesim.kernel.time import MILLISECOND
 
@@ -13,6 +13,7 @@ class NodeLinks:
     def __init__(self, latency_ns: int = LATENCY_NS) -> None:
         self._latency_ns = latency_ns
         self._cut: dict[tuple[str, str], None] = {}
+        self._islands: list[Container[str]] = []
         self._slow: dict[tuple[str, str], int] = {}
 
     def cut(self, source: str, destination: str) -> None:
@@ -31,9 +32,19 @@ class NodeLinks:
                 if one is not other:
                     self._cut.update({(source, destination): None for source in one for destination in other})
 
+    def isolate(self, group: Container[str]) -> Callable[[], None]:
+        """Cut a group off from all other nodes, also from later ones, and return the undo. The group may grow meanwhile."""
+
+        def undo() -> None:
+            self._islands = [each for each in self._islands if each is not group]
+
+        self._islands.append(group)
+        return undo
+
     def heal(self) -> None:
         """Mend every link; latencies stay."""
         self._cut.clear()
+        self._islands.clear()
 
     def set_latency(self, source: str, destination: str, latency_ns: int) -> None:
         """Make a link slower or faster, both ways. Raises ValueError for a negative time."""
@@ -43,7 +54,7 @@ class NodeLinks:
 
     def is_cut(self, source: str, destination: str) -> bool:
         """Whether nothing gets from one node to the other."""
-        return (source, destination) in self._cut
+        return (source, destination) in self._cut or any((source in group) != (destination in group) for group in self._islands)
 
     def latency_ns(self, source: str, destination: str) -> int:
         """How long a packet takes; 0 on one node."""

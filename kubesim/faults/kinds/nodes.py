@@ -1,122 +1,122 @@
 """Faults of nodes: power, connection, heartbeat, disk and memory."""
 
-from kubesim.faults.contract import End, Kind, Parameter, Parameters, Target, factor, node, nodes, on_nodes, percent, span
+from collections.abc import Callable, Iterator
+from functools import partial
+
+from kubesim.faults.contract import End, Kind, Parameter, Parameters, Target, factor, node, percent, span
+from kubesim.faults.holds import end_all
+from kubesim.faults.node_sets import NODE_SET, check_node_set, hold_nodes, present
+from kubesim.faults.node_states import ABRUPT, GRACEFUL
 from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import SECOND
 from kubesim.kubelet.eviction.usage import DISK, MEMORY
+from kubesim.kubelet.node_agent import NodeAgent
+
+Hold = Callable[[Target, Parameters, Stream, NodeAgent], End]
 
 
-def _fail(target: Target, parameters: Parameters, stream: Stream) -> End:
-    """The power is cut: kubelet and containers stop, nobody is told."""
-    names = parameters["node"]
-    for name in names:
-        target.kubelets.fail(name)
-    return on_nodes(target, target.kubelets.restore, names)
+def _on_each_node(name: str, summary: str, hold: Hold, *more: Parameter) -> Kind:
+    """A kind of fault that does the same to each of its nodes."""
+
+    def begin(target: Target, parameters: Parameters, stream: Stream) -> End:
+        return hold_nodes(name, target, parameters, partial(hold, target, parameters, stream))
+
+    return Kind(name, summary, begin, (*NODE_SET, *more), check=check_node_set)
 
 
-def _shut_down(target: Target, parameters: Parameters, stream: Stream) -> End:
-    """An orderly shutdown, graceful if the kubelet is configured so."""
-    name = parameters["node"]
-    target.kubelets.shut_down(name)
-    return on_nodes(target, target.kubelets.restore, [name])
+def _power_off(kind: str, level: int, target: Target, parameters: Parameters, stream: Stream) -> End:
+    end = hold_nodes(kind, target, parameters, partial(target.nodes.power_off, level=level))
+    return end_all([end, *_stop_launches(target, parameters)])
 
 
-def _flap(target: Target, parameters: Parameters, stream: Stream) -> End:
-    """The power goes and comes, each time for a while around ``down`` and ``up``, until the fault ends."""
-    name = parameters["node"]
-    over = [False]
-
-    def down() -> None:
-        if not over[0] and name in target.kubelets.nodes:
-            target.kubelets.fail(name)
-            target.kernel.after(_around(parameters["down"], stream), up)
-
-    def up() -> None:
-        if not over[0] and name in target.kubelets.nodes:
-            target.kubelets.restore(name)
-            target.kernel.after(_around(parameters["up"], stream), down)
-
-    def end() -> None:
-        over[0] = True
-        on_nodes(target, target.kubelets.restore, [name])()
-
-    down()
-    return end
-
-
-def _around(span_ns: int, stream: Stream) -> int:
-    """Within a quarter of it."""
-    return span_ns + stream.between(-span_ns // 4, span_ns // 4) if span_ns else 0
+def _stop_launches(target: Target, parameters: Parameters) -> list[End]:
+    """The cloud launches no node in a zone that has failed as a whole."""
+    provider = target.provider()
+    if provider is None or parameters["zone"] is None or parameters["selector"] is not None:
+        return []
+    return [provider.sell_out("", parameters["zone"], "")]
 
 
 def _partition(target: Target, parameters: Parameters, stream: Stream) -> End:
-    """Nothing passes between these nodes and the rest; their containers run on."""
-    return target.cut_off(parameters["nodes"])
+    """The nodes still reach one another."""
+    group: set[str] = set()
+
+    def cut_off(agent: NodeAgent) -> End:
+        group.add(agent.name)
+        return target.nodes.disconnect(agent)
+
+    reconnect = hold_nodes("partition", target, parameters, cut_off)
+    return end_all([reconnect, target.links.isolate(group), *_stop_launches(target, parameters)])
 
 
-def _lose_lease(target: Target, parameters: Parameters, stream: Stream) -> End:
-    """The node's Lease is not renewed, though its kubelet works on."""
-    agent = target.kubelets.node(parameters["node"])
-    agent.stop_lease()
-    return agent.resume_lease
+class _Flapping:
+    """A node whose power goes and returns. Each phase lasts within a quarter of ``down`` or ``up``."""
+
+    def __init__(self, target: Target, parameters: Parameters, stream: Stream, agent: NodeAgent) -> None:
+        self._target, self._parameters, self._stream, self._agent = target, parameters, stream, agent
+        self._go_down()
+
+    def _go_down(self) -> None:
+        self._power_on = self._target.nodes.power_off(self._agent)
+        self._after("down", self._come_up)
+
+    def _come_up(self) -> None:
+        self._power_on()
+        self._after("up", self._go_down)
+
+    def _after(self, phase: str, function: Callable[[], None]) -> None:
+        span_ns = self._parameters[phase]
+        self._timer = self._target.kernel.after(span_ns + self._stream.between(-span_ns // 4, span_ns // 4), function)
+
+    def end(self) -> None:
+        self._target.kernel.cancel(self._timer)
+        self._power_on()
 
 
-def _fill(resource: str, target: Target, parameters: Parameters) -> End:
-    monitor = target.kubelets.node(parameters["node"]).watch()
-    monitor.reserve(resource, monitor.capacity(resource) * parameters["fill"] // 100)
-    return lambda: monitor.reserve(resource, 0)
+def _flap(target: Target, parameters: Parameters, stream: Stream) -> End:
+    return hold_nodes("flap-node", target, parameters, lambda agent: _Flapping(target, parameters, stream, agent).end)
 
 
-def _disk_pressure(target: Target, parameters: Parameters, stream: Stream) -> End:
-    """Something outside of Kubernetes fills the disk to this share."""
-    return _fill(DISK, target, parameters)
+def _check_flap(target: Target, parameters: Parameters) -> Iterator[tuple[str, str]]:
+    yield from check_node_set(target, parameters)
+    if not parameters["down"] and not parameters["up"]:
+        yield "up", "expected down or up to be longer than 0"
 
 
-def _memory_pressure(target: Target, parameters: Parameters, stream: Stream) -> End:
-    """Something outside of Kubernetes takes this share of the memory."""
-    return _fill(MEMORY, target, parameters)
+def _lose_lease(target: Target, parameters: Parameters, stream: Stream, agent: NodeAgent) -> End:
+    return target.nodes.lose_lease(agent)
 
 
-def _slow_disk(target: Target, parameters: Parameters, stream: Stream) -> End:
-    """Sandboxes, pulls and starts on a node take so many times longer."""
-    runtime = target.kubelets.node(parameters["node"])
-    runtime.slow_down(parameters["factor"])
-    return lambda: runtime.slow_down(1)
+def _fill(resource: str, target: Target, parameters: Parameters, stream: Stream, agent: NodeAgent) -> End:
+    return target.nodes.fill(agent, resource, parameters["fill"])
 
 
-def _slow_link(target: Target, parameters: Parameters, stream: Stream) -> End:
-    """Packets between two nodes take this long."""
-    return target.slow_link(parameters["from"], parameters["to"], parameters["latency"])
+def _slow_disk(target: Target, parameters: Parameters, stream: Stream, agent: NodeAgent) -> End:
+    return target.nodes.slow_disk(agent, parameters["factor"])
 
 
-NODE = Parameter("node", node, required=True)
+def _slow_link(target: Target, parameters: Parameters, stream: Stream) -> End | None:
+    """Of several latencies, the highest counts."""
+    pair = sorted((parameters["from"], parameters["to"]))
+    if len(present("slow-link", target, pair)) < len(pair):
+        return None
+    set_latency = partial(target.links.set_latency, *pair)
+    restore = partial(set_latency, target.links.latency_ns(*pair))
+    return target.holds.hold_level(("slow-link", *pair), parameters["latency"], set_latency, restore)
+
+
 FILL = Parameter("fill", percent, 95)
+PHASES = (Parameter("down", span, 20 * SECOND), Parameter("up", span, 30 * SECOND))
+LINK = (Parameter("from", node, required=True), Parameter("to", node, required=True), Parameter("latency", span, required=True))
+OfNodes = partial(Kind, parameters=NODE_SET, check=check_node_set)
 FAULTS = (
-    Kind("fail-node", "the power of a node (or of several) is cut", _fail, (Parameter("node", nodes, required=True),)),
-    Kind("shutdown-node", "a node shuts down, gracefully if it is configured so", _shut_down, (NODE,)),
-    Kind(
-        "flap-node",
-        "a node goes down and up again and again",
-        _flap,
-        (NODE, Parameter("down", span, 20 * SECOND), Parameter("up", span, 30 * SECOND)),
-        True,
-    ),
-    Kind(
-        "partition",
-        "nodes are cut off from the apiserver and from all other nodes",
-        _partition,
-        (Parameter("nodes", nodes, required=True),),
-    ),
-    Kind("lose-lease", "the Lease of a node is not renewed", _lose_lease, (NODE,)),
-    Kind("disk-pressure", "the disk of a node is filled", _disk_pressure, (NODE, FILL)),
-    Kind("memory-pressure", "the memory of a node is taken", _memory_pressure, (NODE, FILL)),
-    Kind(
-        "slow-disk", "everything that a node does on its disk takes longer", _slow_disk, (NODE, Parameter("factor", factor, 10))
-    ),
-    Kind(
-        "slow-link",
-        "packets between two nodes take longer",
-        _slow_link,
-        (Parameter("from", node, required=True), Parameter("to", node, required=True), Parameter("latency", span, required=True)),
-    ),
+    OfNodes("fail-node", "nodes lose power", partial(_power_off, "fail-node", ABRUPT)),
+    OfNodes("shutdown-node", "nodes shut down, gracefully if they are configured so", partial(_power_off, "shutdown-node", GRACEFUL)),
+    OfNodes("partition", "nodes are cut off from the apiserver and from all other nodes", _partition),
+    Kind("flap-node", "nodes go down and up repeatedly", _flap, (*NODE_SET, *PHASES), lasting=True, check=_check_flap),
+    _on_each_node("lose-lease", "the Lease of a node is not renewed", _lose_lease),
+    _on_each_node("disk-pressure", "the disk of a node is filled", partial(_fill, DISK), FILL),
+    _on_each_node("memory-pressure", "the memory of a node is taken", partial(_fill, MEMORY), FILL),
+    _on_each_node("slow-disk", "sandboxes, pulls and container starts take longer", _slow_disk, Parameter("factor", factor, 10)),
+    Kind("slow-link", "packets between two nodes take longer", _slow_link, LINK),
 )

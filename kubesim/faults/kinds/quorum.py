@@ -5,7 +5,8 @@ from itertools import combinations, product
 
 from kubesim.api import checker
 from kubesim.etcd.clock import PARTS, RATE_PPM_MAX
-from kubesim.faults.contract import End, Kind, Parameter, Parameters, Target, for_each, shaped
+from kubesim.faults.contract import End, Kind, Parameter, Parameters, Target, shaped
+from kubesim.faults.holds import end_all
 from kubesim.faults.hosts import Losses
 from kubesim.faults.kinds.hosts import GROUPS, HOST
 from kubesim.kernel.rng import Stream
@@ -21,15 +22,7 @@ def _partition(target: Target, parameters: Parameters, stream: Stream) -> End:
     listed = {name for group in parameters["groups"] for name in group}
     others = [name for name in target.hosts() if name not in listed and _has_member(target, name)]
     links = [link for groups in combinations([*parameters["groups"], others], 2) for link in product(*groups)]
-    for name, other in links:
-        target.host(name).cut(other)
-    return for_each(lambda link: target.host(link[0]).mend(link[1]), links)
-
-
-def _check_groups(target: Target, parameters: Parameters) -> Iterator[tuple[str, str]]:
-    listed = [name for group in parameters["groups"] for name in group]
-    for name in dict.fromkeys(name for name in listed if listed.count(name) > 1):
-        yield "groups", f"{name} is listed twice; expected each host in one group"
+    return end_all(target.host(name).states.cut(name, other) for name, other in links)
 
 
 def _lose_messages(target: Target, parameters: Parameters, stream: Stream) -> End:
@@ -51,7 +44,7 @@ DUPLICATION = Parameter("duplication", shaped(checker.number(0, DUPLICATION_MAX)
 REORDER = Parameter("reorder", shaped(checker.number(0, 1)), 0.0)
 RATE = Parameter("rate", shaped(checker.number(-RATE_PPM_MAX / PARTS, RATE_PPM_MAX / PARTS)), required=True)
 FAULTS = (
-    Kind("partition-members", "etcd members reach only their own group", _partition, (GROUPS,), check=_check_groups),
+    Kind("partition-members", "etcd members reach only their own group", _partition, (GROUPS,)),
     Kind("lossy-links", "Raft messages of a member are lost", _lose_messages, (HOST, LOSS, DUPLICATION, REORDER), check=_check_member),
     Kind("drift-clock", "the clock of an etcd member runs fast or slow", _drift, (HOST, RATE), check=_check_member),
 )

@@ -1,6 +1,7 @@
 """Faults of images, containers and Pods."""
 
 from collections.abc import Iterator
+from functools import partial
 
 from kubesim.api.problems import Problem
 from kubesim.api.selectors import Selector
@@ -20,13 +21,12 @@ def _pull_error(target: Target, parameters: Parameters, stream: Stream) -> End:
     """Pulls of images whose name matches the pattern fail."""
     errors = target.kubelets.image_errors
     pattern = parameters["image"]
-    errors[pattern] = parameters["error"]
 
-    def end() -> None:
-        errors.pop(pattern, None)
+    def undo() -> None:
+        del errors[pattern]
         target.kubelets.await_retries()
 
-    return end
+    return target.holds.hold_level(("image", pattern), parameters["error"], partial(errors.__setitem__, pattern), undo)
 
 
 def _chosen(target: Target, parameters: Parameters) -> Iterator[PodWorker]:
@@ -67,7 +67,7 @@ def _oom(target: Target, parameters: Parameters, stream: Stream) -> None:
 
 
 def _crash_loop(target: Target, parameters: Parameters, stream: Stream) -> End:
-    """Containers end, and end again after each start, until the fault does."""
+    """Containers exit now and after each start, until the fault ends."""
     crashes = Crashes(COUNT_MAX, parameters["after"], parameters["code"])
     name = parameters["container"]
 
@@ -100,7 +100,7 @@ def _crash_loop(target: Target, parameters: Parameters, stream: Stream) -> End:
 
 
 def _kill_pods(target: Target, parameters: Parameters, stream: Stream) -> None:
-    """Somebody deletes so many of the Pods, drawn from them all."""
+    """Delete ``count`` of the selected Pods, chosen at random."""
     _warn_if_missed("kill-pods", target, parameters)
     workers = [worker for worker in _chosen(target, parameters) if not worker.state.closing]
     stream.shuffle(workers)
@@ -118,7 +118,7 @@ FAULTS = (
         _pull_error,
         (Parameter("image", text, required=True), Parameter("error", text, PULL_ERROR)),
     ),
-    Kind("oom", "containers are killed for want of memory", _oom, (*PODS, CONTAINER)),
-    Kind("crash-loop", "containers end again and again", _crash_loop, (*PODS, CONTAINER, Parameter("after", span, SECOND), CODE)),
+    Kind("oom", "containers are OOM-killed", _oom, (*PODS, CONTAINER)),
+    Kind("crash-loop", "containers exit after each start", _crash_loop, (*PODS, CONTAINER, Parameter("after", span, SECOND), CODE)),
     Kind("kill-pods", "some Pods are deleted", _kill_pods, (*PODS, Parameter("count", number(1, 1_000_000), 1))),
 )

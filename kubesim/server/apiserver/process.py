@@ -10,7 +10,7 @@ import sys
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
-from functools import cached_property, partial
+from functools import cached_property
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -27,7 +27,7 @@ from kubesim.apiserver.server import ApiServer
 from kubesim.client.link import DirectLink
 from kubesim.cluster import metrics_api
 from kubesim.cluster.apply import Applier
-from kubesim.cluster.assemble import LocalControlPlane, add_storage, link_of, start_controllers, start_kubelets, start_scheduler
+from kubesim.cluster.assemble import LocalControlPlane, add_storage, start_controllers, start_kubelets, start_scheduler
 from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.config import SEED_MAX, ClusterConfig, configure
 from kubesim.cluster.custom.supervisor import Supervisor
@@ -252,8 +252,7 @@ class Process:
         if kubelets is not None:
             kubelets.on_warning.append(lambda warning: _warn([str(warning)]))
         if controllers is not None and scheduler is not None and kubelets is not None and remote is None:
-            link = partial(link_of, config, kernel, server, links=links)
-            self.cluster_parts = config, LocalControlPlane(kernel, etcd, server, controllers, scheduler, kubelets, link, links, config)
+            self.cluster_parts = config, LocalControlPlane(kernel, etcd, server, controllers, scheduler, kubelets, links, config)
         return kubelets
 
     def _publish_credentials(self, controllers: Iterable[object]) -> None:

@@ -1,0 +1,102 @@
+"""What faults hold on the hosts of a control plane or a quorum. Each method returns what ends its hold."""
+
+from collections.abc import Iterable
+from functools import partial
+from typing import TYPE_CHECKING
+
+from kubesim.faults.holds import End, Holds, end_all
+from kubesim.kernel.durations import Nanoseconds
+
+if TYPE_CHECKING:
+    from kubesim.faults.hosts import Host, Hosts
+
+OFF, KILLED, PAUSED, ISOLATED, CUT, SLOW, SPLIT = "off", "killed", "paused", "isolated", "cut", "slow", "split"
+
+
+class HostStates:
+    """A process runs while its host has power and no fault has killed it. If it starts while a fault pauses it, it is paused at once."""
+
+    def __init__(self, hosts: "Hosts") -> None:
+        self._hosts = hosts
+        self._holds = Holds()
+
+    def kill(self, name: str, process: str | None = None) -> End:
+        """Power off a host, or kill one of its processes."""
+        host = self._hosts[name]
+        if process is None:
+            return self._holds.hold((OFF, name), host.kill, partial(self._boot, host))
+        return self._holds.hold((KILLED, name, process), partial(host.kill, process), partial(self._start, host, process))
+
+    def _boot(self, host: "Host") -> None:
+        host.power_on()
+        for process in host.processes:
+            self._start(host, process)
+
+    def _start(self, host: "Host", process: str) -> None:
+        if host.is_up and (KILLED, host.name, process) not in self._holds:
+            host.restart(process)
+            if (PAUSED, host.name, process) in self._holds:
+                host.pause(process)
+
+    def pause(self, name: str, process: str | None = None) -> End:
+        """Freeze all processes of a host, or one."""
+        host = self._hosts[name]
+        processes = host.processes if process is None else [process]
+        return end_all(self._holds.hold((PAUSED, name, each), partial(host.pause, each), partial(host.resume, each)) for each in processes)
+
+    def isolate(self, name: str) -> End:
+        """Disconnect a host from all others."""
+        return self._holds.hold((ISOLATED, name), self._hosts[name].isolate, self._hosts[name].rejoin)
+
+    def cut(self, name: str, other: str, *, one_way: bool = False) -> End:
+        """Drop the traffic to another host, and from it unless ``one_way``."""
+        directions = [(name, other)] if one_way else [(name, other), (other, name)]
+        return end_all(self._cut(*direction) for direction in directions)
+
+    def _cut(self, source: str, destination: str) -> End:
+        network = self._hosts.network
+        on_links = partial(self._hosts.for_links, self._hosts[source], destination)
+        cut, mend = partial(network.cut, one_way=True), partial(network.mend, one_way=True)
+        return self._holds.hold((CUT, source, destination), partial(on_links, cut), partial(on_links, mend))
+
+    def slow(self, name: str, other: str, latency_ns: int) -> End:
+        """Set the latency between two hosts. Of several, the highest counts."""
+
+        def set_latency(latency_ns: int) -> None:
+            self._hosts[name].slow_link(other, Nanoseconds(latency_ns))
+
+        restore = partial(set_latency, self._hosts.usual.latency_ns)
+        return self._holds.hold_level((SLOW, *sorted((name, other))), latency_ns, set_latency, restore)
+
+    def partition(self, groups: Iterable[Iterable[str]]) -> End:
+        """Let messages pass only within groups. Two hosts reach each other if no partition separates them."""
+        split = tuple(tuple(group) for group in groups)
+        return self._holds.hold((SPLIT, split), partial(self._hosts.add_partition, split), partial(self._hosts.remove_partition, split))
+
+    # -- manual repairs, which end a state whichever faults hold it --
+
+    def restart(self, name: str, process: str | None = None) -> None:
+        """Power on a host and start all its processes, or start one."""
+        for each in self._hosts[name].process_names(process):
+            self._holds.release((KILLED, name, each))
+        if process is None:
+            self._holds.release((OFF, name))
+
+    def resume(self, name: str, process: str | None = None) -> None:
+        """Resume all processes of a host, or one."""
+        for each in self._hosts[name].process_names(process):
+            self._holds.release((PAUSED, name, each))
+
+    def rejoin(self, name: str) -> None:
+        """End the isolation of a host."""
+        self._holds.release((ISOLATED, name))
+
+    def mend(self, name: str, other: str) -> None:
+        """Repair the link between two hosts. Raises ValueError for an unknown host."""
+        self._hosts.known(other)
+        for key in ((CUT, name, other), (CUT, other, name), (SLOW, *sorted((name, other)))):
+            self._holds.release(key)
+
+    def heal(self) -> None:
+        """Repair everything."""
+        self._holds.release_all()

@@ -1,0 +1,75 @@
+"""Which nodes a fault hits: named ones, or those of a zone or a label selector, including nodes that join while it lasts."""
+
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from kubesim.api.meta import labels_of
+from kubesim.api.node_labels import zone_of
+from kubesim.api.problems import Problem
+from kubesim.faults.contract import End, Parameter, Parameters, Target, nodes, selector, text
+from kubesim.kubelet.node_agent import NodeAgent
+
+
+def _zone(value: Any, target: Target) -> str:
+    provider = target.provider()
+    known = {zone_of(agent.node) for agent in target.kubelets.nodes.values()}
+    known |= {zone for _, zone, _ in provider.places()} if provider else set()
+    if text(value, target) not in known:
+        zones = ", ".join(sorted(known - {""}))
+        raise ValueError(f"there is no such zone; expected {f'one of {zones}' if zones else 'a cluster with zones'}")
+    return str(value)
+
+
+NODE_SET = (Parameter("node", nodes), Parameter("nodes", nodes), Parameter("zone", _zone), Parameter("selector", selector))
+
+
+def check_node_set(target: Target, parameters: Parameters) -> Iterator[tuple[str, str]]:
+    """Yield what is wrong with a fault's choice of nodes."""
+    given = [each.name for each in NODE_SET if parameters[each.name] is not None]
+    if not given:
+        yield "node", "missing; expected node, zone or selector"
+    elif len(given) > 1 and given != ["zone", "selector"]:
+        yield given[1], f"cannot be combined with {given[0]}"
+
+
+def named_nodes(parameters: Parameters) -> list[str]:
+    """The nodes that a fault names; ``node`` and ``nodes`` are synonyms."""
+    return list(dict.fromkeys(parameters["node"] or parameters["nodes"] or ()))
+
+
+def hold_nodes(kind: str, target: Target, parameters: Parameters, hold: Callable[[NodeAgent], End]) -> End:
+    """Call ``hold`` for each node of a fault, and return what ends all these holds. Warns of nodes that are missing."""
+    kubelets, names = target.kubelets, named_nodes(parameters)
+    ends = [hold(agent) for agent in present(kind, target, names)]
+
+    def hold_if_selected(agent: NodeAgent) -> None:
+        if _is_selected(agent, parameters):
+            ends.append(hold(agent))
+
+    def end() -> None:
+        if not names:
+            kubelets.on_added.remove(hold_if_selected)
+        for each in ends:
+            each()
+
+    if not names:
+        for agent in list(kubelets.nodes.values()):
+            hold_if_selected(agent)
+        kubelets.on_added.append(hold_if_selected)
+        if not ends:
+            target.warn(Problem(kind, "when it began, its zone or selector matched no node"))
+    return end
+
+
+def present(kind: str, target: Target, names: list[str]) -> list[NodeAgent]:
+    """The agents of these nodes, with a warning for each that has been removed."""
+    agents = target.kubelets.nodes
+    for name in names:
+        if name not in agents:
+            target.warn(Problem(kind, f"had no effect on {name}, which had been removed when it began"))
+    return [agents[name] for name in names if name in agents]
+
+
+def _is_selected(agent: NodeAgent, parameters: Parameters) -> bool:
+    in_zone = parameters["zone"] in (None, zone_of(agent.node))
+    return in_zone and (parameters["selector"] is None or parameters["selector"].matches(labels_of(agent.node)))
