@@ -102,7 +102,7 @@ def test_a_process_is_not_told_what_the_one_before_it_had_asked(cluster: Cluster
     watch(after, "nodes", "pods")
     cluster.run_for("1s")
     cluster.parts.link("user").send(create("configmaps", "default", config_map("settings")))
-    cluster.run_for(pause_ms * MILLISECOND)
+    cluster.run_for(f"{pause_ms}ms")
     told: list[str] = []
     watch(after, "namespaces").add_handler(lambda old, new: told.append((new or old)["kind"]))
     cluster.run_for("1s")

@@ -225,8 +225,9 @@ def changed(old: str, new: str) -> str:
 WRONG = {
     "an unknown field": (
         changed("  node: node-2", "  nod: node-2"),
-        ['document 1, line 8: faults[0].nod: unknown field; expected "node"', "document 1, line 5: faults[0].node: missing"],
+        ['document 1, line 8: faults[0].nod: unknown field; expected "node"'],
     ),
+    "no node": (changed("  node: node-2", ""), ["document 1, line 5: faults[0].node: missing"]),
     "a negative time": (changed("at: 10s", "at: -10s"), ['line 6: faults[0].at: Invalid value: "-10s": expected 0 or more']),
     "a node that does not exist": (
         changed("node: node-1", "node: node-99"),
