@@ -1,8 +1,10 @@
-"""A member's own clock: it may run fast or slow, and stand wrong. Members measure every interval by it.
+"""A member's own clock, which may drift and be set wrong.
 
-``now_ns`` is the monotonic clock, which only the rate touches: ticks and leases use it, as Go's timers do. ``wall_ns`` also has the
+``now_ns`` is the monotonic clock. Only the rate affects it, and ticks and leases use it, as Go's timers do. ``wall_ns`` also has the
 offset, and jumps when that is set.
 """
+
+from collections.abc import Callable
 
 from kubesim.kernel.loop import Kernel
 
@@ -11,7 +13,7 @@ RATE_PPM_MAX = 500_000
 
 
 class MemberClock:
-    """A clock that gains ``rate_ppm`` microseconds a second and is ``offset_ns`` ahead.
+    """A clock that gains ``rate_ppm`` microseconds a second and is ``offset_ns`` ahead. ``before_skew()`` is called before either changes.
 
     >>> kernel = Kernel()
     >>> clock = MemberClock(kernel)
@@ -20,29 +22,36 @@ class MemberClock:
     1000000
     """
 
-    __slots__ = ("_base_ns", "_kernel", "_since_ns", "offset_ns", "rate_ppm")
+    __slots__ = ("_base_ns", "_kernel", "_since_ns", "before_skew", "offset_ns", "rate_ppm")
 
     def __init__(self, kernel: Kernel) -> None:
         self._kernel = kernel
-        self._base_ns = self._since_ns = kernel.now_ns
+        self.before_skew: Callable[[], object] = lambda: None
+        self._since_ns = kernel.now_ns  # the kernel's time when the rate was last set
+        self._base_ns = kernel.now_ns  # this clock's time then
         self.rate_ppm = 0
         self.offset_ns = 0
 
     @property
     def now_ns(self) -> int:
         """The monotonic clock."""
-        passed_ns = self._kernel.now_ns - self._since_ns
-        return self._base_ns + passed_ns + (passed_ns * self.rate_ppm // PARTS if self.rate_ppm else 0)
+        return self.reading_ns(self._kernel.now_ns)
 
     @property
     def wall_ns(self) -> int:
-        """What the member takes for the time of day."""
+        """The time of day, as the member sees it."""
         return self.now_ns + self.offset_ns
 
+    def reading_ns(self, kernel_ns: int) -> int:
+        """Return what the monotonic clock reads at a time of the kernel since the last ``skew``."""
+        passed_ns = kernel_ns - self._since_ns
+        return self._base_ns + passed_ns + (passed_ns * self.rate_ppm // PARTS if self.rate_ppm else 0)
+
     def skew(self, rate_ppm: int = 0, offset_ns: int = 0) -> None:
-        """Set rate and offset from now on; the monotonic clock goes on where it is. Raises ValueError beyond half or double speed."""
+        """Set rate and offset from now on; the monotonic clock does not jump. Raises ValueError for a rate beyond 50 %."""
         if abs(rate_ppm) > RATE_PPM_MAX:
             raise ValueError(f"rate_ppm is {rate_ppm}; expected -{RATE_PPM_MAX} to {RATE_PPM_MAX}")
+        self.before_skew()
         self._base_ns = self.now_ns
         self._since_ns = self._kernel.now_ns
         self.rate_ppm = rate_ppm

@@ -16,6 +16,7 @@ from kubesim.etcd.raft import NONE
 from kubesim.etcd.requests import Request, execute
 from kubesim.etcd.unavailable import ConnectionLost, RequestTimeout
 from kubesim.kernel.time import MILLISECOND, SECOND
+from kubesim.kernel.timer import Timer
 
 RETRY_NS = 500 * MILLISECOND
 REVOKE_AGAIN_NS = 3 * SECOND
@@ -30,7 +31,7 @@ class Leasing:
     def __init__(self, member: Member) -> None:
         self.member = member
         self.is_primary = False  # it leads, and the deadlines of its leases are what counts
-        self._look = 0
+        self._expiry_timer = Timer(member.kernel)
         self._promotion = 0  # counts them
         self._number = 0
         self._waiting: dict[int, tuple[Request, Done, int]] = {}  # number -> request, who waits, deadline
@@ -42,24 +43,36 @@ class Leasing:
 
     # -- expiry
 
+    def next_expiry_in_ns(self) -> int | None:
+        """How long no lease can expire, in the kernel's time; None without leases."""
+        clock, look_ns = self.member.clock, self.member.state.leases.next_look_ns()
+        return None if look_ns is None else clock.delay_ns(look_ns - clock.now_ns)
+
+    def suspend(self) -> None:
+        """Stop checking for expired leases. The caller resumes within ``next_expiry_in_ns``."""
+        self._expiry_timer.suspend()
+
+    def resume(self) -> None:
+        """Undo ``suspend``."""
+        self._expiry_timer.resume(self.member.clock.delay_ns(self.member.settings.lease_look_ns))
+
     def _promote(self) -> None:
         member = self.member
         member.state.leases.promote(member.clock.now_ns, member.settings.election_ns)
         self.is_primary = True
-        member.cancel(self._look)
         self._promotion += 1
-        self._look = member.after_standing(member.settings.lease_look_ns, self._expire, self._promotion)
+        member.start_timer(self._expiry_timer, member.settings.lease_look_ns, self._expire, self._promotion)
 
     def _leader_changed(self) -> None:
         if self.is_primary and not self.member.is_leader:
             self.is_primary = False
-            self.member.cancel(self._look)
+            self._expiry_timer.cancel()
 
     def _expire(self, promotion: int) -> None:
         member = self.member
         if promotion != self._promotion:
             return  # it came while the process was paused
-        self._look = member.after_standing(member.settings.lease_look_ns, self._expire, promotion)
+        member.start_timer(self._expiry_timer, member.settings.lease_look_ns, self._expire, promotion)
         if member.is_trusted:
             self._revoke_expired()
         else:

@@ -1,18 +1,17 @@
-"""One member of an etcd cluster: Raft, the store and the leases behind one shell of ticks, messages and disk writes.
+"""One member of an etcd cluster: it drives Raft with ticks, messages and disk writes, and applies the committed entries to its state.
 
-The pipeline of a Ready is etcd's: a leader sends while it writes, a follower answers after its fsync, what is committed is applied at
-once, and while an fsync is under way neither a tick nor another Ready is taken (``_work``). A write is proposed with a number, and
-whoever has its number when it is applied gets the answer. What a request becomes is in ``member_requests``.
+A Ready is handled as in etcd: a leader sends while it writes, a follower responds after its fsync, and committed entries are applied at
+once. During an fsync the member takes neither a tick nor another Ready. ``service`` turns requests into proposals and reads.
 
-Upstream: etcd ``server/etcdserver`` (raft.go, server.go). Differs: the state is kept as snapshot and log only, where etcd also has its
-backend file; so a restart replays up to ``snapshot_count`` + ``catch_up_count`` entries.
+Upstream: etcd ``server/etcdserver`` (raft.go, server.go). Differs: only snapshots and the log are durable, where etcd also has its
+backend file. So a restart replays up to ``snapshot_count`` + ``catch_up_count`` entries.
 """
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, NamedTuple, Protocol
 
-from kubesim._core.kernel.agenda import PRIORITY_STANDING
 from kubesim._core.store.revision_store import Compacted, FutureRevision
 from kubesim.etcd.clock import MemberClock
 from kubesim.etcd.disk import Disk
@@ -36,40 +35,43 @@ from kubesim.etcd.raft import (
     Ready,
     Settings,
     Snapshot,
+    messages,
 )
-from kubesim.etcd.raft import messages as raft_messages
 from kubesim.etcd.raft.merging import merged
 from kubesim.etcd.reads import Reads
 from kubesim.etcd.requests import execute
 from kubesim.etcd.state import State, StateDump
 from kubesim.etcd.unavailable import ProposalDropped
-from kubesim.kernel.loop import Kernel
+from kubesim.kernel.loop import PRIORITY_STANDING, Kernel
 from kubesim.kernel.time import MILLISECOND, SECOND
+from kubesim.kernel.timer import Timer
 
 MEBIBYTE = 1 << 20
-REMOVED_STOP_NS = 1 * SECOND
-LOST_ELECTION_PART = 4  # of an election timeout, drawn before a campaign against a leader that is gone, so that two seldom collide
-INACTIVE_TICKS = 3  # a member whose last tick is longer ago does not trust what it believes about its role
+REMOVED_STOP_NS = 1 * SECOND  # a removed member stops so much later
+LOST_ELECTION_PART = 4  # when the leader's process is gone, each member campaigns within this fraction of an election timeout
+INACTIVE_TICKS = 3  # a member that has missed so many ticks may have been deposed without noticing
+
+ProposalNumber = tuple[int, int, int]  # the proposing member's ID, its epoch, and a counter
 
 
 @dataclass(frozen=True, slots=True)
 class MemberSettings:
-    """How members behave; the defaults are etcd's."""
+    """The timing and the limits of a member; the defaults are etcd's."""
 
     heartbeat_ns: int = 100 * MILLISECOND
     election_ticks: int = 10
-    snapshot_count: int = 10_000
-    catch_up_count: int = 5_000
+    snapshot_count: int = 10_000  # applied entries between two snapshots
+    catch_up_count: int = 5_000  # entries kept before a snapshot, for slow followers
     request_bytes_max: int = MEBIBYTE * 3 // 2
     message_bytes_max: int = MEBIBYTE
     inflight_max: int = 512
-    snapshot_timeout_ns: int = 5 * SECOND  # how long a follower may be silent about a snapshot before it is sent again
-    lease_look_ns: int = 500 * MILLISECOND
-    progress_ns: int = 600 * SECOND
+    snapshot_timeout_ns: int = 5 * SECOND  # a snapshot that is not acknowledged by then is sent again
+    lease_look_ns: int = 500 * MILLISECOND  # between two checks for expired leases
+    progress_ns: int = 600 * SECOND  # between two progress notifications of an idle watch
 
     @property
     def election_ns(self) -> int:
-        """The election timeout, before it is drawn."""
+        """The election timeout; each member draws its own between this and twice this."""
         return self.heartbeat_ns * self.election_ticks
 
     @property
@@ -77,11 +79,23 @@ class MemberSettings:
         """How long a member works on a request."""
         return 5 * SECOND + 2 * self.election_ns
 
+    def for_raft(self, member_id: int) -> Settings:
+        """Return the settings of a member's Raft."""
+        return Settings(
+            id=member_id,
+            election_ticks=self.election_ticks,
+            message_bytes_max=self.message_bytes_max,
+            applying_bytes_max=self.message_bytes_max,
+            inflight_max=self.inflight_max,
+            check_quorum=True,
+            pre_vote=True,
+        )
+
 
 class Proposal(NamedTuple):
-    """The data of an entry: ``number`` is (member, epoch, count) of who waits for the answer, None: nobody."""
+    """The data of a log entry. ``number`` identifies the request that waits for the result, if any."""
 
-    number: tuple[int, int, int] | None
+    number: ProposalNumber | None
     request: tuple[Any, ...]
 
 
@@ -93,29 +107,33 @@ class SnapshotData(NamedTuple):
 
 
 class Observer(Protocol):
-    """Sees what a member does, for tests and metrics. It changes nothing."""
+    """Hooks for checks and metrics. An observer changes nothing, and sees no ticks or heartbeats while the cluster skips idle time."""
 
     def started(self, member: "Member") -> None:
-        """It has started, or restarted."""
+        """The member has started or restarted."""
 
     def sending(self, member: "Member", message: Message) -> None:
-        """A message leaves."""
+        """The member sends a Raft message."""
 
     def applied(self, member: "Member", entry: Entry, answer: Any, error: Exception | None) -> None:
-        """An entry was applied."""
+        """The member has applied an entry."""
 
     def expiring(self, member: "Member", lease_id: int) -> None:
-        """It proposes to revoke a lease because its time is over."""
+        """The member proposes to revoke an expired lease."""
 
     def renewed(self, member: "Member", lease_id: int, ttl_seconds: int) -> None:
-        """It renewed a lease as leader."""
+        """The member has renewed a lease, as the leader."""
 
     def stepped(self, member: "Member") -> None:
-        """It has finished a step: a message, a tick, a disk write or a request."""
+        """The member has handled a message, a tick, a disk write or a request."""
+
+
+def _nothing() -> None:
+    pass
 
 
 class Member:
-    """A member over its disk. ``send(host, message)`` puts a message on the network."""
+    """An etcd process on its disk. ``send(host, message)`` puts a message on the network."""
 
     def __init__(
         self,
@@ -130,114 +148,120 @@ class Member:
         self.member_id = info.member_id
         self.name = info.name or info.host
         self.disk = disk
+        self.send = send
         self.settings = settings or MemberSettings()
-        self.clock = MemberClock(kernel)
         self.observer = observer
-        self.epoch = 0  # counts its starts
+        self.clock = MemberClock(kernel)
+        self.epoch = 0  # counts the starts; timers of an earlier epoch do nothing
         self.is_running = False
         self.is_paused = False
         self.is_removed = False
+        self.node: Node
+        self.reads: Reads
         self.members = Members()
         self.state = State()
-        self.node: Node
         self.applied_index = 0
-        self.reads: Reads
-        self.on_state: list[Callable[[], object]] = []  # called when ``state`` is another one
+        self.begun_term = 0  # the last term in which it led and applied its first entry
+
+        self.on_state: list[Callable[[], object]] = []  # called when ``state`` is replaced: at a start, or by a snapshot
         self.on_leader: list[Callable[[], object]] = []  # called when the leader or the role changes
-        self.on_term_begun: list[Callable[[], object]] = []  # called when it leads and has applied all that older terms left
-        self.begun_term = 0
-        self.on_apply: dict[tuple[int, int, int], Callable[[Any, Exception | None], object]] = {}
-        self.on_stop: list[Callable[[bool], object]] = []
-        self.on_message: dict[str, Callable[..., object]] = {}  # by the first field of what is no message of Raft
-        self.defer: Callable[[], object] | None = None  # asks for ``end_turn`` soon; None: whatever comes is worked on at once
-        self._proposals: list[Entry] = []  # of this turn
-        self.merges = False  # whether messages that follow one another leave as one
-        self._send = send
+        self.on_term_begun: list[Callable[[], object]] = []  # called when it leads and has applied all entries of older terms
+        self.on_stop: list[Callable[[bool], object]] = []  # called with ``power_lost``
+        self.on_apply: dict[ProposalNumber, Callable[[Any, Exception | None], object]] = {}
+        self.on_message: dict[str, Callable[..., object]] = {}  # handlers of other messages than Raft's, by their first field
+        self.before_fault: Callable[[], object] = _nothing  # called before a start, stop, pause or resume
+        self.wake: Callable[[], object] | None = None  # set while its ticks are skipped; called before Raft gets any input
+
+        self.defer: Callable[[], object] | None = None  # if set, input is batched, and this schedules ``end_turn``
+        self.merges = False  # whether consecutive appends, and consecutive acknowledgements, are sent as one
+        self._proposals: list[Entry] = []  # batched until ``end_turn``
         self._stream = kernel.rng(f"etcd/{self.name}/election")
-        self._backlog: list[tuple[Callable[..., object], tuple[Any, ...]]] = []  # what a paused process has not got to
-        self._writing: Ready | None = None  # the one whose disk write is under way
-        self._is_working = False
-        self._tick_owed = False
-        self._last_tick_ns = 0
+        self._backlog: list[tuple[Callable[..., object], tuple[Any, ...]]] = []  # calls that wait while it is paused
+        self._is_writing = False  # a Ready waits for the disk
+        self._is_working = False  # inside ``_work``
+        self._ticker = Timer(kernel)
+        self._tick_owed = False  # a tick came during a disk write
+        self._last_tick_ns = 0  # by its own clock, as the next
         self._next_tick_ns = 0
         self._is_trusted = False
-        self._snapshots_sent: dict[int, int] = {}  # target -> the handle of its timeout
+        self._snapshots_sent: dict[int, int] = {}  # follower -> the handle of the timeout
         self._conf_state = ConfState()
-        self._made: Snapshot | None = None
-        self._remotes: dict[int, str] = {}
+        self._last_snapshot: Snapshot | None = None
+        self._remotes: dict[int, str] = {}  # the hosts of senders that joined after the last entry applied here
 
-    # -- life
+    # -- starting and stopping
 
     def bootstrap(self, members: Iterable[MemberInfo]) -> None:
-        """Write the log that all first members of a cluster begin with: one entry per member."""
-        ordered = sorted(members)
+        """Write the initial log of a new cluster: one entry for each member."""
         entries = [
             Entry(1, index, CONF_CHANGE, ConfChange((("voter", info.member_id),), context=Proposal(None, ("member_add", info))))
-            for index, info in enumerate(ordered, start=1)
+            for index, info in enumerate(sorted(members), start=1)
         ]
         self.disk.format(entries, HardState(1, NONE, len(entries)))
 
     def start(self, peers: Iterable[MemberInfo] = ()) -> None:
-        """Start from the disk. ``peers`` are who a member that has not heard of the cluster yet may talk to."""
+        """Start from the disk. ``peers`` are the members that it knows until its log names them."""
         assert not self.is_running, f"{self.name} runs already"
-        recovered = self.disk.recover()
-        self.disk.storage.make_snapshot = self._snapshot
-        self._made, self._remotes = None, {}
-        self.epoch += 1
-        self.is_running, self.is_paused = True, False
-        self._backlog, self._writing, self._tick_owed, self._is_working = [], None, False, False
-        self._proposals = []
-        self.begun_term = 0
-        self.on_apply, self._snapshots_sent = {}, {}
-        self.members = Members(peers)
-        self.state = State()
-        self.applied_index = recovered.snapshot.index
-        if recovered.snapshot.index:
-            self._load(recovered.snapshot)
-        settings = self.settings
-        raft_settings = Settings(
-            id=self.member_id,
-            election_ticks=settings.election_ticks,
-            message_bytes_max=settings.message_bytes_max,
-            applying_bytes_max=settings.message_bytes_max,
-            inflight_max=settings.inflight_max,
-            check_quorum=True,
-            pre_vote=True,
-        )
-        log = RaftLog(self.disk.storage, raft_settings.applying_bytes_max)
-        self.node = Node(Raft(raft_settings, log, self._stream, recovered.snapshot.index))
-        self.reads = Reads(self, settings.request_timeout_ns)
-        self._is_trusted = True
+        self.before_fault()
+        self._reset()
+        self._recover(peers)
         self._last_tick_ns = self.clock.now_ns
-        first_ns = self._stream.below(settings.heartbeat_ns) + 1
-        self._next_tick_ns = self.clock.now_ns + first_ns
-        self.after_standing(first_ns, self._tick)
+        self._schedule_tick(self._last_tick_ns, self._stream.below(self.settings.heartbeat_ns) + 1)
         for listener in self.on_state:
             listener()
         if self.observer is not None:
             self.observer.started(self)
         self._work()
         if self.node.raft.tracker.is_singleton() and self.node.raft.promotable():
-            self.node.campaign()  # nobody else can lead
+            self.node.campaign()  # the only voter need not wait for a timeout
             self._work()
 
+    def _reset(self) -> None:
+        """Begin a new epoch, without the memory of the previous process."""
+        self.epoch += 1
+        self.is_running = self._is_trusted = True
+        self.is_paused = self._is_writing = self._is_working = self._tick_owed = False
+        self.begun_term = 0
+        self.on_apply = {}
+        self._backlog = []
+        self._proposals = []
+        self._snapshots_sent = {}
+        self._remotes = {}
+        self._last_snapshot = None
+
+    def _recover(self, peers: Iterable[MemberInfo]) -> None:
+        snapshot = self.disk.recover().snapshot
+        self.disk.storage.make_snapshot = self._snapshot
+        self.members = Members(peers)
+        self.state = State()
+        self.applied_index = snapshot.index
+        if snapshot.index:
+            self._load(snapshot)
+        settings = self.settings.for_raft(self.member_id)
+        log = RaftLog(self.disk.storage, settings.applying_bytes_max)
+        self.node = Node(Raft(settings, log, self._stream, snapshot.index))
+        self.reads = Reads(self, self.settings.request_timeout_ns)
+
     def stop(self, power_lost: bool = False) -> None:
-        """End at once, as ``kill -9`` does, or with the power. Who waits here is told unless the power is lost."""
+        """End at once, as by SIGKILL or a power failure. Waiting requests fail with ConnectionLost, unless the power is lost."""
         if not self.is_running:
             return
+        self.before_fault()
         self.is_running = self.is_paused = False
         self.disk.crash(power_lost)
         for listener in self.on_stop:
             listener(power_lost)
 
     def pause(self) -> None:
-        """Stop doing anything, as SIGSTOP does; what comes in waits."""
+        """Freeze, as by SIGSTOP. Messages and timers are queued."""
+        self.before_fault()
         self.is_paused = self.is_running
 
     def resume(self) -> None:
-        """Go on with what has waited."""
+        """Undo ``pause``, and handle what was queued."""
         if not self.is_paused:
             return
+        self.before_fault()
         self.is_paused = False
         backlog, self._backlog = self._backlog, []
         for position, (function, arguments) in enumerate(backlog):
@@ -246,23 +270,27 @@ class Member:
                 self._backlog = backlog[position + 1 :] + self._backlog
                 return
 
-    # -- time
+    # -- timers
 
     def after(self, interval_ns: int, function: Callable[..., object], *arguments: Any) -> int:
-        """Call a function after an interval of the member's clock, unless it has been stopped by then; when paused, later."""
+        """Call a function after an interval of the member's clock, as ``enter`` does. Returns a handle for ``cancel``."""
         return self.kernel.after(self.clock.delay_ns(interval_ns), self._enter, self.epoch, function, arguments)
 
     def after_standing(self, interval_ns: int, function: Callable[..., object], *arguments: Any) -> int:
-        """The same for a timer that is always there."""
+        """Like ``after``, but as a background timer, which idle detection ignores."""
         delay_ns = self.clock.delay_ns(interval_ns)
         return self.kernel.after(delay_ns, self._enter, self.epoch, function, arguments, priority=PRIORITY_STANDING)
 
+    def start_timer(self, timer: Timer, interval_ns: int, function: Callable[..., object], *arguments: Any) -> None:
+        """Like ``after_standing``, with a timer that can be suspended."""
+        timer.start(self.clock.delay_ns(interval_ns), self._enter, self.epoch, function, arguments)
+
     def cancel(self, handle: int) -> None:
-        """Take a call back."""
+        """Cancel a call of ``after`` or ``after_standing``."""
         self.kernel.cancel(handle)
 
     def enter(self, function: Callable[..., object], *arguments: Any) -> None:
-        """Do something now, or when the process goes on; not after it has ended."""
+        """Call a function inside this process: now, or when it resumes if it is paused, or never if it has stopped."""
         self._enter(self.epoch, function, arguments)
 
     def _enter(self, epoch: int, function: Callable[..., object], arguments: tuple[Any, ...]) -> None:
@@ -273,42 +301,100 @@ class Member:
         else:
             function(*arguments)
 
+    # -- ticks
+
+    def _schedule_tick(self, now_ns: int, interval_ns: int) -> None:
+        self._next_tick_ns = now_ns + interval_ns
+        self.start_timer(self._ticker, interval_ns, self._tick)
+
     def _tick(self) -> None:
-        # On a busy machine a tick comes late. The next one does not: else ten ticks would be more than an election timeout.
-        heartbeat_ns = self.settings.heartbeat_ns
-        late_ns = self.clock.now_ns - self._next_tick_ns
+        # On a busy machine a tick comes late. The next one makes up for it, so that ten ticks remain an election timeout.
+        now_ns, heartbeat_ns = self.clock.now_ns, self.settings.heartbeat_ns
+        late_ns = now_ns - self._next_tick_ns
         if not 0 <= late_ns < heartbeat_ns:
-            late_ns = 0  # it was paused, or its clock was set
-        self._next_tick_ns = self.clock.now_ns - late_ns + heartbeat_ns
-        self.after_standing(heartbeat_ns - late_ns, self._tick)
-        if self._writing is not None:
-            self._tick_owed = True  # taken when the disk is done; etcd's ticker keeps one, too
-            return
-        now_ns = self.clock.now_ns
+            late_ns = 0  # it was paused, or the rate of its clock has changed
+        self._schedule_tick(now_ns, heartbeat_ns - late_ns)
+        if self._is_writing:
+            self._tick_owed = True  # Go's ticker, too, buffers one tick
+        else:
+            self._tick_raft(now_ns)
+            self._work()
+
+    def _tick_raft(self, now_ns: int) -> None:
         if now_ns - self._last_tick_ns > INACTIVE_TICKS * self.settings.heartbeat_ns:
-            self._is_trusted = False  # much may have happened: ask before acting as leader
+            self._is_trusted = False
         self._last_tick_ns = now_ns
         self.node.tick()
-        self._work()
+
+    @property
+    def tick_period_ns(self) -> int:
+        """The interval between ticks, in the kernel's time."""
+        return self.clock.delay_ns(self.settings.heartbeat_ns)
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether it runs and has nothing to write, send or apply."""
+        has_work = self._is_writing or self._proposals or self._snapshots_sent or self.node.has_ready()
+        return self.is_running and not (self.is_paused or self.is_removed or has_work)
+
+    def suspend_ticks(self, wake: Callable[[], object]) -> None:
+        """Stop ticking. ``wake()`` is called before Raft's next input, and must call ``resume_ticks``."""
+        self.wake = wake
+        self._ticker.suspend()
+
+    def resume_ticks(self) -> range:
+        """Tick again, and return the kernel's times of the ticks that Raft has missed."""
+        self.wake = None
+        missed = self._ticker.resume(self.tick_period_ns)
+        if missed:
+            self._last_tick_ns = self.clock.reading_ns(missed[-1])
+            self._next_tick_ns = self._last_tick_ns + self.settings.heartbeat_ns
+        return missed
+
+    # -- leadership
 
     @property
     def is_leader(self) -> bool:
-        """Whether it believes to lead."""
+        """Whether it believes that it is the leader."""
         return self.is_running and self.node.raft.role == LEADER
 
     @property
     def is_trusted(self) -> bool:
-        """Whether it has ticked all the time, so that what it believes about its role holds but for an election timeout."""
-        return self._is_trusted and self.clock.now_ns - self._last_tick_ns <= INACTIVE_TICKS * self.settings.heartbeat_ns
+        """Whether it has kept ticking, so that ``is_leader`` is out of date by at most an election timeout."""
+        has_ticked = self.wake is not None or self.clock.now_ns - self._last_tick_ns <= INACTIVE_TICKS * self.settings.heartbeat_ns
+        return self._is_trusted and has_ticked
 
     def confirm(self, done: Callable[[Exception | None], object]) -> None:
-        """Ask a quorum whether it still leads; ``done(None)``: whoever leads is known now, and trusted."""
+        """Have a quorum confirm the leader. After ``done(None)`` the member is trusted again."""
 
         def confirmed(error: Exception | None) -> None:
             self._is_trusted = self._is_trusted or error is None
             done(error)
 
         self.reads.add(confirmed)
+
+    def transfer_leader(self, target: int) -> None:
+        """Ask the leader to hand over to the member with this ID."""
+        self._awake_node().transfer_leader(target)
+        self._work()
+
+    def lost(self, host: str) -> None:
+        """Report that the process on ``host`` is gone: its machine refuses connections.
+
+        If it was the leader, the election starts without waiting for the timeout. That is safe: it needs the usual votes, a leader that
+        is alive after all is followed again at its next heartbeat, and a new leader extends all leases by an election timeout.
+        """
+        if not self.is_running or self.is_leader:
+            return
+        if self.members.host_of(self.node.raft.lead) == host:
+            self._awake_node().forget_leader()
+            self.after(self._stream.below(self.settings.election_ns // LOST_ELECTION_PART) + 1, self._campaign_without_leader)
+            self._work_soon()
+
+    def _campaign_without_leader(self) -> None:
+        if self.node.raft.lead == NONE and self.node.raft.role == FOLLOWER:
+            self._awake_node().campaign()
+            self._work_soon()
 
     # -- input
 
@@ -318,96 +404,80 @@ class Member:
             return
         if self.is_paused:
             self._backlog.append((self.receive, (source, message)))
-            return
-        if type(message) is Message:
-            if message.from_ not in self.members.by_id:
-                if message.from_ in self.members.removed:
-                    return
-                self._remotes[message.from_] = source  # it joined after what this member has heard of
-            self.step(message)
-            if message.type == raft_messages.SNAPSHOT:
-                self._send(source, ("snapshot_arrived", self.member_id))
-            return
-        if message[0] == "snapshot_arrived":
+        elif type(message) is Message:
+            if message.from_ in self.members.by_id or self._admit_stranger(message.from_, source):
+                self.step(message)
+                if message.snapshot is not None:
+                    self.send(source, ("snapshot_arrived", self.member_id))
+        elif message[0] == "snapshot_arrived":
             self._snapshot_sent(message[1], False)
-            return
-        self.on_message[message[0]](source, *message[1:])
+        else:
+            self.on_message[message[0]](source, *message[1:])
+
+    def _admit_stranger(self, member_id: int, host: str) -> bool:
+        """Accept an unknown sender unless it was removed: it may have joined by an entry that is not applied here yet."""
+        if member_id in self.members.removed:
+            return False
+        self._remotes[member_id] = host
+        return True
+
+    def _awake_node(self) -> Node:
+        if self.wake is not None:
+            self.wake()
+        return self.node
 
     def step(self, message: Message) -> None:
         """Hand a message to Raft."""
+        if self.wake is not None:
+            self.wake()
         try:
             self.node.step(message)
         except RaftError:
-            return  # a proposal that cannot be taken here, or a message of a stranger: who sent it asks again
-        self._work_soon()
+            return  # a proposal that cannot be taken here, or a response of a removed member
+        if self.defer is not None:
+            self.defer()
+        elif not self._is_writing or self.observer is not None:
+            self._work()
 
     def propose(self, proposal: Proposal, size_bytes: int) -> bool:
-        """Propose an entry, here or at the leader; False when it is dropped. One that is dropped at the end of a turn is answered so."""
+        """Propose an entry, here or through the leader; False if it is dropped. A batched one fails later with ProposalDropped."""
+        node = self._awake_node()
         if self.defer is not None:
             self._proposals.append(Entry(0, 0, NORMAL, proposal, size_bytes))
             self.defer()
             return True
         try:
-            self.node.propose(proposal, size_bytes)
+            node.propose(proposal, size_bytes)
         except RaftError:
             return False
         self._work()
         return True
 
     def propose_change(self, change: ConfChange) -> bool:
-        """Propose a change of membership; False when it is dropped."""
-        self._propose_deferred()
+        """Propose a change of membership; False if it is dropped."""
+        self._propose_batch()
         try:
-            self.node.propose_conf_change(change, v1=True)
+            self._awake_node().propose_conf_change(change, v1=True)
         except RaftError:
             return False
         self._work_soon()
         return True
 
-    def transfer_leader(self, target: int) -> None:
-        """Hand leadership over."""
-        self.node.transfer_leader(target)
-        self._work()
-
-    def lost(self, host: str) -> None:
-        """Take note that the process at ``host`` is gone: its machine refuses connections.
-
-        If it led, an election need not wait for a timeout. That is safe: votes are asked for as always, a leader that is there after all
-        is followed again at its next heartbeat, and what it renewed meanwhile a new leader extends by more than that.
-        """
-        if not self.is_running or self.is_leader:
-            return
-        leader = self.members.by_id.get(self.node.raft.lead)
-        if leader is not None and leader.host == host:
-            self.node.forget_leader()
-            self.after(self._stream.below(self.settings.election_ns // LOST_ELECTION_PART) + 1, self._campaign_without_leader)
-            self._work_soon()
-
-    def _campaign_without_leader(self) -> None:
-        if self.node.raft.lead == NONE and self.node.raft.role == FOLLOWER:
-            self.node.campaign()
-            self._work_soon()
-
     def ask_read_index(self, context: Any) -> None:
-        """Start a round of ReadIndex; ``reads.confirmed`` gets the answer."""
-        self.node.read_index(context)
+        """Start a ReadIndex round; ``reads.confirmed`` gets the result."""
+        self._awake_node().read_index(context)
         self._work_soon()
 
-    # -- the pipeline
-
-    def _work_soon(self) -> None:
-        (self.defer or self._work)()
-
     def end_turn(self) -> None:
-        """Work on all that has come since the last turn: its proposals are one step of Raft, one write and one round of messages."""
+        """Handle the batched input: its proposals become one Raft step, one disk write and one round of messages."""
         if self.is_running and not self.is_paused:
-            self._propose_deferred()
+            self._propose_batch()
             self._work()
 
-    def _propose_deferred(self) -> None:
-        proposals, self._proposals = self._proposals, []
-        if not proposals:
+    def _propose_batch(self) -> None:
+        if not self._proposals:
             return
+        proposals, self._proposals = self._proposals, []
         try:
             self.node.propose_entries(tuple(proposals))
         except RaftError:
@@ -416,58 +486,51 @@ class Member:
                 if done is not None:
                     done(None, ProposalDropped())
 
+    # -- handling Readys
+
+    def _work_soon(self) -> None:
+        (self.defer or self._work)()
+
     def _work(self) -> None:
-        """Take Readys until there is none, or until one waits for the disk. Who is called from here may call it: that does nothing."""
+        """Handle Readys until there is none, or one waits for the disk. A nested call, from a listener, does nothing."""
         if self._is_working:
             return
         self._is_working = True
         node = self.node
-        while self._writing is None and self.is_running and node.has_ready():
+        while not self._is_writing and self.is_running and node.has_ready():
             self._take(node.ready())
         self._is_working = False
         if self.observer is not None:
             self.observer.stepped(self)
 
     def _take(self, ready: Ready) -> None:
-        self._writing = ready
-        if ready.soft_state is not None:
-            self._note_leader(ready.soft_state.lead != NONE)
+        soft_state, hard_state, entries, snapshot, committed, outgoing, read_states, must_sync = ready
+        self._is_writing = True
+        if soft_state is not None:
+            self._note_leader(soft_state.lead != NONE)
         is_leader = self.node.raft.role == LEADER
-        if is_leader:
-            self._send_all(ready.messages)
-        if ready.committed and ready.snapshot is None:
-            self._apply(ready.committed)
-        if self.is_running and not self._write(ready, is_leader):
-            self._finish(ready, is_leader)
-        for read in ready.read_states:
+        if is_leader and outgoing:
+            self._send_all(outgoing)
+        if committed and snapshot is None:
+            self._apply(committed)
+        if self.is_running:
+            has_records = must_sync or snapshot is not None or hard_state is not None
+            written = partial(self._enter, self.epoch, self._written, (ready, is_leader))
+            if not (has_records and self.disk.write(snapshot, entries, hard_state, must_sync, written)):
+                self._finish(ready, is_leader)
+        for read in read_states:
             self.reads.confirmed(read.context, read.index)
 
-    def _write(self, ready: Ready, is_leader: bool) -> bool:
-        """Write what is to be durable; whether ``_written`` will be called."""
-        if not (ready.must_sync or ready.snapshot is not None or ready.hard_state is not None):
-            return False
-        epoch = self.epoch
-        return self.disk.write(
-            ready.snapshot,
-            ready.entries,
-            ready.hard_state,
-            ready.must_sync,
-            lambda: self._enter(epoch, self._written, (ready, is_leader)),
-        )
-
-    def _written(self, ready: Ready, is_leader: bool) -> None:
-        self._finish(ready, is_leader)
+    def _written(self, ready: Ready, was_leader: bool) -> None:
+        self._finish(ready, was_leader)
         if self._tick_owed:
             self._tick_owed = False
-            now_ns = self.clock.now_ns
-            if now_ns - self._last_tick_ns > INACTIVE_TICKS * self.settings.heartbeat_ns:
-                self._is_trusted = False
-            self._last_tick_ns = now_ns
-            self.node.tick()
+            self._tick_raft(self.clock.now_ns)
         self._work()
 
     def _finish(self, ready: Ready, was_leader: bool) -> None:
-        self._writing = None
+        """Do what had to wait until the Ready was durable."""
+        self._is_writing = False
         if not was_leader:
             self._send_all(ready.messages)
         if ready.snapshot is not None:
@@ -477,23 +540,18 @@ class Member:
         if self.is_running:
             self.node.advance()
 
-    def _send_all(self, messages: tuple[Message, ...]) -> None:
-        observer = self.observer
-        hosts = self.members.by_id
-        for message in merged(messages) if self.merges else messages:
-            info = hosts.get(message.to)
+    def _send_all(self, outgoing: tuple[Message, ...]) -> None:
+        known = self.members.by_id
+        for message in merged(outgoing) if self.merges and len(outgoing) > 1 else outgoing:
+            info = known.get(message.to)
             host = self._remotes.get(message.to) if info is None else info.host
             if host is None:
                 continue
-            if observer is not None:
-                observer.sending(self, message)
-            self._send(host, message)
-            if message.type == raft_messages.SNAPSHOT:
+            if self.observer is not None:
+                self.observer.sending(self, message)
+            self.send(host, message)
+            if message.type == messages.SNAPSHOT:
                 self._await_snapshot(message.to)
-
-    def send(self, host: str, message: Any) -> None:
-        """Put a message on the network."""
-        self._send(host, message)
 
     def _note_leader(self, has_new_leader: bool) -> None:
         for listener in self.on_leader:
@@ -505,43 +563,45 @@ class Member:
 
     def _apply(self, entries: tuple[Entry, ...]) -> None:
         for entry in entries:
-            self.applied_index = entry.index
-            if entry.type != NORMAL:
+            _, self.applied_index, entry_type, data, _ = entry
+            if entry_type != NORMAL:
                 self._apply_change(entry)
-            elif entry.data is not None:
-                self._apply_proposal(entry, entry.data)
+            elif data is not None:
+                self._apply_proposal(entry, data)
             else:
                 self._apply_empty(entry)
             if not self.is_running:
-                return  # whoever got an answer has stopped it
+                return  # a callback has stopped it
         self.reads.applied()
         storage = self.disk.storage
         if storage.snapshot_state.index + self.settings.snapshot_count <= self.applied_index <= storage.last_index:
             self.disk.save_snapshot(self.applied_index, self._snapshot, self.settings.catch_up_count)
-            self._made = None
+            self._last_snapshot = None
 
     def _apply_empty(self, entry: Entry) -> None:
-        """The first entry of a term: its leader has applied all that older terms left."""
+        """A term begins with an empty entry. Once its leader has applied that, it has applied all entries of older terms."""
         if self.observer is not None:
             self.observer.applied(self, entry, None, None)
-        if self.node.raft.role == LEADER and entry.term == self.node.raft.term != self.begun_term:
+        raft = self.node.raft
+        if raft.role == LEADER and entry.term == raft.term and raft.term != self.begun_term:
             self.begun_term = entry.term
             for listener in self.on_term_begun:
                 listener()
 
     def _apply_proposal(self, entry: Entry, proposal: Proposal) -> None:
-        answer, error = None, None
-        if proposal.request[0] == "publish":
-            self.members.publish(*proposal.request[1:])
+        request = proposal.request
+        answer = error = None
+        if request[0] == "publish":
+            self.members.publish(*request[1:])
         else:
             try:
-                answer = execute(self.state, self.clock.now_ns, proposal.request)
+                answer = execute(self.state, self.clock.now_ns, request)
             except (EtcdError, Compacted, FutureRevision) as refused:
                 error = refused.with_traceback(None)
         self._answer(entry, proposal, answer, error)
 
     def _apply_change(self, entry: Entry) -> None:
-        """Change the configuration, unless the change has become void since it was asked for."""
+        """Change the configuration, unless the change has become invalid since it was proposed."""
         change: ConfChange = entry.data
         proposal: Proposal = change.context
         try:
@@ -568,14 +628,14 @@ class Member:
     # -- snapshots
 
     def _snapshot(self) -> Snapshot:
-        """Return a snapshot of what is applied. O(records), but for the first of several at one index."""
-        if self._made is None or self._made.index != self.applied_index:
+        """Return a snapshot of the applied state. O(records), but cached until another entry is applied."""
+        if self._last_snapshot is None or self._last_snapshot.index != self.applied_index:
             data = SnapshotData(self.state.dump(), self.members.dump())
-            self._made = Snapshot(self.applied_index, self.node.raft.log.term(self.applied_index), self._conf_state, data)
-        return self._made
+            self._last_snapshot = Snapshot(self.applied_index, self.node.raft.log.term(self.applied_index), self._conf_state, data)
+        return self._last_snapshot
 
     def _restore(self, snapshot: Snapshot) -> None:
-        """Become what the leader was: this member was too far behind for its log."""
+        """Replace the state by the leader's snapshot."""
         self.applied_index = snapshot.index
         self.state = State()
         self._load(snapshot)

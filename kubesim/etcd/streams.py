@@ -23,6 +23,7 @@ from kubesim.etcd.member import Member
 from kubesim.etcd.raft import NONE
 from kubesim.etcd.unavailable import NoLeader
 from kubesim.etcd.watch import Watcher, WatchHub
+from kubesim.kernel.timer import Timer
 
 CHANGES_PER_BATCH_MAX = 1_000
 NO_LEADER_ELECTIONS = 3
@@ -51,24 +52,23 @@ class Streams:
         self.member = member
         self._streams: dict[tuple[str, int], Stream] = {}
         self._hub: WatchHub | None = None
-        self._monitor = self._progress = 0
-        self._leaderless_count = 0
+        self._monitor = 0  # the handle of the timeout that ends all streams, while there is no leader
+        self._progress_timer = Timer(member.kernel)
+        self._sends_progress = False
         member.on_message["watch"] = self._open
         member.on_message["unwatch"] = self._close
         member.on_state.append(self._move)
         member.on_stop.append(self._stopped)
+        member.on_leader.append(self._monitor_leader)
 
     def _open(self, client: str, stream: int, key: bytes, range_end: bytes | None, start_revision: int) -> None:
         self._close(client, stream)
         start = start_revision or self.member.state.store.revision + 1
         opened = self._streams[client, stream] = Stream(client, stream, key, range_end, start)
         self._watch(opened)
-        member = self.member
-        if not self._monitor:
-            self._leaderless_count = 0
-            self._monitor = member.after_standing(member.settings.election_ns, self._look_at_leader)
-        if not self._progress:
-            self._progress = member.after_standing(member.settings.progress_ns, self._send_progress)
+        self._monitor_leader()
+        if not self._sends_progress:
+            self._schedule_progress()
 
     def _close(self, client: str, stream: int) -> None:
         closed = self._streams.pop((client, stream), None)
@@ -123,18 +123,29 @@ class Streams:
                 stream.watcher.cancel()
             self._watch(stream)
 
-    def _look_at_leader(self) -> None:
+    def _monitor_leader(self) -> None:
+        """Keep a timeout running while there are streams and no leader."""
         member = self.member
-        self._monitor = member.after_standing(member.settings.election_ns, self._look_at_leader) if self._streams else 0
-        self._leaderless_count = 0 if member.node.raft.lead != NONE else self._leaderless_count + 1
-        if self._leaderless_count > NO_LEADER_ELECTIONS:
+        if member.node.raft.lead != NONE:
+            member.cancel(self._monitor)
+            self._monitor = 0
+        elif self._streams and not self._monitor:
+            self._monitor = member.after_standing(NO_LEADER_ELECTIONS * member.settings.election_ns, self._end_without_leader)
+
+    def _end_without_leader(self) -> None:
+        self._monitor = 0
+        if self.member.node.raft.lead == NONE:  # a timeout that came during a pause cannot be cancelled
             for stream in list(self._streams.values()):
                 self._end(stream, NoLeader())
 
+    def _schedule_progress(self) -> None:
+        self._sends_progress = bool(self._streams)
+        if self._sends_progress:
+            self.member.start_timer(self._progress_timer, self.member.settings.progress_ns, self._send_progress)
+
     def _send_progress(self) -> None:
         """Tell quiet streams how far they are; it also shows their clients that nothing was lost."""
-        member = self.member
-        self._progress = member.after_standing(member.settings.progress_ns, self._send_progress) if self._streams else 0
+        self._schedule_progress()
         for stream in list(self._streams.values()):
             watcher = stream.watcher
             if stream.is_idle and watcher is not None and not watcher.is_behind and watcher.revision >= stream.next_revision - 1:
@@ -143,7 +154,8 @@ class Streams:
 
     def _stopped(self, power_lost: bool) -> None:
         streams, self._streams, self._hub = self._streams, {}, None
-        self._monitor = self._progress = 0
+        self._monitor = 0
+        self._sends_progress = False
         for stream in streams.values():
             if stream.watcher is not None:
                 stream.watcher.cancel()

@@ -13,6 +13,8 @@ from typing import Any
 from kubesim._core.kernel.link import Link, NetworkCounts
 from kubesim.kernel.loop import Kernel
 
+__all__ = ["Link", "LinkProfile", "Network", "NetworkCounts", "Receive"]
+
 Receive = Callable[[str, Any], object]  # (source, message)
 
 

@@ -106,11 +106,13 @@ cdef class Link:
         The message is delivered only if it arrives after ``done_until_ns``. Otherwise the caller must apply its effect.
         """
         cdef int64_t arrival_ns = self.round_up(sent_ns + self.draw_delay())
+        cdef list messages = [message]
         self.last_arrival_ns = arrival_ns
         if arrival_ns > done_until_ns:
             self.counts.sent += 1
             self.in_flight += 1
-            self.agenda.insert(arrival_ns, self.priority, self, ([message],))
+            self.batch = messages if self.quantum_ns else None
+            self.agenda.insert(arrival_ns, self.priority, self, (messages,))
         return arrival_ns
 
     def __call__(self, list messages):

@@ -1,0 +1,70 @@
+"""A background timer that can skip the periods in which it would change nothing."""
+
+from collections.abc import Callable
+from typing import Any
+
+from kubesim.kernel.loop import PRIORITY_STANDING, Kernel
+
+
+def done_until_ns(kernel: Kernel) -> int:
+    """The time up to which all background timers have fired. Inside an event, those of the present instant are still to come."""
+    return kernel.now_ns - 1 if kernel.is_running else kernel.now_ns
+
+
+class Timer:
+    """At most one pending call. A periodic function starts its timer again each time.
+
+    >>> kernel = Kernel(start_ns=0)
+    >>> timer = Timer(kernel)
+    >>> timer.start(10, print, "due")
+    >>> timer.suspend()
+    >>> kernel.run_due(35)
+    0
+    >>> list(timer.resume(period_ns=10)), timer.due_ns
+    ([10, 20, 30], 40)
+    """
+
+    __slots__ = ("_arguments", "_function", "_handle", "_is_suspended", "_kernel", "_priority", "due_ns")
+
+    def __init__(self, kernel: Kernel) -> None:
+        self.due_ns = 0
+        self._kernel = kernel
+        self._handle = 0
+        self._is_suspended = False
+
+    def start(self, delay_ns: int, function: Callable[..., object], *arguments: Any, priority: int = PRIORITY_STANDING) -> None:
+        """Call ``function(*arguments)`` in ``delay_ns``, in place of the pending call."""
+        self.cancel()
+        self.due_ns = self._kernel.now_ns + delay_ns
+        self._function = function
+        self._arguments = arguments
+        self._priority = priority
+        self._schedule()
+
+    def cancel(self) -> None:
+        """Drop the pending or suspended call, if there is one."""
+        self._kernel.cancel(self._handle)
+        self._is_suspended = False
+
+    def suspend(self) -> None:
+        """Take the pending call, if there is one, out of the event queue until ``resume``."""
+        if self._kernel.cancel(self._handle):
+            self._is_suspended = True
+
+    def resume(self, period_ns: int) -> range:
+        """Schedule a suspended call at its next due time, as if it had repeated every ``period_ns``. Return the times that it missed."""
+        if not self._is_suspended:
+            return range(0)
+        missed = range(self.due_ns, done_until_ns(self._kernel) + 1, period_ns)
+        self.resume_later(len(missed) * period_ns)
+        return missed
+
+    def resume_later(self, delay_ns: int) -> None:
+        """Schedule a suspended call ``delay_ns`` later than it was due."""
+        if self._is_suspended:
+            self._is_suspended = False
+            self.due_ns += delay_ns
+            self._schedule()
+
+    def _schedule(self) -> None:
+        self._handle = self._kernel.schedule(self.due_ns, self._priority, self._function, self._arguments)
