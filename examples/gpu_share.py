@@ -11,8 +11,8 @@ import numpy as np
 
 from kubesim.api.gpus import WHOLE
 from kubesim.scheduler.framework.contract import SKIP
+from kubesim.scheduler.plugins.gpu_devices import GpuDevices, demand
 from kubesim.scheduler.state.pod_facts import PodInfo
-from kubesim.studies.replay.gpu_devices import GpuDevices, demand
 
 SPARE_GPUS_MAX = 8
 

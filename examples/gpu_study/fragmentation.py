@@ -13,8 +13,8 @@ import numpy as np
 
 from kubesim.api.gpus import WHOLE
 from kubesim.scheduler.framework.contract import Handle
+from kubesim.scheduler.plugins.gpu_devices import GpuDevices, demand
 from kubesim.scheduler.state.pod_facts import PodInfo
-from kubesim.studies.replay.gpu_devices import GpuDevices, demand
 
 MILLI_PER_POINT = 40
 NO_FIT = 10**15

@@ -1,6 +1,6 @@
 """How Pods ask for GPUs: whole ones as an extended resource, a share of one with a label."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from kubesim.types import Object
 
@@ -22,3 +22,8 @@ def devices_of(pod: Object) -> tuple[int, ...]:
     """Return the indices of the GPUs that a Pod was given."""
     text = (pod["metadata"].get("annotations") or {}).get(DEVICES_ANNOTATION, "")
     return tuple(int(index) for index in text.split(",") if index.isdecimal())
+
+
+def devices_annotation(devices: Iterable[int]) -> dict[str, str]:
+    """Return the annotation that ``devices_of`` reads."""
+    return {DEVICES_ANNOTATION: ",".join(map(str, devices))}

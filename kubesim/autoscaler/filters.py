@@ -94,7 +94,8 @@ def filters_only(config: SchedulerConfig) -> SchedulerConfig:
 
 
 def _has_custom_filter(framework: Framework) -> bool:
-    return any(plugin in framework.filter or plugin in framework.pre_filter for plugin in framework.custom)
+    has_custom = any(plugin in framework.filter or plugin in framework.pre_filter for plugin in framework.custom)
+    return has_custom or framework.gpu_devices is not None
 
 
 def _fits_all_amounts(framework: Framework) -> bool:

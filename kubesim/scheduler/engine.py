@@ -17,6 +17,8 @@ from warnings import warn
 
 import numpy as np
 
+from kubesim._core.scheduler.assumptions import Assumptions
+from kubesim._core.scheduler.room import Rooms
 from kubesim.api.plain import Interner
 from kubesim.api.problems import Problem
 from kubesim.api.resizes import held_spec
@@ -38,7 +40,7 @@ from kubesim.scheduler.runtime.explanation import Explanation
 from kubesim.scheduler.runtime.framework import Framework
 from kubesim.scheduler.runtime.undo import Recorder
 from kubesim.scheduler.state.arrays import Bools
-from kubesim.scheduler.state.cache import NOTHING, Cache
+from kubesim.scheduler.state.cache import Cache
 from kubesim.scheduler.state.gangs import Gangs
 from kubesim.scheduler.state.node_table import NodeTable
 from kubesim.scheduler.state.nominator import Nominator
@@ -49,6 +51,7 @@ from kubesim.scheduler.trial import Trial
 from kubesim.types import Object
 
 CHECKED_PODS_MAX = 16
+NOTHING: Object = {}
 
 
 class SchedulingEngine:
@@ -96,7 +99,8 @@ class SchedulingEngine:
         self._plugins, self._transport = plugins, transport
         self.table = NodeTable()
         self.objects = Objects()
-        self.nominator = Nominator()
+        self.nominator = Nominator(self.table)
+        self.rooms = Rooms(self.table, self.nominator)
         self.cache = Cache(self.table)
         self.memo = FactsMemo()
         self._own: Callable[[Object], Object] = Interner() if copies_input else lambda obj: obj
@@ -104,12 +108,13 @@ class SchedulingEngine:
         self._below: Callable[[int], int] | None = None if self._stream is None else self._stream.below
         self.waiting = WaitingPods()
         self.gangs = Gangs()
-        handle = Handle(
-            self.table, self.objects, self.nominator, self.config.tries_all_nodes, self._below, gangs=self.gangs, waiting=self.waiting
-        )
+        shared = (self.table, self.objects, self.nominator, self.config.tries_all_nodes, self._below)
+        handle = Handle(*shared, gangs=self.gangs, waiting=self.waiting, rooms=self.rooms)
         own = {plugin.name: plugin for plugin in plugins}
         extenders = [named_plugin(number, found)(found, transport, handle) for number, found in enumerate(self.config.extenders)]
         self.frameworks = {profile.scheduler_name: Framework(profile, handle, own, extenders) for profile in self.config.profiles}
+        hooks = {name: framework.binding_hooks() for name, framework in self.frameworks.items()}
+        self.assumptions = Assumptions(self.cache, self.nominator, hooks)
         self.table.logs_every_update = bool(plugins)
         self.open_trials: list[Trial] = []  # the innermost is last
         self.recorder = Recorder(self.cache, self.objects, self.nominator, self.gangs, self.frameworks)
@@ -119,7 +124,7 @@ class SchedulingEngine:
         percentages = {p.scheduler_name: self.config.percentage if p.percentage is None else p.percentage for p in self.config.profiles}
         self._samples = any(percentage != ALL for percentage in percentages.values())
         self.placers = {
-            name: Placer(framework, self._states, self._nominations, self._stream, self._sampler, percentages[name])
+            name: Placer(framework, self.rooms, self._states, self._nominations, self._stream, self._sampler, percentages[name])
             for name, framework in self.frameworks.items()
         }
 
@@ -292,14 +297,7 @@ class SchedulingEngine:
 
     def reserve(self, info: PodInfo, node_name: str) -> tuple[str, Rejection] | None:
         """Drop a Pod's nomination, assume it on a node and run Reserve. If a plugin refuses, forget it and return (plugin, rejection)."""
-        if self.nominator:
-            self.nominator.remove(info.uid)
-        self.cache.assume(info, node_name)
-        framework = self.frameworks[info.facts.scheduler_name]
-        refusal = framework.run_reserve(info, info.row) if framework.acts_after(info) else None
-        if refusal is not None:
-            self.cache.forget(info)
-        return refusal
+        return self.assumptions.assume(info, node_name)
 
     def _permit(self, framework: Framework, decision: Decision) -> Decision:
         """Run Permit for a reserved Pod. One that must wait keeps its place, and joins ``self.waiting``."""
@@ -389,34 +387,27 @@ class SchedulingEngine:
         framework = self.frameworks[facts.scheduler_name]
         if len(run) < 2 or self.nominator or facts.features & (HOST_PORTS | STORAGE) or framework.custom or framework.acts_after(run[0]):
             return 0
-        rows = self.placers[facts.scheduler_name].place(run[0], len(run))
-        if rows:
-            self.cache.assume_all(run[: len(rows)], rows)
-        return len(rows)
+        return self.placers[facts.scheduler_name].place(run, self.assumptions.assume_at)
 
     def decide(self, info: PodInfo, *, brief: bool = False) -> Decision:
         """Decide without changing anything; the Pod's profile must exist. With ``brief``, a rejection may lack its diagnosis."""
-        node_name = info.nominated_node
-        if node_name and self.placers[info.facts.scheduler_name].fits(info, node_name):
+        placer, node_name = self.placers[info.facts.scheduler_name], info.nominated_node
+        if node_name and placer.fits(info, node_name):
             decision = Decision(info, SCHEDULED, node_name)
             decision.is_nominated = True
             return decision
         try:
-            row = self.placers[info.facts.scheduler_name].choose(info)
+            row = placer.choose(info)
         except CycleError as error:
             decision = Decision(info, FAILED, message=str(error))
             decision.awaits = error.plugins
             return decision
         if row >= 0:
             return Decision(info, SCHEDULED, self.table.names[row] or "")
-        rejections = self.placers[info.facts.scheduler_name].rejections
-        if brief and (counted := rejections.brief(info)) is not None:
-            return counted
+        if brief and (rejection := placer.rejection(info)) is not None:
+            return rejection
         state = self._state(info)
-        decision = unschedulable(info, state, self._nominations.diagnosis(state, info))
-        if brief:
-            rejections.learn(decision)
-        return decision
+        return unschedulable(info, state, self._nominations.diagnosis(state, info))
 
     def feasible_N(self, info: PodInfo) -> Bools:
         """Return which rows of the node table pass all filters. Raises ValueError if no profile has the Pod's ``schedulerName``."""

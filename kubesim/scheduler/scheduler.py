@@ -7,27 +7,21 @@ from collections.abc import Iterable
 from functools import partial, reduce
 from operator import or_
 
-from kubesim.api.conditions import FALSE, get_condition
+from kubesim._core.support.keeper import Keeper
 from kubesim.api.resizes import held_spec
-from kubesim.apiserver.requests import patch
 from kubesim.client.contract import Link
 from kubesim.client.events import SeriesRecorder
 from kubesim.client.informer import ADDED, FIRST_SIGNAL, GONE, Informer, InformerFactory, looks_at, told_by
 from kubesim.kernel.loop import Kernel
-from kubesim.kernel.time import format_time
 from kubesim.scheduler.config.profile import SchedulerConfig
 from kubesim.scheduler.framework.contract import ASSIGNED_POD_ADD, ASSIGNED_POD_DELETE, POD_ADD, ClusterEvent, Plugin
 from kubesim.scheduler.framework.extender import Door, nobody
 from kubesim.scheduler.loop.changes import assigned_pod_changes, waiting_pod_changes
-from kubesim.scheduler.loop.eviction import evictions, nomination_cleared, preempted_message
+from kubesim.scheduler.loop.publisher import ApiPublisher
 from kubesim.scheduler.loop.scheduling_loop import SchedulingLoop
-from kubesim.scheduler.queue.queued_pod import QueuedPod
 from kubesim.scheduler.state.objects import SIGNATURE_RESOURCES, key_of
 from kubesim.scheduler.state.pod_facts import PodInfo, is_terminal
 from kubesim.types import Object
-
-EVENT_MESSAGE_BYTES_MAX = 1024
-ELLIPSIS = " ..."
 
 # What plugins look at beside nodes and Pods, by the apiserver's name.
 WATCHED = {
@@ -73,19 +67,22 @@ class Scheduler(SchedulingLoop):
     ) -> None:
         plugins = tuple(plugins)
         self._has_own_plugins = bool(plugins)
-        super().__init__(kernel, link, config, plugins=plugins, door=extender_transport or door, name=name)
+        publisher = ApiPublisher(kernel, link)
+        super().__init__(kernel, link, publisher, config, plugins=plugins, door=extender_transport or door, name=name)
         self.link: Link = link
         self._factory = InformerFactory(link)
         self._watched = reduce(or_, [found for plugin, found in WATCHED_FOR.items() if self.config.enables(plugin)], WATCHED)
         self._pods = self._factory.informer("pods")
         self._resizing: dict[str, Object] = {}  # by uid, the spec that counts for a Pod whose status reports other requests
-        self._recorders = {scheduler_name: SeriesRecorder(link, scheduler_name) for scheduler_name in self.engine.frameworks}
+        publisher.recorders = {scheduler_name: SeriesRecorder(link, scheduler_name) for scheduler_name in self.engine.frameworks}
 
     def start(self) -> None:
         """List and watch; scheduling begins when everything is listed."""
         self._factory.informer("nodes").add_handler(self.node_changed)
         judged = reduce(or_, map(self._pods.part, JUDGED), ADDED | GONE)
-        self._pods.add_keyed_handler(self.engine.cache.keeper(self._pods, judged, POD_JUDGED).on_change)
+        cache, started = self.engine.cache, self._pods.part("status.startTime")
+        keeper = Keeper(self._pods, cache.pods, cache.assumed, judged, POD_JUDGED, started, self.engine.table.start_log)
+        self._pods.add_keyed_handler(keeper.on_change)
         self._pods.add_handler(self._on_pod)
         self._pods.add_handler(self._on_resizing_pod, while_any=self._resizing)
         self._factory.when_needed(self._watched, self._watch_objects)
@@ -177,7 +174,7 @@ class Scheduler(SchedulingLoop):
         info = self.engine.memo.info(new)
         if info.facts.scheduler_name not in self.engine.frameworks:
             return
-        self.adopt_nomination(info)
+        self.outcomes.adopt_nomination(info)
         if self.queue.get(info.uid) is not None:
             changes = waiting_pod_changes(old, new) if old is not None else []
             self.queue.update(info, changes, old, self.kernel.now_ns)
@@ -187,66 +184,7 @@ class Scheduler(SchedulingLoop):
             self.queue.event(POD_ADD, None, new, self.kernel.now_ns)
         self.wakeup.set()
 
-    # ---- what the loop reports -----------------------------------------------------------------------------------------------
-
-    def _report_bound(self, info: PodInfo, node_name: str) -> None:
-        self._recorder(info).event(info.obj, "Normal", "Scheduled", f"Successfully assigned {info.key} to {node_name}", "Binding")
-
-    def _report_skipped(self, info: PodInfo) -> None:
-        self._recorder(info).event(info.obj, "Warning", "FailedScheduling", f"skip schedule deleting pod: {info.key}", "Scheduling")
-
-    def _report_failure(self, queued: QueuedPod, message: str, reason: str, nominated: str | None) -> None:
-        """An Event always, the condition when it changes."""
-        info = queued.info
-        self._recorder(info).event(info.obj, "Warning", "FailedScheduling", truncated(message), "Scheduling")
-        if self.queue.get(info.uid) is queued:
-            self._set_condition(info, reason, message, nominated)
-
-    def _clear_nomination(self, info: PodInfo) -> None:
-        self.link.send(nomination_cleared(info))
-
-    def _evict(self, preemptor: PodInfo, victim: PodInfo, node_name: str) -> None:
-        for request in evictions(preemptor, victim, self.kernel.now_ns):
-            self.link.send(request)
-        self._recorder(preemptor).event(victim.obj, "Normal", "Preempted", preempted_message(preemptor, node_name), "Preempting")
-
-    def _set_condition(self, info: PodInfo, reason: str, message: str, nominated: str | None) -> None:
-        """Patch PodScheduled=False and the nomination; nothing is sent when the Pod has both already."""
-        status: Object = {}
-        known = get_condition(info.obj, "PodScheduled")
-        if known is None or (known["status"], known.get("reason"), known.get("message")) != (FALSE, reason, message):
-            status["conditions"] = [self._condition(info, known, reason, message)]
-        before = (info.obj.get("status") or {}).get("nominatedNodeName") or ""
-        if nominated is not None and nominated != before:
-            status["nominatedNodeName"] = nominated or None
-        if status:
-            metadata = info.obj["metadata"]
-            body = {"metadata": {"uid": info.uid}, "status": status}
-            self.link.send(patch("pods", metadata["namespace"], metadata["name"], body, "strategic", "status"))
-
-    def _condition(self, info: PodInfo, known: Object | None, reason: str, message: str) -> Object:
-        time = format_time(self.kernel.now_ns)
-        if known is not None and known["status"] == FALSE:
-            time = known.get("lastTransitionTime", time)
-        condition: Object = {"type": "PodScheduled"}
-        generation = info.obj["metadata"].get("generation")
-        if generation:
-            condition["observedGeneration"] = generation
-        condition |= {"status": FALSE, "lastProbeTime": None, "lastTransitionTime": time, "reason": reason, "message": message}
-        return condition
-
-    def _recorder(self, info: PodInfo) -> SeriesRecorder:
-        return self._recorders[info.facts.scheduler_name]
-
 
 def _takes_room(pod: Object) -> bool:
     """Whether a Pod has a node and has not ended."""
     return bool(pod["spec"].get("nodeName")) and not is_terminal(pod)
-
-
-def truncated(message: str) -> str:
-    """An event's message: at most 1024 bytes, as upstream cuts it."""
-    encoded = message.encode()
-    if len(encoded) <= EVENT_MESSAGE_BYTES_MAX:
-        return message
-    return encoded[: EVENT_MESSAGE_BYTES_MAX - len(ELLIPSIS)].decode(errors="ignore") + ELLIPSIS

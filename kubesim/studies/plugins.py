@@ -10,7 +10,7 @@ from typing import Any
 
 from kubesim.scheduler import Plugin, SchedulerConfig
 from kubesim.scheduler.config.settings import SchedulerSource, configure_scheduler, with_plugin
-from kubesim.studies.replay.gpu_devices import GpuDevices
+from kubesim.scheduler.plugins.gpu_devices import GpuDevices
 
 
 def load_plugin(spec: str) -> type[Plugin]:

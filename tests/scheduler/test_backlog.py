@@ -8,7 +8,7 @@ from bench import shapes
 from bench.backlog import FEATURES, run_queue, schedule_of
 from kubesim import Cluster
 from kubesim.scheduler import ScalarPlugin
-from kubesim.scheduler.backlog import Screen
+from kubesim.scheduler.queue.scheduling_queue import SchedulingQueue
 from tests.scheduler.builders import node, pod
 
 
@@ -52,21 +52,24 @@ def disturb(cluster, rng, step):
 
 @pytest.mark.parametrize("seed", range(4))
 def test_every_skipped_attempt_would_have_failed(seed, monkeypatch):
-    rng, cut, skipped = Random(seed), Screen.cut, []
+    rng, pop, skipped = Random(seed), SchedulingQueue.pop, []
     cluster = Cluster(shapes.nodes(5, rng), scheduler_plugins=[TwoPerTeam] * (seed % 2))
     scheduler = cluster.parts.scheduler
 
-    def checked(screen, sequence, priority, since):
-        parts = cut(screen, sequence, priority, since)
-        before = screen.slots(parts[0])
-        for queued in scheduler.queue:
-            if queued.slot in before:
-                decision = scheduler.engine.decide(queued.info)
-                assert not decision.node_name and not decision.post_filter.node_name, decision
-                skipped.append(queued)
-        return parts
+    def waiting_cohorts(queue):
+        return {slot: cohort for cohort in queue.waiting.cohorts for slot in scheduler.screen.backlog.slots(cohort.sequence)}
 
-    monkeypatch.setattr(Screen, "cut", checked)
+    def checked(queue, now_ns):
+        """A skipped Pod goes to a new waiting cohort."""
+        before, popped = waiting_cohorts(queue), pop(queue, now_ns)
+        for slot, cohort in waiting_cohorts(queue).items():
+            if before.get(slot) is not cohort and slot in queue.waiting.members:
+                decision = scheduler.engine.decide(queue.waiting.members[slot].info)
+                assert not decision.node_name and not decision.post_filter.node_name, decision
+                skipped.append(slot)
+        return popped
+
+    monkeypatch.setattr(SchedulingQueue, "pop", checked)
     monkeypatch.setattr("kubesim.scheduler.backlog.screen.REPORTED_PODS_MAX", 0)
     cluster.apply([*shapes.priority_classes(), *(random_pod(f"pod-{number}", rng) for number in range(35))])
     for step in range(30):

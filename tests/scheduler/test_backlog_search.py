@@ -6,19 +6,20 @@ import numpy as np
 import pytest
 
 from kubesim._core.scheduler.backlog import NO_SLOT, RETRY, Backlog
+from kubesim._core.scheduler.changes import RowChanges
 from kubesim._core.scheduler.placement import Demand
-from kubesim._core.scheduler.room import AFTER_PREEMPTION, FREE, Room, RowChanges
+from kubesim._core.scheduler.room import AFTER_PREEMPTION, FREE
 from kubesim.scheduler import SchedulingEngine
 from tests.scheduler.builders import node, pod
 
-NODES = 6
+NODES, GPU_COLUMN = 6, -2
 
 
-class FixedClasses(Backlog):
-    def _refresh(self):
+class FixedClasses:
+    def refresh(self):
         pass
 
-    def _drop_class(self, number):
+    def drop_class(self, number):
         pass
 
 
@@ -55,13 +56,23 @@ def plain_room(engine, row, priority):
 
 def test_the_room_follows_pods_and_nominations():
     rng, engine = Random(1), new_engine()
-    room = Room(engine.table, engine.nominator, RowChanges(engine.table, engine.nominator), 5)
     for step in range(200):
         disturb(engine, rng, f"p{step}")
         row = rng.randrange(NODES)
-        assert room.of([row])[row].tolist() == plain_room(engine, row, 5).tolist()
+        assert np.delete(engine.rooms.of(5, [row])[0], GPU_COLUMN, axis=1).tolist() == plain_room(engine, row, 5).tolist()
     with pytest.raises(IndexError, match="row 99"):
-        room.of([99])
+        engine.rooms.of(5, [99])
+
+
+def test_changed_rows_are_listed_once_and_the_latest_first():
+    rng, engine = Random(3), new_engine()
+    changes, history = RowChanges(engine.table, ()), []
+    for _ in range(200):
+        rows = rng.choices(range(NODES), k=rng.randrange(3))
+        changes.mark(rows)
+        history += [(changes.clock, row) for row in rows]
+        since = rng.randrange(max(0, changes.clock - 6), changes.clock + 1)
+        assert changes.since(since) == list(dict.fromkeys(row for clock, row in reversed(history) if clock > since))
 
 
 def plain_passes(backlog, rooms, since, record):
@@ -77,7 +88,7 @@ def plain_passes(backlog, rooms, since, record):
 @pytest.mark.parametrize("seed", range(3))
 def test_a_sequence_is_cut_where_a_plain_search_stops(seed):
     rng, engine = Random(seed), new_engine()
-    backlog = FixedClasses(engine.table, engine.nominator)
+    backlog = Backlog(engine.rooms, FixedClasses(), "GpuDevices")
     for plane in (FREE, FREE, AFTER_PREEMPTION):
         backlog.masks_C.append(bytes(rng.random() < 0.7 for _ in range(NODES)))
         backlog.counts_C.append(0)

@@ -103,9 +103,10 @@ def test_the_search_by_bounds_chooses_as_the_full_pass(kernels, seed):
         obj = pod(f"p{index}", *requests)
         obj["spec"] |= rng.choice([{}, {"nodeSelector": {"pool": "a"}}])
         info = searching.memo.info(obj)
-        scan, filters, later = searching.placers["default-scheduler"].fixed_steps(info)
-        rows.append(scan.choose(info.facts.demand, filters, later))
-        assert rows[-1] == full.placers["default-scheduler"].choose(full.memo.info(obj))
+        rows.append(searching.placers["default-scheduler"].compiled.choose(info))
+        placer, info = full.placers["default-scheduler"], full.memo.info(obj)
+        placer._score(info, placer._filter(info))
+        assert rows[-1] == placer.scan.select()
         for engine in engines if rows[-1] >= 0 else ():
             engine.add_pod(pod(f"p{index}", *requests, on=f"n{rows[-1]}"))
             if index % 100 == 0:

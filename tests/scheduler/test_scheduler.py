@@ -14,7 +14,7 @@ from kubesim.etcd.local import LocalEtcd
 from kubesim.kernel import MILLISECOND, MINUTE, SECOND, Kernel
 from kubesim.scheduler import Scheduler, SchedulerConfig
 from kubesim.scheduler.framework.contract import Plugin
-from kubesim.scheduler.scheduler import truncated
+from kubesim.scheduler.loop.publisher import truncated
 from tests.scheduler.builders import node, pod
 
 Object = dict[str, Any]

@@ -8,7 +8,7 @@ import pytest
 from kubesim import SchedulingEngine
 from kubesim.api.gpus import GPU, SHARE_LABEL
 from kubesim.scheduler import Plugin, SchedulerConfig
-from kubesim.studies.replay.gpu_devices import GpuDevices
+from kubesim.scheduler.plugins.gpu_devices import GpuDevices
 from tests.scheduler.builders import node, pod
 from tests.scheduler.random_clusters import HOST, REQUIRED, random_node, random_profile, random_template
 

@@ -2,7 +2,7 @@
 
 from kubesim._core.autoscaler.records cimport Host, Movable
 from kubesim._core.autoscaler.search cimport Search
-from kubesim._core.scheduler.room cimport ChangeLog
+from kubesim._core.scheduler.changes cimport ChangeLog
 from kubesim._core.scheduler.undo cimport UndoLog
 from kubesim._core.scheduler.verdicts cimport Mask
 

@@ -10,7 +10,7 @@ from libc.stdint cimport int64_t, uint64_t
 from kubesim._core.autoscaler.records cimport UPCOMING, Host, Movable, Tally
 from kubesim._core.autoscaler.search cimport Search
 from kubesim._core.scheduler.placement cimport Demand, Rows
-from kubesim._core.scheduler.room cimport ChangeLog
+from kubesim._core.scheduler.changes cimport ChangeLog
 from kubesim._core.scheduler.verdicts cimport Mask
 
 cdef extern from *:

@@ -10,8 +10,8 @@ from kubesim._core.scheduler.pods cimport PodInfo
 cdef class Attempt:
     cdef readonly Py_ssize_t number, pod
     cdef public PodInfo info
-    cdef public object failure, nominated  # as stored: (reason, message) of its condition, and its nominated node
-    cdef public object seen_failure        # as the scheduler has seen it
+    cdef object failure, nominated         # as stored: its condition as (is an error, message), and its nominated node
+    cdef object seen_failure               # the condition that the scheduler has seen
     cdef bint is_seen_bound
     cdef int outcome                       # the state that its kubelet is about to report
 
@@ -48,8 +48,8 @@ cdef class DirectPods(Feed):
     cdef int await_exit(self, int64_t time_ns) except -1
     cdef int write(self, int change, Attempt attempt, detail) except -1
     cdef int grow(self) except -1
-    cpdef bint bind(self, PodInfo info, node_name, annotations) except -1
-    cdef bint exists(self, uid) except -1
+    cpdef int write_status(self, Attempt attempt, failure, nominated, int state=*, Py_ssize_t wait_reason=*) except -1
+    cdef bint bind(self, PodInfo info, int64_t shared_gpu) except -1
     cdef int end(self, Attempt attempt, int state) except -1
     cdef int start(self, Attempt attempt) except -1
     cdef int report(self, Attempt attempt, int outcome) except -1

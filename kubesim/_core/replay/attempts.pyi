@@ -1,4 +1,3 @@
-from collections.abc import Mapping
 from typing import Any
 
 from kubesim._core.replay.feed import Feed
@@ -9,9 +8,6 @@ class Attempt:
     number: int
     pod: int
     info: PodInfo
-    failure: tuple[str, str] | None
-    nominated: str
-    seen_failure: tuple[str, str] | None
 
 class DirectPods(Feed):
     attempt_count: int
@@ -21,9 +17,6 @@ class DirectPods(Feed):
     def attempt(self, uid: str) -> Attempt: ...
     def columns(self) -> Any: ...
     def write_status(
-        self, attempt: Attempt, failure: tuple[str, str] | None, nominated: str | None, state: int = 0, wait_reason: int = 0
-    ) -> None: ...
-    def bind(self, info: PodInfo, node_name: str, annotations: Mapping[str, str] | None) -> bool: ...
-    def set_shared_gpu(self, uid: str, device: int) -> None: ...
+        self, attempt: Attempt, failure: tuple[bool, str] | None, nominated: str | None, state: int = 0, wait_reason: int = 0
+    ) -> int: ...
     def pods_on(self, node: int, uids: Any = None) -> list[int]: ...
-    def end_attempt(self, uid: str, state: int) -> None: ...

@@ -118,12 +118,12 @@ cdef class DirectPods(Feed):
         self.log_FA = longer
         return 0
 
-    def write_status(self, Attempt attempt not None, failure, nominated, int state=UNSCHEDULED, Py_ssize_t wait_reason=0):
+    cpdef int write_status(self, Attempt attempt, failure, nominated, int state=UNSCHEDULED, Py_ssize_t wait_reason=0) except -1:
         """Patch a pending Pod's condition, with the state and wait reason that it means, and its nominated node. None leaves either."""
         if self.log_FA[ENDED_NS, attempt.number] != NEVER:
-            return
+            return 0
         if (failure is None or failure == attempt.failure) and (nominated is None or nominated == attempt.nominated):
-            return
+            return 0
         if nominated is not None:
             attempt.nominated = nominated
         if failure is not None:
@@ -131,27 +131,21 @@ cdef class DirectPods(Feed):
         self.write(FAILED, attempt, (attempt.failure, attempt.nominated))
         for callback in self.on_unschedulable if attempt.failure is not None else ():
             callback(attempt.pod, attempt.nominated)
+        return 0
 
-    cpdef bint bind(self, PodInfo info, node_name, annotations) except -1:
-        """Bind a Pod that the scheduler has assumed as ``info``; false if it is gone."""
+    cdef bint bind(self, PodInfo info, int64_t shared_gpu) except -1:
+        """Bind a Pod that the scheduler has assumed as ``info``; false if it is gone. ``shared_gpu`` is NEVER without a share."""
         cdef Attempt attempt = self.attempt(info.uid)
         if self.log_FA[ENDED_NS, attempt.number] != NEVER:
             return False
         attempt.info = info
         self.log_FA[BOUND_NS, attempt.number] = self.kernel.now_ns - self.origin_ns
-        self.log_FA[NODE, attempt.number], self.log_FA[STATE, attempt.number] = self.node_numbers[node_name], STARTING
-        self.write(BOUND, attempt, annotations)
+        self.log_FA[NODE, attempt.number] = self.node_numbers[info.node_name]
+        self.log_FA[STATE, attempt.number], self.log_FA[SHARED_GPU, attempt.number] = STARTING, shared_gpu
+        self.write(BOUND, attempt, None)
         for callback in self.on_bind:
-            callback(attempt.pod, node_name)
+            callback(attempt.pod, info.node_name)
         return True
-
-    cdef bint exists(self, uid) except -1:
-        """Whether an attempt that the scheduler knows has not ended."""
-        return self.log_FA[ENDED_NS, self.attempt(uid).number] == NEVER
-
-    def set_shared_gpu(self, uid, int64_t device):
-        """Record the GPU that a Pod has a share of."""
-        self.log_FA[SHARED_GPU, self.attempt(uid).number] = device
 
     def pods_on(self, int64_t node, uids=None):
         """The Pods that exist on a node, by its number; for -1, the pending ones. With ``uids``, only these attempts are looked at."""
@@ -164,10 +158,6 @@ cdef class DirectPods(Feed):
 
     cpdef int interrupt(self, Py_ssize_t pod, int state) except -1:
         return self.end(self.current[pod], state) if pod in self.current else 0
-
-    def end_attempt(self, uid, int state):
-        """End an attempt that the scheduler knows, unless it has ended already."""
-        self.end(self.attempt(uid), state)
 
     cdef int end(self, Attempt attempt, int state) except -1:
         if self.log_FA[ENDED_NS, attempt.number] == NEVER:
@@ -207,12 +197,10 @@ cdef class DirectPods(Feed):
                 attempt.info = self.watcher.created(attempt.pod, f"{attempt.number}")
             elif change == FAILED:
                 attempt.seen_failure = detail[0]
-                if detail[1] or attempt.info._obj is not None:  # it may be or have been nominated
-                    self.watcher.loop.updated(attempt, detail[1])
-                self.watcher.loop.wakeup.set()
+                attempt.info = self.watcher.status_changed(attempt.info, detail[1])
             elif change == BOUND:
                 attempt.is_seen_bound = True
-                self.watcher.bound(attempt.info, detail)
+                self.watcher.bound(attempt.info)
                 self.start(attempt)
             elif change == STARTED:
                 self.watcher.started(attempt.info, (self.origin_ns + self.log_FA[READY_NS, attempt.number]) // SECOND)

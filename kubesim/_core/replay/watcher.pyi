@@ -1,7 +1,8 @@
-from typing import Any
-
 from kubesim._core.replay.infos import Infos
-from kubesim._core.scheduler.batches import Batches
+from kubesim.scheduler.framework.contract import ClusterEvent
+from kubesim.studies.replay.direct.scheduler import DirectScheduler
 
 class Watcher:
-    def __init__(self, loop: Batches, infos: Infos | None, events: tuple[Any, Any, Any], shows_objects: bool) -> None: ...
+    def __init__(
+        self, loop: DirectScheduler, infos: Infos | None, events: tuple[ClusterEvent, ClusterEvent, ClusterEvent], shows_objects: bool
+    ) -> None: ...

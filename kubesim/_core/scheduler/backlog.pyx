@@ -8,12 +8,14 @@ The reference is in tests/scheduler/test_backlog_search.py.
 Dimension key: S slots, C classes, K changed rows, W resources (see room.pyx).
 """
 
+cimport cython
 from cpython.bytes cimport PyBytes_AS_STRING
 from libc.stdint cimport int64_t, uint64_t
 
+from kubesim._core.scheduler.changes cimport RowChanges
 from kubesim._core.scheduler.placement cimport Demand
 from kubesim._core.scheduler.pods cimport Facts, PodInfo
-from kubesim._core.scheduler.room cimport PREEMPTED_PLANE, Room, RowChanges
+from kubesim._core.scheduler.room cimport EXTRA_COLUMNS, GPU_FROM_END, PREEMPTED_PLANE, Rooms, add_demand
 
 import numpy as np
 
@@ -28,39 +30,31 @@ cdef extern from *:
     """
     uint64_t weight "kubesim_weight"(uint64_t value) noexcept nogil
 
-cdef enum:
+cdef enum:  # the fields of a slot
     CLASS, NOMINATED_ROW, COPIES, LEFT, RIGHT, LINKS
 
-cdef enum:
+cdef enum:  # the amounts of a slot: its own requests, and the smallest in its subtree
     OWN, SMALLEST
 
 cdef enum:
-    RETRY_CLASS = 0  # has no mask
     SLOTS_FIRST = 64
 
 RETRY, NO_SLOT = RETRY_CLASS, EMPTY
 
 
+@cython.final
 cdef class Backlog:
-    """The base of ``Screen``, which keeps the classes and defines the methods whose names begin with an underscore.
+    """The slots of one ``Screen``. ``backlog.pxd`` describes the arguments and attributes."""
 
-    Attributes:
-        masks_C, plane_C, counts_C: each class's mask, plane and number of slots.
-        is_local_C: whether a class has filters that ``_narrowed`` must apply to its mask.
-        stale: not empty while a mask awaits ``_refresh``.
-        shortcuts: the class by the key of ``admit``, for Pods that differ only in their requests, all of which must fit.
-        events: those that wake the Pods.
-        follows_pods: whether a mask depends on other Pods.
-    """
-
-    def __init__(self, table, nominator):
-        self.table, self.nominator, self.rows, self.node_log = table, nominator, table.rows, table.node_log
-        self.changes = RowChanges(table, nominator)
+    def __init__(self, Rooms rooms not None, screen, gpu_plugin):
+        table = rooms.table
+        self.rooms, self.screen, self.gpu_plugin, self.rows, self.node_log = rooms, screen, gpu_plugin, table.rows, table.node_log
+        self.changes = RowChanges(table, (table.node_log, table.pod_log, rooms.nominator.log))
         self.masks_C, self.counts_C, self.plane_C, self.is_local_C = [None], [0], bytearray(1), bytearray(1)
-        self.stale, self.shortcuts, self.rooms, self.events, self.free = {}, {}, {}, set(), []
-        self.nodes_seen, self.width = -1, 1
-        self.links_S5, self.amounts_S2W = np.zeros((SLOTS_FIRST, LINKS), np.int64), np.zeros((SLOTS_FIRST, 2, 1), np.int64)
-        self.changed_K, self.largest_W = np.zeros(0, np.int64), np.zeros(1, np.int64)
+        self.stale, self.shortcuts, self.events, self.free = {}, {}, set(), []
+        self.nodes_seen, self.width = -1, EXTRA_COLUMNS
+        self.links_S5, self.amounts_S2W = np.zeros((SLOTS_FIRST, LINKS), np.int64), np.zeros((SLOTS_FIRST, 2, self.width), np.int64)
+        self.changed_K, self.largest_W = np.zeros(0, np.int64), np.zeros(self.width, np.int64)
 
     def __len__(self):
         return self.slot_count - len(self.free)
@@ -73,28 +67,40 @@ cdef class Backlog:
     # ---- slots ---------------------------------------------------------------------------------------------------------------
 
     cpdef int64_t admit(self, PodInfo pod, tuple rejected_by, int64_t copies) except -2:
-        """Give a slot to a Pod that has just failed; -1 if the screen cannot tell when it is worth another attempt. O(nodes)."""
+        """Give a slot to a Pod that has just failed; NO_SLOT if the screen cannot tell when it is worth another attempt."""
         cdef Facts facts = pod.facts
-        cdef int64_t slot
-        if facts.features or pod.uid in self.nominator or pod.nominated_node:
-            return self._admit(pod, rejected_by, copies, None)
+        if facts.features or pod.uid in self.rooms.nominator or pod.nominated_name():
+            return self.screen.admit(pod, rejected_by, copies, None)
         key = (facts.node_rules, facts.scheduler_name, facts.preemption_policy, rejected_by)
         self.refresh()
         number = self.shortcuts.get(key)
         if number is None or facts.demand is None:
-            return self._admit(pod, rejected_by, copies, key)
-        slot = self.new_slot(facts.demand, copies)
+            return self.screen.admit(pod, rejected_by, copies, key)
+        cdef int64_t gpu_need = self.gpu_need(pod, rejected_by)
+        cdef int64_t slot = self.new_slot(facts.demand, copies, gpu_need)
         self.assign(slot, number)
-        if facts is not self.proved or self.changes.clock != self.proved_at or copies != self.proved_copies:
-            self.begin_search(facts.priority, 0, slot)
-            if self.passes(slot):
-                self.release(slot)
-                return self._admit(pod, rejected_by, copies, key) if self.table.index_of_pods.carriers else EMPTY
-            self.proved, self.proved_at, self.proved_copies = facts, self.changes.clock, copies
+        if facts is self.proved and self.changes.clock == self.proved_at and copies >= self.proved_copies:
+            if gpu_need >= self.proved_gpu_need:
+                return slot
+        self.room = self.rooms.at(facts.priority, None)
+        if self.fits_anywhere(slot):
+            self.release(slot)
+            return self.screen.admit(pod, rejected_by, copies, key) if self.rooms.table.index_of_pods.carriers else EMPTY
+        self.note_no_room(facts, copies, gpu_need)
         return slot
 
-    cpdef int64_t new_slot(self, Demand demand, int64_t copies) except -1:
-        """A sequence of one slot of the class RETRY. ``demand`` is what must fit; None for nothing, not even the Pod itself."""
+    cdef int note_no_room(self, Facts facts, int64_t copies, int64_t gpu_need) except -1:
+        """Spare ``admit`` its pass over the nodes: it is known that such Pods fit nowhere now."""
+        self.changes.follow()
+        self.proved, self.proved_at, self.proved_copies, self.proved_gpu_need = facts, self.changes.clock, copies, gpu_need
+        return 0
+
+    cpdef int64_t gpu_need(self, PodInfo pod, tuple rejected_by) except -1:
+        """Return the thousandths of GPUs that a Pod waits for: 0 unless GpuDevices rejected it."""
+        return self.rooms.gpus.need(pod) if self.rooms.gpus is not None and self.gpu_plugin in rejected_by else 0
+
+    cpdef int64_t new_slot(self, Demand demand, int64_t copies, int64_t gpu_need=0) except -1:
+        """Return a sequence of one slot of the class RETRY. ``demand`` is what must fit; None for nothing, not even the Pod itself."""
         cdef int64_t slot = self.free.pop() if self.free else self.slot_count
         cdef Py_ssize_t index
         self.follow_shape()
@@ -107,15 +113,14 @@ cdef class Backlog:
         self.counts_C[RETRY_CLASS] += 1
         for index in range(self.width):
             self.amounts_S2W[slot, OWN, index] = 0
+        self.amounts_S2W[slot, OWN, self.width - GPU_FROM_END] = gpu_need
         if demand is not None:
-            self.amounts_S2W[slot, OWN, self.width - 1] = 1
-            for index in range(demand.size):
-                self.amounts_S2W[slot, OWN, demand.columns[index]] = demand.amounts[index]
+            add_demand(&self.amounts_S2W[slot, OWN, 0], self.width, demand, 1)
         self.summarize(slot)
         return slot
 
     def nominate(self, int64_t slot, int64_t row):
-        """Let a slot, which is in no longer sequence yet, pass whenever this row changes; -1 for none."""
+        """Let a slot, which is not yet joined with others, pass whenever this row changes; -1 for none."""
         self.links_S5[slot, NOMINATED_ROW] = row
         self.summarize(slot)
 
@@ -126,21 +131,22 @@ cdef class Backlog:
         self.counts_C[number] += 1
         self.counts_C[old] -= 1
         if old != RETRY_CLASS and not self.counts_C[old]:
-            self._drop_class(old)
+            self.screen.drop_class(old)
         return 0
 
     cpdef int release(self, int64_t slot) except -1:
-        """Free a slot that is in no longer sequence."""
+        """Free a slot that is not joined with others."""
         self.assign(slot, RETRY_CLASS)
         self.counts_C[RETRY_CLASS] -= 1
         self.free.append(slot)
         return 0
 
     cdef int follow_shape(self) except -1:
-        if self.width != self.rows.column_count + 1:
-            added = [self.width - 1] * (self.rows.column_count + 1 - self.width)
+        cdef Py_ssize_t width = self.rows.column_count + EXTRA_COLUMNS
+        if self.width != width:
+            added = [self.width - EXTRA_COLUMNS] * (width - self.width)
             self.amounts_S2W = np.ascontiguousarray(np.insert(np.asarray(self.amounts_S2W), added, 0, axis=2))
-            self.width = self.rows.column_count + 1
+            self.width = width
             self.largest_W = np.zeros(self.width, np.int64)
         if self.changed_K.shape[0] != self.rows.count_N.shape[0]:
             self.changed_K = np.zeros(self.rows.count_N.shape[0], np.int64)
@@ -149,7 +155,7 @@ cdef class Backlog:
     cpdef bint wakes(self, event, old, new) except -1:
         """Take in an event that the node table already shows; whether the Pods should be screened again."""
         if self.follows_pods or event[0] == "Node":
-            return self._wakes(event, old, new)
+            return self.screen.wakes(event, old, new)
         return event in self.events
 
     # ---- sequences -----------------------------------------------------------------------------------------------------------
@@ -175,49 +181,51 @@ cdef class Backlog:
             return []
         return [*self.slots(self.links_S5[sequence, LEFT]), sequence, *self.slots(self.links_S5[sequence, RIGHT])]
 
-    cpdef tuple cut(self, int64_t sequence, int64_t priority, int64_t since):
+    def cut(self, int64_t sequence, int64_t priority, int64_t since):
         """Split a sequence at its first Pod that is worth an attempt: (before, slot, after); (sequence, -1, -1) if there is none.
 
         All its Pods have this priority, and none was worth an attempt at the ``clock`` ``since``.
         """
-        if sequence == EMPTY:
-            return EMPTY, EMPTY, EMPTY
-        self.refresh()
-        self.begin_search(priority, since, sequence)
-        cdef int64_t slot = self.search(sequence)
-        if slot == EMPTY:
-            return sequence, EMPTY, EMPTY
+        slot = self.split(sequence, priority, since)
         return self.before, slot, self.after
+
+    cdef int64_t split(self, int64_t sequence, int64_t priority, int64_t since) except -2:
+        """``cut``, with the two sequences in ``before`` and ``after``."""
+        cdef int64_t slot = EMPTY
+        if sequence != EMPTY:
+            self.refresh()
+            self.begin_search(priority, since, sequence)
+            slot = self.search(sequence)
+        if slot == EMPTY:
+            self.before, self.after = sequence, EMPTY
+        return slot
 
     # ---- the search ----------------------------------------------------------------------------------------------------------
 
     cdef int refresh(self) except -1:
         self.changes.follow()
-        if self.stale or self.nodes_seen != self.node_log.end + len(self.table.pods):  # neither ever falls
-            self.nodes_seen = self.node_log.end + len(self.table.pods)
-            self._refresh()
+        if self.stale or self.nodes_seen != self.node_log.end + len(self.rooms.pods):  # neither ever falls
+            self.nodes_seen = self.node_log.end + len(self.rooms.pods)
+            self.screen.refresh()
         return 0
 
     cdef int begin_search(self, int64_t priority, int64_t since, int64_t sequence) except -1:
         """List the rows that changed and have room for the smallest requests of a sequence."""
-        cdef Py_ssize_t row, column, number, count = 0
-        cdef const int64_t *changed_at = &self.changes.changed_at[0]
+        cdef Py_ssize_t column, number, count = 0, row = self.changes.newest
+        cdef const int64_t *room
         self.follow_shape()
-        self.room = self.rooms.get(priority)
-        if self.room is None:
-            self.room = self.rooms[priority] = Room(self.table, self.nominator, self.changes, priority)
-        self.room.follow_shape()
+        self.room = self.rooms.at(priority, None)
         for column in range(self.width):
             self.largest_W[column] = -1
-        for row in range(len(self.room.pods)):
-            if changed_at[row] > since:
-                self.room.update(row)
-                if not fits(&self.amounts_S2W[sequence, SMALLEST, 0], &self.room.room_N2W[row, PREEMPTED_PLANE, 0], self.width):
-                    continue
+        while row >= 0 and self.changes.changed_at[row] > since:
+            self.rooms.update(self.room, row)
+            room = &self.room.room_N2W[row, PREEMPTED_PLANE, 0]
+            if fits(&self.amounts_S2W[sequence, SMALLEST, 0], room, self.width):
                 self.changed_K[count] = row
                 count += 1
                 for column in range(self.width):
-                    self.largest_W[column] = max(self.largest_W[column], self.room.room_N2W[row, PREEMPTED_PLANE, column])
+                    self.largest_W[column] = max(self.largest_W[column], room[column])
+            row = self.changes.older_N[row]
         self.since, self.changed_count, self.searched_masks_C, self.prunes = since, count, self.masks_C, True
         for number in range(len(self.masks_C)):
             if self.masks_C[number] is None and self.counts_C[number]:
@@ -252,46 +260,71 @@ cdef class Backlog:
         return False
 
     cdef bint passes(self, int64_t slot) except -1:
+        """Whether a Pod is worth another attempt."""
         cdef Py_ssize_t number = self.links_S5[slot, CLASS]
-        cdef int64_t nominated = self.links_S5[slot, NOMINATED_ROW], copies = self.links_S5[slot, COPIES]
-        cdef int plane = self.plane_C[number]
+        cdef int64_t nominated = self.links_S5[slot, NOMINATED_ROW]
         mask = self.masks_C[number]
         if mask is None or (nominated != EMPTY and self.changes.changed_at[nominated] > self.since):
             return True
         if not fits(&self.amounts_S2W[slot, OWN, 0], &self.largest_W[0], self.width):
             return False
-        if self.is_local_C[number] and self.searched_masks_C[number] is mask and self.copies_on(slot, mask, plane, False):
+        if self.is_local_C[number] and self.searched_masks_C[number] is mask and self.fits_on_changed(slot, mask):
             if self.searched_masks_C is self.masks_C:
                 self.searched_masks_C = list(self.masks_C)
-            rows = np.array(self.changed_K[: self.changed_count])
-            self.searched_masks_C[number] = self._narrowed(number, mask, rows, self.room.priority)
-        if not self.copies_on(slot, self.searched_masks_C[number], plane, False):
-            return False
-        return copies == 1 or self.copies_on(slot, mask, plane, True) >= copies
+            rows = np.sort(self.changed_K[: self.changed_count])
+            self.searched_masks_C[number] = self.screen.narrowed(number, mask, rows, self.room.priority)
+        return self.fits_on_changed(slot, self.searched_masks_C[number]) and self.all_copies_fit(slot)
 
-    cdef int64_t copies_on(self, int64_t slot, bytes mask, int plane, bint everywhere) except -1:
-        """1 if the Pod fits on an open row that changed, else 0; with ``everywhere``, how many copies fit on all open rows."""
-        cdef const char *is_open = PyBytes_AS_STRING(mask)
+    cdef bint fits_on_changed(self, int64_t slot, bytes mask) except -1:
+        cdef const char *is_open = open_rows(self, mask)
+        cdef int plane = self.plane_C[self.links_S5[slot, CLASS]]
+        cdef Py_ssize_t index, row
+        for index in range(self.changed_count):
+            row = self.changed_K[index]
+            if is_open[row] and fits(&self.amounts_S2W[slot, OWN, 0], &self.room.room_N2W[row, plane, 0], self.width):
+                return True
+        return False
+
+    cdef bint fits_anywhere(self, int64_t slot) except -1:
+        """``passes`` as if all rows had changed, for a class without local filters."""
+        cdef Py_ssize_t row, number = self.links_S5[slot, CLASS]
+        cdef int plane = self.plane_C[number]
+        if self.masks_C[number] is None:
+            return True
+        cdef const char *is_open = open_rows(self, self.masks_C[number])
+        for row in range(len(self.rooms.pods)):
+            if is_open[row]:
+                self.rooms.update(self.room, row)
+                if fits(&self.amounts_S2W[slot, OWN, 0], &self.room.room_N2W[row, plane, 0], self.width):
+                    return self.all_copies_fit(slot)
+        return False
+
+    cdef bint all_copies_fit(self, int64_t slot) except -1:
+        """Whether the amounts of all Pods of a gang fit on the open rows, given that one Pod does."""
+        cdef int64_t count, missing = self.links_S5[slot, COPIES]
+        if missing == 1:
+            return True
+        cdef Py_ssize_t row, column, number = self.links_S5[slot, CLASS]
+        cdef const char *is_open = open_rows(self, self.masks_C[number])
         cdef const int64_t *requests = &self.amounts_S2W[slot, OWN, 0]
-        cdef const int64_t *room
-        cdef Py_ssize_t index, row, column
-        cdef int64_t count, total = 0
-        if len(mask) < len(self.room.pods):
-            raise ValueError(f"the mask of class {self.links_S5[slot, CLASS]} is too short")
-        for index in range(len(self.room.pods) if everywhere else self.changed_count):
-            row = index if everywhere else self.changed_K[index]
-            if everywhere:
-                self.room.update(row)
-            room = &self.room.room_N2W[row, plane, 0]
-            if is_open[row] and fits(requests, room, self.width):
-                if not everywhere:
-                    return 1
-                count = self.links_S5[slot, COPIES]
+        cdef int plane = self.plane_C[number]
+        for row in range(len(self.rooms.pods)):
+            if is_open[row]:
+                self.rooms.update(self.room, row)
+                count = missing
                 for column in range(self.width):
-                    if requests[column]:
-                        count = min(count, room[column] // requests[column])
-                total += count
-        return total
+                    if requests[column] and column != self.width - GPU_FROM_END:
+                        count = min(count, self.room.room_N2W[row, plane, column] // requests[column])
+                missing -= count
+                if not missing:
+                    return True
+        return False
+
+
+cdef const char *open_rows(Backlog backlog, bytes mask) except NULL:
+    if len(mask) < len(backlog.rooms.pods):
+        raise ValueError(f"a mask has {len(mask)} rows; expected {len(backlog.rooms.pods)}")
+    return PyBytes_AS_STRING(mask)
 
 
 cdef int64_t join(Backlog backlog, int64_t first, int64_t second) noexcept:

@@ -1,20 +1,26 @@
-from typing import Any
+from collections.abc import Callable
 
+from kubesim._core.scheduler.cycle import CompiledCycle
+from kubesim._core.scheduler.outcomes import Outcomes
+from kubesim._core.scheduler.waiting import QueuedPod
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.wake import Wakeup
-from kubesim.scheduler.queue.scheduling_queue import SchedulingQueue
-
-class Shortcut:
-    def feasible(self, queued: Any) -> Any: ...
-    def bind_at(self, queued: Any, row: int) -> bool: ...
+from kubesim.scheduler.state.gangs import Gangs
+from kubesim.scheduler.state.node_table import NodeTable
 
 class Batches:
-    kernel: Kernel
-    queue: SchedulingQueue
     wakeup: Wakeup
-    shortcut: Shortcut | None
     is_busy: bool
     pauses: bool
-    def __init__(self, kernel: Kernel, queue: SchedulingQueue, table: Any, batch_max: int) -> None: ...
-    def run_batch(self) -> None: ...
+    def __init__(
+        self,
+        kernel: Kernel,
+        table: NodeTable,
+        outcomes: Outcomes,
+        cycles: dict[str, CompiledCycle],
+        attempt: Callable[[QueuedPod, int], int],
+        whole_gangs: Gangs | None,
+        batch_max: int,
+    ) -> None: ...
+    def run(self) -> None: ...
     def set_timer(self) -> int: ...

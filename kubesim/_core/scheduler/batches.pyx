@@ -1,58 +1,90 @@
-"""Drain the scheduling queue in batches, and wake up when it has something to flush."""
+"""Drain the scheduling queue in batches, and wake up when it has something to flush.
 
+Each Pod is first offered to the compiled cycle, and else goes to the Python cycle. Both hand their result to ``Outcomes``.
+"""
+
+cimport cython
 from libc.stdint cimport int64_t
 
 from kubesim._core.kernel.agenda cimport Wakeup
+from kubesim._core.scheduler.cycle cimport CompiledCycle
+from kubesim._core.scheduler.failure cimport Failure
+from kubesim._core.scheduler.outcomes cimport Outcomes
+from kubesim._core.scheduler.pods cimport PodInfo
 from kubesim._core.scheduler.queue cimport Queue
+from kubesim._core.scheduler.scan cimport NO_ROW
 from kubesim._core.scheduler.waiting cimport QueuedPod
 
 from kubesim._core.kernel.agenda import PRIORITY_STANDING
 
 
-cdef class Shortcut:
-    """A compiled way from the queue to a node, for the Pods that need nothing else."""
-
-    cdef Py_ssize_t bind(self, QueuedPod queued) except -1:
-        """Bind a popped Pod with its gang, or reject it; how many Pods that were. 0 leaves it to the loop."""
-        return 0
-
-    def feasible(self, QueuedPod queued):
-        """Whether each row can take a popped Pod, as a bool array. None leaves that to the loop."""
-
-    def bind_at(self, QueuedPod queued, Py_ssize_t row):
-        """Bind a popped Pod to a feasible row. False leaves it to the loop."""
-        return False
-
-
+@cython.final
 cdef class Batches:
-    """The base of ``SchedulingLoop``, which defines ``_attempt``. Nothing is popped while ``is_busy``."""
+    """The driver of one scheduling loop. ``batches.pxd`` describes the arguments. It is busy until the loop begins."""
 
-    def __init__(self, kernel, Queue queue not None, table, Py_ssize_t batch_max):
-        self.kernel, self.queue, self.table, self.batch_max = kernel, queue, table, batch_max
-        self.wakeup = Wakeup(kernel, self.run_batch)
+    def __init__(self, kernel, table, Outcomes outcomes not None, dict cycles not None, attempt, whole_gangs, Py_ssize_t batch_max):
+        self.kernel, self.table, self.outcomes, self.queue = kernel, table, outcomes, outcomes.queue
+        self.cycles, self.attempt, self.whole_gangs, self.batch_max = cycles, attempt, whole_gangs, batch_max
+        self.wakeup, self.on_timer = Wakeup(kernel, self.run), self._on_timer
         self.is_busy, self.timer_ns = True, -1
 
-    def run_batch(self):
-        """Try a batch of Pods; the rest of the queue comes after whatever else happens at this instant."""
+    def run(self):
+        """Attempt a batch of Pods. The rest of the queue follows after the other events of this instant."""
         cdef int64_t now_ns = self.kernel.now_ns
         cdef Py_ssize_t count, left = self.batch_max
         while left > 0 and not self.is_busy:
             queued = self.queue.pop(now_ns)
             if queued is None:
                 break
-            count = 0 if self.shortcut is None or self.pauses else self.shortcut.bind(queued)
-            left -= count or <Py_ssize_t> self._attempt(queued, left)
+            count = 0 if self.pauses else self.attempt_compiled(queued)
+            left -= count or <Py_ssize_t> self.attempt(queued, left)
         if self.is_busy:
             return
         if left <= 0 and self.queue.has_ready(now_ns):
             self.wakeup.set()
         self.set_timer()
 
+    cdef Py_ssize_t attempt_compiled(self, QueuedPod queued) except -1:
+        """Bind or reject a popped Pod, and return how many Pods that took; 0 leaves it to the Python cycle."""
+        cdef PodInfo info = queued.info
+        cdef CompiledCycle cycle = self.cycles.get(info.facts.scheduler_name)
+        if cycle is None or info.is_being_deleted():
+            return 0
+        if info.facts.group:
+            return 0 if self.whole_gangs is None else self.bind_gang(cycle, queued)
+        cdef Py_ssize_t row = cycle.decide(info)
+        if row >= 0:
+            self.outcomes.bind(queued, cycle.rooms.names[row])
+            return 1
+        cdef Failure failure = cycle.reject(info) if row == NO_ROW else None
+        if failure is None:
+            return 0
+        self.outcomes.reject(queued, failure)
+        return 1
+
+    cdef Py_ssize_t bind_gang(self, CompiledCycle cycle, QueuedPod popped) except -1:
+        """Bind a gang of equal Pods that are sure to fit, which needs no trial."""
+        cdef PodInfo first = popped.info
+        cdef QueuedPod queued
+        cdef list members = [self.queue.pods[uid] for uid in self.whole_gangs.members(first.namespace, first.facts.group)]
+        for queued in members:
+            if queued.info.facts is not first.facts or queued.info.nominated_name() or queued.gate is not None:
+                return 0
+        if self.outcomes.assumptions.acts_after(first) or not cycle.has_room_for(first, len(members)):
+            return 0
+        for queued in members:
+            self.queue.take(queued.info.uid)
+            row = cycle.choose(queued.info)
+            if row < 0:
+                raise AssertionError(f"{queued.info} does not fit, though its gang does")
+            self.outcomes.bind(queued, cycle.rooms.names[row])
+        return len(members)
+
     cpdef int set_timer(self) except -1:
         """Plan the next flush of the queue.
 
-        The flush of what has been unschedulable for long is a background timer: it is a safety net, and nothing is expected of it.
-        Nor is anything of the back-off of Pods that no plugin has rejected because there is not one node.
+        The flush of long unschedulable Pods is only a safety net, so it is a background timer, which does not keep a run from being idle.
+        So is the end of a back-off while the cluster has no node.
         """
         cdef int64_t deadline_ns = self.queue.deadline_ns()
         if deadline_ns < 0 and self.timer_ns < 0:
@@ -64,9 +96,9 @@ cdef class Batches:
             self.kernel.cancel(self.timer)
         self.timer_ns, self.timer_priority = deadline_ns, priority
         if deadline_ns >= 0:
-            self.timer = self.kernel.at(max(deadline_ns, <int64_t> self.kernel.now_ns), self._on_timer, priority=priority)
+            self.timer = self.kernel.at(max(deadline_ns, <int64_t> self.kernel.now_ns), self.on_timer, priority=priority)
         return 0
 
     def _on_timer(self):
         self.timer_ns = -1
-        self.run_batch()
+        self.run()

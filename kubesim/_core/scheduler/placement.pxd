@@ -39,5 +39,4 @@ cdef class FitKernel:
     cdef Demand demand
 
 
-cdef int count_shortages(Rows rows, Rows extra, Demand demand, const uint8_t[::1] open_N, int64_t *counts) except -1
 cdef Demand new_demand(const int64_t *requests, const int64_t *order, const int64_t *columns, Py_ssize_t count)

@@ -6,14 +6,14 @@ The reference implementation of ``FitKernel`` is ``NodeResourcesFit.filter_row``
 
 cimport cython
 from cpython.mem cimport PyMem_Free, PyMem_Malloc
-from libc.stdint cimport int32_t, int64_t, uint8_t, uint32_t, uint64_t
+from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 
 import numpy as np
 
 cdef enum:
-    NO_PLACE_BIT = 0            # FitKernel's code: no place for one more Pod
-    SHORTAGE_BIT = 1            # + index in the demand: not enough is free of that column
-    NEVER_BIT = 61              # more is asked for than the row has: not even an empty row would do
+    NO_PLACE_BIT = 0            # in FitKernel's code: the node has its maximum of Pods
+    SHORTAGE_BIT = 1            # plus an index in the demand: too little of that resource is free
+    NEVER_BIT = 61              # the Pod requests more than is allocatable, so preemption cannot help
 
 COUNT_BIT, COLUMN_BIT, HOPELESS_BIT = NO_PLACE_BIT, SHORTAGE_BIT, NEVER_BIT
 
@@ -25,7 +25,7 @@ cdef class Rows:
         self.bind(allocatable_NR, used_NR, nominal_used_N2, count_N, count_max_N, alive_N)
 
     def bind(self, allocatable_NR, used_NR, nominal_used_N2, count_N, count_max_N, alive_N):
-        """Look at these arrays from now on (C order, N rows each)."""
+        """Use these arrays from now on (C order, N rows each)."""
         self.allocatable_NR = allocatable_NR
         self.used_NR = used_NR
         self.nominal_used_N2 = nominal_used_N2
@@ -110,7 +110,7 @@ cdef class Demand:
         return mixed >> 32
 
     def items(self):
-        """The (column, amount) pairs, in the order given; bit ``COLUMN_BIT + index`` of a fit code speaks of the index-th."""
+        """The (column, amount) pairs, in the order given; bit ``COLUMN_BIT + index`` of a fit code refers to the pair at ``index``."""
         return [(self.columns[index], self.amounts[index]) for index in range(self.size)]
 
     @property
@@ -158,35 +158,6 @@ cdef class FitKernel:
         for index in range(rows.shape[0]):
             out[index] = fit_code(table, extra, demand, rows[index])
         return array
-
-
-cdef int count_shortages(Rows rows, Rows extra, Demand demand, const uint8_t[::1] open_N, int64_t *counts) except -1:
-    """How many open rows lack each amount of a demand; after those, how many lack a Pod slot, and how many could never take it."""
-    cdef Py_ssize_t row, index, column, size = open_N.shape[0], width = rows.used_NR.shape[1]
-    cdef int64_t amount, lacking, full = 0, small = 0
-    cdef bint has_extra = extra is not None
-    if not 0 < size <= rows.count_N.shape[0]:
-        return no_such_row(rows, size - 1)
-    cdef const uint8_t *is_open = &open_N[0]
-    cdef const int64_t *allocatable
-    cdef const int64_t *used
-    cdef bytearray buffer = bytearray(size)
-    cdef uint8_t *is_small = <uint8_t *> <char *> buffer
-    for index in range(demand.size):
-        column, amount, lacking = demand.columns[index], demand.amounts[index], 0
-        allocatable, used = &rows.allocatable_NR[0, column], &rows.used_NR[0, column]
-        for row in range(size):
-            if is_open[row]:
-                lacking += amount > allocatable[row * width] - used[row * width] - (extra.used_NR[row, column] if has_extra else 0)
-                is_small[row] |= amount > allocatable[row * width]
-        counts[index] = lacking
-    cdef const int64_t *count = &rows.count_N[0]
-    cdef const int64_t *count_max = &rows.count_max_N[0]
-    for row in range(size):
-        full += is_open[row] & (count[row] + (extra.count_N[row] if has_extra else 0) >= count_max[row])
-        small += is_small[row]
-    counts[demand.size], counts[demand.size + 1] = full, small
-    return 0
 
 
 cdef inline int64_t fit_code(Rows rows, Rows extra, Demand demand, Py_ssize_t row) except -1:

@@ -3,14 +3,14 @@ from libc.stdint cimport int64_t
 from kubesim._core.scheduler.placement cimport Demand
 
 
-cdef class Facts:
+cdef class Facts:  # ``PodFacts`` describes the public fields
     cdef public object like, host_ports, preemption_policy, scheduler_name, node_rules, gates, group, claims, cached_terms
     cdef public Demand demand
     cdef public int64_t priority
     cdef public Py_ssize_t volume_count, features
     cdef public bint has_claims, has_pod_terms
     cdef object _spec, _requests
-    cdef object source  # builds the spec and the requests when they are first read; else None
+    cdef object source  # for a Pod from a trace: builds the spec and the requests when they are first read
     cdef Py_ssize_t index
 
     cdef Facts derived(self, Demand demand, source, Py_ssize_t index)
@@ -18,19 +18,25 @@ cdef class Facts:
 
 cdef class PodInfo:
     cdef public Facts facts
-    cdef public object namespace, uid, node_name, counted_as
-    cdef public Py_ssize_t row
-    cdef public int64_t started  # orders start times; -1: read it from the object
-    cdef public object gpus      # the devices that GpuDevices has reserved, and the thousandths of each; else None
+    cdef public object namespace, uid, node_name
+    cdef public object counted_as   # its ``group_key`` when the table last counted it
+    cdef public Py_ssize_t row      # -1 while it is on no node
+    cdef public int64_t started     # seconds since 1970; -1: read the start from the object
+    cdef public object gpus         # (its GPUs, the thousandths that it takes of each), or None
+    cdef int64_t gpu_share          # the thousandths of one GPU that its label requests; -1 until it is parsed
     cdef object _obj, _key
-    cdef object annotations      # of its binding, while there is no object
-    cdef object source           # builds the object when it is first read; else None
-    cdef readonly Py_ssize_t index
-    cdef PodInfo template        # while there is no object: a Pod with the same labels
-    cdef object start_text       # the status.startTime that ``start_value`` stands for
+    cdef object start_text          # the status.startTime that ``start_value`` was parsed from
     cdef int64_t start_value
+    # A Pod from a trace has no object until ``obj`` is read:
+    cdef object source              # builds it
+    cdef readonly Py_ssize_t index  # in the trace
+    cdef PodInfo template           # a Pod with the same labels
+    cdef object nominated           # its status.nominatedNodeName, or None
 
     cpdef PodInfo copy(self)
     cdef PodInfo derived(self, Facts facts, uid, source, Py_ssize_t index)
+    cdef PodInfo nominated_to(self, node_name)
+    cdef object nominated_name(self)
+    cdef bint is_being_deleted(self) except -1
     cpdef tuple group_key(self)
     cpdef int64_t start_number(self) except -1

@@ -1,4 +1,4 @@
-"""What the scheduler does once for every Pod it sees: its record, the cache key of its spec, and the sum of its requests.
+"""The scheduler's work for each new Pod: its record, the cache key of its spec, and the sum of its requests.
 
 The reference implementation of the sum is ``kubesim.api.resources``.
 """
@@ -75,7 +75,8 @@ cdef class PodInfo:
 
     def __init__(self, obj, Facts facts not None):
         metadata = obj["metadata"]
-        self._obj, self.facts, self.row, self.started = obj, facts, -1, -1
+        self._obj, self.facts = obj, facts
+        self.row = self.started = self.gpu_share = -1
         self.namespace = field(metadata, "namespace") or "default"
         self._key = f"{self.namespace}/{metadata['name']}"
         self.uid = field(metadata, "uid") or self._key
@@ -84,23 +85,42 @@ cdef class PodInfo:
     cdef PodInfo derived(self, Facts facts, uid, source, Py_ssize_t index):
         """The pending Pod ``index`` of ``source``, which has the namespace and labels of this one."""
         cdef PodInfo other = PodInfo.__new__(PodInfo)
-        other.facts, other.namespace, other.uid, other.node_name, other.row, other.started = facts, self.namespace, uid, "", -1, -1
+        other.facts, other.namespace, other.uid, other.node_name = facts, self.namespace, uid, ""
+        other.row = other.started = other.gpu_share = -1
         other.source, other.index, other.template = source, index, self
         return other
 
     cpdef PodInfo copy(self):
         """The same Pod on no row of the table."""
+        cdef PodInfo other
         if self._obj is None:
-            return self.template.derived(self.facts, self.uid, self.source, self.index)
-        cdef PodInfo other = PodInfo(self._obj, self.facts)
-        other.index = self.index
+            other = self.template.derived(self.facts, self.uid, self.source, self.index)
+            other.nominated = self.nominated
+        else:
+            other = PodInfo(self._obj, self.facts)
+            other.index = self.index
         return other
+
+    cdef PodInfo nominated_to(self, node_name):
+        """A new record of this pending Pod, whose status names another nominated node."""
+        cdef PodInfo other = self.copy()
+        other.nominated = node_name
+        if other._obj is not None:
+            other._obj = {**other._obj, "status": {"phase": "Pending", "nominatedNodeName": node_name}}
+        return other
+
+    cdef object nominated_name(self):
+        """``status.nominatedNodeName``; None or "" without one."""
+        return self.nominated if self._obj is None else field(field(self._obj, "status"), "nominatedNodeName")
+
+    cdef bint is_being_deleted(self) except -1:
+        return self._obj is not None and bool(field(self._obj["metadata"], "deletionTimestamp"))
 
     @property
     def obj(self):
         """The Pod."""
         if self._obj is None:
-            self._obj = self.source.shown(self.index, self.uid, self.node_name, self.annotations, self.started)
+            self._obj = self.source.object_of(self)
         return self._obj
 
     @obj.setter
@@ -127,12 +147,12 @@ cdef class PodInfo:
     @property
     def is_terminating(self):
         """Whether the Pod is being deleted."""
-        return self._obj is not None and bool(field(self._obj["metadata"], "deletionTimestamp"))
+        return self.is_being_deleted()
 
     @property
     def nominated_node(self):
         """``status.nominatedNodeName``, or ""."""
-        return field(field(self._obj, "status"), "nominatedNodeName") or ""
+        return self.nominated_name() or ""
 
     cpdef tuple group_key(self):
         """What selectors can see of the Pod: namespace, labels, and whether it is terminating."""
@@ -165,7 +185,7 @@ cdef class PodInfo:
         if self.facts is not other.facts or self.namespace != other.namespace or self.node_name != other.node_name:
             return False
         if self._obj is None and other._obj is None:
-            return self.template is other.template
+            return self.template is other.template and not self.nominated and not other.nominated
         mine, its = self.obj["metadata"], other.obj["metadata"]
         for name in ("labels", "ownerReferences"):
             if field(mine, name) is not field(its, name) and field(mine, name) != field(its, name):

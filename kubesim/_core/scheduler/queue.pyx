@@ -1,13 +1,11 @@
-"""The scheduling queue, as ``kubesim.scheduler.queue`` describes it. The reference is tests/property/test_scheduler_queue.py."""
+"""The scheduling queue, as ``SchedulingQueue`` describes it. The reference is in tests/property/test_scheduler_queue.py."""
 
 from libc.stdint cimport int64_t
 
 from kubesim._core.scheduler.backlog cimport EMPTY
+from kubesim._core.scheduler.heap cimport PodHeap
 from kubesim._core.scheduler.pods cimport PodInfo
 from kubesim._core.scheduler.waiting cimport Cohort, Ordering, QueuedPod, Unschedulable, new_entry
-
-import collections
-import heapq
 
 from kubesim._core.scheduler import waiting as places
 
@@ -17,7 +15,6 @@ cdef enum:
 cdef int64_t SECOND = 1_000_000_000
 cdef object GONE = places.GONE, ACTIVE = places.ACTIVE, BACKOFF = places.BACKOFF, ERROR_BACKOFF = places.ERROR_BACKOFF
 cdef object WAITING = places.WAITING, GATED = places.GATED, IN_FLIGHT = places.IN_FLIGHT, PARKED = places.PARKED
-cdef object heappush = heapq.heappush, heappop = heapq.heappop, deque = collections.deque
 
 
 cdef object gate_group(QueuedPod queued):
@@ -26,15 +23,16 @@ cdef object gate_group(QueuedPod queued):
 
 
 cdef class Queue:
-    """``gate(info)`` returns (plugin, message) to keep a Pod out; None lets all in. Operations are O(log n) unless said otherwise."""
+    """``queue.pxd`` describes the arguments. Operations are O(log n) unless they say otherwise."""
 
-    def __init__(self, config, gate, hints, int64_t start_ns, sort_key, screen):
+    def __init__(self, config, gate, hints, int64_t start_ns, sort_key, backlog):
         self.gate, self.hints, self.start_ns = gate, hints, start_ns
         self.flush_period_ns, self.waiting_max_ns = config.unschedulable_flush_ns, config.unschedulable_max_ns
         self.ordering = Ordering(sort_key, config.backoff_initial_ns, config.backoff_max_ns)
-        self.waiting = Unschedulable(hints, screen, self.ordering)
+        self.waiting = Unschedulable(hints, backlog, self.ordering)
         self.pods, self.gated, self.in_flight = {}, {}, {}
-        self.active, self.backoff, self.error_backoff, self.recorded = [], [], [], []
+        self.active, self.backoff, self.error_backoff = PodHeap(self.ordering), PodHeap(self.ordering), PodHeap(self.ordering)
+        self.recorded = []
 
     # ---- in and out ----------------------------------------------------------------------------------------------------------
 
@@ -49,11 +47,11 @@ cdef class Queue:
         return self.pods.get(uid)
 
     cpdef int add(self, PodInfo info, int64_t now_ns) except -1:
-        """A Pod without a node was seen first."""
+        """Add a new pending Pod."""
         self.pods[info.uid] = queued = new_entry(QueuedPod, info, now_ns)
         return self.enter(queued)
 
-    def update(self, PodInfo info not None, changes, old, int64_t now_ns):
+    cpdef int update(self, PodInfo info, changes, old, int64_t now_ns) except -1:
         """A Pod of the queue was changed; ``changes`` are its own events."""
         cdef QueuedPod queued = self.pods[info.uid]
         events = [(event, old, info.obj) for event in changes]
@@ -62,7 +60,7 @@ cdef class Queue:
             if any([self.hints.may_help(queued, event) for event in events]):
                 self.waiting.remove(queued)
                 self.requeue(queued, now_ns)
-            return
+            return 0
         before, queued.info = queued.info, info
         if queued.place is IN_FLIGHT:
             self.recorded.extend([(info.uid, event) for event in events])
@@ -70,6 +68,7 @@ cdef class Queue:
             self.enter(queued)
         elif before.facts.priority != info.facts.priority and queued.place is not PARKED:
             self.push(queued, queued.place)
+        return 0
 
     def remove(self, uid):
         """The Pod is gone, or bound by another scheduler; unknown ones are ignored."""
@@ -88,9 +87,9 @@ cdef class Queue:
         cdef QueuedPod entry, queued
         self.flush(now_ns)
         while True:
-            entry = self.first_active()
+            entry = self.active.first()
             if entry is None:
-                entry = head(self.backoff)
+                entry = self.backoff.first()
             if entry is None:
                 return None
             queued = entry
@@ -107,13 +106,13 @@ cdef class Queue:
 
     def has_active(self):
         """Whether ``pop_alike`` has anything to look at."""
-        return self.first_active() is not None
+        return self.active.first() is not None
 
     def pop_alike(self, is_alike, Py_ssize_t count_max):
         """The Pods that ``pop`` would give next, as long as they are active and alike."""
         cdef list found = []
         while len(found) < count_max:
-            queued = self.first_active()
+            queued = self.active.first()
             if queued is None or type(queued) is Cohort or not is_alike(queued.info):
                 break
             self.take_off(queued)
@@ -158,27 +157,26 @@ cdef class Queue:
         self.land(queued.info.uid)
         queued.place = PARKED
 
-    def fail(self, QueuedPod queued not None, tuple plugins not None, int64_t now_ns, int64_t copies=1):
-        """The Pod in flight was rejected by ``plugins``; by none of them means an error, which is tried again after back-off.
+    cpdef int fail(self, QueuedPod queued, tuple plugins, int64_t now_ns, int64_t copies=1) except -1:
+        """The Pod in flight was rejected by ``plugins``, or without any had an error, which is retried after a back-off.
 
         The screen holds it until ``copies`` of it fit. With 0 it is not screened.
         """
         if queued.place is not IN_FLIGHT:  # it was removed meanwhile
-            return
+            return 0
         uid = queued.info.uid
-        events = [event for about, event in self.recorded[self.in_flight[uid] - self.recorded_start :] if about in ("", uid)]
+        recorded = self.recorded[self.in_flight[uid] - self.recorded_start :] if self.recorded else ()
+        events = [event for about, event in recorded if about in ("", uid)]
         self.land(uid)
         queued.timestamp_ns, queued.plugins = now_ns, plugins
         if not plugins:
             queued.error_count += 1
-            self.push(queued, ERROR_BACKOFF)
-            return
+            return self.push(queued, ERROR_BACKOFF)
         queued.failure_count += 1
         queued.error_count = 0
         if events and any([self.hints.may_help(queued, event) for event in events]):
-            self.requeue(queued, now_ns)
-        else:
-            self.waiting.add(queued, copies)
+            return self.requeue(queued, now_ns)
+        return self.waiting.add(queued, copies)
 
     # ---- events --------------------------------------------------------------------------------------------------------------
 
@@ -186,13 +184,13 @@ cdef class Queue:
         """Whether ``event`` may look at the objects of an event of a Pod."""
         if self.waiting.single_count() or self.in_flight or self.gated:
             return True
-        return self.waiting.screen is not None and self.waiting.screen.follows_pods
+        return self.waiting.backlog is not None and self.waiting.backlog.follows_pods
 
     cpdef Py_ssize_t event(self, event, old, new, int64_t now_ns, but="") except -1:
-        """Something happened: move the waiting Pods that it may help, ``but`` one (its uid); how many entries moved."""
+        """Requeue the waiting Pods that an event may help, except the one with the uid ``but``; return how many entries moved."""
         cdef QueuedPod queued
         cdef Py_ssize_t moved = 0
-        for queued in self.waiting.helped_by(event, old, new, but) if self.waiting.members or len(self.waiting.entries) else ():
+        for queued in self.waiting.helped_by(event, old, new, but) if self.waiting.members or self.waiting.size else ():
             self.waiting.remove(queued)
             self.requeue(queued, now_ns)
             moved += 1
@@ -223,27 +221,26 @@ cdef class Queue:
 
     cpdef int flush(self, int64_t now_ns) except -1:
         """Move what has waited long enough; amortized O(log n) per moved Pod."""
-        cdef QueuedPod queued
-        for heap in (self.backoff, self.error_backoff) if self.backoff or self.error_backoff else ():
-            while head(heap) is not None and heap[0][0] <= now_ns:
-                self.enter(heappop(heap)[3])
-        while len(self.waiting.entries):
-            queued = next(iter(self.waiting.entries))
-            if self.flush_ns(queued) > now_ns:
-                break
+        self.end_backoffs(self.backoff, now_ns)
+        self.end_backoffs(self.error_backoff, now_ns)
+        while self.waiting.size and self.flush_ns(self.waiting.oldest()) <= now_ns:
+            queued = self.waiting.oldest()
             self.waiting.remove(queued)
             self.requeue(queued, now_ns)
         return 0
 
+    cdef int end_backoffs(self, PodHeap heap, int64_t now_ns) except -1:
+        while heap.size and heap.first() is not None and heap.items[0].end_ns <= now_ns:
+            self.enter(heap.first())
+        return 0
+
     cdef bint is_backing_off(self) except -1:
-        return head(self.backoff) is not None or head(self.error_backoff) is not None
+        return self.backoff.first() is not None or self.error_backoff.first() is not None
 
     cdef int64_t deadline_ns(self) except -2:
-        cdef int64_t first_ns = self.flush_ns(next(iter(self.waiting.entries))) if len(self.waiting.entries) else -1
-        for heap in (self.backoff, self.error_backoff) if self.backoff or self.error_backoff else ():
-            if head(heap) is not None and (first_ns < 0 or heap[0][0] < first_ns):
-                first_ns = heap[0][0]
-        return first_ns
+        """When ``flush`` will next have something to do; -1 for never."""
+        cdef int64_t first_ns = self.flush_ns(self.waiting.oldest()) if self.waiting.size else -1
+        return earlier_ns(self.error_backoff, earlier_ns(self.backoff, first_ns))
 
     @property
     def backs_off(self):
@@ -258,7 +255,7 @@ cdef class Queue:
     cpdef bint has_ready(self, int64_t now_ns) except -1:
         """Whether ``pop`` would give a Pod, or has a cohort to screen."""
         self.flush(now_ns)
-        return self.first_active() is not None or head(self.backoff) is not None
+        return self.active.first() is not None or self.backoff.first() is not None
 
     # ---- places --------------------------------------------------------------------------------------------------------------
 
@@ -280,47 +277,12 @@ cdef class Queue:
     cdef int push(self, QueuedPod queued, place) except -1:
         self.ticket += 1
         queued.place, queued.ticket = place, self.ticket
-        if place is not ACTIVE:
-            entry = (self.backoff_end_ns(queued), self.ordering.key(queued), self.ticket, queued)
-            heappush(self.backoff if place is BACKOFF else self.error_backoff, entry)
-            return 0
-        if self.only is not None and self.only.ticket == self.only_ticket:
-            self.push_active(self.only)
-        self.only = None
-        if self.active or self.ordering.sort_key is not None:  # a plugin's key may depend on when it is asked
-            return self.push_active(queued)
-        self.only, self.only_ticket = queued, queued.ticket
-        return 0
-
-    cdef int push_active(self, QueuedPod queued) except -1:
-        key = self.ordering.key(queued)
-        if self.latest is None or self.latest_key != key:
-            self.latest_key, self.latest = key, deque()
-            heappush(self.active, (key, queued.ticket, self.latest))
-        self.latest.append((queued.ticket, queued))
-        return 0
-
-    cdef QueuedPod first_active(self):
-        """The next Pod to try, after dropping stale entries."""
-        cdef tuple entry
-        if self.only is not None:
-            if self.only.ticket == self.only_ticket:
-                return self.only
-            self.only = None
-        while self.active:
-            entries = (<tuple> self.active[0])[2]
-            while len(entries):
-                entry = entries[0]
-                if (<QueuedPod> entry[1]).ticket == <int64_t> entry[0]:
-                    return <QueuedPod> entry[1]
-                entries.popleft()
-            heappop(self.active)
-            if self.latest is entries:
-                self.latest = None
-        return None
+        if place is ACTIVE:
+            return self.active.push(queued, 0)
+        return (self.backoff if place is BACKOFF else self.error_backoff).push(queued, self.backoff_end_ns(queued))
 
     cdef int64_t backoff_end_ns(self, QueuedPod queued) noexcept:
-        """Cut to a whole second."""
+        """Rounded down to a whole second, as upstream does."""
         return (queued.timestamp_ns + self.ordering.backoff_ns(queued)) // SECOND * SECOND
 
     cdef int64_t flush_ns(self, QueuedPod queued) noexcept:
@@ -329,12 +291,8 @@ cdef class Queue:
         return self.start_ns + (over_ns // self.flush_period_ns + 1) * self.flush_period_ns
 
 
-cdef QueuedPod head(list heap):
-    """The head of a back-off heap, after dropping stale entries."""
-    cdef tuple entry
-    while heap:
-        entry = heap[0]
-        if (<QueuedPod> entry[3]).ticket == <int64_t> entry[2]:
-            return <QueuedPod> entry[3]
-        heappop(heap)
-    return None
+cdef inline int64_t earlier_ns(PodHeap heap, int64_t time_ns) except -2:
+    """The earlier of a time, which is -1 for never, and the end of the first back-off in a heap."""
+    if heap.size and heap.first() is not None and (time_ns < 0 or heap.items[0].end_ns < time_ns):
+        return heap.items[0].end_ns
+    return time_ns

@@ -1,6 +1,23 @@
-from typing import Any
+from collections.abc import Iterable
+
+import numpy as np
+from numpy.typing import NDArray
+
+from kubesim._core.scheduler.placement import Demand
+from kubesim._core.scheduler.pods import PodInfo
+from kubesim._core.scheduler.room import Rooms
+from kubesim.scheduler.preemption.candidates import Budgets
+
+class Lineup:
+    node_name: str
+    pods: list[PodInfo]
+
+class Evictable:
+    rooms: Rooms
+    def __init__(self, rooms: Rooms, budgets: Budgets) -> None: ...
+    def lineups(self, priority: int, rows: Iterable[int]) -> list[Lineup]: ...
 
 class Reprieve:
-    def __init__(self, needs: list[tuple[int, int]], width: int) -> None: ...
-    def measure(self, nodes: list[bytes], measures_K5: Any) -> None: ...
-    def victims(self, node: bytes) -> list[int]: ...
+    def __init__(self, rooms: Rooms, demand: Demand, gpu_need: int = 0) -> None: ...
+    def victims(self, lineup: Lineup, room_W: NDArray[np.int64]) -> tuple[PodInfo, ...]: ...
+    def measure(self, lineups: list[Lineup], room_KW: NDArray[np.int64]) -> NDArray[np.int64]: ...

@@ -1,9 +1,9 @@
 from libc.stdint cimport int64_t
 
+from kubesim._core.scheduler.changes cimport ChangeLog
 from kubesim._core.scheduler.counts cimport PodGroup
 from kubesim._core.scheduler.placement cimport Rows
 from kubesim._core.scheduler.pods cimport PodInfo
-from kubesim._core.scheduler.room cimport ChangeLog
 
 
 cdef class Residents:

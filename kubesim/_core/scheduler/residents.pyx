@@ -1,4 +1,4 @@
-"""What the node table records of every Pod that comes to a row or leaves it. ``NodeTable.check`` rebuilds the same from the objects."""
+"""Add a Pod to a row of the node table, or remove it. The reference is ``NodeTable.check``, which rebuilds the rows from the objects."""
 
 from libc.stdint cimport int64_t
 

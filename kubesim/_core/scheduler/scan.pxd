@@ -6,12 +6,16 @@ from kubesim._core.scheduler.kernels cimport Kernels
 from kubesim._core.scheduler.placement cimport Demand
 from kubesim._core.scheduler.resources cimport Column, ResourceScores
 
+cpdef enum:  # in place of a row
+    NO_ROW = -1     # no node can take the Pod
+    UNDECIDED = -2  # compiled code cannot tell, as for amounts that are too large for float64
+
 
 cdef class Step:
     cdef bint is_static  # a placement changes its result only by making the row infeasible
 
     cdef int apply(self, Scan scan) except -1
-    cdef const uint8_t *mask(self, Scan scan) except? NULL
+    cdef const uint8_t *rejected(self, Scan scan) except? NULL
 
 
 cdef class Scan:

@@ -1,9 +1,15 @@
-from typing import Any
+from collections.abc import Callable
+
+import numpy as np
+from numpy.typing import NDArray
 
 from kubesim._core.kernel.random import Stream
-from kubesim._core.scheduler.counts import Counts
 from kubesim._core.scheduler.placement import Demand
+from kubesim._core.scheduler.pods import PodInfo
 from kubesim._core.scheduler.resources import ResourceScores
+
+NO_ROW: int
+UNDECIDED: int
 
 class Step: ...
 
@@ -12,9 +18,9 @@ class Scan:
     @property
     def resources(self) -> ResourceScores: ...
     @property
-    def totals_N(self) -> Any: ...
+    def totals_N(self) -> NDArray[np.float64]: ...
     def start(self, demand: Demand, fitted: Demand | None, repeats: bool = False) -> bool: ...
-    def start_with(self, feasible_rows: Any) -> None: ...
+    def start_with(self, feasible_rows: NDArray[np.int64]) -> None: ...
     def apply(self, steps: tuple[Step, ...]) -> int: ...
     def select(self) -> int: ...
     def choose(self, demand: Demand, filters: tuple[Step, ...], later: tuple[Step, ...]) -> int: ...
@@ -24,6 +30,6 @@ class Scan:
         fitted: Demand | None,
         filters: tuple[Step, ...],
         scores: tuple[Step, ...],
-        counts: list[Counts],
-        pod_count: int,
-    ) -> list[int]: ...
+        pods: list[PodInfo],
+        assume: Callable[[PodInfo, int], object],
+    ) -> int: ...

@@ -1,7 +1,7 @@
 """One scheduling cycle over all rows: the resource pass, then filter and score steps, then the best row.
 
 The state of a cycle is one column of totals, -inf on infeasible rows. Scores that are equal on all feasible rows are left out, so totals
-differ from upstream's by a constant. The reference implementation is ``kubesim.scheduler.cycle``.
+differ from upstream's by a constant. The reference implementation is ``kubesim.scheduler.runtime.cycle``.
 """
 
 from libc.math cimport INFINITY
@@ -26,8 +26,8 @@ cdef class Step:
     cdef int apply(self, Scan scan) except -1:
         raise NotImplementedError
 
-    cdef const uint8_t *mask(self, Scan scan) except? NULL:
-        """The rows that it closes, if that is all it does and they are known beforehand."""
+    cdef const uint8_t *rejected(self, Scan scan) except? NULL:
+        """A mask of the rows that the step closes, if it does nothing else and they are known before it runs; else NULL."""
         return NULL
 
 
@@ -78,13 +78,13 @@ cdef class Scan:
         return 0
 
     cpdef Py_ssize_t select(self) noexcept:
-        """The row with the highest total, -1 when none is feasible."""
+        """The row with the highest total, or NO_ROW when none is feasible."""
         self.kernels.block_maxima(self.totals.values, self.maxima.values, self.size)
         memset(&self.ties[0], 0, self.ties.shape[0] * sizeof(int32_t))
         return self.draw()
 
     cpdef Py_ssize_t choose(self, Demand demand, tuple filters, tuple later) except -3:
-        """``start``, the steps and ``select`` for a Pod whose requests must all fit; -2 if ``start`` would refuse it.
+        """``start``, the steps and ``select`` for a Pod whose requests must all fit; UNDECIDED if ``start`` would refuse it.
 
         Where the resource scores alone decide, only the rows that may win are scored, so ``totals_N`` is undefined afterwards.
         """
@@ -92,7 +92,7 @@ cdef class Scan:
         if demand is None:
             raise TypeError("demand: expected a Demand, got None")
         if not resources.set_query(demand, demand, self.totals):
-            return -2
+            return UNDECIDED
         if not later and resources.current is self.totals and resources.can_search() and self.set_masks(filters):
             self.size, resources.search.needs_ties = resources.size, self.stream is not None
             self.kernels.search(&resources.query, &resources.search, self.totals.values, self.maxima.values, self.size)
@@ -109,7 +109,7 @@ cdef class Scan:
         cdef Search *search = &self.resources.search
         search.mask_count = 0
         for step in filters:
-            mask = (<Step?> step).mask(self)
+            mask = (<Step?> step).rejected(self)
             if not mask or search.mask_count == MASKS_MAX:
                 return False
             search.masks[search.mask_count] = mask
@@ -124,7 +124,7 @@ cdef class Scan:
         for block in range(block_count):
             best = max(best, maxima[block])
         if best == -INFINITY:
-            return -1
+            return NO_ROW
         for block in range(block_count if self.stream is not None else 0):
             if maxima[block] == best:
                 if self.ties[block] == 0:
@@ -141,33 +141,29 @@ cdef class Scan:
             skipped -= self.totals.values[row] == best
             if skipped < 0:
                 return row
-        return -1
+        return NO_ROW
 
-    def place(self, Demand demand not None, Demand fitted, tuple filters not None, tuple scores not None, counts, Py_ssize_t pod_count):
-        """Choose rows for equal Pods, adding each to the table's amounts and to ``counts`` before the next one chooses.
+    def place(self, Demand demand not None, Demand fitted, tuple filters not None, tuple scores not None, list pods not None, assume):
+        """Choose rows for equal Pods in turn. ``assume(pod, row)`` puts each on its row before the next one chooses.
 
         Returns:
-            The rows in order; fewer than ``pod_count`` when the next Pod is infeasible or ``start`` refuses it.
+            How many got a row; fewer than all if the next Pod is infeasible, or ``start`` refuses it.
         """
-        cdef list chosen = []
         cdef tuple steps = filters + scores
         cdef bint is_static = all([(<Step?> step).is_static for step in steps])
-        cdef Py_ssize_t row = -1
-        while len(chosen) < pod_count:
-            if row >= 0 and is_static and update_row(self, row, demand, fitted, len(scores) > 0):
+        cdef Py_ssize_t count, row = NO_ROW
+        for count in range(len(pods)):
+            if row != NO_ROW and is_static and update_row(self, row, demand, fitted, len(scores) > 0):
                 row = self.draw()
             elif self.start(demand, fitted, True):
                 self.apply(steps)
                 row = self.select()
             else:
-                break
-            if row < 0:
-                break
-            self.resources.rows.take(row, demand, 1)
-            for each in counts:
-                (<Counts?> each).add(row, 1)
-            chosen.append(row)
-        return chosen
+                return count
+            if row == NO_ROW:
+                return count
+            assume(pods[count], row)
+        return len(pods)
 
     cdef int expect_rows(self, Py_ssize_t count) except -1:
         if count != self.resources.capacity:

@@ -53,10 +53,10 @@ cdef class Reject(Step):
         self.is_rejected_N, self.is_static = is_rejected_N, True
 
     cdef int apply(self, Scan scan) except -1:
-        scan.kernels.reject(scan.totals.values, self.mask(scan), scan.size)
+        scan.kernels.reject(scan.totals.values, self.rejected(scan), scan.size)
         return 0
 
-    cdef const uint8_t *mask(self, Scan scan) except? NULL:
+    cdef const uint8_t *rejected(self, Scan scan) except? NULL:
         scan.expect_rows(self.is_rejected_N.shape[0])
         return &self.is_rejected_N[0]
 

@@ -1,3 +1,4 @@
+from kubesim._core.scheduler.backlog import Backlog
 from kubesim._core.scheduler.pods import PodInfo
 
 GONE: str
@@ -26,6 +27,7 @@ class Cohort(QueuedPod):
     since: int
 
 class Unschedulable:
-    entries: dict[QueuedPod, None]
+    backlog: Backlog | None
+    entries: list[QueuedPod | None]
     cohorts: dict[Cohort, None]
     members: dict[int, QueuedPod]

@@ -9,10 +9,9 @@ Single Pods are woken by their queueing hints.
 cimport cython
 from libc.stdint cimport int64_t
 
-from kubesim._core.scheduler.backlog cimport EMPTY, Backlog
+from kubesim._core.scheduler.backlog cimport EMPTY, RETRY_CLASS, Backlog
 from kubesim._core.scheduler.pods cimport PodInfo
 
-from collections import OrderedDict
 from operator import attrgetter
 
 cdef enum:  # While few Pods wait, their first retries are made and reported as upstream's are: tests look at those Events.
@@ -20,7 +19,7 @@ cdef enum:  # While few Pods wait, their first retries are made and reported as 
     FIRST_ATTEMPTS = 3
 
 cdef enum:
-    RETRY_CLASS = 0
+    GAPS_MIN = 32  # the entries are compacted when they have more gaps than this, and more gaps than entries
 
 GONE, ACTIVE, BACKOFF, ERROR_BACKOFF = "gone", "active", "backoff", "error-backoff"
 WAITING, GATED, IN_FLIGHT, PARKED = "waiting", "gated", "in-flight", "parked"
@@ -35,6 +34,7 @@ cdef class QueuedPod:
         return f"<{type(self).__name__} {self.info.key} {self.place}>"
 
 
+@cython.final
 @cython.no_gc
 cdef class Cohort(QueuedPod):
     """Consecutive screened Pods with one sort key and back-off. ``info`` is any of them, and serves only to sort the cohort."""
@@ -46,16 +46,12 @@ cdef QueuedPod new_entry(type kind, PodInfo info, int64_t now_ns):
     return entry
 
 
+@cython.final
 cdef class Ordering:
     """Sort keys and back-offs. ``sort_key(info, timestamp_ns)`` replaces PrioritySort's."""
 
     def __init__(self, sort_key, int64_t initial_ns, int64_t max_ns):
         self.sort_key, self.initial_ns, self.max_ns = sort_key, initial_ns, max_ns
-
-    cdef object key(self, QueuedPod entry):
-        if self.sort_key is None:
-            return -entry.info.facts.priority, entry.timestamp_ns
-        return self.sort_key(entry.info, entry.timestamp_ns)
 
     cdef int64_t backoff_ns(self, QueuedPod entry) noexcept:
         """initial * 2^(n - 1) after n failures, at most the maximum."""
@@ -69,23 +65,29 @@ cdef class Ordering:
         """Whether two entries go to the same place when they are requeued."""
         if one.timestamp_ns != other.timestamp_ns or one.info.facts.priority != other.info.facts.priority:
             return False
-        return self.backoff_ns(one) == self.backoff_ns(other) and (self.sort_key is None or self.key(one) == self.key(other))
+        if self.backoff_ns(one) != self.backoff_ns(other):
+            return False
+        return self.sort_key is None or self.sort_key(one.info, one.timestamp_ns) == self.sort_key(other.info, other.timestamp_ns)
 
 
+@cython.final
 cdef class Unschedulable:
-    """Without a ``screen`` there are no cohorts. ``members`` are their Pods by slot; the slot of a removed Pod stays until it is screened."""
+    """The Pods that wait for an event. Without a ``backlog`` there are no cohorts. A removed member's slot stays until it is screened."""
 
-    def __init__(self, groups, Backlog screen, Ordering ordering not None):
-        self.groups, self.screen, self.ordering = groups, screen, ordering
-        self.entries, self.cohorts, self.members = OrderedDict(), {}, {}
+    def __init__(self, groups, Backlog backlog, Ordering ordering not None):
+        self.groups, self.backlog, self.ordering = groups, backlog, ordering
+        self.entries, self.cohorts, self.members = [], {}, {}
+
+    cdef QueuedPod oldest(self):
+        return <QueuedPod> self.entries[self.start] if self.size else None
 
     cdef Py_ssize_t single_count(self) except -1:
-        return len(self.entries) - len(self.cohorts)
+        return self.size - len(self.cohorts)
 
     cdef int add(self, QueuedPod queued, int64_t copies) except -1:
         """A Pod has just failed. It is worth another attempt when ``copies`` of it fit; 0: when a hint says so."""
-        if self.screen is not None and copies and (queued.attempts > FIRST_ATTEMPTS or len(self.entries) + len(self.members) >= FEW_PODS):
-            queued.slot = self.screen.admit(queued.info, queued.plugins, copies)
+        if self.backlog is not None and copies and (queued.attempts > FIRST_ATTEMPTS or self.size + len(self.members) >= FEW_PODS):
+            queued.slot = self.backlog.admit(queued.info, queued.plugins, copies)
         if queued.slot == EMPTY:
             self.groups.add(queued)
             return self.append(queued)
@@ -95,28 +97,43 @@ cdef class Unschedulable:
 
     cdef int add_cohort(self, PodInfo info, int64_t now_ns, int64_t failure_count, int64_t sequence) except -1:
         cdef Cohort cohort = <Cohort> new_entry(Cohort, info, now_ns)
-        cohort.failure_count, cohort.sequence, cohort.since = failure_count, sequence, self.screen.changes.clock
-        last = next(reversed(self.entries), None)
+        cohort.failure_count, cohort.sequence, cohort.since = failure_count, sequence, self.backlog.changes.clock
+        last = self.entries[len(self.entries) - 1] if self.size else None
         if type(last) is Cohort and self.ordering.ranks_equal(<Cohort> last, cohort):
-            (<Cohort> last).sequence = self.screen.joined((<Cohort> last).sequence, sequence)
+            (<Cohort> last).sequence = self.backlog.joined((<Cohort> last).sequence, sequence)
             return 0
         self.cohorts[cohort] = None
         return self.append(cohort)
 
     cdef int append(self, QueuedPod entry) except -1:
-        self.ticket -= 1  # counts down, so that it matches no entry of a heap
-        entry.place, entry.ticket = WAITING, self.ticket
-        self.entries[entry] = None
+        self.ticket -= 1  # counts down, so that it matches no item of a heap
+        entry.place, entry.ticket, entry.position = WAITING, self.ticket, len(self.entries)
+        self.entries.append(entry)
+        self.size += 1
+        return 0
+
+    cdef int close_gap(self, Py_ssize_t position) except -1:
+        """Drop the entry at a position. O(1), amortized."""
+        self.entries[position] = None
+        self.size -= 1
+        while self.entries and self.entries[len(self.entries) - 1] is None:
+            self.entries.pop()
+        if not self.size or len(self.entries) > 2 * self.size + GAPS_MIN:
+            self.entries, self.start = [entry for entry in self.entries if entry is not None], 0
+            for position in range(self.size):
+                (<QueuedPod> self.entries[position]).position = position
+        while self.size and self.entries[self.start] is None:
+            self.start += 1
         return 0
 
     cdef int remove(self, QueuedPod entry) except -1:
         """Take out a Pod, a cohort, or a member of a cohort."""
         if entry.slot != EMPTY:
-            self.screen.assign(entry.slot, RETRY_CLASS)
+            self.backlog.assign(entry.slot, RETRY_CLASS)
             del self.members[entry.slot]
             entry.slot = EMPTY
             return 0
-        del self.entries[entry]
+        self.close_gap(entry.position)
         if type(entry) is Cohort:
             del self.cohorts[entry]
         else:
@@ -130,8 +147,8 @@ cdef class Unschedulable:
             queued.info = info
             self.groups.add(queued)
             return 0
-        if screened_parts(queued.info) != screened_parts(info):
-            self.screen.assign(queued.slot, RETRY_CLASS)
+        if queued.info.nominated_node != info.nominated_node or screened_parts(queued.info) != screened_parts(info):
+            self.backlog.assign(queued.slot, RETRY_CLASS)
         queued.info = info
         return 0
 
@@ -141,7 +158,7 @@ cdef class Unschedulable:
         if self.single_count():
             found = [queued for queued in self.groups.helped_by((event, old, new)) if (<QueuedPod> queued).info.uid != but]
         cdef bint has_singles = len(found) > 0
-        if self.members and self.screen.wakes(event, old, new):
+        if self.members and self.backlog.wakes(event, old, new):
             found.extend(self.cohorts)
         if has_singles:
             found.sort(key=ticket_of, reverse=True)
@@ -152,11 +169,12 @@ cdef class Unschedulable:
         cdef int64_t before, slot
         cdef QueuedPod queued
         while cohort.sequence != EMPTY:
-            before, slot, cohort.sequence = self.screen.cut(cohort.sequence, cohort.info.facts.priority, cohort.since)
+            slot = self.backlog.split(cohort.sequence, cohort.info.facts.priority, cohort.since)
+            before, cohort.sequence = self.backlog.before, self.backlog.after
             if before != EMPTY:
                 self.add_cohort(cohort.info, now_ns, cohort.failure_count + 1, before)
             if slot != EMPTY:
-                self.screen.release(slot)
+                self.backlog.release(slot)
                 queued = self.members.pop(slot, None)
                 if queued is not None:
                     queued.slot, queued.timestamp_ns, queued.failure_count = EMPTY, cohort.timestamp_ns, cohort.failure_count
@@ -165,5 +183,5 @@ cdef class Unschedulable:
 
 
 cdef tuple screened_parts(PodInfo info):
-    """What the screen's verdict on a Pod may depend on. A custom filter may read annotations."""
-    return info.obj["spec"], info.labels, info.obj["metadata"].get("annotations"), info.is_terminating, info.nominated_node
+    """What the screen's verdict on a Pod may depend on, beside its nomination. A custom filter may read annotations."""
+    return info.obj["spec"], info.labels, info.obj["metadata"].get("annotations"), info.is_terminating

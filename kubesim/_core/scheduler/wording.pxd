@@ -1,19 +1,22 @@
-from libc.stdint cimport uint8_t
+cimport cython
 
-from kubesim._core.scheduler.placement cimport Demand, Rows
+from kubesim._core.scheduler.fits cimport NodeFits
 
 
+@cython.final
 cdef class Wording:
-    cdef Rows rows
-    cdef const uint8_t[::1] open_N
-    cdef list shortages, static_counted
-    cdef tuple static_reasons, static_plugins, all_plugins
+    cdef object columns                       # the table's resource names
+    cdef list shortages                       # "Insufficient <name>" by column
+    cdef Py_ssize_t node_count
     cdef str start
-    cdef object post_filter_of
-    cdef dict post_filters
-    cdef readonly bint preempts
-    # Of the last message:
-    cdef readonly tuple reasons, plugins
-    cdef readonly object post_filter
+    cdef tuple closed_reasons                 # why the node rules reject nodes
+    cdef list closed_counted                  # the same, each after its number of nodes
+    cdef tuple plugin_sets                    # the rejecting plugins, by FIT_REJECTS and GPU_REJECTS
+    cdef str no_gpu, no_victims, not_helpful  # reasons
 
-    cpdef str message(self, Demand demand, Rows extra)
+    cdef str filters_message(self, NodeFits fits)
+    cdef str preemption_message(self, NodeFits fits)
+    cdef tuple reasons(self, NodeFits fits)
+    cdef tuple plugins(self, NodeFits fits)
+    cdef str reason(self, NodeFits fits, int bit)
+    cdef str sentence(self, NodeFits fits, int first_bit, list counted)

@@ -1,20 +1,8 @@
-from collections.abc import Callable
-from typing import Any
+from collections.abc import Iterable
 
-from kubesim._core.scheduler.placement import Demand, Rows
+from kubesim.scheduler.state.node_table import NodeTable
 
 class Wording:
-    preempts: bool
-    reasons: tuple[str, ...]
-    plugins: tuple[str, ...]
-    post_filter: Any
     def __init__(
-        self,
-        table: Any,
-        open_N: Any,
-        histogram: dict[str, int],
-        plugins: tuple[tuple[str, ...], tuple[str, ...]],
-        preempts: bool,
-        post_filter_of: Callable[[int], Any],
+        self, table: NodeTable, histogram: dict[str, int], plugins: Iterable[str], fit: str, gpu_devices: str, reasons: tuple[str, str, str]
     ) -> None: ...
-    def message(self, demand: Demand, extra: Rows | None) -> str: ...

@@ -8,7 +8,7 @@ from typing import Any
 
 import numpy as np
 
-from kubesim._core.scheduler.room import RowChanges
+from kubesim._core.scheduler.changes import RowChanges
 from kubesim.api.selectors import Selector
 from kubesim.scheduler.framework.contract import Handle, Plugin
 from kubesim.scheduler.runtime.profile_filters import POD_AFFINITY, SPREAD, Filters, passes

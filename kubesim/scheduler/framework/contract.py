@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple
 import numpy as np
 
 from kubesim._core.scheduler.placement import FitKernel
+from kubesim._core.scheduler.room import Rooms
 from kubesim._core.scheduler.scan import Step
 from kubesim.apiserver.requests import Request
 from kubesim.scheduler.state.gangs import Gangs
@@ -193,6 +194,7 @@ class Handle:
     gangs: Gangs = field(default_factory=Gangs)
     extenders: list[Any] = field(default_factory=list)  # every framework's, as plugins (extender.py)
     waiting: WaitingPods = field(default_factory=WaitingPods)  # the Pods that a Permit holds back
+    rooms: Rooms | None = None  # the free amounts of each node by priority, for preemption
 
 
 class Plugin:

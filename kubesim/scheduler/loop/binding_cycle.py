@@ -10,6 +10,7 @@ from collections.abc import Callable, Generator
 from functools import partial
 from typing import Any, Protocol
 
+from kubesim._core.scheduler.failure import Failure
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import Request, patch
 from kubesim.kernel.loop import PRIORITY_STANDING, Kernel
@@ -23,7 +24,7 @@ from kubesim.scheduler.state.waiting_pods import WaitingPod
 from kubesim.types import Object
 
 Bound = Callable[[QueuedPod, str], object]  # (Pod, node name)
-Failed = Callable[[QueuedPod, str, bool, tuple[str, ...]], object]  # (Pod, message, is an error, plugins that said no)
+Failed = Callable[[QueuedPod, Failure], object]
 ANYTHING = ("", "")  # in place of a resource and a key
 
 
@@ -64,16 +65,12 @@ class BindingCycles:
         self._blocked: dict[tuple[str, str], dict[Flight, None]] = {}  # those in a PreBind, by the objects that they wait for
         engine.waiting.on_settled = self._settled
 
-    def begin(self, queued: QueuedPod, node_name: str) -> None:
-        """Assume the Pod on its node and bring it as far as it gets now."""
-        info, engine = queued.info, self._engine
-        refusal = engine.reserve(info, node_name)
-        if refusal is not None:
-            self._report(queued, "Reserve", *refusal)
-            return
-        framework = engine.frameworks[info.facts.scheduler_name]
+    def begin(self, queued: QueuedPod) -> None:
+        """Take an assumed and reserved Pod as far as it gets now."""
+        info = queued.info
+        framework = self._engine.frameworks[info.facts.scheduler_name]
         flight = Flight(queued, framework, self._kernel.now_ns)
-        if not framework.acts_after(info):
+        if not self._engine.assumptions.acts_after(info):
             self._bind(flight)
             return
         outcome = framework.run_permit(info, flight.row, self._kernel.now_ns) if framework.permit else {}
@@ -83,12 +80,6 @@ class BindingCycles:
             self._hold(flight, outcome)
         else:
             self._pre_bind(flight, has_waited=False)
-
-    def bind_run(self, run: list[QueuedPod]) -> None:
-        """Bind the Pods that ``SchedulingEngine.place_run`` has placed and assumed."""
-        framework, now_ns = self._engine.frameworks[run[0].info.facts.scheduler_name], self._kernel.now_ns
-        for queued in run:
-            self._bind(Flight(queued, framework, now_ns))
 
     # ---- Permit --------------------------------------------------------------------------------------------------------------
 
@@ -206,16 +197,16 @@ class BindingCycles:
 
     def _undo(self, flight: Flight, point: str, plugin: str, rejection: Rejection) -> None:
         """Unreserve and forget the Pod, and report why."""
-        flight.framework.run_unreserve(flight.info, flight.row)
-        self._engine.cache.forget(flight.info)
-        self._report(flight.queued, point, plugin, rejection)
+        self._engine.assumptions.forget(flight.info, flight.row)
+        self.fail(flight.queued, point, plugin, rejection)
 
-    def _report(self, queued: QueuedPod, point: str, plugin: str, rejection: Rejection) -> None:
+    def fail(self, queued: QueuedPod, point: str, plugin: str, rejection: Rejection) -> None:
+        """Report that a plugin refused a Pod at an extension point. The Pod is no longer assumed."""
         if rejection.code == ERROR:
             where = f'running {point} plugin "{plugin}": ' if plugin else ""  # an extender is no plugin
-            self._on_failed(queued, where + ", ".join(rejection.reasons), True, ())
+            self._on_failed(queued, Failure(where + ", ".join(rejection.reasons), (), is_error=True, nominated=""))
         else:
-            self._on_failed(queued, refusal_message(rejection), False, (plugin,))
+            self._on_failed(queued, Failure(refusal_message(rejection), (plugin,), nominated=""))
 
     def _stop_waiting(self, flight: Flight) -> None:
         if flight.timer:

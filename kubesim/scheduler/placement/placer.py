@@ -3,31 +3,46 @@
 Dimension key: N rows, F feasible rows. Upstream: pkg/scheduler/schedule_one.go (schedulePod).
 """
 
-from functools import cached_property
-from typing import Any
+from collections.abc import Callable
 
 import numpy as np
 
+from kubesim._core.scheduler.cycle import CompiledCycle, FixedPlan
 from kubesim._core.scheduler.placement import Demand
-from kubesim._core.scheduler.scan import Scan, Step
+from kubesim._core.scheduler.room import Rooms
+from kubesim._core.scheduler.scan import UNDECIDED, Scan, Step
 from kubesim.kernel.rng import Stream
 from kubesim.scheduler.framework.scored import scores_of
+from kubesim.scheduler.placement.cycle_source import CycleSource, as_decision
 from kubesim.scheduler.placement.plan import Plan, Planner
-from kubesim.scheduler.placement.rejections import Rejections
 from kubesim.scheduler.placement.sampling import ALL, Sampler
 from kubesim.scheduler.preemption.nominations import Nominations
 from kubesim.scheduler.runtime.cycle import SignatureState, States
+from kubesim.scheduler.runtime.decision import Decision
 from kubesim.scheduler.runtime.framework import Framework
+from kubesim.scheduler.state.arrays import Bools, Ints
 from kubesim.scheduler.state.pod_facts import PodInfo
 
 
 class Placer:
-    """The compiled cycle of one profile. ``stream`` breaks ties; ``percentage`` of the nodes are sampled."""
+    """Chooses nodes for one profile, and changes nothing. ``stream`` breaks ties; ``percentage`` of the nodes are sampled.
+
+    Attributes:
+        compiled: The cycle of simple Pods. Every method tries it first.
+        scan: The scratch space of a cycle.
+    """
 
     is_portable = False  # use the fallback kernels on any processor
 
     def __init__(
-        self, framework: Framework, states: States, nominations: Nominations, stream: Stream | None, sampler: Sampler, percentage: int
+        self,
+        framework: Framework,
+        rooms: Rooms,
+        states: States,
+        nominations: Nominations,
+        stream: Stream | None,
+        sampler: Sampler,
+        percentage: int,
     ) -> None:
         self._framework = framework
         self._table = framework.table
@@ -38,18 +53,18 @@ class Placer:
         self._sampler = sampler
         self._percentage = percentage
         self._new_scan()
-
-    @cached_property
-    def rejections(self) -> Rejections:
-        """Why Pods fit nowhere."""
-        return Rejections(self._framework, self._nominations)
+        source = CycleSource(framework, stream, self._fixed_plan)
+        self.compiled = CompiledCycle(source, rooms, framework.objects, framework.gpu_devices is not None)
 
     def _new_scan(self) -> None:
         self._layout = self._table.layout
         self.scan = Scan(self._planner.resource_scores(self.is_portable), self._stream)
 
     def choose(self, pod: PodInfo) -> int:
-        """The best row, -1 when no node can take the Pod. Raises CycleError."""
+        """Return the best row, or NO_ROW if no node can take the Pod. Raises CycleError."""
+        row = self.compiled.choose(pod)
+        if row != UNDECIDED:
+            return row
         has_nominations = bool(self._nominations.nominator)
         if pod.facts.node_rules.names_nodes and not has_nominations and (row := self._framework.only_row(pod)) >= 0:
             if self._percentage != ALL:
@@ -65,46 +80,51 @@ class Placer:
         return self.scan.select()
 
     def _close_nominated(self, pod: PodInfo) -> None:
-        self._nominations.close(self.scan.totals_N, pod, lambda: self._states.of(self._framework, pod), self.rejections.kernel(pod))
+        step = self.compiled.filter_step(pod)
+        if step is None:
+            self._nominations.close(self.scan.totals_N, pod, lambda: self._states.of(self._framework, pod))
+        else:
+            self.scan.apply((step,))
 
     def fits(self, pod: PodInfo, node_name: str) -> bool:
-        """Whether one node takes the Pod, beside those that are nominated to it."""
-        kernel, row = self.rejections.kernel(pod), self._table.find(node_name)
-        if kernel is None or row < 0:
+        """Return whether one node takes the Pod, beside those that are nominated to it."""
+        answer = self.compiled.fits(pod, self._table.find(node_name))
+        if answer == UNDECIDED:
             return self._nominations.fits(self._states.of(self._framework, pod), pod, node_name)
-        return bool(self.rejections.open_N(pod)[row]) and self._nominations.has_room(pod, kernel, row)
+        return bool(answer)
 
-    def fixed_steps(self, pod: PodInfo) -> tuple[Scan, tuple[Step, ...], tuple[Step, ...]] | None:
-        """The scan, the filters and the later steps of ``choose`` for all Pods with this one's node rules, until a node changes.
+    def rejection(self, pod: PodInfo) -> Decision | None:
+        """Return the decision about a simple Pod that fits nowhere, without a diagnosis; None for any other Pod."""
+        failure = self.compiled.reject(pod)
+        return None if failure is None else as_decision(pod, failure, self._framework)
 
-        None if they depend on more, or if not all requests must fit. Only for a profile without custom plugins, and without nominations.
-        """
-        self._demands(pod)
-        fit, plan = self._planner.fit, self._planner.plan(pod)
-        if self._framework.features(pod) or fit is None or fit.ignores_resources or plan is None or plan.late or plan.node_names:
-            return None
-        return self.scan, plan.filters, self._sampling(plan) + plan.scores
-
-    def feasible(self, pod: PodInfo) -> Any:
-        """Whether each row can take the Pod now: bool (row_count,). Raises CycleError."""
+    def feasible(self, pod: PodInfo) -> Bools:
+        """Return whether each row can take the Pod now: (row_count,). Raises CycleError."""
+        feasible_N = self.compiled.feasible(pod)
+        if feasible_N is not None:
+            return feasible_N
         self._filter(pod)
         if self._nominations.nominator:
             self._close_nominated(pod)
         return self.scan.totals_N[: self._table.row_count] > -np.inf
 
-    def place(self, pod: PodInfo, count: int) -> list[int]:
-        """Choose rows for up to ``count`` Pods equal to this one, as ``choose`` and an assumption would in turn.
+    def place(self, pods: list[PodInfo], assume: Callable[[PodInfo, int], object]) -> int:
+        """Choose rows for equal Pods in turn, and call ``assume`` with each; return how many got one.
 
-        Amounts and Pod counts are updated, and the caller enters the Pods. Only for Pods that change nothing else, and built-in plugins.
+        Only for Pods that change nothing but amounts and Pod counts, under built-in plugins, and without nominated Pods.
         """
-        index, key, terms = self._table.index_of_pods, pod.group_key(), pod.facts.terms(pod.namespace)
-        plan = self._planner.plan(pod)
+        plan = self._planner.plan(pods[0])
         if plan is None or plan.late:
-            return []
-        demand, fitted = self._demands(pod)
-        rows = self.scan.place(demand, fitted, plan.filters + self._sampling(plan), plan.scores, index.counted_by(key, terms), count)
-        index.drop_if_empty(key)
-        return rows
+            return 0
+        demand, fitted = self._demands(pods[0])
+        return self.scan.place(demand, fitted, plan.filters + self._sampling(plan), plan.scores, pods, assume)
+
+    def _fixed_plan(self, pod: PodInfo) -> FixedPlan | None:
+        self._demands(pod)
+        fit, plan = self._planner.fit, self._planner.fixed_plan(pod)
+        if fit is None or fit.ignores_resources or plan is None:
+            return None
+        return FixedPlan(self.scan, plan.filters, self._sampling(plan) + plan.scores, self._percentage != ALL)
 
     def _demands(self, pod: PodInfo) -> tuple[Demand, Demand | None]:
         """What the Pod takes, and what of it must fit. Also makes the scan match the table."""
@@ -139,7 +159,7 @@ class Placer:
                 if scores_F is not None:
                     self.scan.totals_N[feasible] += scores_F * self._framework.weights[plugin.name]
 
-    def _feasible_rows(self) -> Any:
+    def _feasible_rows(self) -> Ints:
         return np.flatnonzero(self.scan.totals_N > -np.inf)
 
     def check(self, pod: PodInfo) -> None:

@@ -95,6 +95,16 @@ class Planner:
         plan = self._of_rules(pod, by_rules) if by_template is None else self._of_template(pod, by_rules, by_template)
         return plan if by_pod is None else self._extended(plan, pod, by_pod)
 
+    def fixed_plan(self, pod: PodInfo) -> Plan | None:
+        """Return the plan of all Pods with this one's node rules, without GpuDevices; None if any other plugin adds to it."""
+        self._domains.refresh()
+        features = self._framework.features(pod)
+        by_rules, by_template, by_pod = self._stages.get(features) or self._stages.setdefault(features, self._find_stages(pod))
+        others = [] if by_pod is None else [plugin for plugin, _ in by_pod.filters + by_pod.scores]
+        if by_template is not None or pod.facts.node_rules.names_nodes or any(each is not self._framework.gpu_devices for each in others):
+            return None
+        return self._of_rules(pod, by_rules)
+
     def _find_stages(self, pod: PodInfo) -> list[Stage | None]:
         active, stages = self._framework.plugins_for(pod), [Stage([], []) for _ in range(3)]
         stage_of: dict[type[Plugin], Stage] = dict.fromkeys(FUSED, Stage([], []))

@@ -8,6 +8,8 @@ from typing import Any
 
 import numpy as np
 
+from kubesim._core.scheduler.reprieve import Evictable
+from kubesim._core.scheduler.room import Rooms
 from kubesim.scheduler.framework.contract import (
     ASSIGNED_POD_DELETE,
     ERROR,
@@ -21,10 +23,10 @@ from kubesim.scheduler.framework.contract import (
     always,
 )
 from kubesim.scheduler.framework.diagnosis import Diagnosis, fit_message, histogram_of
-from kubesim.scheduler.preemption.candidates import NO_VICTIMS, awaits_victims
+from kubesim.scheduler.preemption.candidates import NO_VICTIMS, Budgets, awaits_victims
 from kubesim.scheduler.preemption.dry_runs import DryRuns, Preemption
-from kubesim.scheduler.preemption.evictable import Evictable
 from kubesim.scheduler.preemption.extenders import ExtenderFailed, asked, through_extenders
+from kubesim.scheduler.state.arrays import Ints
 from kubesim.scheduler.state.nominator import Nominator
 from kubesim.scheduler.state.pod_facts import PodInfo
 
@@ -33,7 +35,13 @@ PERCENTAGE_DEFAULT, ABSOLUTE_DEFAULT = 10, 100
 
 
 class DefaultPreemption(Plugin):
-    """See the module."""
+    """The compiled cycle does the same for simple Pods, from these attributes.
+
+    Attributes:
+        percentage: The search ends when this share of the nodes are candidates.
+        absolute: The least number of candidates at which it ends.
+        evictable: The Pods of lower priority on each node.
+    """
 
     name = "DefaultPreemption"
     extends = frozenset({"postFilter"})
@@ -42,10 +50,10 @@ class DefaultPreemption(Plugin):
     def __init__(self, arguments: Mapping[str, Any], handle: Handle) -> None:
         super().__init__(arguments, handle)
         percentage, absolute = arguments.get("minCandidateNodesPercentage"), arguments.get("minCandidateNodesAbsolute")
-        self._percentage = PERCENTAGE_DEFAULT if percentage is None else percentage
-        self._absolute = ABSOLUTE_DEFAULT if absolute is None else absolute
-        self._nominated = Nominator() if handle.nominated is None else handle.nominated
-        self._evictable = Evictable(self.table, self._nominated, self.objects)
+        self.percentage: int = 100 if handle.tries_all_nodes else PERCENTAGE_DEFAULT if percentage is None else percentage
+        self.absolute: int = ABSOLUTE_DEFAULT if absolute is None else absolute
+        self._nominated = Nominator(self.table) if handle.nominated is None else handle.nominated
+        self.evictable = Evictable(handle.rooms or Rooms(self.table, self._nominated), Budgets(self.objects))
 
     def post_filter(self, pod: PodInfo, diagnosis: Diagnosis, state: Any) -> PostFilterResult:
         reason = self._ineligible(pod, diagnosis)
@@ -61,14 +69,14 @@ class DefaultPreemption(Plugin):
         if key not in diagnosis.memo:
             diagnosis.memo[key] = self._outcome(pod, diagnosis, state, key[1] is not None)
         outcome: PostFilterResult = diagnosis.memo[key]
+        if outcome.node_name and self.handle.below is not None:  # the next search may begin at another node
+            del diagnosis.memo[key]
         return outcome
 
     def _outcome(self, pod: PodInfo, diagnosis: Diagnosis, state: Any, has_victims: bool) -> PostFilterResult:
         if not has_victims:
             return PostFilterResult(f"preemption: {self._message(diagnosis, None)}", clears_nomination=True)
-        rows, wanted = self._order(diagnosis.resolvable_rows())
-        runs = DryRuns(state, pod, self._evictable, rows)
-        found = runs.search(wanted)
+        runs, found = self._search(pod, state, diagnosis.resolvable_rows())
         extenders = asked(pod, self.handle.extenders)
         if found is not None and extenders:
             try:
@@ -97,17 +105,21 @@ class DefaultPreemption(Plugin):
         rejected = diagnosis.rejection(row)
         if rejected is not None and not rejected[1].is_resolvable:
             return ""
-        if awaits_victims(pod, self.table.pods[row].values()):
+        if self.awaits_victims(pod, row):
             return "not eligible due to a terminating pod on the nominated node."
         return ""
 
-    def _order(self, rows: Any) -> tuple[Any, int]:
-        """The nodes that it may help in the order of trying, and how many candidates are enough: all, or a tenth from a drawn one on."""
-        if self.handle.tries_all_nodes:
-            return rows, len(rows)
-        wanted = min(max(len(rows) * self._percentage // 100, self._absolute), len(rows))
-        start = self.handle.below(len(rows)) if self.handle.below is not None and len(rows) > wanted else 0
-        return np.concatenate((rows[start:], rows[:start])), wanted
+    def awaits_victims(self, pod: PodInfo, row: int) -> bool:
+        """Return whether a victim of lower priority is still terminating on a row."""
+        return awaits_victims(pod, self.table.pods[row].values())
+
+    def _search(self, pod: PodInfo, state: Any, rows: Ints) -> tuple[DryRuns, Preemption | None]:
+        """Try the rows until there are enough candidates. The first row is drawn, unless no row is a candidate."""
+        wanted = min(max(len(rows) * self.percentage // 100, self.absolute), len(rows))
+        runs = DryRuns(state, pod, self.evictable, rows)
+        if self.handle.below is not None and len(rows) > wanted and runs.search(1) is not None:
+            runs = DryRuns(state, pod, self.evictable, np.roll(rows, -self.handle.below(len(rows))))
+        return runs, runs.search(wanted)
 
     def _message(self, diagnosis: Diagnosis, tried: list[tuple[Rejection, int]] | None) -> str:
         """Why no node helps: what each says without its Pods of lower priority; where nothing was tried, none has any."""

@@ -53,6 +53,7 @@ ELSEWHERE, NO_DEVICES, FIRST_ERROR = 1, 2, 3
 CLAIM_ADD, CLAIM_UPDATE, CLAIM_DELETE = (ClusterEvent("resourceclaims", action) for action in ("Add", "Update", "Delete"))
 SLICE_DELETE = ClusterEvent("resourceslices", "Delete")
 DEVICE_EVENTS = tuple(ClusterEvent(resource, action) for resource in ("deviceclasses", "resourceslices") for action in ("Add", "Update"))
+NOTHING_TO_DEALLOCATE = "no new claims to deallocate"
 
 
 class Claims:
@@ -220,7 +221,7 @@ class DynamicResources(Plugin):
     def post_filter(self, pod: PodInfo, diagnosis: Any, state: Any) -> PostFilterResult:
         kept = next((kept for plugin, kept in state.filters if plugin is self), None)
         if not isinstance(kept, Claims):
-            return PostFilterResult("no new claims to deallocate")
+            return PostFilterResult(NOTHING_TO_DEALLOCATE)
         for claim in kept.claims:
             reserved = (claim.get("status") or {}).get("reservedFor") or ()
             if _allocation(claim) and self._is_missed(claim) and (not reserved or (len(reserved) == 1 and _is_reserved(claim, pod))):

@@ -6,7 +6,6 @@ Upstream: pkg/scheduler/framework/preemption/preemption.go, plugins/defaultpreem
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from kubesim._core.scheduler.room import by_importance
 from kubesim.scheduler.framework.contract import Rejection
 from kubesim.scheduler.state.objects import Objects
 from kubesim.scheduler.state.pod_facts import PodInfo
@@ -34,29 +33,49 @@ class Candidate(NamedTuple):
 NO_VICTIMS = Rejection("UnschedulableAndUnresolvable", ("No preemption victims found for incoming pod",))
 
 
+class Budgets:
+    """The PodDisruptionBudgets, as preemption reads them."""
+
+    def __init__(self, objects: Objects) -> None:
+        self._objects = objects
+
+    def version(self) -> int:
+        """Return a number that changes with every budget."""
+        return self._objects.version(BUDGETS)
+
+    def exist(self) -> bool:
+        """Return whether there is any budget."""
+        return bool(self._objects.selectors[BUDGETS].selectors)
+
+    def order(self, pods: list[PodInfo]) -> tuple[list[PodInfo], int]:
+        """Move the Pods whose eviction would violate a budget to the front, so that they are reprieved first; also return their number."""
+        left: dict[str, int] = {}  # the disruptions that each budget still allows
+        violating: list[PodInfo] = []
+        others: list[PodInfo] = []
+        for info in pods:
+            (violating if self._violates(info, left) else others).append(info)
+        return violating + others, len(violating)
+
+    def _violates(self, info: PodInfo, left: dict[str, int]) -> bool:
+        budgets, violates = self._objects.selectors[BUDGETS], False
+        for key in budgets.selecting(info.namespace, info.labels) if info.labels else ():
+            status = (self._objects.get(BUDGETS, key) or {}).get("status") or {}
+            if not budgets.selectors[key].is_empty and info.name not in (status.get("disruptedPods") or ()):
+                left[key] = left.get(key, status.get("disruptionsAllowed") or 0) - 1
+                violates |= left[key] < 0
+        return violates
+
+
 def importance(info: PodInfo) -> tuple[int, int]:
-    """Sorts the more important Pod first: higher priority, then earlier start."""
+    """Return a key that sorts the more important Pod first: higher priority, then earlier start."""
     return -info.facts.priority, info.start_number()
 
 
 def reprieve_order(on_node: Iterable[PodInfo], priority: int, objects: Objects) -> tuple[list[PodInfo], int]:
-    """The Pods below a priority in the order in which they are spared, and how many of the first would violate a disruption budget."""
-    pods = by_importance(on_node, priority)
-    budgets = objects.selectors[BUDGETS]
-    if not budgets.selectors:
-        return pods, 0
-    left: dict[str, int] = {}  # by budget
-    violating: list[PodInfo] = []
-    others: list[PodInfo] = []
-    for info in pods:
-        hurts = False
-        for key in budgets.selecting(info.namespace, info.labels) if info.labels else ():
-            status = (objects.get(BUDGETS, key) or {}).get("status") or {}
-            if not budgets.selectors[key].is_empty and info.obj["metadata"]["name"] not in (status.get("disruptedPods") or ()):
-                left[key] = left.get(key, status.get("disruptionsAllowed") or 0) - 1
-                hurts |= left[key] < 0
-        (violating if hurts else others).append(info)
-    return violating + others, len(violating)
+    """Return the Pods below a priority in the order in which they are reprieved, and how many of the first would violate a budget."""
+    pods = sorted((info for info in on_node if info.facts.priority < priority), key=importance)
+    budgets = Budgets(objects)
+    return budgets.order(pods) if budgets.exist() else (pods, 0)
 
 
 def awaits_victims(pod: PodInfo, on_node: Iterable[PodInfo]) -> bool:

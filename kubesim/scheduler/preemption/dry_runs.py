@@ -12,13 +12,16 @@ from typing import Any
 
 import numpy as np
 
-from kubesim._core.scheduler.reprieve import Reprieve
+from kubesim._core.scheduler.placement import Demand
+from kubesim._core.scheduler.reprieve import Evictable, Lineup, Reprieve
+from kubesim._core.scheduler.room import AFTER_PREEMPTION
 from kubesim.scheduler.framework.contract import ERROR, Rejection, Scope
 from kubesim.scheduler.preemption.candidates import NO_VICTIMS, Candidate, importance, reprieve_order
-from kubesim.scheduler.preemption.evictable import Evictable
 from kubesim.scheduler.preemption.node_check import NodeCheck, entangled_rows
 from kubesim.scheduler.runtime.cycle import SignatureState
 from kubesim.scheduler.state.affinity_terms import REQUIRED_AFFINITY
+from kubesim.scheduler.state.arrays import Bools, Ints
+from kubesim.scheduler.state.nominator import Nominator
 from kubesim.scheduler.state.pod_facts import PodInfo
 
 VIOLATIONS, VICTIM_COUNT, MEASURES = 0, 3, 5  # among ``Candidate.measures``
@@ -36,7 +39,7 @@ class Preemption:
 class _Candidates(Sequence[Candidate]):
     """Builds a candidate when it is read; most never are."""
 
-    def __init__(self, positions: Any, build: Callable[[int], Candidate]) -> None:
+    def __init__(self, positions: Ints, build: Callable[[int], Candidate]) -> None:
         self._positions, self._build = positions, build
 
     def __len__(self) -> int:
@@ -50,24 +53,24 @@ class _Candidates(Sequence[Candidate]):
 class DryRuns:
     """One search of ``rows``, in their order, for one Pod. The state must be fresh."""
 
-    def __init__(self, state: SignatureState, pod: PodInfo, evictable: Evictable, rows: Any) -> None:
+    def __init__(self, state: SignatureState, pod: PodInfo, evictable: Evictable, rows: Ints) -> None:
         self._state, self._pod, self._evictable, self._rows = state, pod, evictable, rows
         self._measures_K5 = np.zeros((0, MEASURES), np.int64)  # of the rows evaluated so far, like the next two
-        self._packed: list[bytes] = []
-        self._pods: list[tuple[str, list[PodInfo]]] = []
+        self._lineups: list[Lineup] = []
+        self._rooms_KW: list[Ints] = []  # after preemption
+        self._nominator = evictable.rooms.nominator
         self._tried: dict[int, Candidate | Rejection] = {}  # by position: the outcomes on the table
-        width = len(state.table.columns) + 1
         demands = [demand for plugin, demand, _ in state.kernels_of_filters if plugin.name == "NodeResourcesFit"]
-        self._reprieve = Reprieve([*demands[0].items(), (width - 1, 1)] if demands else [], width)
+        self._reprieve = Reprieve(evictable.rooms, demands[0] if demands else Demand((), ()))
         is_attracted = any(term.kind == REQUIRED_AFFINITY for term in pod.facts.terms(pod.namespace))  # an eviction may close a node
         is_compiled = len(demands) == len(state.kernels_of_filters) == 1 and not is_attracted
-        self._entangled = entangled_rows(state, pod, evictable.nominator) if is_compiled else None
+        self._entangled = entangled_rows(state, pod, self._nominator) if is_compiled else None
 
     def search(self, wanted: int) -> Preemption | None:
         """Try rows until ``wanted`` candidates are found, one of them without violations; None when there is none."""
         found = clean = np.zeros(0, np.int64)
-        while (len(found) < wanted or not len(clean)) and len(self._packed) < len(self._rows):
-            start = len(self._packed)
+        while (len(found) < wanted or not len(clean)) and len(self._lineups) < len(self._rows):
+            start = len(self._lineups)
             self._evaluate(self._rows[start : start + max(wanted, start, 1)])
             found = np.flatnonzero(self._measures_K5[:, VICTIM_COUNT])
             clean = np.flatnonzero(self._measures_K5[found, VIOLATIONS] == 0)
@@ -80,24 +83,25 @@ class DryRuns:
         chosen = self._candidate(int(best[self._rows[best].argmin()]))
         return Preemption(_Candidates(found, self._candidate), _Candidates(best, self._candidate), chosen)
 
-    def _evaluate(self, rows: Any) -> None:
-        level, start = self._evictable.below(self._pod.facts.priority, rows), len(self._packed)
-        packed, measures = level.packed_N[rows].tolist(), np.empty((len(rows), MEASURES), np.int64)
-        self._reprieve.measure(packed, measures)
-        self._packed += packed
-        self._pods += level.pods_N[rows].tolist()
+    def _evaluate(self, rows: Ints) -> None:
+        priority, start = self._pod.facts.priority, len(self._lineups)
+        lineups = self._evictable.lineups(priority, rows.tolist())
+        room_KW = self._evictable.rooms.of(priority, rows.tolist())[:, AFTER_PREEMPTION]
+        measures = self._reprieve.measure(lineups, room_KW)
+        self._lineups += lineups
+        self._rooms_KW += list(room_KW)
         needs_table = ~self._is_decided_by_amounts(rows) & (measures[:, 0] >= 0)  # negative: no Pod of lower priority
         for index in np.flatnonzero(needs_table).tolist():
             outcome = self._tried[start + index] = self._on_table(start + index)
             measures[index] = outcome.measures() if isinstance(outcome, Candidate) else 0
         self._measures_K5 = np.concatenate((self._measures_K5, measures))
 
-    def _is_decided_by_amounts(self, rows: Any) -> Any:
+    def _is_decided_by_amounts(self, rows: Ints) -> Bools:
         """Where every other filter passes, and so would pass with fewer Pods on the node."""
         state, pod = self._state, self._pod
         if self._entangled is None:
             return np.zeros(len(rows), bool)
-        passed = rows != state.table.find(self._evictable.nominator.node_of(pod.uid))  # its own nomination is in the packed room
+        passed = rows != state.table.find(self._nominator.node_of(pod.uid))  # its own nomination is subtracted from the room
         if self._entangled:
             passed &= ~np.isin(rows, self._entangled)
         for plugin, kept in state.filters:
@@ -108,22 +112,22 @@ class DryRuns:
         return passed
 
     def _on_table(self, position: int) -> Candidate | Rejection:
-        """The outcome is kept for the signature until the row is packed again; the state drops it when other rows matter."""
-        state, row, pods = self._state, int(self._rows[position]), self._pods[position]
-        if self._pod.uid in self._evictable.nominator:
-            return try_on_table(state, self._pod, row, self._evictable)
+        """The outcome is kept for the signature until the row has a new lineup; the state drops it when other rows matter."""
+        state, row, lineup = self._state, int(self._rows[position]), self._lineups[position]
+        if self._pod.uid in self._nominator:
+            return try_on_table(state, self._pod, row, self._nominator)
         known: dict[int, tuple[object, Candidate | Rejection]] = state.memo.setdefault("dry runs", {})
-        if row not in known or known[row][0] is not pods:
-            known[row] = (pods, try_on_table(state, self._pod, row, self._evictable))
+        if row not in known or known[row][0] is not lineup:
+            known[row] = (lineup, try_on_table(state, self._pod, row, self._nominator))
         return known[row][1]
 
     def _candidate(self, position: int) -> Candidate:
         outcome = self._tried.get(position)
         if isinstance(outcome, Candidate):
             return outcome
-        name, pods = self._pods[position]
-        victims = sorted((pods[index] for index in self._reprieve.victims(self._packed[position])), key=importance)
-        return Candidate(int(self._rows[position]), name, tuple(victims), int(self._measures_K5[position, VIOLATIONS]))
+        lineup = self._lineups[position]
+        victims = self._reprieve.victims(lineup, self._rooms_KW[position])
+        return Candidate(int(self._rows[position]), lineup.node_name, victims, int(self._measures_K5[position, VIOLATIONS]))
 
     def rejections(self) -> list[tuple[Rejection, int]]:
         """(rejection, how many rows) after a search that found no candidate."""
@@ -135,12 +139,12 @@ class DryRuns:
         return [(outcome, count) for outcome, count in counts.items() if isinstance(outcome, Rejection)]
 
 
-def try_on_table(state: SignatureState, pod: PodInfo, row: int, evictable: Evictable) -> Candidate | Rejection:
+def try_on_table(state: SignatureState, pod: PodInfo, row: int, nominator: Nominator) -> Candidate | Rejection:
     """Remove every Pod of lower priority from a row, then put back those that the Pod can live with."""
-    lower, violating_count = reprieve_order(state.table.pods[row].values(), pod.facts.priority, evictable.objects)
+    lower, violating_count = reprieve_order(state.table.pods[row].values(), pod.facts.priority, state.framework.objects)
     if not lower:
         return NO_VICTIMS
-    check, name = NodeCheck(state, row, evictable.nominator, pod), state.table.names[row] or ""
+    check, name = NodeCheck(state, row, nominator, pod), state.table.names[row] or ""
     victims: dict[int, PodInfo] = {}
     with state.table.trial(row):
         for info in lower:

@@ -8,15 +8,16 @@ Dimension key: N rows. Upstream: pkg/scheduler/framework/runtime/framework.go (R
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
 
-from kubesim._core.scheduler.placement import FitKernel, Rows
+from kubesim._core.scheduler.placement import Rows
 from kubesim.api.memo import make_room
 from kubesim.scheduler.framework.diagnosis import OUTSIDE, Diagnosis
 from kubesim.scheduler.preemption.node_check import NodeCheck, entangled_rows
 from kubesim.scheduler.runtime.cycle import SignatureState
+from kubesim.scheduler.state.arrays import Floats, Ints
 from kubesim.scheduler.state.node_table import NodeTable
 from kubesim.scheduler.state.nominator import Nominator
 from kubesim.scheduler.state.pod_facts import PodInfo
@@ -28,7 +29,7 @@ class Load(NamedTuple):
     """The requests and the number of the nominated Pods from one priority up."""
 
     rows: Rows
-    count_N: Any
+    count_N: Ints
 
 
 class Nominations:
@@ -39,19 +40,12 @@ class Nominations:
         self._table = table
         self._loads: dict[int, Load] = {}  # by the lowest priority
         self._version: object = None
-        nominator.listeners.append(self._on_change)
 
-    def close(self, totals_N: Any, pod: PodInfo, state_of_pod: Callable[[], SignatureState], only: FitKernel | None = None) -> None:
-        """Set the totals to -inf on the feasible rows where nominated Pods leave no room for this one.
-
-        ``only``: the Pod's one filter that reads other Pods, if that is known.
-        """
+    def close(self, totals_N: Floats, pod: PodInfo, state_of_pod: Callable[[], SignatureState]) -> None:
+        """Set the totals to -inf on the feasible rows where nominated Pods leave no room for this one."""
         with self._load_of_others(pod) as load:
             rows = np.flatnonzero((load.count_N > 0) & (totals_N > -np.inf))
             if not len(rows):
-                return
-            if only is not None:
-                totals_N[rows[only.codes(rows, load.rows) != 0]] = -np.inf
                 return
             state = state_of_pod()
             totals_N[list(self._tried(state, pod, self._entangled(state, pod, rows)))] = -np.inf
@@ -69,14 +63,7 @@ class Nominations:
             rows = self._entangled(state, pod, np.flatnonzero(load.count_N))
             return in_amounts.changed(self._tried(state, pod, rows[in_amounts.filter_N[rows] != OUTSIDE]))
 
-    def load(self, pod: PodInfo) -> Rows | None:
-        """What nominated Pods take from a Pod that is not nominated itself; None without any."""
-        if not self.nominator:
-            return None
-        with self._load_of_others(pod) as load:
-            return load.rows
-
-    def _entangled(self, state: SignatureState, pod: PodInfo, rows: Any) -> Any:
+    def _entangled(self, state: SignatureState, pod: PodInfo, rows: Ints) -> Ints:
         """Those of the rows that need a trial."""
         found = entangled_rows(state, pod, self.nominator)
         return rows if found is None else rows[np.isin(rows, found)]
@@ -90,14 +77,7 @@ class Nominations:
             return not state.verdict(row)[1]
         return not self._tried(state, pod, np.array([row]))
 
-    def has_room(self, pod: PodInfo, kernel: FitKernel, row: int) -> bool:
-        """Whether a Pod's amounts fit on a row beside the other nominated Pods."""
-        if not self.nominator.before(pod, self._table.names[row] or ""):
-            return not kernel.at(row)
-        with self._load_of_others(pod) as load:
-            return not kernel.codes(np.array([row]), load.rows)[0]
-
-    def _tried(self, state: SignatureState, pod: PodInfo, rows: Any) -> dict[int, tuple[int, int]]:
+    def _tried(self, state: SignatureState, pod: PodInfo, rows: Ints) -> dict[int, tuple[int, int]]:
         """Row -> (filter, code) of the rows that reject the Pod."""
         verdicts = {}
         for row in rows.tolist():
@@ -122,6 +102,8 @@ class Nominations:
 
     def _new_load(self, priority: int) -> Load:
         table = self._table
+        if self._on_change not in self.nominator.listeners:
+            self.nominator.listeners.append(self._on_change)
         used_NR, nominal_N2, count_N = map(np.zeros_like, (table.used_NR, table.nominal_used_N2, table.pod_count_N))
         load = Load(Rows(table.allocatable_NR, used_NR, nominal_N2, count_N, table.pod_count_max_N, table.alive_N), count_N)
         for name in self.nominator.nodes():

@@ -20,7 +20,7 @@ from typing import Any
 from kubesim._core.scheduler.backlog import Backlog
 from kubesim._core.scheduler.queue import Queue
 from kubesim.scheduler.config.profile import SchedulerConfig
-from kubesim.scheduler.queue.hints import HintGroups, Hints
+from kubesim.scheduler.queue.hints import Hints, hint_groups
 from kubesim.scheduler.queue.queued_pod import ACTIVE, BACKOFF, ERROR_BACKOFF, GATED, IN_FLIGHT, WAITING, Cohort
 from kubesim.scheduler.state.pod_facts import PodInfo
 
@@ -31,7 +31,7 @@ SortKey = Callable[[PodInfo, int], Any]  # (Pod, since when it waits) -> its pla
 class SchedulingQueue(Queue):
     """See the module. ``start_ns`` is the time that the 30 s checks count from."""
 
-    __slots__ = ("_screen",)
+    __slots__ = ()
 
     def __init__(
         self,
@@ -40,19 +40,13 @@ class SchedulingQueue(Queue):
         hints: Hints | Callable[[], Hints],
         start_ns: int = 0,
         sort_key: SortKey | None = None,
-        screen: Backlog | None = None,
+        backlog: Backlog | None = None,
     ) -> None:
-        super().__init__(config, gate, HintGroups(hints), start_ns, sort_key, screen)
-        self._screen = screen
+        super().__init__(config, gate, hint_groups(hints), start_ns, sort_key, backlog)
 
     def check(self) -> None:
         """Verify that every Pod is in exactly the place it says. Raises AssertionError. O(n)."""
-        active = [(key, *entry) for key, _, entries in self.active for entry in entries]
-        if self.only is not None:
-            assert not active
-            active.append((self.only_ticket, self.only))
-        entries: dict[str, list[Any]] = {ACTIVE: active, BACKOFF: self.backoff, ERROR_BACKOFF: self.error_backoff}
-        live = {place: [entry[-1] for entry in heap if entry[-1].ticket == entry[-2]] for place, heap in entries.items()}
+        live = {ACTIVE: self.active.pods(), BACKOFF: self.backoff.pods(), ERROR_BACKOFF: self.error_backoff.pods()}
         for uid, queued in self.pods.items():
             assert queued.info.uid == uid
             for place, pods in live.items():
@@ -70,10 +64,11 @@ class SchedulingQueue(Queue):
         waiting, pods = self.waiting, [queued for queued in self.pods.values() if queued.place == WAITING]
         singles = [queued for queued in pods if queued.slot < 0]
         self.hints.check(singles)
-        assert set(waiting.entries) == {*singles, *waiting.cohorts}
+        entries = [entry for entry in waiting.entries if entry is not None]
+        assert set(entries) == {*singles, *waiting.cohorts}
         assert waiting.members == {queued.slot: queued for queued in pods if queued.slot >= 0}
-        if self._screen is not None:
-            slots = [slot for cohort in (*waiting.cohorts, *requeued) for slot in self._screen.slots(cohort.sequence)]
-            assert len(slots) == len(set(slots)) == len(self._screen) and waiting.members.keys() <= set(slots)
-        times = [entry.timestamp_ns for entry in waiting.entries]
+        if waiting.backlog is not None:
+            slots = [slot for cohort in (*waiting.cohorts, *requeued) for slot in waiting.backlog.slots(cohort.sequence)]
+            assert len(slots) == len(set(slots)) == len(waiting.backlog) and waiting.members.keys() <= set(slots)
+        times = [entry.timestamp_ns for entry in entries]
         assert times == sorted(times), times

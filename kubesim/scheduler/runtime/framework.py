@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
+from kubesim._core.scheduler.assumptions import BindingHooks
 from kubesim.apiserver.requests import Request
 from kubesim.kernel.time import MINUTE
 from kubesim.scheduler.config.profile import Profile
@@ -30,6 +31,8 @@ from kubesim.scheduler.framework.missing_state import FILTER_ERRORS, SCORE_ERROR
 from kubesim.scheduler.framework.plugin_checks import PluginChecks
 from kubesim.scheduler.framework.row_answers import SharedAnswers
 from kubesim.scheduler.plugins import registry
+from kubesim.scheduler.plugins.default_binder import DefaultBinder
+from kubesim.scheduler.plugins.gpu_devices import GpuDevices
 from kubesim.scheduler.runtime.node_verdicts import SharedVerdicts
 from kubesim.scheduler.state.pod_facts import IMAGES, NODE_NAME, POD_TERMS, SPREAD, PodInfo
 
@@ -101,6 +104,7 @@ class Framework:
         self.extenders = list(extenders)
         handle.extenders.extend(found for found in extenders if found not in handle.extenders)
         self.custom = [plugin for plugin in self.plugins if type(plugin) is not built_in.get(plugin.name)]
+        self.gpu_devices = next((plugin for plugin in self.filter if type(plugin) is GpuDevices), None)  # a subclass is custom
         self._active: dict[int, ActivePlugins] = {}
 
     def features(self, pod: PodInfo) -> int:
@@ -116,7 +120,10 @@ class Framework:
 
     def plugins_for(self, pod: PodInfo) -> ActivePlugins:
         """The plugins without the built-in ones whose ``feature`` the Pod lacks."""
-        features = self.features(pod)
+        return self.plugins_with(self.features(pod))
+
+    def plugins_with(self, features: int) -> ActivePlugins:
+        """Return the plugins for the Pods with these features."""
         return self._active.get(features) or self._find_active(features)
 
     def _find_active(self, features: int) -> ActivePlugins:
@@ -202,6 +209,14 @@ class Framework:
         return plugin.filter_row(state, row)
 
     # ---- after the choice ----------------------------------------------------------------------------------------------------
+
+    def binding_hooks(self) -> BindingHooks:
+        """Return which of the steps after the choice need Python."""
+        reserves_gpus = any(type(plugin) is GpuDevices for plugin in self.reserve)
+        has_plugins = any(type(plugin) is not GpuDevices for plugin in self.plugins_with(0).after)
+        binders = {type(plugin) for plugin in self.bind} - {GpuDevices}
+        binds_itself = bool(self.post_bind or self.extenders) or binders != {DefaultBinder}
+        return BindingHooks(self, self.table.gpus if reserves_gpus else None, has_plugins, binds_itself)
 
     def run_reserve(self, pod: PodInfo, row: int) -> tuple[str, Rejection] | None:
         """Reserve with every plugin; after a rejection all are unreserved, the last first, and (plugin, rejection) is the answer."""

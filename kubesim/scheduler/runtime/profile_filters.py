@@ -12,7 +12,7 @@ from kubesim.scheduler.plugins.node_resources_fit import NodeResourcesFit
 from kubesim.scheduler.runtime.framework import Framework
 from kubesim.scheduler.state.pod_facts import PodInfo
 
-FIT, PREEMPTION = "NodeResourcesFit", "DefaultPreemption"
+FIT, PREEMPTION, GPU_DEVICES = "NodeResourcesFit", "DefaultPreemption", "GpuDevices"
 SPREAD, POD_AFFINITY = "PodTopologySpread", "InterPodAffinity"
 STATIC = ("NodeUnschedulable", "NodeName", "TaintToleration", "NodeAffinity")
 
@@ -23,6 +23,7 @@ class Filters:
     Attributes:
         fit: NodeResourcesFit, if it is enabled.
         static: built-in filters that read only the Node object.
+        gpu_devices: GpuDevices, if it is enabled.
         topology: PodTopologySpread and InterPodAffinity, by name.
         preempts: whether DefaultPreemption is enabled.
         has_custom_post_filter: a failed attempt may have effects that the screen cannot predict.
@@ -33,11 +34,12 @@ class Filters:
         built_in = {plugin.name: plugin for plugin in usable if _is_built_in(plugin)}
         self.fit = next((plugin for plugin in built_in.values() if isinstance(plugin, NodeResourcesFit)), None)
         self.static = [built_in[name] for name in STATIC if name in built_in]
+        self.gpu_devices = framework.gpu_devices
         self.verdicts = framework.verdicts
         self.topology = {name: built_in[name] for name in (SPREAD, POD_AFFINITY) if name in built_in}
         self.preempts = any(plugin.name == PREEMPTION for plugin in framework.post_filter)
         self.has_custom_post_filter = not all(map(_is_built_in, framework.post_filter))
-        self._followed = built_in.keys() & {FIT, SPREAD, POD_AFFINITY, *STATIC}
+        self._followed = built_in.keys() & {FIT, SPREAD, POD_AFFINITY, GPU_DEVICES, *STATIC}
         self._local = {plugin.name: plugin for plugin in usable if plugin.filter_scope is not Scope.CLUSTER and not plugin.may_fail}
 
     def local(self, pod: PodInfo, rejected_by: Iterable[str]) -> tuple[Plugin, ...] | None:

@@ -15,18 +15,20 @@ from typing import Any
 
 import numpy as np
 
+from kubesim._core.scheduler.gpus import GpuColumns
 from kubesim._core.scheduler.placement import Demand, Rows
 from kubesim._core.scheduler.residents import Residents
 from kubesim._core.scheduler.resources import ROWS_PER_BLOCK
 from kubesim._core.scheduler.undo import UndoLog
+from kubesim.api.gpus import GPU, devices_of, share_of
 from kubesim.api.resources import node_amounts
 from kubesim.scheduler.state.affinity_terms import NO_TERMS
-from kubesim.scheduler.state.arrays import grown
+from kubesim.scheduler.state.arrays import Ints, RowsOrAll, grown
 from kubesim.scheduler.state.change_log import ChangeLog
 from kubesim.scheduler.state.intern import Interner
 from kubesim.scheduler.state.node_columns import ClaimTable, ImageTable, LabelColumn, LabelColumns, PortTable
 from kubesim.scheduler.state.pod_facts import PodFacts, PodInfo
-from kubesim.scheduler.state.pod_index import GroupKey, PodIndex
+from kubesim.scheduler.state.pod_index import PodIndex
 from kubesim.scheduler.state.requests import CPU, EPHEMERAL_STORAGE, MEMORY, PODS, amounts_of
 from kubesim.types import Object
 
@@ -61,6 +63,7 @@ class NodeTable:
         self.unschedulable_N = np.zeros(self.capacity, np.uint8)
         self.taint_set_N = np.zeros(self.capacity, np.int32)
         self.taint_sets: Interner[tuple[Taint, ...]] = Interner([_NO_TAINTS])
+        self.row_of: dict[str, int] = {}  # by node name, also while only its Pods are left
         self.names: list[str | None] = []
         self.nodes: list[Object | None] = []
         self.labels: list[Mapping[str, str]] = []
@@ -78,8 +81,8 @@ class NodeTable:
         self.rows.column_count = len(self.columns)
         self.residents = Residents(self)
         self.undo_log = UndoLog(self.rows)
+        self.gpus = GpuColumns(self, GPU, share_of, devices_of)
         self.logs_every_update = False  # for custom plugins, which may read any field of a Node
-        self._row_of: dict[str, int] = {}
         self._free: list[int] = []
         self._last_size: tuple[Any, Any, int] = (None, (), 0)  # an ``allocatable``, its row and its Pod limit: a pool's nodes share them
         self._label_columns = LabelColumns()
@@ -95,7 +98,7 @@ class NodeTable:
 
     def find(self, name: str) -> int:
         """The row of a node that exists, or -1."""
-        row = self._row_of.get(name, -1)
+        row = self.row_of.get(name, -1)
         return row if row >= 0 and self.nodes[row] is not None else -1
 
     def node_rows(self) -> Iterator[int]:
@@ -130,6 +133,14 @@ class NodeTable:
         if len(self._index) != self.row_count:
             self._index = np.arange(self.row_count, dtype=np.int64)
         return self._index
+
+    def gpu_free(self, rows: RowsOrAll = None) -> Ints:
+        """Return the free thousandths of each GPU of these K rows: (K, G), with 0 where a node has fewer than G GPUs."""
+        return self.take(self.gpus.free(), rows)
+
+    def gpu_largest(self, rows: RowsOrAll = None) -> Ints:
+        """Return the largest request that fits on each row, in thousandths: all unused GPUs, or else the largest remainder of one."""
+        return self.take(self.gpus.largest(), rows).astype(np.int64)
 
     def label_column(self, key: str) -> LabelColumn:
         """The values of a label key as numbers; O(N) the first time a key is asked for."""
@@ -266,7 +277,7 @@ class NodeTable:
 
     def add_pod(self, info: PodInfo, node_name: str) -> int:
         """Put a Pod on a node; the row. O(its resources and ports)."""
-        row = self._row_of.get(node_name, -1)
+        row = self.row_of.get(node_name, -1)
         if row < 0:
             row = self._row(node_name)
         facts = info.facts
@@ -280,19 +291,6 @@ class NodeTable:
         if facts.claims:
             self.claims.add(info.namespace, facts.claims)
         return row
-
-    def enter_pods(self, infos: list[PodInfo], rows: list[int], key: GroupKey) -> None:
-        """Pods of one group and template came to rows, whose amounts and counts include them already (``Placer.place``). O(Pods)."""
-        facts = infos[0].facts
-        pods = self.pods
-        for info, row in zip(infos, rows):
-            pods[row][info.uid] = info
-            info.row = row
-            info.counted_as = key
-        self.priorities[facts.priority] = self.priorities.get(facts.priority, 0) + len(rows)
-        if facts.volume_count:
-            np.add.at(self.volume_count_N, rows, facts.volume_count)
-        self.pod_log.extend(rows)
 
     def regroup(self, info: PodInfo) -> None:
         """Count a Pod by the labels and the deletion timestamp that it has now."""
@@ -369,13 +367,13 @@ class NodeTable:
             self._free.remove(row)
             heapq.heapify(self._free)
             self.names[row] = name
-            self._row_of[name] = row
+            self.row_of[name] = row
 
     # ---- rows ----------------------------------------------------------------------------------------------------------------
 
     def _row(self, name: str) -> int:
         """The row of a name, the lowest free one if it has none."""
-        row = self._row_of.get(name, -1)
+        row = self.row_of.get(name, -1)
         if row >= 0:
             return row
         if self._free:
@@ -390,14 +388,14 @@ class NodeTable:
             self.nodes.append(None)
             self.labels.append(NO_LABELS)
             self.pods.append({})
-        self._row_of[name] = row
+        self.row_of[name] = row
         return row
 
     def _release(self, row: int) -> None:
         """Free a row that has neither node nor Pods."""
         name = self.names[row]
         if name is not None and self.nodes[row] is None and not self.pods[row]:
-            del self._row_of[name]
+            del self.row_of[name]
             self.names[row] = None
             heapq.heappush(self._free, row)
 
@@ -433,7 +431,7 @@ class NodeTable:
             plain = plain_row(self.nodes[row], list(self.pods[row].values()))
             assert plain == self._row_as_plain(row), (self.names[row], plain, self._row_as_plain(row))
             for info in self.pods[row].values():
-                assert info.row == row and self._row_of[self.names[row] or ""] == row, info
+                assert info.row == row and self.row_of[self.names[row] or ""] == row, info
                 for port in info.facts.host_ports:
                     ports.setdefault(row, {})[port] = ports.get(row, {}).get(port, 0) + 1
         assert ports == self.ports.plain(self.row_count), ports

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from functools import lru_cache
 from typing import Any, NamedTuple
 
-from kubesim._core.scheduler.counts import Carrier, Counter, Counts, PodGroup
+from kubesim._core.scheduler.counts import Carrier, Counter, PodGroup
 from kubesim.api.selector_index import SelectorIndex
 from kubesim.api.selectors import Requirement, selector_of
 
@@ -100,12 +100,7 @@ class PodIndex:
         for term in terms:
             self.carrier(term).add(row, sign)
         if not group.size:
-            self.drop_if_empty(key)
-
-    def counted_by(self, key: GroupKey, terms: tuple[AffinityTerm, ...]) -> list[Counts]:
-        """Everything that counts a Pod of this group with these terms. The caller adds Pods to all, then calls ``drop_if_empty``."""
-        group = self.groups.get(key) or self._new_group(key)
-        return [group, *group.counters, *map(self.carrier, terms)]
+            self._drop_group(key)
 
     def _new_group(self, key: GroupKey) -> PodGroup:
         group = self.groups[key] = PodGroup()
@@ -118,15 +113,13 @@ class PodIndex:
                     self._groups_by_label[label].setdefault(value, {})[key] = group
         return group
 
-    def drop_if_empty(self, key: GroupKey) -> None:
-        """Forget a group without Pods."""
-        if not self.groups[key].size:
-            del self.groups[key]
-            for label, value in key[1]:
-                if (by_value := self._groups_by_label.get(label)) is not None:
-                    del by_value[value][key]
-                    if not by_value[value]:
-                        del by_value[value]
+    def _drop_group(self, key: GroupKey) -> None:
+        del self.groups[key]
+        for label, value in key[1]:
+            if (by_value := self._groups_by_label.get(label)) is not None:
+                del by_value[value][key]
+                if not by_value[value]:
+                    del by_value[value]
 
     def _groups_with(self, label: str, value: str) -> Mapping[GroupKey, PodGroup]:
         by_value = self._groups_by_label.get(label)

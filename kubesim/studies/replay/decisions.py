@@ -9,8 +9,10 @@ from typing import Any
 
 import numpy as np
 
+from kubesim.api.gpus import share_of
 from kubesim.errors import PluginError
 from kubesim.kernel.time import SECOND
+from kubesim.scheduler.state.arrays import Ints
 from kubesim.studies.replay.player import Player
 from kubesim.types import Object
 
@@ -68,6 +70,17 @@ class Decision:
     def pod_count(self) -> Any:
         """The number of Pods on each node; int64 (N,)."""
         return _read_only(self._table.pod_count_N[: self._table.row_count])
+
+    @property
+    def gpu_free(self) -> Ints:
+        """The free thousandths of each GPU of each node; int64 (N, G), with 0 where a node has fewer than G GPUs."""
+        return _read_only(self._table.gpu_free())
+
+    @property
+    def gpu_share(self) -> int:
+        """The thousandths of one GPU that the Pod requests; 0 if it requests whole GPUs or none."""
+        trace = self._player.trace
+        return share_of(trace.templates[trace.template_J[trace.job_P[self.index]]].labels)
 
     def _column(self, resource: str) -> int:
         column = self._table.columns.find(resource)

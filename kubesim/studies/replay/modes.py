@@ -4,9 +4,9 @@ from collections.abc import Iterator
 
 from kubesim.cluster.config import ClusterConfig
 from kubesim.scheduler import Plugin
+from kubesim.scheduler.plugins.gpu_devices import GpuDevices
 from kubesim.scheduler.state.pod_facts import DEFAULT_SCHEDULER_NAME
 from kubesim.studies.replay.direct.player import LATENCIES_NS
-from kubesim.studies.replay.gpu_devices import GpuDevices
 from kubesim.studies.variant import InstantModel
 from kubesim.types import Object
 from kubesim.workload.nodes import not_ready_warnings

@@ -120,9 +120,7 @@ class Player(Feed):
 
     def feasible(self) -> Any:
         """Return whether each row of the node table can take the Pod of ``next_decision``: a bool array."""
-        info, scheduler = self._held(), self.scheduler
-        if scheduler.shortcut is not None and (feasible_N := scheduler.shortcut.feasible(scheduler.held)) is not None:
-            return feasible_N
+        info = self._held()
         try:
             return self.engine.placers[info.facts.scheduler_name].feasible(info)
         except CycleError:

@@ -1,15 +1,15 @@
 """The Pods of a trace as objects: with the deadline and the group that a player adds, and as a scheduler sees them."""
 
-from collections.abc import Mapping
 from functools import cached_property
 from typing import Any
 
 import numpy as np
 
+from kubesim.api.gpus import devices_annotation
 from kubesim.api.meta import with_annotations
 from kubesim.api.resources import CPU, MEMORY
 from kubesim.kernel.time import SECOND, format_duration, format_time
-from kubesim.scheduler.state.pod_facts import DEFAULT_SCHEDULER_NAME
+from kubesim.scheduler.state.pod_facts import DEFAULT_SCHEDULER_NAME, PodInfo
 from kubesim.scheduler.state.requests import PodRequests
 from kubesim.types import Object
 from kubesim.workload.traces.trace import NEVER, RUN_FOR, Trace
@@ -101,15 +101,22 @@ class TracePods:
 
     # What ``PodInfo`` and ``PodFacts`` ask for when a plugin reads it.
 
-    def shown(self, pod: int, uid: str, node_name: str = "", annotations: Mapping[str, str] | None = None, started: int = -1) -> Object:
-        """Return a Pod as the scheduler sees it. ``started`` is in seconds since 1970, -1 before."""
+    def shown(self, pod: int, uid: str) -> Object:
+        """Return a new Pod as the scheduler sees it."""
         obj = self.submitted(pod)
         arrival = format_time(self._origin_ns + int(self._trace.arrival_ns_P[pod]))
         metadata = {**obj["metadata"], "uid": uid, "creationTimestamp": arrival}
-        if annotations:
-            metadata["annotations"] = {**metadata.get("annotations", {}), **annotations}
-        spec = {**SPEC_DEFAULTS, **obj["spec"], **({"nodeName": node_name} if node_name else {})}
-        return {**obj, "metadata": metadata, "spec": spec, "status": status_of(started)}
+        return {**obj, "metadata": metadata, "spec": {**SPEC_DEFAULTS, **obj["spec"]}, "status": status_of(-1)}
+
+    def object_of(self, info: PodInfo) -> Object:
+        """Return the object of a record that has none, with its node, GPUs, nomination and start."""
+        obj = self.shown(info.index, info.uid)
+        obj["status"] = status_of(info.started)
+        if info.nominated_node:
+            obj["status"]["nominatedNodeName"] = info.nominated_node
+        if info.node_name:
+            obj["spec"]["nodeName"] = info.node_name
+        return with_annotations(obj, devices_annotation(info.gpus[0])) if info.gpus else obj
 
     def name(self, pod: int) -> str:
         """Return the name of a Pod."""

@@ -46,7 +46,8 @@ class DirectPlayer(DirectPods, Player):
         DirectPods.__init__(self, kernel, trace, self.pods.duration_ns_P, self.pods.deadline_ns_P, self.pods.endless, self._latency_ns)
         self._nodes: dict[str, list[NodeState]] = {name: [] for name in sorted(map(name_of, config.nodes))}  # as a cluster lists them
         self.node_numbers = {name: number for number, name in enumerate(self._nodes)}
-        is_read = bool(config.scheduler_plugins) or any("beta.kubernetes.io" in repr(template.spec) for template in trace.templates)
+        selects_beta = any("beta.kubernetes.io" in repr(template.spec) for template in trace.templates)
+        is_read = self._scheduler.has_custom_plugins or selects_beta
         for node in config.nodes:
             self.engine.add_node(self._store_node(node, is_read))
         self._scheduler.begin()

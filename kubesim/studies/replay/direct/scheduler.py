@@ -1,26 +1,25 @@
 """The scheduler of a direct replay: the cluster's loop, fed by ``DirectPods`` in place of informers and writing to it."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import replace
 from functools import lru_cache
 from typing import Any
 
-from kubesim._core.replay.attempts import Attempt, DirectPods
-from kubesim._core.replay.cycle import DirectCycle
+from kubesim._core.replay.attempts import DirectPods
 from kubesim._core.replay.infos import Infos
+from kubesim._core.replay.publisher import DirectPublisher
 from kubesim._core.replay.watcher import Watcher
 from kubesim.api.errors import ApiError, not_found
-from kubesim.api.gpus import devices_of, share_of
+from kubesim.api.gpus import devices_annotation
 from kubesim.apiserver.requests import Request, create
 from kubesim.cluster.config import ClusterConfig
 from kubesim.kernel.loop import Kernel
-from kubesim.results.attempts import State, cause
+from kubesim.results.attempts import cause
 from kubesim.scheduler import SchedulerConfig
 from kubesim.scheduler.framework.contract import ASSIGNED_POD_ADD, ASSIGNED_POD_DELETE, POD_ADD
-from kubesim.scheduler.loop.scheduling_loop import REASON_UNSCHEDULABLE, SchedulingLoop
+from kubesim.scheduler.loop.scheduling_loop import SchedulingLoop
 from kubesim.scheduler.plugins.gang_scheduling import GangScheduling
-from kubesim.scheduler.queue.queued_pod import QueuedPod
-from kubesim.scheduler.state.pod_facts import DEFAULT_SCHEDULER_NAME, PodInfo
+from kubesim.scheduler.state.pod_facts import PodInfo
 from kubesim.studies.replay.trace_pods import TracePods, prerequisites, status_of
 from kubesim.types import Object
 from kubesim.workload.traces.reading import Trace
@@ -33,11 +32,14 @@ class DirectScheduler(SchedulingLoop):
 
     def __init__(self, kernel: Kernel, config: ClusterConfig, store: DirectPods, trace: Trace, pods: TracePods) -> None:
         assert config.scheduler is not None
-        super().__init__(kernel, self, _without_gang_plugin(config.scheduler), plugins=config.scheduler_plugins)
-        self._store, self._trace, self._pods = store, trace, pods
-        shows_objects = bool(config.scheduler_plugins) or trace.objects is not None
         self.wait_reasons: dict[str, int] = {"": 0}
-        self._wait_reason = lru_cache(MESSAGES_CACHED)(lambda text: self.wait_reasons.setdefault(cause(text), len(self.wait_reasons)))
+        publisher = DirectPublisher(store, lru_cache(MESSAGES_CACHED)(self._wait_reason))
+        scheduler = _without_gang_plugin(config.scheduler)
+        super().__init__(kernel, self, publisher, scheduler, plugins=config.scheduler_plugins, has_whole_gangs=True)
+        publisher.gpus = self.engine.table.gpus
+        self._store, self._trace, self._pods = store, trace, pods
+        self.has_custom_plugins = any(framework.custom for framework in self.engine.frameworks.values())
+        shows_objects = self.has_custom_plugins or trace.objects is not None
         self._specs = [] if trace.objects is None else _admitted_specs(trace)
         extended = sorted(range(2, len(trace.resources)), key=trace.resources.__getitem__)
         columns = [(index, self.engine.table.column(trace.resources[index])) for index in (0, 1, *extended)]
@@ -45,10 +47,11 @@ class DirectScheduler(SchedulingLoop):
         self.watcher = Watcher(self, infos, (POD_ADD, ASSIGNED_POD_ADD, ASSIGNED_POD_DELETE), shows_objects)
         if not any("preEnqueue" in plugin.extends for plugin in config.scheduler_plugins):
             self.queue.gate = None  # no Pod has scheduling gates
-        if not shows_objects and not self.config.cycle_ns:
-            self.shortcut = DirectCycle(store, self.queue, self.engine, self.engine.placers[DEFAULT_SCHEDULER_NAME], self._wait_reason)
         for name in dict.fromkeys(template.namespace for template in trace.templates) if self._specs else ():  # for namespaceSelector
             self.engine.set_object("namespaces", {"metadata": {"name": name, "labels": {"kubernetes.io/metadata.name": name}}})
+
+    def _wait_reason(self, message: str) -> int:
+        return self.wait_reasons.setdefault(cause(message), len(self.wait_reasons))
 
     # ---- what the watcher leaves to this class -------------------------------------------------------------------------------
 
@@ -56,27 +59,18 @@ class DirectScheduler(SchedulingLoop):
         """Return the record of a new Pod that was given as an object."""
         return self.engine.memo.info({**self._pods.shown(pod, uid), "spec": self._specs[pod]})
 
-    def updated(self, attempt: Attempt, nominated: str) -> None:
-        """The status of a pending Pod changed."""
-        info = attempt.info
-        if nominated != info.nominated_node and self.queue.get(info.uid) is not None:
-            info = attempt.info = PodInfo({**info.obj, "status": {"phase": "Pending", "nominatedNodeName": nominated}}, info.facts)
-            self.adopt_nomination(info)
-            self.queue.update(info, [], None, self.kernel.now_ns)
-        elif nominated:
-            self.adopt_nomination(info)
-
-    def show_bound(self, info: PodInfo, annotations: Mapping[str, str] | None) -> None:
-        """Put a Pod's node, and the annotations of its binding, into its object."""
+    def show_bound(self, info: PodInfo) -> None:
+        """Put a Pod's node and its GPUs into its object."""
         obj = info.obj
-        metadata = {**obj["metadata"], "annotations": {**obj["metadata"].get("annotations", {}), **(annotations or {})}}
+        gpus = devices_annotation(info.gpus[0]) if info.gpus else {}
+        metadata = {**obj["metadata"], "annotations": {**obj["metadata"].get("annotations", {}), **gpus}}
         info.obj = {**obj, "metadata": metadata, "spec": {**obj["spec"], "nodeName": info.node_name}}
 
     def show_started(self, info: PodInfo) -> None:
         """Put a Pod's start into its object."""
         info.obj = {**info.obj, "status": status_of(info.started)}
 
-    # ---- what the loop publishes ---------------------------------------------------------------------------------------------
+    # ---- the requests of binding cycles --------------------------------------------------------------------------------------
 
     def send(self, request: Request, done: Callable[[Any], Any] | None = None) -> None:
         """Carry out a request of a binding cycle: the binding, or the nomination of a Pod that waits at Permit."""
@@ -87,29 +81,7 @@ class DirectScheduler(SchedulingLoop):
             return
         info = self.engine.cache.get(metadata["uid"])
         assert info is not None and done is not None
-        if not self._store.bind(info, info.node_name, metadata.get("annotations")):
-            done(not_found("pods", request.name))
-            return
-        if "annotations" in metadata and share_of(info.labels):
-            self._store.set_shared_gpu(info.uid, next(iter(devices_of(request.obj)), -1))
-        done({})
-
-    def _missing_count(self, info: PodInfo) -> int:
-        return len(self.engine.gangs.of(info).members)  # they are created, bound and ended together
-
-    def _report_failure(self, queued: QueuedPod, message: str, reason: str, nominated: str | None) -> None:
-        if self.queue.get(queued.info.uid) is queued:
-            attempt = self._store.attempt(queued.info.uid)
-            failure = None if attempt.seen_failure == (reason, message) else (reason, message)
-            state = State.UNSCHEDULABLE if reason == REASON_UNSCHEDULABLE else State.SCHEDULER_ERROR
-            nominated = None if nominated == queued.info.nominated_node else nominated
-            self._store.write_status(attempt, failure, nominated, state, self._wait_reason(message))
-
-    def _clear_nomination(self, info: PodInfo) -> None:
-        self._store.write_status(self._store.attempt(info.uid), None, "")
-
-    def _evict(self, preemptor: PodInfo, victim: PodInfo, node_name: str) -> None:
-        self._store.end_attempt(victim.uid, State.PREEMPTED)
+        done({} if self.publisher.bind_at_once(info) else not_found("pods", request.name))
 
 
 def _without_gang_plugin(config: SchedulerConfig) -> SchedulerConfig:

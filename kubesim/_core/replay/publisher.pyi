@@ -1,0 +1,9 @@
+from collections.abc import Callable
+
+from kubesim._core.replay.attempts import DirectPods
+from kubesim._core.scheduler.gpus import GpuColumns
+from kubesim._core.scheduler.outcomes import Publisher
+
+class DirectPublisher(Publisher):
+    gpus: GpuColumns
+    def __init__(self, store: DirectPods, wait_reason: Callable[[str], int]) -> None: ...

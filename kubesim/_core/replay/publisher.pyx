@@ -1,0 +1,60 @@
+"""Write the scheduler's outcomes into the log of a direct replay; ``ApiPublisher`` sends them as requests in a cluster."""
+
+cimport cython
+
+from kubesim._core.replay.attempts cimport Attempt, DirectPods
+from kubesim._core.replay.feed cimport NEVER, PREEMPTED, SCHEDULER_ERROR, UNSCHEDULABLE
+from kubesim._core.scheduler.failure cimport Failure
+from kubesim._core.scheduler.gpus cimport GpuColumns
+from kubesim._core.scheduler.outcomes cimport Publisher
+from kubesim._core.scheduler.pods cimport PodInfo
+
+
+@cython.final
+cdef class DirectPublisher(Publisher):
+    """``wait_reason`` returns the number of the cause that a failure's message gives."""
+
+    cdef DirectPods store
+    cdef public GpuColumns gpus  # of the scheduler's node table
+    cdef object wait_reason
+    cdef dict wait_reasons       # by ``Failure.reasons``
+
+    def __init__(self, DirectPods store not None, wait_reason):
+        self.store, self.wait_reason, self.wait_reasons = store, wait_reason, {}
+
+    cpdef bint bind_at_once(self, PodInfo info) except -1:
+        """Bind an assumed Pod; false if it was deleted meanwhile."""
+        cdef bint has_share = info.gpus is not None and self.gpus.share(info) and info.gpus[0]
+        return self.store.bind(info, info.gpus[0][0] if has_share else NEVER)
+
+    cpdef bound(self, PodInfo info, node_name):
+        """The log has the binding already."""
+
+    cpdef failed(self, PodInfo info, Failure failure, bint is_queued):
+        """Write what differs from the status that the scheduler has seen."""
+        if not is_queued:
+            return
+        cdef Attempt attempt = self.store.attempt(info.uid)
+        condition = (failure.is_error, failure.message)
+        nominated = None if failure.nominated == (info.nominated_name() or "") else failure.nominated
+        if condition == attempt.seen_failure:
+            self.store.write_status(attempt, None, nominated)
+        else:
+            state = SCHEDULER_ERROR if failure.is_error else UNSCHEDULABLE
+            self.store.write_status(attempt, condition, nominated, state, self.number_of(failure))
+
+    cdef Py_ssize_t number_of(self, Failure failure) except -1:
+        if failure.reasons is None:
+            return self.wait_reason(failure.message)
+        number = self.wait_reasons.get(failure.reasons)
+        if number is None:
+            number = self.wait_reasons[failure.reasons] = self.wait_reason(failure.message)
+        return number
+
+    cpdef clear_nomination(self, PodInfo info):
+        """Remove the nominated node from a Pod's status."""
+        self.store.write_status(self.store.attempt(info.uid), None, "")
+
+    cpdef evict(self, PodInfo preemptor, PodInfo victim, node_name):
+        """End a victim, unless it has ended already."""
+        self.store.end(self.store.attempt(victim.uid), PREEMPTED)

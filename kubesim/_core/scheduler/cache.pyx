@@ -1,0 +1,129 @@
+"""The Pods that have a node: those that the watch has confirmed, and those assumed while their binding is under way.
+
+``assume`` comes before the binding, ``forget`` if that fails, and ``add`` or ``confirm`` when the watch shows the Pod on a node.
+Assumptions do not expire, as in upstream since 1.23. Upstream: pkg/scheduler/backend/cache (interface.go, cache.go).
+"""
+
+cimport cython
+
+from kubesim._core.scheduler.pods cimport PodInfo
+
+cdef dict NO_STATUS = {}
+
+
+@cython.final
+cdef class Cache:
+    """Bound and assumed Pods by uid, over a node table. Every operation is O(the Pod's resources and ports)."""
+
+    def __init__(self, table):
+        self.table, self.row_of, self.residents = table, table.row_of, table.residents
+        self.pods, self.assumed = {}, {}
+
+    def __len__(self):
+        return len(self.pods)
+
+    def get(self, uid):
+        """Return an assumed or confirmed Pod, or None."""
+        return self.pods.get(uid)
+
+    def latest(self, count):
+        """Return one Pod of each of the last ``count`` templates."""
+        return list({info.facts: info for info in reversed(self.pods.values())}.values())[:count]
+
+    def is_assumed(self, uid):
+        """Return whether the Pod's binding is still under way."""
+        return uid in self.assumed
+
+    cpdef int assume(self, PodInfo info, node_name) except -1:
+        """Count a Pod on a node before it is bound. Raises AssertionError if the cache has it already."""
+        if info.uid in self.pods:
+            raise AssertionError(f"pod {info.key} ({info.uid}) is in the cache already, it cannot be assumed")
+        info.node_name = node_name
+        self.assumed[info.uid] = None
+        return self.enter(info)
+
+    cpdef int forget(self, PodInfo info) except -1:
+        """Undo an assumption, unless the watch has confirmed or removed the Pod meanwhile."""
+        if info.uid in self.assumed:
+            self.remove(info.uid).node_name = ""
+        return 0
+
+    def add(self, PodInfo info not None):
+        """The watch shows a Pod on its node: confirm it, move it, or add it. Raises AssertionError if it was added before."""
+        cdef PodInfo known = self.pods.get(info.uid)
+        if known is None:
+            self.enter(info)
+            return
+        if info.uid not in self.assumed:
+            raise AssertionError(f"pod {info.key} ({info.uid}) was added twice")
+        del self.assumed[info.uid]
+        self.replace(known, info)
+
+    def confirm(self, obj):
+        """Confirm an assumption if the watch shows the Pod with the assumed spec and node; return whether it does."""
+        uid = obj["metadata"]["uid"]
+        if uid not in self.assumed:
+            return False
+        cdef PodInfo known = self.pods[uid]
+        if obj["spec"] != {**known.obj["spec"], "nodeName": known.node_name}:
+            return False
+        del self.assumed[uid]
+        self.show(known, obj)
+        return True
+
+    def update(self, PodInfo info not None):
+        """The watch shows a new state of a confirmed Pod. Raises AssertionError if it was never added."""
+        cdef PodInfo known = self.pods.get(info.uid)
+        if known is None or info.uid in self.assumed:
+            raise AssertionError(f"pod {info.key} ({info.uid}) was updated before it was added")
+        self.replace(known, info)
+
+    cpdef PodInfo remove(self, uid):
+        """Remove a confirmed or assumed Pod, and return it; None if it is unknown."""
+        cdef PodInfo known = self.pods.pop(uid, None)
+        if known is not None:
+            if self.assumed:
+                self.assumed.pop(uid, None)
+            self.leave(known)
+        return known
+
+    cdef int enter(self, PodInfo info) except -1:
+        self.pods[info.uid] = info
+        row = self.row_of.get(info.node_name)
+        if row is None or info.facts.demand is None or has_ports_or_volumes(info):
+            self.table.add_pod(info, info.node_name)
+            return 0
+        return self.residents.enter(info, row)
+
+    cdef int leave(self, PodInfo info) except -1:
+        if info.row < 0 or has_ports_or_volumes(info) or not self.residents.rows.alive_N[info.row]:  # the last Pod frees a dead row
+            self.table.remove_pod(info)
+            return 0
+        return self.residents.leave(info)
+
+    cdef int show(self, PodInfo known, obj) except -1:
+        """Replace a Pod's object. The table counts the Pod again if a selector can see the difference."""
+        old, known._obj = known.obj, obj
+        before, after = old["metadata"], obj["metadata"]
+        if (old.get("status") or NO_STATUS).get("startTime") != (obj.get("status") or NO_STATUS).get("startTime"):
+            self.table.start_log.append(known.row)
+        if before.get("labels") is not after.get("labels") or before.get("deletionTimestamp") is not after.get("deletionTimestamp"):
+            self.table.regroup(known)
+        return 0
+
+    cdef int replace(self, PodInfo known, PodInfo new) except -1:
+        """Replace a Pod's state. Its amounts are counted again only if its node or its facts differ."""
+        if known.facts is new.facts and known.node_name == new.node_name:
+            return self.show(known, new.obj)
+        self.leave(known)
+        return self.enter(new)
+
+    def check(self):
+        """Verify that the table holds exactly the known Pods, each on its node. Raises AssertionError."""
+        on_nodes = {uid: name for name, pods in zip(self.table.names, self.table.pods) for uid in pods}
+        if on_nodes != {uid: info.node_name for uid, info in self.pods.items()} or not self.assumed.keys() <= self.pods.keys():
+            raise AssertionError("the cache and the node table hold different Pods")
+
+
+cdef inline bint has_ports_or_volumes(PodInfo info) except -1:
+    return info.facts.volume_count or bool(info.facts.host_ports)

@@ -1,0 +1,34 @@
+cimport cython
+from libc.stdint cimport int32_t, int64_t
+
+from kubesim._core.scheduler.placement cimport Rows
+
+
+@cython.final
+cdef class ChangeLog:
+    cdef list entries
+    cdef readonly int64_t start, end  # the position of the first entry, and the one after the last
+    cdef int64_t read_end             # a ``RowChanges`` has read the entries before this position
+
+    cpdef int append(self, row) except -1
+
+
+@cython.final
+cdef class RowChanges:
+    cdef Rows rows
+    cdef list names                    # of the table; its length is the number of rows in use
+    cdef list logs, positions          # each followed log, and how far it was read
+    cdef bint follows_amounts
+    cdef int64_t amounts_position      # how far the changes of ``rows`` were read
+    cdef readonly int64_t clock
+    cdef readonly object changed_at_N
+    cdef int64_t[::1] changed_at       # a view of ``changed_at_N``
+    # The rows that ever changed form a linked list, the latest change first. -1 ends it.
+    cdef Py_ssize_t newest
+    cdef int32_t[::1] older_N, newer_N
+
+    cpdef int follow(self) except -1
+    cdef int follow_amounts(self) except -1
+    cdef int tick(self) except -1
+    cdef int mark_all(self) except -1
+    cdef void stamp(self, Py_ssize_t row) noexcept

@@ -1,0 +1,147 @@
+"""Which rows of the node table changed, so that a cache recomputes only those. The reference is in tests/scheduler/test_backlog_search.py."""
+
+cimport cython
+from libc.stdint cimport int64_t
+
+from kubesim._core.scheduler.placement cimport RING_SIZE
+
+import numpy as np
+
+cdef enum:
+    ENTRIES_MAX = 1 << 16
+
+LOG_ENTRIES_MAX = ENTRIES_MAX
+
+
+@cython.final
+cdef class ChangeLog:
+    """Row numbers in the order of their changes. A reader keeps its position; if that is before ``start``, any row may have changed."""
+
+    def __cinit__(self):
+        self.entries = []
+
+    cpdef int append(self, row) except -1:
+        """Add a row. A full log drops all its entries."""
+        self.entries.append(row)
+        self.end += 1
+        if len(self.entries) > ENTRIES_MAX:
+            self.start, self.entries = self.end, []
+        return 0
+
+    def extend(self, rows):
+        """Add rows."""
+        for row in rows:
+            self.append(row)
+
+    def rewind(self, int64_t end):
+        """Drop the entries from a position on, after their changes were undone. They stay if a ``RowChanges`` has read one."""
+        if end >= max(self.start, self.read_end):
+            del self.entries[end - self.start :]
+            self.end = end
+
+    def since(self, int64_t position):
+        """Return the entries from a position on, or None if some were dropped. O(these entries)."""
+        return None if position < self.start else self.entries[position - self.start :]
+
+
+@cython.final
+cdef class RowChanges:
+    """A logical clock, and its value at the last change of each row.
+
+    Args:
+        table: The node table.
+        logs: The logs whose rows count as changed.
+        follows_amounts: Also follow each change of a node or its amounts, including those that a trial makes and undoes.
+    """
+
+    def __init__(self, table, logs, bint follows_amounts=False):
+        self.rows, self.names = table.rows, table.names
+        self.logs = [<ChangeLog?> log for log in logs]
+        self.positions = [-1] * len(self.logs)
+        self.follows_amounts, self.amounts_position = follows_amounts, -RING_SIZE - 1
+        self.changed_at = self.changed_at_N = np.zeros(0, np.int64)
+        self.older_N = self.newer_N = np.zeros(0, np.int32)
+        self.newest = -1
+
+    cpdef int follow(self) except -1:
+        """Read the logs. O(changes since the last call)."""
+        cdef ChangeLog log
+        cdef Py_ssize_t number, index
+        cdef int64_t position
+        if self.follows_amounts and self.amounts_position != self.rows.position:
+            self.follow_amounts()
+        for number in range(len(self.logs)):
+            log, position = <ChangeLog> self.logs[number], self.positions[number]
+            if position == log.end:
+                continue
+            self.positions[number] = log.read_end = log.end
+            if position < log.start:
+                self.mark_all()
+                continue
+            self.tick()
+            for index in range(position - log.start, len(log.entries)):
+                self.stamp(log.entries[index])
+        if self.changed_at.shape[0] != self.rows.count_N.shape[0]:
+            self.tick()
+        return 0
+
+    cdef int follow_amounts(self) except -1:
+        cdef int64_t index
+        if self.rows.position - self.amounts_position > RING_SIZE:
+            self.mark_all()
+        else:
+            self.tick()
+            for index in range(self.amounts_position, self.rows.position):
+                self.stamp(self.rows.ring[index % RING_SIZE])
+        self.amounts_position = self.rows.position
+        return 0
+
+    cdef int tick(self) except -1:
+        """Advance the clock, and grow with the table."""
+        cdef Py_ssize_t missing = self.rows.count_N.shape[0] - self.changed_at.shape[0]
+        if missing > 0:
+            self.changed_at = self.changed_at_N = np.concatenate((self.changed_at_N, np.zeros(missing, np.int64)))
+            self.older_N = np.concatenate((self.older_N, np.zeros(missing, np.int32)))
+            self.newer_N = np.concatenate((self.newer_N, np.zeros(missing, np.int32)))
+        self.clock += 1
+        return 0
+
+    cdef int mark_all(self) except -1:
+        cdef Py_ssize_t row
+        self.tick()
+        for row in range(len(self.names) - 1, -1, -1):
+            self.stamp(row)
+        return 0
+
+    cdef void stamp(self, Py_ssize_t row) noexcept:
+        """Record a change at the present clock, and move the row to the front of the list."""
+        cdef bint is_listed = self.changed_at[row] != 0
+        self.changed_at[row] = self.clock
+        if row == self.newest:
+            return
+        if is_listed:
+            self.older_N[self.newer_N[row]] = self.older_N[row]
+            if self.older_N[row] >= 0:
+                self.newer_N[self.older_N[row]] = self.newer_N[row]
+        self.older_N[row] = self.newest
+        if self.newest >= 0:
+            self.newer_N[self.newest] = row
+        self.newest = row
+
+    def mark(self, rows):
+        """Record a change of these rows. Raises IndexError for one that the table lacks."""
+        cdef Py_ssize_t row
+        self.tick()
+        for row in rows:
+            if not 0 <= row < self.changed_at.shape[0]:
+                raise IndexError(f"row {row} of {self.changed_at.shape[0]}")
+            self.stamp(row)
+
+    def since(self, int64_t clock):
+        """Return the rows that changed after a value of the clock, the latest first. O(these rows)."""
+        cdef Py_ssize_t row = self.newest
+        cdef list found = []
+        while row >= 0 and self.changed_at[row] > clock:
+            found.append(row)
+            row = self.older_N[row]
+        return found

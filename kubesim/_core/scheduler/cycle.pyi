@@ -1,0 +1,27 @@
+import numpy as np
+from numpy.typing import NDArray
+
+from kubesim._core.kernel.random import Stream
+from kubesim._core.scheduler.failure import Failure
+from kubesim._core.scheduler.pods import PodInfo
+from kubesim._core.scheduler.room import Rooms
+from kubesim._core.scheduler.scan import Scan, Step
+from kubesim.scheduler.placement.cycle_source import CycleSource
+from kubesim.scheduler.plugins.default_preemption import DefaultPreemption
+from kubesim.scheduler.state.objects import Objects
+
+class FixedPlan:
+    def __init__(self, scan: Scan, filters: tuple[Step, ...], later: tuple[Step, ...], samples: bool) -> None: ...
+
+class PostFilter:
+    def __init__(
+        self, before: tuple[str, ...], after: tuple[str, ...], preemption: DefaultPreemption | None, stream: Stream | None
+    ) -> None: ...
+
+class CompiledCycle:
+    def __init__(self, source: CycleSource, rooms: Rooms, objects: Objects, filters_gpus: bool) -> None: ...
+    def choose(self, info: PodInfo) -> int: ...
+    def fits(self, info: PodInfo, row: int) -> int: ...
+    def filter_step(self, info: PodInfo) -> Step | None: ...
+    def feasible(self, info: PodInfo) -> NDArray[np.bool_] | None: ...
+    def reject(self, info: PodInfo) -> Failure | None: ...

@@ -1,0 +1,3 @@
+from kubesim._core.scheduler.scan import Step
+
+class NodeFits(Step): ...

@@ -1,0 +1,4 @@
+from kubesim._core.scheduler.waiting import QueuedPod
+
+class PodHeap:
+    def pods(self) -> list[QueuedPod]: ...

@@ -1,0 +1,107 @@
+"""The binary heap behind the active and back-off queues. The reference is in tests/property/test_scheduler_queue.py."""
+
+cimport cython
+from cpython.mem cimport PyMem_Free, PyMem_Realloc
+from cpython.object cimport PyObject
+from cpython.ref cimport Py_XDECREF, Py_XINCREF
+from libc.stdint cimport int64_t
+
+from kubesim._core.scheduler.waiting cimport Ordering, QueuedPod
+
+cdef enum:
+    CAPACITY_FIRST = 16
+
+
+@cython.final
+cdef class PodHeap:
+    """A Pod leaves by getting another ticket; its item is dropped when it reaches the top. Operations are O(log n), amortized."""
+
+    def __init__(self, Ordering ordering not None):
+        self.ordering = ordering
+
+    def __dealloc__(self):
+        cdef Py_ssize_t index
+        for index in range(self.size):
+            release(self.items[index])
+        PyMem_Free(self.items)
+
+    def pods(self):
+        """Return the Pods in the heap, in no particular order. O(n)."""
+        cdef Py_ssize_t index
+        return [<QueuedPod> self.items[index].pod for index in range(self.size) if is_current(&self.items[index])]
+
+    cdef int push(self, QueuedPod queued, int64_t end_ns) except -1:
+        cdef Item item = Item(end_ns, NULL, 0, 0, queued.ticket, <PyObject *> queued)
+        key = None
+        if self.ordering.sort_key is None:
+            item.rank, item.timestamp_ns = -queued.info.facts.priority, queued.timestamp_ns
+        else:
+            key = self.ordering.sort_key(queued.info, queued.timestamp_ns)
+        if self.size == self.capacity:
+            grow(self)
+        item.key = <PyObject *> key
+        Py_XINCREF(item.key)
+        Py_XINCREF(item.pod)
+        cdef Py_ssize_t place = self.size
+        self.items[place] = item
+        self.size += 1
+        while place and precedes(&self.items[place], &self.items[(place - 1) // 2]):
+            swap(self.items, place, (place - 1) // 2)
+            place = (place - 1) // 2
+        return 0
+
+    cdef QueuedPod first(self):
+        """The first Pod, or None. Its item is then ``items[0]``."""
+        while self.size:
+            if is_current(self.items):
+                return <QueuedPod> self.items[0].pod
+            self.drop_first()
+        return None
+
+    cdef int drop_first(self) except -1:
+        cdef Item first = self.items[0]
+        cdef Py_ssize_t place = 0, child = 1
+        self.size -= 1
+        self.items[0] = self.items[self.size]
+        release(first)
+        while child < self.size:
+            child += child + 1 < self.size and precedes(&self.items[child + 1], &self.items[child])
+            if not precedes(&self.items[child], &self.items[place]):
+                break
+            swap(self.items, place, child)
+            place, child = child, 2 * child + 1
+        return 0
+
+
+cdef int grow(PodHeap heap) except -1:
+    cdef Py_ssize_t capacity = max(2 * heap.capacity, <Py_ssize_t> CAPACITY_FIRST)
+    cdef Item *items = <Item *> PyMem_Realloc(heap.items, capacity * sizeof(Item))
+    if not items:
+        raise MemoryError()
+    heap.items, heap.capacity = items, capacity
+    return 0
+
+
+cdef inline void release(Item item) noexcept:
+    Py_XDECREF(item.key)
+    Py_XDECREF(item.pod)
+
+
+cdef inline bint is_current(const Item *item) noexcept:
+    return (<QueuedPod> item.pod).ticket == item.ticket
+
+
+cdef inline void swap(Item *items, Py_ssize_t one, Py_ssize_t other) noexcept:
+    items[one], items[other] = items[other], items[one]
+
+
+cdef inline bint precedes(const Item *one, const Item *other) except -1:
+    if one.end_ns != other.end_ns:
+        return one.end_ns < other.end_ns
+    if one.key != other.key and <object> one.key != <object> other.key:
+        return bool(<object> one.key < <object> other.key)
+    if one.rank != other.rank:
+        return one.rank < other.rank
+    if one.timestamp_ns != other.timestamp_ns:
+        return one.timestamp_ns < other.timestamp_ns
+    return one.ticket < other.ticket

@@ -1,0 +1,73 @@
+"""The nominated Pods: each waits for the node on which it has preempted. Upstream: pkg/scheduler/backend/queue/nominator.go."""
+
+from libc.stdint cimport int64_t
+
+from kubesim._core.scheduler.changes cimport ChangeLog
+from kubesim._core.scheduler.pods cimport PodInfo
+
+
+cdef class Nominator(dict):
+    """Maps the uid of each nominated Pod to its node's name. Operations are O(1) or O(the node's nominations)."""
+
+    def __init__(self, table=None):
+        self.table = table
+        self.row_of = {} if table is None else table.row_of
+        self.by_node, self.log, self.listeners = {}, ChangeLog(), []
+
+    cpdef int add(self, PodInfo info, node_name) except -1:
+        """Nominate a Pod to a node, in place of its earlier nomination."""
+        self.remove(info.uid)
+        if info.facts.demand is None and self.table is not None:
+            self.table.demand(info.facts)  # gives each of its resources a column
+        self[info.uid] = node_name
+        self.by_node.setdefault(node_name, {})[info.uid] = info
+        return self.changed(info, node_name)
+
+    cpdef int remove(self, uid) except -1:
+        """Drop the nomination of a Pod, if it has one."""
+        node_name = (<dict> self).pop(uid, None)
+        if node_name is None:
+            return 0
+        cdef dict pods = self.by_node[node_name]
+        cdef PodInfo info = pods.pop(uid)
+        if not pods:
+            del self.by_node[node_name]
+        return self.changed(info, node_name)
+
+    cdef int changed(self, PodInfo info, node_name) except -1:
+        self.version += 1
+        row = self.row_of.get(node_name)
+        if row is not None:
+            self.log.append(row)
+        for listener in self.listeners:
+            listener(info, node_name)
+        return 0
+
+    cdef Py_ssize_t row_of_pod(self, uid) except -2:
+        """The row that a Pod is nominated to, or -1."""
+        node_name = (<dict> self).get(uid)
+        return -1 if node_name is None else self.row_of.get(node_name, -1)
+
+    def node_of(self, uid):
+        """Return the node that a Pod is nominated to, or ""."""
+        return (<dict> self).get(uid, "")
+
+    def nomination(self, uid):
+        """Return the arguments of ``add`` for a nominated Pod, or None."""
+        node_name = (<dict> self).get(uid)
+        return None if node_name is None else (self.by_node[node_name][uid], node_name)
+
+    cpdef list on(self, node_name):
+        """Return the Pods that are nominated to a node, the earliest nomination first."""
+        cdef dict pods = self.by_node.get(node_name)
+        return [] if pods is None else list(pods.values())
+
+    def nodes(self):
+        """Iterate over the names of the nodes that have a nominated Pod."""
+        return iter(list(self.by_node))
+
+    def before(self, PodInfo info not None, node_name):
+        """Return the other Pods of at least this Pod's priority that are nominated to a node."""
+        cdef PodInfo other
+        cdef int64_t priority = info.facts.priority
+        return [other for other in self.on(node_name) if other.uid != info.uid and other.facts.priority >= priority]

@@ -1,0 +1,37 @@
+cimport cython
+from libc.stdint cimport int64_t
+
+from kubesim._core.scheduler.assumptions cimport Assumptions
+from kubesim._core.scheduler.backlog cimport Backlog
+from kubesim._core.scheduler.failure cimport Failure
+from kubesim._core.scheduler.pods cimport PodInfo
+from kubesim._core.scheduler.queue cimport Queue
+from kubesim._core.scheduler.waiting cimport QueuedPod
+
+
+cdef class Publisher:
+    cpdef bint bind_at_once(self, PodInfo info) except -1
+    cpdef bound(self, PodInfo info, node_name)
+    cpdef skipped(self, PodInfo info)
+    cpdef failed(self, PodInfo info, Failure failure, bint is_queued)
+    cpdef clear_nomination(self, PodInfo info)
+    cpdef evict(self, PodInfo preemptor, PodInfo victim, node_name)
+
+
+@cython.final
+cdef class Outcomes:
+    cdef object kernel
+    cdef Queue queue
+    cdef Assumptions assumptions
+    cdef Publisher publisher
+    cdef Backlog backlog  # None if every attempt is made
+    cdef object bindings  # the ``BindingCycles``
+    cdef readonly int64_t scheduled_count, failed_count
+
+    cpdef int bind(self, QueuedPod queued, node_name) except -1
+    cpdef int bind_assumed(self, QueuedPod queued) except -1
+    cpdef int bound(self, QueuedPod queued, node_name) except -1
+    cpdef int reject(self, QueuedPod queued, Failure failure, int64_t copies=*) except -1
+    cpdef int report(self, QueuedPod queued, Failure failure) except -1
+    cpdef int preempt(self, PodInfo info, node_name, tuple victims) except -1
+    cpdef int adopt_nomination(self, PodInfo info) except -1

@@ -1,0 +1,114 @@
+"""Act on the outcome of a scheduling cycle: bind the Pod, or requeue it and preempt for it. Every path of the loop ends here.
+
+Upstream: pkg/scheduler/schedule_one.go (handleSchedulingFailure), framework/preemption/executor.go (prepareCandidate).
+"""
+
+cimport cython
+from libc.stdint cimport int64_t
+
+from kubesim._core.scheduler.assumptions cimport Assumptions
+from kubesim._core.scheduler.backlog cimport Backlog
+from kubesim._core.scheduler.failure cimport Failure
+from kubesim._core.scheduler.nominator cimport Nominator
+from kubesim._core.scheduler.pods cimport PodInfo
+from kubesim._core.scheduler.queue cimport Queue
+from kubesim._core.scheduler.waiting cimport QueuedPod
+
+
+cdef class Publisher:
+    """The interface through which outcomes become visible: as API requests in a cluster, or in the log of a direct replay."""
+
+    cpdef bint bind_at_once(self, PodInfo info) except -1:
+        """Bind an assumed Pod without a request, if that is possible; otherwise its binding cycle sends one."""
+        return False
+
+    cpdef bound(self, PodInfo info, node_name):
+        """A Pod was bound."""
+
+    cpdef skipped(self, PodInfo info):
+        """A terminating Pod was dropped from the queue."""
+
+    cpdef failed(self, PodInfo info, Failure failure, bint is_queued):
+        """Set a Pod's condition and its nominated node. ``is_queued`` is false if the Pod was deleted meanwhile."""
+        raise NotImplementedError
+
+    cpdef clear_nomination(self, PodInfo info):
+        """Remove the nominated node from a Pod's status."""
+        raise NotImplementedError
+
+    cpdef evict(self, PodInfo preemptor, PodInfo victim, node_name):
+        """Delete the victim of a preemption."""
+        raise NotImplementedError
+
+
+@cython.final
+cdef class Outcomes:
+    """Changes the cache, the queue and the nominations, and tells the publisher. ``outcomes.pxd`` describes the arguments."""
+
+    def __init__(self, kernel, Queue queue not None, Assumptions assumptions not None, Publisher publisher not None, bindings):
+        self.kernel, self.queue, self.assumptions, self.publisher, self.bindings = kernel, queue, assumptions, publisher, bindings
+        self.backlog = queue.waiting.backlog
+
+    cpdef int bind(self, QueuedPod queued, node_name) except -1:
+        """Assume and reserve a popped Pod on a node, and begin its binding."""
+        cdef PodInfo info = queued.info
+        refusal = self.assumptions.assume(info, node_name)
+        if refusal is None:
+            self.bind_assumed(queued)
+        else:
+            self.bindings.fail(queued, "Reserve", *refusal)
+        if self.backlog is not None and self.backlog.follows_pods:
+            self.backlog.screen.pod_changed(info)
+        return 0
+
+    cpdef int bind_assumed(self, QueuedPod queued) except -1:
+        """Begin the binding of a Pod that is assumed and reserved."""
+        if self.assumptions.needs_only_binding(queued.info) and self.publisher.bind_at_once(queued.info):
+            return self.bound(queued, queued.info.node_name)
+        self.bindings.begin(queued)
+        return 0
+
+    cpdef int bound(self, QueuedPod queued, node_name) except -1:
+        """A binding has succeeded."""
+        self.scheduled_count += 1
+        self.queue.done(queued.info.uid)
+        self.publisher.bound(queued.info, node_name)
+        return 0
+
+    cpdef int reject(self, QueuedPod queued, Failure failure, int64_t copies=1) except -1:
+        """Requeue and report a popped Pod, and preempt for it if the failure has victims. ``copies`` is as for ``Queue.fail``."""
+        if failure.nominated == "" and not failure.is_error and len(self.assumptions.nominator):
+            self.assumptions.nominator.remove(queued.info.uid)
+        if failure.lacks_room and self.backlog is not None:
+            self.backlog.note_no_room(queued.info.facts, 1, 0)
+        self.queue.fail(queued, failure.plugins, self.kernel.now_ns, copies)
+        self.report(queued, failure)
+        if failure.nominated:
+            self.preempt(queued.info, failure.nominated, failure.victims)
+        return 0
+
+    cpdef int report(self, QueuedPod queued, Failure failure) except -1:
+        """Count and publish a failure."""
+        self.failed_count += 1
+        self.publisher.failed(queued.info, failure, self.queue.pods.get(queued.info.uid) is queued)
+        return 0
+
+    cpdef int preempt(self, PodInfo info, node_name, tuple victims) except -1:
+        """Nominate a Pod in place of those of lower priority, and evict its victims."""
+        cdef Nominator nominator = self.assumptions.nominator
+        cdef PodInfo other
+        for other in nominator.on(node_name):
+            if other.facts.priority < info.facts.priority and other.uid != info.uid:
+                nominator.remove(other.uid)
+                self.publisher.clear_nomination(other)
+        nominator.add(info, node_name)
+        for other in victims:
+            self.publisher.evict(info, other, node_name)
+        return 0
+
+    cpdef int adopt_nomination(self, PodInfo info) except -1:
+        """Honour the node that a pending Pod's status names, unless the Pod has a nomination or a node already."""
+        node_name = info.nominated_name()
+        if node_name and info.uid not in self.assumptions.nominator and info.uid not in self.assumptions.cache.assumed:
+            self.assumptions.nominator.add(info, node_name)
+        return 0

@@ -1,0 +1,86 @@
+"""Publish the outcomes of a cluster's scheduler: as Events, conditions, nominated nodes and deletions of victims.
+
+Upstream: pkg/scheduler/schedule_one.go (handleSchedulingFailure), framework/preemption/executor.go.
+"""
+
+from kubesim._core.scheduler.failure import Failure
+from kubesim._core.scheduler.outcomes import Publisher
+from kubesim.api.conditions import FALSE, get_condition
+from kubesim.apiserver.requests import patch
+from kubesim.client.contract import Link
+from kubesim.client.events import SeriesRecorder
+from kubesim.kernel.loop import Kernel
+from kubesim.kernel.time import format_time
+from kubesim.scheduler.loop.eviction import evictions, nomination_cleared, preempted_message
+from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.types import Object
+
+EVENT_MESSAGE_BYTES_MAX = 1024
+ELLIPSIS = " ..."
+
+
+class ApiPublisher(Publisher):
+    """Sends requests to the apiserver. ``recorders`` has the Event recorder of each scheduler name."""
+
+    def __init__(self, kernel: Kernel, link: Link) -> None:
+        self._kernel = kernel
+        self._link = link
+        self.recorders: dict[str, SeriesRecorder] = {}
+
+    def bound(self, info: PodInfo, node_name: str) -> None:
+        """Record the Event Scheduled."""
+        self._recorder(info).event(info.obj, "Normal", "Scheduled", f"Successfully assigned {info.key} to {node_name}", "Binding")
+
+    def skipped(self, info: PodInfo) -> None:
+        """Record that a terminating Pod is not scheduled."""
+        self._recorder(info).event(info.obj, "Warning", "FailedScheduling", f"skip schedule deleting pod: {info.key}", "Scheduling")
+
+    def failed(self, info: PodInfo, failure: Failure, is_queued: bool) -> None:
+        """Record an Event, and patch the Pod's status if it changes."""
+        self._recorder(info).event(info.obj, "Warning", "FailedScheduling", truncated(failure.message), "Scheduling")
+        if is_queued:
+            self._patch_status(info, failure)
+
+    def clear_nomination(self, info: PodInfo) -> None:
+        """Remove the nominated node from a Pod's status."""
+        self._link.send(nomination_cleared(info))
+
+    def evict(self, preemptor: PodInfo, victim: PodInfo, node_name: str) -> None:
+        """Mark and delete a victim, and record the Event Preempted."""
+        for request in evictions(preemptor, victim, self._kernel.now_ns):
+            self._link.send(request)
+        self._recorder(preemptor).event(victim.obj, "Normal", "Preempted", preempted_message(preemptor, node_name), "Preempting")
+
+    def _patch_status(self, info: PodInfo, failure: Failure) -> None:
+        status: Object = {}
+        known = get_condition(info.obj, "PodScheduled")
+        if known is None or (known["status"], known.get("reason"), known.get("message")) != (FALSE, failure.reason, failure.message):
+            status["conditions"] = [self._condition(info, known, failure)]
+        if failure.nominated is not None and failure.nominated != info.nominated_node:
+            status["nominatedNodeName"] = failure.nominated or None
+        if status:
+            metadata = info.obj["metadata"]
+            body = {"metadata": {"uid": info.uid}, "status": status}
+            self._link.send(patch("pods", metadata["namespace"], metadata["name"], body, "strategic", "status"))
+
+    def _condition(self, info: PodInfo, known: Object | None, failure: Failure) -> Object:
+        time = format_time(self._kernel.now_ns)
+        if known is not None and known["status"] == FALSE:
+            time = known.get("lastTransitionTime", time)
+        condition: Object = {"type": "PodScheduled"}
+        generation = info.obj["metadata"].get("generation")
+        if generation:
+            condition["observedGeneration"] = generation
+        condition |= {"status": FALSE, "lastProbeTime": None, "lastTransitionTime": time}
+        return condition | {"reason": failure.reason, "message": failure.message}
+
+    def _recorder(self, info: PodInfo) -> SeriesRecorder:
+        return self.recorders[info.facts.scheduler_name]
+
+
+def truncated(message: str) -> str:
+    """Return an Event's message cut to 1024 bytes, as upstream cuts it."""
+    encoded = message.encode()
+    if len(encoded) <= EVENT_MESSAGE_BYTES_MAX:
+        return message
+    return encoded[: EVENT_MESSAGE_BYTES_MAX - len(ELLIPSIS)].decode(errors="ignore") + ELLIPSIS

@@ -1,0 +1,97 @@
+"""Describe a profile to the compiled cycle (``_core/scheduler/cycle.pyx``), which decides about simple Pods without calling a plugin."""
+
+from collections.abc import Callable
+from functools import cached_property
+
+from kubesim._core.scheduler.cycle import FixedPlan, PostFilter
+from kubesim._core.scheduler.failure import Failure
+from kubesim._core.scheduler.placement import Demand
+from kubesim._core.scheduler.wording import Wording
+from kubesim.kernel.rng import Stream
+from kubesim.scheduler.framework.contract import PostFilterResult
+from kubesim.scheduler.framework.diagnosis import histogram_of
+from kubesim.scheduler.plugins.default_preemption import NOT_HELPFUL, DefaultPreemption
+from kubesim.scheduler.plugins.dynamic_resources import NOTHING_TO_DEALLOCATE, DynamicResources
+from kubesim.scheduler.plugins.gpu_devices import NO_ROOM, GpuDevices
+from kubesim.scheduler.plugins.node_resources_fit import NodeResourcesFit
+from kubesim.scheduler.preemption.candidates import NO_VICTIMS, Candidate
+from kubesim.scheduler.preemption.dry_runs import Preemption
+from kubesim.scheduler.runtime.decision import UNSCHEDULABLE, Decision
+from kubesim.scheduler.runtime.framework import Framework
+from kubesim.scheduler.runtime.node_verdicts import BY_RULES, NodeVerdicts
+from kubesim.scheduler.state.pod_facts import PodInfo
+
+ADDING_CONSTRAINTS = ("PodTopologySpread", "NodeAffinity")  # by their arguments
+REASONS = (NO_ROOM.reasons[0], NO_VICTIMS.reasons[0], NOT_HELPFUL.reasons[0])
+
+
+class CycleSource:
+    """Answers the compiled cycle's questions, each once for a set of node rules and a state of the nodes.
+
+    Attributes:
+        fixed_plan: Returns the steps for all Pods with one Pod's node rules, or None if they depend on more.
+    """
+
+    def __init__(self, framework: Framework, stream: Stream | None, fixed_plan: Callable[[PodInfo], FixedPlan | None]) -> None:
+        self._framework = framework
+        self._stream = stream
+        self.fixed_plan = fixed_plan
+
+    @cached_property
+    def _fit(self) -> NodeResourcesFit | None:
+        """NodeResourcesFit, if only the node rules precede it and only GpuDevices follows it."""
+        framework = self._framework
+        active = framework.plugins_with(0)
+        rest = [plugin for plugin in active.filter if type(plugin) not in BY_RULES]
+        if not rest or type(fit := rest[0]) is not NodeResourcesFit or active.filter[-len(rest) :] != rest:
+            return None
+        if any(plugin is not framework.gpu_devices for plugin in rest[1:]) or not set(active.pre_filter) <= set(active.filter):
+            return None
+        if any(plugin.arguments for plugin in framework.plugins if plugin.name in ADDING_CONSTRAINTS):
+            return None
+        return fit if self._has_plain_post_filter() else None
+
+    def _has_plain_post_filter(self) -> bool:
+        framework = self._framework
+        return all(
+            type(plugin) is DefaultPreemption or (type(plugin) is DynamicResources and plugin in framework.pre_filter)
+            for plugin in framework.post_filter
+        )
+
+    def mask(self, pod: PodInfo) -> NodeVerdicts | None:
+        """Return the nodes that a Pod's node rules allow; None unless only amounts and shared GPUs decide among them."""
+        if self._fit is None or pod.facts.node_rules.names_nodes:
+            return None
+        return self._framework.verdicts.of(pod)
+
+    def fitted(self, pod: PodInfo) -> Demand:
+        """Return the requests that must fit, for a Pod that has a ``mask``."""
+        assert self._fit is not None
+        return self._fit.without_ignored(self._framework.table.demand(pod.facts))
+
+    def wording(self, pod: PodInfo) -> Wording:
+        """Return the words for the rejections of a Pod that has a ``mask``."""
+        rejections = list(self._framework.verdicts.of(pod).rejections())
+        histogram = histogram_of((rejection, count) for _, rejection, count in rejections)
+        plugins = {plugin for plugin, _, _ in rejections}
+        return Wording(self._framework.table, histogram, plugins, NodeResourcesFit.name, GpuDevices.name, REASONS)
+
+    def post_filter(self) -> PostFilter:
+        """Return what PostFilter does for the Pods that have a ``mask``."""
+        plugins = self._framework.post_filter
+        preemption = next((plugin for plugin in plugins if isinstance(plugin, DefaultPreemption)), None)
+        before_count = len(plugins) if preemption is None else plugins.index(preemption)
+        after_count = len(plugins[before_count + 1 :])
+        return PostFilter((NOTHING_TO_DEALLOCATE,) * before_count, (NOTHING_TO_DEALLOCATE,) * after_count, preemption, self._stream)
+
+
+def as_decision(pod: PodInfo, failure: Failure, framework: Framework) -> Decision:
+    """Return a failure of the compiled cycle as a decision. It has no diagnosis, and no candidates but the chosen one."""
+    decision = Decision(pod, UNSCHEDULABLE, message=failure.message)
+    decision.unschedulable_plugins = failure.plugins
+    if failure.nominated:
+        chosen = Candidate(framework.table.find(failure.nominated), failure.nominated, failure.victims, failure.violation_count)
+        decision.post_filter = PostFilterResult("", chosen.node_name, "Success", preemption=Preemption([chosen], [chosen], chosen))
+    elif framework.post_filter:
+        decision.post_filter = PostFilterResult(failure.post_filter_message, clears_nomination=failure.nominated == "")
+    return decision
