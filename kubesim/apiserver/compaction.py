@@ -7,8 +7,9 @@ between does nothing at all, so an idle cluster is idle.
 
 from typing import Any
 
-from kubesim.kernel.loop import PRIORITY_STANDING, Kernel
+from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import MINUTE
+from kubesim.kernel.timer import Timer
 
 INTERVAL_NS = 5 * MINUTE
 
@@ -16,11 +17,11 @@ INTERVAL_NS = 5 * MINUTE
 class Compactor:
     """Compacts an etcd in rounds, from the first write until there is nothing left to forget."""
 
-    __slots__ = ("_etcd", "_kernel", "_previous_revision", "interval_ns", "is_armed")
+    __slots__ = ("_etcd", "_previous_revision", "interval_ns", "is_armed", "timer")
 
     def __init__(self, kernel: Kernel, etcd: Any, interval_ns: int = INTERVAL_NS) -> None:
         self.interval_ns = interval_ns
-        self._kernel = kernel
+        self.timer = Timer(kernel)
         self._etcd = etcd
         self.is_armed = False  # a round is to come, so that ``written`` has nothing to do
         self._previous_revision = 0
@@ -29,7 +30,7 @@ class Compactor:
         """Note that there was a write; O(1)."""
         if not self.is_armed:
             self.is_armed = True
-            self._kernel.after(self.interval_ns, self._round, priority=PRIORITY_STANDING)
+            self.timer.start(self.interval_ns, self._round)
 
     def _round(self) -> None:
         store = self._etcd.store
@@ -39,4 +40,4 @@ class Compactor:
         self._previous_revision = head
         self.is_armed = head > store.compact_revision
         if self.is_armed:
-            self._kernel.after(self.interval_ns, self._round, priority=PRIORITY_STANDING)
+            self.timer.start(self.interval_ns, self._round)

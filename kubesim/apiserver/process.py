@@ -19,6 +19,7 @@ from kubesim.apiserver.driver import Hops
 from kubesim.apiserver.replica import Replica
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.server import ApiServer
+from kubesim.apiserver.standing import STANDING
 from kubesim.apiserver.watch_cache import Watch
 from kubesim.etcd.client import EtcdClient
 from kubesim.etcd.client import Watch as EtcdWatch
@@ -54,6 +55,7 @@ class ApiProcess:
         self.server: ApiServer | None = None  # None: not ready
         self.is_running = False
         self.request_count = 0
+        self.read_leases: Callable[[Any], Any] = lambda outcome: outcome  # adjusts the response to a get or a list of Leases
         self._network = network
         self._make_server = make_server
         self._on_serve = on_serve  # told, just before a step of a request, which hops it has come by
@@ -73,11 +75,13 @@ class ApiProcess:
     def start(self) -> None:
         """Start: it is ready when its copy is filled and what every cluster has is there."""
         if not self.is_running:
+            self._network.announce_fault()
             self.is_running = True
             self._fill()
 
     def stop(self, power_lost: bool = False) -> None:
         """End at once; with the power nobody is told, else connections are reset."""
+        self._network.announce_fault()
         self.is_running = False
         if self.server is not None:
             self.server.api_services.stop()
@@ -95,6 +99,7 @@ class ApiProcess:
 
     def pause(self) -> None:
         """Stop doing anything, as SIGSTOP does; what comes in waits."""
+        self._network.announce_fault()
         if self.is_running and self._paused is None:
             self._paused = []
 
@@ -186,6 +191,29 @@ class ApiProcess:
         self.stop()
         self.start()
 
+    # -- skipping idle time
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether it serves, and has nothing to send."""
+        return self.server is not None and self._paused is None and not self._waiting and not self._answers
+
+    def message_counts(self, key: Key) -> tuple[int, int] | None:
+        """How many messages it has received and sent on a connection; None for an unknown one."""
+        return self._counts.get(key)
+
+    def suspend_timers(self, written_revision: int) -> None:
+        """Stop its periodic requests to etcd. Compaction goes on until it has reached ``written_revision``."""
+        self.etcd.suspend_timers()
+        if self.server is not None and self._replica.store.compact_revision >= written_revision:
+            self.server.compactor.timer.suspend()
+
+    def resume_timers(self) -> None:
+        """Undo ``suspend_timers``."""
+        self.etcd.resume_timers()
+        if self.server is not None:
+            self.server.compactor.timer.resume(self.server.compactor.interval_ns)
+
     # -- messages
 
     def receive(self, source: str, message: tuple[Any, ...]) -> None:
@@ -215,18 +243,24 @@ class ApiProcess:
                     self._handle(key, part, hops)
 
     def _handle(self, key: Key, part: tuple[Any, ...], hops: Hops) -> None:
-        server = self.server
-        if server is None:
+        if self.server is None:
             return  # it has ended with an earlier part of the same message
         if part[0] == "request":
             number = part[1]
             self.request_count += 1
-            server.submit(part[2], lambda outcome: self.answer(key, ("answer", number, outcome)), hops)
+            self._submit(part[2], lambda outcome: self.answer(key, ("answer", number, outcome)), hops)
         elif part[0] == "watch":
             self._open_watch(key, *part[1:])
         else:
             received, sent = self._counts[key]
             self.answer(key, ("pong", received == part[1], sent + 1))
+
+    def _submit(self, request: Request, done: Callable[[Any], object], hops: Hops = ()) -> None:
+        assert self.server is not None
+        if request.resource in STANDING and request.verb in ("get", "list"):
+            self.server.submit(request, lambda outcome: done(self.read_leases(outcome)), hops)
+        else:
+            self.server.submit(request, done, hops)
 
     def answer(self, key: Key, part: tuple[Any, ...]) -> None:
         """Send a part to a client, with all others that arrive in the same instant."""
@@ -330,8 +364,7 @@ class ApiProcess:
             self.answer(key, ("list", number, outcome["items"], revision))
             self._watch(key, number, resource, selection, revision)
 
-        assert self.server is not None
-        self.server.submit(request, listed)
+        self._submit(request, listed)
 
     def _watch(self, key: Key, number: int, resource: str, selection: dict[str, str], revision: int) -> None:
         server = self.server

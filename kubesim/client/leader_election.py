@@ -15,7 +15,8 @@ from typing import Any, Protocol
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import Request
 from kubesim.kernel.loop import PRIORITY_NORMAL, PRIORITY_STANDING, Kernel
-from kubesim.kernel.time import SECOND, format_micro_time
+from kubesim.kernel.time import SECOND, format_micro_time, parse_time
+from kubesim.kernel.timer import Timer
 from kubesim.types import Object
 
 LEASES = "leases.coordination.k8s.io"
@@ -68,8 +69,11 @@ class LeaderElector:
         self._on_stopped = on_stopped
         self._known: Object | None = None  # the Lease as last seen
         self._seen_ns = 0  # when it was last seen to change
-        self._deadline = 0  # the handle of the time at which it steps down
-        self._round = 0  # an answer to an earlier round is none
+        self._retry = Timer(kernel)
+        self._deadline = Timer(kernel)  # until it steps down
+        self._round = 0  # responses to earlier rounds are ignored
+        self._round_began_ns = 0
+        self._has_succeeded = False  # in this round it has renewed the Lease, or seen that its holder does
 
     def start(self) -> None:
         """Become a candidate."""
@@ -80,29 +84,67 @@ class LeaderElector:
         """End without giving the Lease back, as a process that dies."""
         self.is_running = self.is_leader = False
         self._round += 1
-        self.kernel.cancel(self._deadline)
+        self._retry.cancel()
+        self._deadline.cancel()
 
     @property
     def is_overdue(self) -> bool:
         """Whether nobody is known to have held the Lease lately."""
         return not self.is_leader and self.kernel.now_ns - self._seen_ns > 2 * self.settings.retry_ns
 
+    # -- skipping idle rounds
+
+    @property
+    def holder(self) -> str:
+        """The identity of the holder as last seen; empty if unknown."""
+        return str(((self._known or {}).get("spec") or {}).get("holderIdentity", ""))
+
+    @property
+    def known_revision(self) -> int:
+        """The resourceVersion of the Lease as last seen; 0 if it was not."""
+        return 0 if self._known is None else int(self._known["metadata"]["resourceVersion"])
+
+    def has_succeeded_since(self, time_ns: int) -> bool:
+        """Whether its last round began after this time, and has renewed the Lease or found it renewed."""
+        return self._has_succeeded and self._round_began_ns > time_ns
+
+    def suspend_timers(self) -> None:
+        """Skip rounds until ``resume_timers``. The caller ensures that they would succeed."""
+        self._retry.suspend()
+        self._deadline.suspend()
+
+    def resume_timers(self) -> int:
+        """Go on as if the skipped rounds had succeeded. Return the time that they cover."""
+        skipped_ns = len(self._retry.resume(self.settings.retry_ns)) * self.settings.retry_ns
+        self._deadline.resume_later(skipped_ns)
+        self._round_began_ns += skipped_ns
+        self._seen_ns += skipped_ns
+        if self._known is not None:
+            self._known = _renewed_later(self._known, skipped_ns)
+        return skipped_ns
+
+    def with_skipped_renewals(self, lease: Object) -> Object:
+        """Return a stored Lease with the time of this holder's last renewal, if it is the one that the holder wrote last."""
+        known = self._known
+        if known is None or any(known["metadata"][name] != lease["metadata"].get(name) for name in ("uid", "resourceVersion")):
+            return lease
+        skipped_ns = len(self._retry.missed(self.settings.retry_ns)) * self.settings.retry_ns
+        return {**lease, "spec": _renewed_later(known, skipped_ns)["spec"]}
+
+    # -- a round
+
     def _try(self) -> None:
         """One round: renew or acquire, and look again after ``retry_ns`` whatever comes of it."""
-        if not self.is_running:
-            return
         self._round += 1
+        self._round_began_ns = self.kernel.now_ns
+        self._has_succeeded = False
         # A Lease that was not renewed when it was due will be taken: that is something to wait for.
         priority = PRIORITY_NORMAL if self.is_overdue else PRIORITY_STANDING
-        self.kernel.after(self.settings.retry_ns, self._again, self._round, priority=priority)
+        self._retry.start(self.settings.retry_ns, self._try, priority=priority)
         if self.is_leader and self._known is not None:
             self._update(self._known, self._round)
         else:
             self._read(self._round)
-
-    def _again(self, number: int) -> None:
-        if number == self._round:
-            self._try()
 
     def _step_down(self) -> None:
         """It has not renewed in time."""
@@ -125,6 +167,7 @@ class LeaderElector:
         self._known = outcome
         holder = (outcome.get("spec") or {}).get("holderIdentity")
         if holder and holder != self.identity and self._seen_ns + self.settings.duration_ns > self.kernel.now_ns:
+            self._has_succeeded = self._seen_ns == self.kernel.now_ns
             return
         self._update(outcome, number)
 
@@ -143,8 +186,8 @@ class LeaderElector:
                 self._read(number)  # somebody has written it, perhaps this one by a request whose answer was lost
             return
         self._known, self._seen_ns = outcome, self.kernel.now_ns
-        self.kernel.cancel(self._deadline)
-        self._deadline = self.kernel.after(self.settings.renew_ns, self._step_down, priority=PRIORITY_STANDING)
+        self._has_succeeded = True
+        self._deadline.start(self.settings.renew_ns, self._step_down)
         if not self.is_leader:
             self.is_leader = True
             self._on_started()
@@ -166,3 +209,10 @@ class LeaderElector:
                 "leaseTransitions": transitions,
             },
         }
+
+
+def _renewed_later(lease: Object, delay_ns: int) -> Object:
+    if not delay_ns:
+        return lease
+    renew_time = format_micro_time(parse_time(lease["spec"]["renewTime"]) + delay_ns)
+    return {**lease, "spec": {**lease["spec"], "renewTime": renew_time}}

@@ -27,6 +27,7 @@ from kubesim.client.link import StandingLease
 from kubesim.kernel.loop import PRIORITY_NORMAL, PRIORITY_STANDING, Kernel
 from kubesim.kernel.network import Network
 from kubesim.kernel.time import MILLISECOND, SECOND
+from kubesim.kernel.timer import Timer
 from kubesim.kernel.wake import Wakeup
 
 Done = Callable[[Any], object]
@@ -103,8 +104,8 @@ class NetworkLink:
         self._reopening = 0  # the handle of the next attempt
         self._heard_ns = self._pinged_ns = 0
         self._sent_count = self._received_count = 0  # messages on this connection
-        self._timer = 0
-        self._timer_is_busy = False
+        self._timer = Timer(kernel)  # until the next ping
+        self._ping_delay_ns = 0  # with which that timer was started; 0: it is not running
         self._paused: list[tuple[str, tuple[Any, ...]]] | None = None
 
     @property
@@ -121,6 +122,46 @@ class NetworkLink:
     def watching(self) -> tuple[str, int] | None:
         """The connection that brings its watches, as a balancer knows it; None without a watch."""
         return (self.host, self._connection) if self._subscriptions else None
+
+    # -- skipping idle pings
+
+    @property
+    def connection(self) -> tuple[str, int] | None:
+        """Its connection as a balancer knows it, or None."""
+        return (self.host, self._connection) if self._connection else None
+
+    @property
+    def message_counts(self) -> tuple[int, int]:
+        """How many messages it has sent and received on its connection."""
+        return self._sent_count, self._received_count
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether it has nothing to send and awaits nothing."""
+        awaits_pong = self._connection and self._pinged_ns > self._heard_ns
+        return not (self.is_waiting or self._parts or self._reopening or awaits_pong) and self._paused is None
+
+    @property
+    def pings_soon(self) -> bool:
+        """Whether it still uses the short ping interval, after a request."""
+        return self._ping_delay_ns == self.settings.busy_ping_ns
+
+    def watches(self, resource: str, namespace: str) -> bool:
+        """Whether one of its watches covers a resource in this namespace."""
+        return any(each.resource == resource and each.selection["namespace"] in ("", namespace) for each in self._subscriptions.values())
+
+    def suspend_timers(self) -> None:
+        """Skip pings until ``resume_timers``. The caller ensures that they would succeed."""
+        self._timer.suspend()
+
+    def resume_timers(self, skipped_ns: int | None = None) -> None:
+        """Go on as if the skipped pings had succeeded. ``skipped_ns`` is the time covered by skipped periodic requests, if it has any."""
+        if skipped_ns is None:
+            period_ns = self.settings.idle_ping_ns + self.settings.busy_ping_ns
+            skipped_ns = len(self._timer.missed(period_ns)) * period_ns
+        self._timer.resume_later(skipped_ns)
+        self._heard_ns += skipped_ns
+        self._pinged_ns += skipped_ns
 
     # -- the contract
 
@@ -164,16 +205,18 @@ class NetworkLink:
 
     def close(self) -> None:
         """The component has died: nothing is sent or delivered any more."""
+        self._network.announce_fault()
         if self._connection:
             self._network.send(self.host, self._resolve(), ("close", self._connection))
         self.is_closed = True
         self._connection = 0
         self._calls, self._subscriptions, self._parts = {}, {}, []
-        for handle in (self._timer, self._reopening):
-            self.kernel.cancel(handle)
+        self._timer.cancel()
+        self.kernel.cancel(self._reopening)
 
     def pause(self) -> None:
         """The component is stopped: what comes and what goes waits."""
+        self._network.announce_fault()
         if self._paused is None:
             self._paused = []
 
@@ -225,18 +268,18 @@ class NetworkLink:
 
     def _watch_connection(self) -> None:
         """Keep a timer: soon while something is unanswered, else once in a while."""
-        is_busy = bool(self._calls)
-        if self._timer and (self._timer_is_busy or not is_busy):
-            return
-        self.kernel.cancel(self._timer)
-        delay_ns = self.settings.busy_ping_ns if is_busy else self.settings.idle_ping_ns
-        self._timer_is_busy = is_busy
+        delay_ns = self.settings.busy_ping_ns if self._calls else self.settings.idle_ping_ns
+        if not self._ping_delay_ns or delay_ns < self._ping_delay_ns:
+            self._schedule_ping(delay_ns)
+
+    def _schedule_ping(self, delay_ns: int) -> None:
         # It stands although it runs on for a while after the answer: two candidates that ask for their Leases in turn would else keep a
         # cluster busy for ever. That somebody waits is ``is_waiting``.
-        self._timer = self.kernel.after(delay_ns, self._ping, priority=PRIORITY_STANDING)
+        self._ping_delay_ns = delay_ns
+        self._timer.start(delay_ns, self._ping)
 
     def _ping(self) -> None:
-        self._timer = 0
+        self._ping_delay_ns = 0
         if self.is_closed or not self._connection:
             return
         now_ns = self.kernel.now_ns
@@ -247,8 +290,7 @@ class NetworkLink:
             self._pinged_ns = now_ns
             self._say(("ping", self._sent_count + 1))
         if self._pinged_ns > self._heard_ns and not self._calls:  # soon again: an answer is due
-            self._timer_is_busy = True
-            self._timer = self.kernel.after(self.settings.busy_ping_ns, self._ping, priority=PRIORITY_STANDING)
+            self._schedule_ping(self.settings.busy_ping_ns)
         else:
             self._watch_connection()
 
@@ -329,8 +371,8 @@ class NetworkLink:
         """The connection is gone; ``is_certain``: nothing that was sent on it has happened."""
         connection, self._connection = self._connection, 0
         self._network.send(self.host, self._resolve(), ("close", connection))
-        self.kernel.cancel(self._timer)
-        self._timer = 0
+        self._timer.cancel()
+        self._ping_delay_ns = 0
         self._parts = []
         for number, call in list(self._calls.items()):
             was_sent = call.connection == connection

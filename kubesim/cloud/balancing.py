@@ -50,6 +50,11 @@ class Health:
         self._streak = 0  # checks in a row that contradict ``is_up``
         self.is_up = is_up
 
+    @property
+    def is_steady(self) -> bool:
+        """Whether the last check has agreed with ``is_up``."""
+        return not self._streak
+
     def note(self, is_good: bool) -> bool:
         """Take the result of a check; whether the backend has changed sides."""
         if is_good == self.is_up:

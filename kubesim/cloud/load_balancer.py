@@ -8,13 +8,14 @@ connection)``; ``("refused", connection)`` when there is no healthy backend, so 
 Backends are asked ``("health", number)`` and answer ``("healthy", number, is_ready)``; balancers tell each other ``("vrrp", priority)``.
 """
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import Any
 
 from kubesim.cloud.balancing import ALGORITHMS, ROUND_ROBIN, Health, HealthCheck, choose
 from kubesim.cloud.vrrp import Vrrp, VrrpSettings
-from kubesim.kernel.loop import PRIORITY_STANDING, Kernel
+from kubesim.kernel.loop import Kernel
 from kubesim.kernel.network import Network
+from kubesim.kernel.timer import Timer, done_until_ns
 
 Connection = tuple[str, Any]  # (client's host, its number)
 
@@ -73,12 +74,14 @@ class LoadBalancer:
         self._check_number = 0
         self._paused: list[tuple[Any, tuple[Any, ...]]] | None = None
         self._unanswered: dict[str, int] = {}  # backend -> the check that it has not answered
+        self._vrrp_timer, self._check_timer, self._check_timeout = Timer(kernel), Timer(kernel), Timer(kernel)
         network.add_host(host, self.receive)
 
     # -- life
 
     def start(self) -> None:
         """Start: all backends are taken for healthy until the checks say otherwise, as haproxy does."""
+        self._network.announce_fault()
         self._epoch += 1
         self.is_running = True
         self.health = {backend: Health(self.check) for backend in self.backends}
@@ -86,8 +89,8 @@ class LoadBalancer:
         self._vrrp = Vrrp(self.settings, self._kernel.now_ns)
         if self.address.holder == self.host:
             self._vrrp.deadline_ns = self._kernel.now_ns
-        self._later(0, self._look_at_address)
-        self._later(self.check.interval_ns, self._look_at_backends)
+        self._later(self._vrrp_timer, 0, self._look_at_address)
+        self._later(self._check_timer, self.check.interval_ns, self._look_at_backends)
 
     def restart(self) -> None:
         """Start unless it runs."""
@@ -96,6 +99,7 @@ class LoadBalancer:
 
     def stop(self, power_lost: bool = False) -> None:
         """End at once; with the power nobody is told, else connections are reset."""
+        self._network.announce_fault()
         if self.is_running and not power_lost:
             for connection in list(self.connections):
                 self._close(connection)
@@ -104,6 +108,7 @@ class LoadBalancer:
 
     def pause(self) -> None:
         """Stop doing anything, as SIGSTOP does; what comes in waits."""
+        self._network.announce_fault()
         if self.is_running and self._paused is None:
             self._paused = []
 
@@ -113,8 +118,8 @@ class LoadBalancer:
         for function, arguments in held:
             function(*arguments)
 
-    def _later(self, delay_ns: int, function: Any, *arguments: Any) -> None:
-        self._kernel.after(delay_ns, self._enter, self._epoch, function, arguments, priority=PRIORITY_STANDING)
+    def _later(self, timer: Timer, delay_ns: int, function: Any, *arguments: Any) -> None:
+        timer.start(delay_ns, self._enter, self._epoch, function, arguments)
 
     def _enter(self, epoch: int, function: Any, arguments: tuple[Any, ...]) -> None:
         if not self.is_running or epoch != self._epoch:
@@ -124,6 +129,29 @@ class LoadBalancer:
         else:
             function(*arguments)
 
+    # -- skipping idle rounds
+
+    def is_steady(self, serving: Collection[str], master: str) -> bool:
+        """Whether further rounds change nothing, as long as only the backends ``serving`` pass checks and ``master`` advertises."""
+        has_role = self.address.holder == master and self._vrrp.is_master == (self.host == master)
+        knows_health = all(health.is_steady and health.is_up == (backend in serving) for backend, health in self.health.items())
+        return self._paused is None and has_role and knows_health and not any(backend in serving for backend in self._unanswered)
+
+    def suspend_timers(self) -> None:
+        """Skip advertisements and health checks until ``resume_timers``."""
+        self._vrrp_timer.suspend()
+        self._check_timer.suspend()
+
+    def resume_timers(self) -> None:
+        """Go on as if the skipped advertisements and health checks had taken place."""
+        self._check_timer.resume(self.check.interval_ns)
+        interval_ns, deadline_ns = self.settings.interval_ns, self._vrrp.deadline_ns
+        # The next advertisement was due at a master's deadline, and one interval after the last that a backup heard.
+        next_ns = deadline_ns if self._vrrp.is_master else deadline_ns - self.settings.down_ns + interval_ns
+        skipped_ns = len(range(next_ns, done_until_ns(self._kernel) + 1, interval_ns)) * interval_ns
+        self._vrrp.deadline_ns += skipped_ns
+        self._vrrp_timer.resume_later(skipped_ns)
+
     # -- the address
 
     def _look_at_address(self) -> None:
@@ -131,7 +159,7 @@ class LoadBalancer:
         if self._vrrp.expire(now_ns):
             self._claim()
             self._advertise()
-        self._later(max(self._vrrp.deadline_ns - now_ns, 0), self._look_at_address)
+        self._later(self._vrrp_timer, max(self._vrrp.deadline_ns - now_ns, 0), self._look_at_address)
 
     def _claim(self) -> None:
         """Take the address, if anybody hears the ARP: a host that is cut off tells nobody."""
@@ -162,8 +190,8 @@ class LoadBalancer:
             self._unanswered[backend] = self._check_number
             self._network.send(self.host, backend, ("health", self._check_number))
         timeout_ns = min(self.check.timeout_ns, self.check.interval_ns)
-        self._later(timeout_ns, self._judge, self._check_number)
-        self._later(self.check.interval_ns, self._look_at_backends)
+        self._later(self._check_timeout, timeout_ns, self._judge, self._check_number)
+        self._later(self._check_timer, self.check.interval_ns, self._look_at_backends)
 
     def _judge(self, number: int) -> None:
         for backend in [backend for backend, waited in self._unanswered.items() if waited == number]:

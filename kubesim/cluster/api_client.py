@@ -11,6 +11,7 @@ from kubesim.apiserver.outside import Outside
 from kubesim.apiserver.registry import Registry
 from kubesim.apiserver.requests import Request
 from kubesim.apiserver.server import ApiServer, Audit
+from kubesim.apiserver.standing import STANDING
 from kubesim.client.network_link import NetworkLink
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import MINUTE
@@ -36,6 +37,7 @@ class HAClient:
         self.link = link
         self.audit = audit
         self.outside = outside
+        self.read_leases: Callable[[Object], Object] = lambda lease: lease  # adds the renewals that were skipped
         self._built_in = Registry(KINDS)
         self._registry = registry
         self._store = store
@@ -75,12 +77,15 @@ class HAClient:
         """An object as etcd has it, or None."""
         found = self.registry.by_name.get(resource)
         kv = None if found is None else self._store().get(found.key(namespace, name))
-        return None if found is None or kv is None else as_read(found, kv)
+        if found is None or kv is None:
+            return None
+        return self.read_leases(as_read(found, kv)) if resource in STANDING else as_read(found, kv)
 
     def peek_all(self, resource: str, namespace: str = "") -> list[Object]:
         """All objects of a resource as etcd has them, in key order."""
         found = self.registry.by_name.get(resource)
-        return [] if found is None else all_as_read(found, self._store().range(*found.range(namespace)).kvs)
+        objects = [] if found is None else all_as_read(found, self._store().range(*found.range(namespace)).kvs)
+        return list(map(self.read_leases, objects)) if resource in STANDING else objects
 
 
 ApiClient = ApiServer | HAClient

@@ -24,6 +24,7 @@ from kubesim.cloud.vrrp import VrrpSettings
 from kubesim.cluster import metrics_api
 from kubesim.cluster.api_client import HAClient
 from kubesim.cluster.config import ClusterConfig
+from kubesim.cluster.idle import IdlePlane
 from kubesim.cluster.kubelets import make_kubelets
 from kubesim.controllers import all_controllers
 from kubesim.controllers.runner import ControllerManager
@@ -88,6 +89,7 @@ class Candidate:
         if self.link is not None:
             return
         plane = self._plane
+        plane.network.announce_fault()
         self._start_count += 1
         self.link = plane.new_link(self._place, self.name)
         if self._is_paused:  # it lost its Lease while it was paused
@@ -98,6 +100,7 @@ class Candidate:
 
     def stop(self, power_lost: bool = False) -> None:
         """End the process."""
+        self._plane.network.announce_fault()
         self._plane.kernel.cancel(self._again)
         if self.elector is not None and self.link is not None:
             self.elector.stop()
@@ -157,6 +160,7 @@ class HAControlPlane:
             link=replace(self.link_profile, standing=True),
             in_turns=True,
         )
+        self.idle = IdlePlane(self)
         self.apiservers: dict[str, ApiProcess] = {}
         self.candidates: list[Candidate] = []
         for name in names:
@@ -166,6 +170,7 @@ class HAControlPlane:
         self.balancers = [self._add_balancer(host, priority) for host, priority in BALANCERS]
         self.apiserver = HAClient(self.kernel, self.link("kubectl"), self._store, audit, self._registry, self.outside)
         self.outside.register(metrics_api.PATH, metrics_api.MetricsApi(self.apiserver))
+        self.apiserver.read_leases = self.idle.with_skipped_renewals
         self.wait = self.apiserver.wait
         self.kubelets = make_kubelets(config, self.kernel, self.link("kubelet"))
         for process in self.apiservers.values():
@@ -174,6 +179,7 @@ class HAControlPlane:
             balancer.start()
         for candidate in self.candidates:
             candidate.start()
+        self.idle.start()
         self.kubelets.start()
         for node in config.nodes:
             self.kubelets.add_node(node)
@@ -185,6 +191,7 @@ class HAControlPlane:
         endpoints = [f"{name}/etcd"] if stacked else self.etcd_cluster.hosts
         client = self.etcd_cluster.client(f"{place}/etcd-client", endpoints)
         process = ApiProcess(self.kernel, self.network, place, client, self._make_server, self._told)
+        process.read_leases = self.idle.with_skipped_renewals
         self.apiservers[name] = process
         config = self.config
         makers: list[tuple[str, Callable[[NetworkLink], Any]]] = [

@@ -19,6 +19,7 @@ from kubesim.etcd.requests import Request
 from kubesim.etcd.unavailable import UNAVAILABLE, ConnectionLost, ConnectionRefused, DeadlineExceeded
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import MILLISECOND, SECOND
+from kubesim.kernel.timer import Timer
 
 REPEATABLE = frozenset(("get", "range", "count", "grant", "keep_alive", "revoke", "time_to_live", "member_list", "status"))
 RETRIES_MAX = 100
@@ -46,7 +47,7 @@ class _Call:
 class Watch:
     """One watch: ``on_changes(changes, revision)`` gets every change of the range once, in order; ``on_end(error)`` that it is over."""
 
-    __slots__ = ("_client", "endpoint", "heard", "key", "next_revision", "number", "on_changes", "on_end", "range_end", "stream")
+    __slots__ = ("_client", "endpoint", "heard", "key", "next_revision", "number", "on_changes", "on_end", "range_end", "stream", "timer")
 
     def __init__(
         self,
@@ -67,6 +68,7 @@ class Watch:
         self.stream = 0
         self.number = 0  # of the last message of the stream
         self.heard = False  # since the last look
+        self.timer = Timer(client.kernel)  # until the next look
 
     def cancel(self) -> None:
         """End it; nothing is called any more."""
@@ -89,7 +91,7 @@ class EtcdClient:
         self.is_healthy: Callable[[str], bool] | None = None  # a health check; members that fail it are used only if all do
         self._send = send
         self._turn = 0
-        self._avoided: dict[str, None] = {}  # members that did not listen or did not answer, until they answer again
+        self._avoided: dict[str, Timer] = {}  # members that refused or timed out, until they respond; each with its next probe
         self._number = 0
         self._calls: dict[int, _Call] = {}  # by attempt
         self._watches: dict[int, Watch] = {}  # by stream
@@ -127,24 +129,24 @@ class EtcdClient:
 
     def _avoid(self, endpoint: str) -> None:
         if endpoint not in self._avoided:
-            self._avoided[endpoint] = None
+            self._avoided[endpoint] = Timer(self.kernel)
             self._probe_later(endpoint)
 
     def _probe_later(self, endpoint: str) -> None:
-        self.kernel.after(AVOIDED_NS, self._probe, endpoint, priority=PRIORITY_STANDING)
+        self._avoided[endpoint].start(AVOIDED_NS, self._probe, endpoint)
 
     def _probe(self, endpoint: str) -> None:
         """Try to connect again, as gRPC does behind the back of requests."""
-        if endpoint in self._avoided:
-            self._number += 1
-            self._send(endpoint, ("request", self._number, PROBE, True))
-            self._probe_later(endpoint)
+        self._number += 1
+        self._send(endpoint, ("request", self._number, PROBE, True))
+        self._probe_later(endpoint)
 
     def receive(self, source: str, message: tuple[Any, ...]) -> None:
         """Take a message from the network."""
         kind, number = message[:2]
         if kind == "answer":
-            self._avoided.pop(source, None)
+            if source in self._avoided:
+                self._avoided.pop(source).cancel()
             self._answered(number, message[2], message[3])
         elif kind == "refused":
             self._answered(number, None, ConnectionRefused())
@@ -182,6 +184,36 @@ class EtcdClient:
         if self._calls.pop(call.attempt, None) is not None:
             self._avoid(call.endpoint)
         call.done(None, DeadlineExceeded())
+
+    # -- skipping idle time
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether a request is in flight."""
+        return bool(self._calls)
+
+    @property
+    def avoided(self) -> set[str]:
+        """The endpoints that it takes to be down."""
+        return set(self._avoided)
+
+    @property
+    def watches(self) -> list[Watch]:
+        """Its open watches."""
+        return list(self._watches.values())
+
+    def suspend_timers(self) -> None:
+        """Neither probe endpoints nor check watches until ``resume_timers``. The caller ensures that neither would change anything."""
+        for timer in (*self._avoided.values(), *(watch.timer for watch in self._watches.values())):
+            timer.suspend()
+
+    def resume_timers(self) -> None:
+        """Undo ``suspend_timers``."""
+        for timer in self._avoided.values():
+            timer.resume(AVOIDED_NS)
+        for watch in self._watches.values():
+            watch.heard = True
+            watch.timer.resume(self.watch_silence_ns)
 
     # -- watches
 
@@ -244,7 +276,7 @@ class EtcdClient:
                 self._avoid(watch.endpoint)
                 self._open(watch)
             watch.heard = False
-            self.kernel.after(self.watch_silence_ns, self._look, watch, priority=PRIORITY_STANDING)
+            watch.timer.start(self.watch_silence_ns, self._look, watch)
 
 
 def run(verb: Generator[Request, Any, Any], submit: Callable[[Request, Done], object], done: Done) -> None:

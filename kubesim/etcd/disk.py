@@ -160,6 +160,11 @@ class Disk:
 
     # -- faults
 
+    @property
+    def is_stalled(self) -> bool:
+        """Whether a stall is in force."""
+        return self._stalled_until_ns > self._kernel.now_ns
+
     def stall(self, duration_ns: int) -> None:
         """Let no write end before ``duration_ns`` from now, one under way included."""
         self._stalled_until_ns = max(self._stalled_until_ns, self._kernel.now_ns + duration_ns)

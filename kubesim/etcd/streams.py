@@ -61,6 +61,24 @@ class Streams:
         member.on_stop.append(self._stopped)
         member.on_leader.append(self._monitor_leader)
 
+    @property
+    def clients(self) -> set[str]:
+        """The hosts that have a stream here."""
+        return {client for client, _ in self._streams}
+
+    def has_sent(self, client: str, stream: int, message_count: int) -> bool:
+        """Whether a client's stream is open here, and has exactly so many messages."""
+        found = self._streams.get((client, stream))
+        return found is not None and found.number == message_count
+
+    def suspend_timers(self) -> None:
+        """Send no progress notifications until ``resume_timers``."""
+        self._progress_timer.suspend()
+
+    def resume_timers(self) -> None:
+        """Undo ``suspend_timers``."""
+        self._progress_timer.resume(self.member.clock.delay_ns(self.member.settings.progress_ns))
+
     def _open(self, client: str, stream: int, key: bytes, range_end: bytes | None, start_revision: int) -> None:
         self._close(client, stream)
         start = start_revision or self.member.state.store.revision + 1

@@ -51,11 +51,13 @@ class Timer:
         if self._kernel.cancel(self._handle):
             self._is_suspended = True
 
+    def missed(self, period_ns: int) -> range:
+        """Return the times at which a suspended call would have been made so far, had it repeated every ``period_ns``."""
+        return range(self.due_ns, done_until_ns(self._kernel) + 1, period_ns) if self._is_suspended else range(0)
+
     def resume(self, period_ns: int) -> range:
-        """Schedule a suspended call at its next due time, as if it had repeated every ``period_ns``. Return the times that it missed."""
-        if not self._is_suspended:
-            return range(0)
-        missed = range(self.due_ns, done_until_ns(self._kernel) + 1, period_ns)
+        """Schedule a suspended call at its next due time, and return the times that it has ``missed``."""
+        missed = self.missed(period_ns)
         self.resume_later(len(missed) * period_ns)
         return missed
 

@@ -167,11 +167,9 @@ def test_a_minority_answers_nothing(cluster: Cluster) -> None:
 def test_the_leader_of_a_lease_is_replaced_when_its_duration_is_over(cluster: Cluster) -> None:
     name = "kube-scheduler"
     old = leaders(cluster)[name]
-    store = cluster.parts.store
-    renewed = [change for change in store.changes(1) if change.key.endswith(b"/kube-system/kube-scheduler")]
     cluster.run_for("10s")
-    changes = cluster.parts.store.changes(renewed[-1].revision)
-    assert any(change.key.endswith(b"/kube-system/kube-scheduler") for change in changes), "it is renewed"
+    renewed_ns = parse_time(cluster.get("Lease", name, "kube-system")["spec"]["renewTime"])
+    assert cluster.kernel.now_ns - renewed_ns <= 2.1 * SECOND, "it is renewed"
     cluster.hosts[old].kill(name)
     killed_ns = cluster.kernel.now_ns
     while leaders(cluster).get(name) in (None, old):

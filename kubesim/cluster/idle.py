@@ -1,0 +1,196 @@
+"""Skips the periodic work of an idle highly available control plane.
+
+Lease renewals, the candidates' polls, health checks, VRRP advertisements and pings repeat for ever, and change nothing while all is well.
+``IdlePlane`` suspends their timers once a round of each has succeeded, and resumes each at its next due time before any other message or
+any fault. So fail-overs take as long as without skipping. The skipped renewals are not written to etcd, but readers see the last one.
+
+Hosts and processes may be down. Nothing is skipped during a network fault, a disk fault or a pause, or while another client than the
+controller manager watches the Leases of leader election.
+"""
+
+from typing import TYPE_CHECKING, Any
+
+from kubesim.apiserver.process import ApiProcess
+from kubesim.client.leader_election import LEASES, NAMESPACE, LeaderElector
+from kubesim.client.network_link import NetworkLink
+from kubesim.cloud.load_balancer import LoadBalancer
+from kubesim.faults.hosts import INSIDE
+from kubesim.kernel.network import Link
+from kubesim.kernel.time import MILLISECOND
+from kubesim.kernel.timer import Timer
+from kubesim.types import Object
+
+if TYPE_CHECKING:
+    from kubesim.cluster.ha import HAControlPlane
+
+CHECK_NS = 370 * MILLISECOND  # no divisor of the periods, so that the checks do not keep meeting a round in flight
+LEASE_PREFIX = f"/registry/leases/{NAMESPACE}/".encode()
+
+
+class IdlePlane:
+    """Watches a control plane, and suspends its periodic timers while it is idle. ``is_enabled = False`` turns that off."""
+
+    def __init__(self, plane: "HAControlPlane") -> None:
+        self.is_enabled = True
+        self.is_asleep = False
+        self._plane = plane
+        self._timer = Timer(plane.kernel)
+        self._checked_revision = 0
+        self._written_revision = 0  # of the last write that was no renewal
+        self._active_ns = 0  # when such a write, or a fault, was last noticed
+        self._holders: dict[str, LeaderElector] = {}  # by the name of the Lease: its holder when the plane last fell asleep
+
+    def start(self) -> None:
+        """Begin to skip idle time."""
+        self._plane.network.fault_listeners.append(self._before_fault)
+        self._timer.start(CHECK_NS, self._check)
+
+    def with_skipped_renewals(self, outcome: Any) -> Any:
+        """Return a Lease, or a list of them, as if the skipped renewals had been written; any other response as it is."""
+        if not self._holders or not isinstance(outcome, dict):
+            return outcome
+        if "items" in outcome:
+            return {**outcome, "items": list(map(self._renewed, outcome["items"]))}
+        return self._renewed(outcome)
+
+    def _renewed(self, lease: Object) -> Object:
+        holder = self._holders.get(lease.get("metadata", {}).get("name"))
+        return lease if holder is None else holder.with_skipped_renewals(lease)
+
+    def _before_fault(self) -> None:
+        self._wake()
+        self._active_ns = self._plane.kernel.now_ns
+
+    # -- deciding
+
+    def _check(self) -> None:
+        self._timer.start(CHECK_NS, self._check)
+        if not self.is_enabled:
+            return
+        self._note_writes()
+        if self._are_elections_steady() and self._is_network_idle() and self._are_servers_idle() and self._are_clients_idle():
+            self._sleep()
+
+    def _note_writes(self) -> None:
+        store = self._plane.store
+        previous, self._checked_revision = self._checked_revision, store.revision
+        renewed = {LEASE_PREFIX + candidate.name.encode() for candidate in self._plane.candidates}
+        # More changes than Leases since the last check cannot all be renewals, and need not be read.
+        is_few = store.compact_revision <= previous and 0 <= store.revision - previous <= len(renewed)
+        if not is_few or any(change.key not in renewed for change in store.changes(previous)):
+            self._written_revision = store.revision
+            self._active_ns = self._plane.kernel.now_ns
+
+    def _are_elections_steady(self) -> bool:
+        """Whether each Lease has one holder that all candidates know, and each has had a successful round since the last activity."""
+        electors = self._electors()
+        if not all(elector.has_succeeded_since(self._active_ns) for elector in electors):
+            return False
+        holders = {elector.name: elector for elector in electors if elector.is_leader}
+        if any(elector.name not in holders or elector.holder != holders[elector.name].identity for elector in electors):
+            return False
+        stored = {name: self._plane.store.get(LEASE_PREFIX + name.encode()) for name in holders}
+        return all(record is not None and record.mod_revision == holders[name].known_revision for name, record in stored.items())
+
+    def _is_network_idle(self) -> bool:
+        plane = self._plane
+        if not (plane.network.is_connected and plane.etcd_cluster.idle.is_steady()):
+            return False
+        latency_ns_max = max(plane.link_profile.latency_ns, INSIDE.latency_ns)
+        if any(link.profile.latency_ns > latency_ns_max or link.profile.loss for link in plane.network.links.values()):
+            return False
+        return not any(link.in_flight for link in self._links())
+
+    def _are_servers_idle(self) -> bool:
+        plane, etcd = self._plane, self._plane.etcd_cluster
+        members = [machine.member for machine in etcd.machines.values()]
+        if any(member.disk.is_stalled or member.disk.profile != etcd.disk_profile for member in members):
+            return False
+        etcd_clients = {process.etcd.host for process in plane.apiservers.values()}
+        if any(machine.streams.clients - etcd_clients for machine in etcd.machines.values()):
+            return False  # another client watches etcd, and would miss the renewals
+        serving = {process.host for process in plane.apiservers.values() if process.is_running}
+        balancers = self._balancers()
+        master = max(balancers, key=lambda balancer: balancer.settings.priority, default=None)
+        if master is None or not all(balancer.is_steady(serving, master.host) for balancer in balancers):
+            return False
+        return all(map(self._is_apiserver_idle, plane.apiservers.values()))
+
+    def _is_apiserver_idle(self, process: ApiProcess) -> bool:
+        client, etcd, network = process.etcd, self._plane.etcd_cluster, self._plane.network
+        usable = {host for host in client.endpoints if etcd.member(host).is_running and network.is_up(client.host)}
+        if client.is_waiting or usable & client.avoided:
+            return False
+        if not process.is_running:
+            return True
+        if not process.is_idle or process.revision != self._plane.store.revision or len(usable | client.avoided) != len(client.endpoints):
+            return False
+        return all(etcd.machines[watch.endpoint].streams.has_sent(client.host, watch.stream, watch.number) for watch in client.watches)
+
+    def _are_clients_idle(self) -> bool:
+        candidates = {candidate.link for candidate in self._plane.candidates}
+        for link in self._open_links():
+            if not link.is_idle or not self._is_connection_intact(link):
+                return False
+            if link not in candidates and (link.pings_soon or link.watches(LEASES, NAMESPACE)):
+                return False
+        return True
+
+    def _is_connection_intact(self, link: NetworkLink) -> bool:
+        """Whether the link's next ping would succeed, or it has no connection."""
+        plane = self._plane
+        if link.connection is None:
+            return True
+        balancer = next(each for each in plane.balancers if each.host == plane.address.holder)
+        backend = balancer.connections.get(link.connection)
+        counts = [each.message_counts((balancer.host, link.connection)) for each in plane.apiservers.values() if each.host == backend]
+        return counts == [link.message_counts] and plane.network.is_up(link.host)
+
+    # -- sleeping and waking
+
+    def _sleep(self) -> None:
+        plane = self._plane
+        self.is_asleep = True
+        self._timer.cancel()
+        self._holders |= {elector.name: elector for elector in self._electors() if elector.is_leader}
+        for link in self._links():
+            link.before_send = self._wake
+        for part in (*self._electors(), *self._open_links(), *self._balancers()):
+            part.suspend_timers()
+        for machine in plane.etcd_cluster.machines.values():
+            machine.streams.suspend_timers()
+        for process in plane.apiservers.values():
+            process.suspend_timers(self._written_revision)
+
+    def _wake(self) -> None:
+        if not self.is_asleep:
+            return
+        plane = self._plane
+        self.is_asleep = False
+        self._timer.start(CHECK_NS, self._check)
+        for link in self._links():
+            link.before_send = None
+        # A candidate's requests keep its connection alive, so its pings move with its rounds.
+        skipped_ns = {candidate.link: candidate.elector.resume_timers() for candidate in plane.candidates if candidate.elector is not None}
+        for client in self._open_links():
+            client.resume_timers(skipped_ns.get(client))
+        for balancer in self._balancers():
+            balancer.resume_timers()
+        for machine in plane.etcd_cluster.machines.values():
+            machine.streams.resume_timers()
+        for process in plane.apiservers.values():
+            process.resume_timers()
+
+    def _electors(self) -> list[LeaderElector]:
+        return [candidate.elector for candidate in self._plane.candidates if candidate.elector is not None]
+
+    def _balancers(self) -> list[LoadBalancer]:
+        return [balancer for balancer in self._plane.balancers if balancer.is_running]
+
+    def _open_links(self) -> list[NetworkLink]:
+        return [link for link in self._plane.links if not link.is_closed]
+
+    def _links(self) -> list[Link]:
+        """The links of the network, but for those between etcd members: ``kubesim.etcd.idle`` deals with them."""
+        members = self._plane.etcd_cluster.machines
+        return [link for (source, target), link in self._plane.network.links.items() if source not in members or target not in members]
