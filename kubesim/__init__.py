@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from kubesim.errors import ForkError as ForkError
     from kubesim.etcd.library.store import Store as Store
     from kubesim.faults.scenario import ScenarioError as ScenarioError
+    from kubesim.quorum.quorum import Quorum as Quorum
     from kubesim.results import Results as Results
     from kubesim.results import Table as Table
     from kubesim.scheduler.engine import SchedulingEngine as SchedulingEngine
@@ -54,6 +55,7 @@ _HOMES = {
     "ScenarioError": "kubesim.faults.scenario",
     "SchedulingEngine": "kubesim.scheduler.engine",
     "SnapshotError": "kubesim.snapshot.model",
+    "Quorum": "kubesim.quorum.quorum",
     "Store": "kubesim.etcd.library.store",
     "Results": "kubesim.results",
     "Table": "kubesim.results",
@@ -80,6 +82,7 @@ __all__ = [
     "Job",
     "ManifestError",
     "NotConverged",
+    "Quorum",
     "Results",
     "ScenarioError",
     "SchedulingEngine",

@@ -17,6 +17,8 @@ MOVED = {
     "kubesim.testing.bugs": "kubesim.selftest.bugs",
     "kubesim.testing.bugs.lab": "kubesim.selftest.lab",
     "kubesim.testing.etcd": "kubesim.selftest.etcd",
+    "kubesim.selftest.etcd.raft_rules": "kubesim.quorum.checks.raft_rules",
+    "kubesim.selftest.etcd.reference": "kubesim.quorum.checks.reference",
     "kubesim.testing.linearizability": "kubesim.selftest.linearizability",
     "kubesim.testing.masters": "kubesim.selftest.failover",
     "kubesim.cli.study_options": "kubesim.cli.options",

@@ -44,7 +44,7 @@ def soak(seconds: float, seed: int) -> int:
         count += 1
         if outcome is not None:
             virtual_ns += outcome.virtual_ns
-            operations += outcome.operation_count + outcome.answered_count
+            operations += outcome.operation_count
             events += outcome.event_count
         elif found is not None:
             failed += 1

@@ -19,6 +19,7 @@ from kubesim.network.links import NodeLinks
 if TYPE_CHECKING:
     from kubesim.cluster.cluster import Cluster
     from kubesim.faults.hosts import Hosts
+    from kubesim.quorum.quorum import Quorum
 
 POWER_FAULTS = ("fail-node", "shutdown-node")
 
@@ -51,6 +52,25 @@ class Failing:
         if self.parts.hosts is None:
             raise RuntimeError("Cluster.hosts requires a multi-host control plane; create one with Cluster(control_planes=3)")
         return InjectingHosts(self, self.parts.hosts)
+
+    @cached_property
+    def quorum(self) -> "Quorum":
+        """The control plane's etcd as a ``Quorum``, whose ``check`` covers what happens from its first use on.
+
+        Its members are named after their hosts. Raises RuntimeError unless the control plane has several.
+        """
+        from kubesim.cluster.ha import HAControlPlane
+        from kubesim.cluster.quorum import ClusterDriver, ClusterEnvironment
+        from kubesim.quorum.quorum import Quorum
+
+        cluster, parts = cast("Cluster", self), self.parts
+        if not isinstance(parts, HAControlPlane):
+            raise RuntimeError("Cluster.quorum requires a multi-host control plane; create one with Cluster(control_planes=3)")
+        environment = ClusterEnvironment(parts.etcd_cluster, parts.hosts, self.faults, cluster.spawn, self.journal.abandon)
+        environment.driver = ClusterDriver(parts.kernel, cluster._drive)
+        environment.copy_obstacle = lambda: cluster.copy_obstacle
+        environment.begin(cluster.start_ns)
+        return Quorum._of(environment)
 
     def inject(self, kind: str, *, at: Duration = 0, duration: Duration | None = None, seed: int = 0, **parameters: Any) -> int:
         """Schedule a fault: ``cluster.inject("partition", nodes=["node-1"], at="30s", duration="2m")``.

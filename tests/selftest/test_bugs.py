@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from kubesim.cli.main import main
+from kubesim.quorum.checks.rules import NAMES
 from kubesim.selftest.bugs import Scenario, find_scenarios
-from kubesim.selftest.etcd.raft_rules import NAMES
 from kubesim.testing import rules
 
 SCENARIOS = find_scenarios()

@@ -1,7 +1,7 @@
 """What a step of a schedule does: an operation of a client, a fault of a member, link, disk or clock, a change of membership.
 
 ``ACTIONS`` maps the kind of a step to its function; every function takes any target and key, so that a schedule can be drawn, cut and
-changed freely. ``OPERATIONS`` are those that harm nothing.
+changed freely. ``OPERATIONS`` are the kinds that are not faults.
 """
 
 from __future__ import annotations
@@ -13,8 +13,7 @@ from kubesim.etcd.kv import PutRequest, RangeRequest
 from kubesim.etcd.txn import TxnRequest
 from kubesim.kernel.network import LinkProfile
 from kubesim.kernel.time import MILLISECOND, SECOND
-from kubesim.selftest.etcd.histories import RecordedWatch
-from kubesim.selftest.etcd.reference import SKEW_PPM_MAX
+from kubesim.selftest.etcd.lease_rules import SKEW_PPM_MAX
 
 if TYPE_CHECKING:
     from kubesim.selftest.etcd.schedules import Run, Step
@@ -38,77 +37,77 @@ def _key(step: Step) -> bytes:
 
 
 def _put(run: Run, step: Step) -> None:
-    run.linear(step, "put", _key(step), run.recorder.new_value())
+    run.send(step.target, "put", _key(step), run.new_value())
 
 
 def _put_if(run: Run, step: Step) -> None:
     stale = step.key // len(KEYS) % 2
-    run.linear(step, "put_if", _key(step), run.recorder.new_value(), max(_newest(run, _key(step)) - stale, 0))
+    run.send(step.target, "put_if", _key(step), run.new_value(), max(_newest(run, _key(step)) - stale, 0))
 
 
 def _delete_if(run: Run, step: Step) -> None:
     revision = _newest(run, _key(step))
     if revision:
-        run.linear(step, "delete_if", _key(step), revision)
+        run.send(step.target, "delete_if", _key(step), revision)
 
 
 def _get(run: Run, step: Step) -> None:
-    run.linear(step, "get", _key(step))
+    run.send(step.target, "range", _key(step), None)
 
 
 def _get_everywhere(run: Run, step: Step) -> None:
     """Every client at once."""
-    for number, client in enumerate(run.clients):
-        run.recorder.submit(number, client, ("get", _key(step)))
+    for number in range(len(run.clients)):
+        run.send(number, "range", _key(step), None)
 
 
 def _put_everywhere(run: Run, step: Step) -> None:
     """Every client at once."""
-    for number, client in enumerate(run.clients):
-        run.recorder.submit(number, client, ("put", _key(step), run.recorder.new_value()))
+    for number in range(len(run.clients)):
+        run.send(number, "put", _key(step), run.new_value())
 
 
 def _read_locally(run: Run, step: Step) -> None:
-    run.linear(step, "get", _key(step), serializable=True)
+    run.send(step.target, "range", _key(step), None, serializable=True)
 
 
 def _grant(run: Run, step: Step) -> None:
-    run.send(step, "grant", 2 + step.key % 3, then=run.leases.append)
+    run.send(step.target, "grant", 2 + step.key % 3, then=run.leases.append)
 
 
 def _put_leased(run: Run, step: Step) -> None:
     """Which key by the lowest bit of ``key``, which lease by the others: a lease has both keys sometimes."""
-    run.send(step, "put", LEASED_KEYS[step.key % len(LEASED_KEYS)], run.recorder.new_value(), run.lease(step))
+    run.send(step.target, "put", LEASED_KEYS[step.key % len(LEASED_KEYS)], run.new_value(), run.lease(step))
 
 
 def _keep_alive(run: Run, step: Step) -> None:
-    run.send(step, "keep_alive", run.lease(step))
+    run.send(step.target, "keep_alive", run.lease(step))
 
 
 def _revoke(run: Run, step: Step) -> None:
-    run.send(step, "revoke", run.lease(step))
+    run.send(step.target, "revoke", run.lease(step))
 
 
 def _put_pair(run: Run, step: Step) -> None:
     """Two keys in one revision."""
-    value = run.recorder.new_value()
-    run.send(step, "txn", TxnRequest((), tuple(PutRequest(key, value) for key in PAIR)))
+    value = run.new_value()
+    run.send(step.target, "txn", TxnRequest((), tuple(PutRequest(key, value) for key in PAIR)))
 
 
 def _read_and_put(run: Run, step: Step) -> None:
     """A write that also reads an old revision: it may be compacted by the time that it is executed."""
     old = max(run.checks.reference.state.store.revision - step.key, 1)
-    operations = (RangeRequest(b"a", b"z", revision=old), PutRequest(PAIR[0], run.recorder.new_value()))
-    run.send(step, "txn", TxnRequest((), operations))
+    operations = (RangeRequest(b"a", b"z", revision=old), PutRequest(PAIR[0], run.new_value()))
+    run.send(step.target, "txn", TxnRequest((), operations))
 
 
 def _compact(run: Run, step: Step) -> None:
-    run.send(step, "compact", max(run.checks.reference.state.store.revision - step.key, 1))
+    run.send(step.target, "compact", max(run.checks.reference.state.store.revision - step.key, 1))
 
 
 def _watch(run: Run, step: Step) -> None:
     start = max(run.checks.reference.state.store.revision - step.key + 2, 1)
-    run.watches.append(RecordedWatch(run.client(step.target)[1], b"a", b"z", start))
+    run.watch(step.target, b"a", b"z", start)
 
 
 # -- faults
@@ -203,10 +202,9 @@ def _skew(run: Run, step: Step) -> None:
 
 
 def _bad_links(run: Run, step: Step) -> None:
-    percent = (0, 5, 30, 60)[step.key % 4] / 100
-    run.cluster.set_links(
-        LinkProfile(MILLISECOND, 30 * MILLISECOND if step.key else 0, percent, percent / 10, percent / 2)
-    )  # more copies would breed
+    loss = (0, 5, 30, 60)[step.key % 4] / 100
+    jitter_ns = 30 * MILLISECOND if step.key else 0
+    run.cluster.set_links(LinkProfile(MILLISECOND, jitter_ns, loss, loss / 10, loss / 2))  # more duplicates would multiply
 
 
 def _move_leader(run: Run, step: Step) -> None:
@@ -237,7 +235,7 @@ def _add(run: Run, step: Step, is_learner: bool) -> None:
                 run.cluster.add_member(info.member_id, host, members)
                 run.clients[0].endpoints.append(host)
 
-        run.send(step, "member_add", host, is_learner, then=added)
+        run.send(step.target, "member_add", host, is_learner, then=added)
 
 
 def _promote(run: Run, step: Step) -> None:
@@ -252,7 +250,7 @@ def _remove(run: Run, step: Step) -> None:
     leader = run.cluster.leader
     if leader is None or len(leader.node.raft.tracker.config.incoming) < 3:
         return
-    run.send(step, "member_remove", run.cluster.member(run.host(step.target)).member_id)
+    run.send(step.target, "member_remove", run.cluster.member(run.host(step.target)).member_id)
 
 
 def _wait(run: Run, step: Step) -> None:

@@ -12,8 +12,8 @@ from typing import NamedTuple, TypeVar
 
 from kubesim._core.kernel.random import Stream
 from kubesim.kernel.time import MICROSECOND, MILLISECOND
+from kubesim.quorum.checks.rules import Broken
 from kubesim.selftest.etcd.actions import FAULTS, OPERATIONS
-from kubesim.selftest.etcd.raft_rules import Broken
 from kubesim.selftest.etcd.scenes import SCENES
 from kubesim.selftest.etcd.schedules import PACES_NS, Knobs, Outcome, Schedule, Step, Undecided, run_schedule
 

@@ -1,40 +1,42 @@
-"""Schedules: a cluster, a list of steps, each an operation or a fault and a wait; and what must hold while and after they are run.
+"""Runs a schedule: a list of steps, each an operation or a fault followed by a wait, with the checks of ``Quorum(debug=True)``.
 
-A schedule is plain data and decides everything, so what draws it (hypothesis) can also shrink it. It is run in two phases: the steps, in
-which safety is checked after every step of every member, and then healing: all faults end, a leader must appear, every client's write
-must succeed within a bound, and all members must come to the same state. Then the clients' histories and watches are checked.
+A schedule is plain data and decides the whole run, so it can be shrunk. Unlike ``QuorumMachine``, it sends requests without waiting for
+them and needs no threads, which makes it fast enough to find all planted bugs. After the steps all faults end: a leader must appear,
+every client's write must succeed in time, and all members must reach the same state. Then the history and the watches are checked.
 
 In a step ``target`` 0 is the leader of that moment, n > 0 the n-th member; ``key`` chooses one of a few keys, or how bad a fault is.
 """
 
 from collections.abc import Callable
+from itertools import count
 from typing import Any, NamedTuple
 
-from kubesim.etcd.client import EtcdClient
+from kubesim.etcd.client import EtcdClient, Watch
 from kubesim.etcd.cluster import EtcdCluster
 from kubesim.etcd.disk import DiskProfile
+from kubesim.etcd.errors import status_of
 from kubesim.etcd.member import Member, MemberSettings
-from kubesim.etcd.raft import Entry, Message
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.network import LinkProfile, Network
 from kubesim.kernel.time import MICROSECOND, MILLISECOND, SECOND
+from kubesim.quorum.checks.history import History
+from kubesim.quorum.checks.rules import require
+from kubesim.quorum.checks.watches import WatchRecord
 from kubesim.selftest.etcd.actions import ACTIONS
-from kubesim.selftest.etcd.histories import LinearRecorder, RecordedWatch
-from kubesim.selftest.etcd.raft_rules import RaftRules, require
-from kubesim.selftest.etcd.reference import Reference
+from kubesim.selftest.etcd.lease_rules import LeaseChecks
 
 HEALED_NS_MAX = 20 * SECOND  # after healing, until the last client has written
-EVENTS_MAX = 60_000  # in one step; repeated messages can breed
+EVENTS_MAX = 60_000  # in one step; duplicated messages can multiply
 CLIENT_TIMEOUT_NS = 4 * SECOND
 PACES_NS = (0, MILLISECOND, 20 * MILLISECOND, 150 * MILLISECOND, 400 * MILLISECOND, SECOND, 2500 * MILLISECOND)
 
 
 class Undecided(Exception):
-    """A schedule that was given up: it neither keeps nor breaks a rule."""
+    """A schedule that was abandoned because its messages multiplied; it has no verdict."""
 
 
 class Knobs(NamedTuple):
-    """What is different from etcd's defaults, mostly smaller, so that rare things are not rare."""
+    """Settings that differ from etcd's defaults, so that rare events become frequent."""
 
     snapshot_count: int = 10_000
     catch_up_count: int = 5_000
@@ -65,62 +67,22 @@ class Schedule(NamedTuple):
 
 
 class Outcome(NamedTuple):
-    """What a run was: virtual time, steps of members, operations and events that were checked, and how often what happened."""
+    """The size of a run: its virtual time, and the steps of members, operations and watch events that were checked."""
 
     virtual_ns: int
     step_count: int
     operation_count: int
     event_count: int
-    answered_count: int
-
-
-class Checks:
-    """Raft's rules and the reference, as one observer. ``raft`` False leaves the former out, for speed."""
-
-    def __init__(self, is_raft_checked: bool = True) -> None:
-        self.raft = RaftRules()
-        self.reference = Reference()
-        self.is_raft_checked = is_raft_checked
-
-    def started(self, member: Member) -> None:
-        """Pass on."""
-        self.raft.members[member.member_id] = member
-        if self.is_raft_checked:
-            self.raft.started(member)
-        self.reference.started(member)
-
-    def sending(self, member: Member, message: Message) -> None:
-        """Pass on."""
-        if self.is_raft_checked:
-            self.raft.sending(member, message)
-
-    def applied(self, member: Member, entry: Entry, answer: Any, error: Exception | None) -> None:
-        """Pass on."""
-        if self.is_raft_checked:
-            self.raft.applied(member, entry, answer, error)
-        self.reference.applied(member, entry, answer, error)
-
-    def expiring(self, member: Member, lease_id: int) -> None:
-        """Nothing to check."""
-
-    def renewed(self, member: Member, lease_id: int, ttl_seconds: int) -> None:
-        """Pass on."""
-        self.reference.renewed(member, lease_id, ttl_seconds)
-
-    def stepped(self, member: Member) -> None:
-        """Pass on."""
-        if self.is_raft_checked:
-            self.raft.stepped(member)
 
 
 class Run:
     """One schedule being run."""
 
-    def __init__(self, schedule: Schedule, is_raft_checked: bool = True) -> None:
+    def __init__(self, schedule: Schedule) -> None:
         knobs = schedule.knobs
         self.schedule = schedule
         self.kernel = Kernel(schedule.seed)
-        self.checks = Checks(is_raft_checked)
+        self.checks = LeaseChecks()
         self.link = LinkProfile(
             250 * MICROSECOND, knobs.jitter_ns, knobs.loss_percent / 100, knobs.duplication_percent / 100, knobs.reorder_percent / 100
         )
@@ -140,11 +102,11 @@ class Run:
             observer=self.checks,
             in_turns=knobs.in_turns,
         )
-        self.recorder = LinearRecorder()
+        self.history = History(self.kernel, self.kernel.now_ns)
+        self.new_value = count(1).__next__  # a value that no other write has
         self.leases: list[int] = []
-        self.watches: list[RecordedWatch] = []
-        self.answered_count = 0
-        # One client that goes round, and one per member that knows no other.
+        self.watches: list[tuple[Watch, WatchRecord]] = []
+        # One client knows all members, and each other one knows a single member.
         self.clients = [self.cluster.client("client-0", timeout_ns=CLIENT_TIMEOUT_NS)]
         for number, host in enumerate(self.cluster.hosts, start=1):
             self.clients.append(self.cluster.client(f"client-{number}", [host], CLIENT_TIMEOUT_NS))
@@ -172,14 +134,16 @@ class Run:
     def finish(self) -> Outcome:
         """Heal, and check the histories."""
         self.heal()
-        operation_count = self.recorder.check(self.checks.reference)
-        event_count = sum(watch.check(self.checks.reference) for watch in self.watches)
-        self.checks.raft.check_plainly()
+        self.history.check_order()
+        self.checks.check()
+        self.history.check_responses(self.checks.reference)
+        self._check_watches_current()
+        event_count = sum(record.event_count for record in self.history.watches)
         virtual_ns = self.kernel.now_ns - self.kernel.start_ns
-        return Outcome(virtual_ns, self.checks.raft.step_count, operation_count, event_count, self.answered_count)
+        return Outcome(virtual_ns, self.checks.raft.step_count, len(self.history.operations), event_count)
 
     def heal(self) -> None:
-        """End all faults, and demand what a healthy cluster gives."""
+        """End all faults, and require a leader, successful writes and equal members."""
         cluster, kernel = self.cluster, self.kernel
         cluster.set_links(LinkProfile(250 * MICROSECOND, 250 * MICROSECOND))
         cluster.heal()
@@ -193,14 +157,14 @@ class Run:
             waiting -= {number for number in sorted(waiting) if self._is_out(number)}
         require(cluster.leader is not None, "liveness", f"no leader {HEALED_NS_MAX // SECOND} s after healing")
         require(not waiting, "liveness", f"the clients {sorted(waiting)} cannot write {HEALED_NS_MAX // SECOND} s after healing")
-        self.run_for(10 * SECOND)  # what was under way is answered or given up, leases end, watches catch up
+        self.run_for(10 * SECOND)  # requests in flight end, leases expire and watches catch up
         self._check_settled()
 
     def _start_added(self) -> None:
-        """Start members that were added though whoever asked for it got no answer: without them there may be no majority."""
+        """Start the members that were added although the client got no response: without them there may be no majority."""
         for member in list(self.checks.raft.members.values()):
             for info in list(member.members.by_id.values()):
-                if info.host not in self.cluster.machines and not self._is_stranger_id(info.member_id):
+                if info.host not in self.cluster.machines and not self._is_removed_id(info.member_id):
                     self.cluster.add_member(info.member_id, info.host, list(member.members.by_id.values()))
 
     def _member_of(self, number: int) -> Member | None:
@@ -208,13 +172,13 @@ class Run:
 
     def _is_out(self, number: int) -> bool:
         member = self._member_of(number)
-        return member is not None and (member.is_removed or self._is_stranger(member))
+        return member is not None and (member.is_removed or self._is_removed(member))
 
-    def _is_stranger(self, member: Member) -> bool:
+    def _is_removed(self, member: Member) -> bool:
         """Whether the cluster has removed it, though it may not have heard."""
-        return self._is_stranger_id(member.member_id)
+        return self._is_removed_id(member.member_id)
 
-    def _is_stranger_id(self, member_id: int) -> bool:
+    def _is_removed_id(self, member_id: int) -> bool:
         return any(member_id in known.members.removed for known in self.checks.raft.members.values())
 
     def _write_until_done(self, number: int, waiting: set[int]) -> None:
@@ -227,23 +191,26 @@ class Run:
         self.clients[number].submit(("put", b"healed/%d" % number, number), done)
 
     def _check_settled(self) -> None:
-        """W14, K10: every member and every watch has come to the end."""
+        """K9, K10: every member has applied the whole log."""
         reference = self.checks.reference
         for host in self.cluster.hosts:
             member = self.cluster.member(host)
-            if not member.is_removed and not self._is_stranger(member):
+            if not member.is_removed and not self._is_removed(member):
                 require(member.is_running, "liveness", f"{host} does not run")
-                reference.check_member(member)
-        for watch in self.watches:
-            if watch.ended is None and watch.watch.endpoint in self._healthy_hosts():
-                end = reference.state.store.revision
-                require(watch.revision == end, "W14", f"a watch at {watch.watch.endpoint} has come to {watch.revision} of {end}")
+                reference.compare_current(member)
+
+    def _check_watches_current(self) -> None:
+        """W14: every watch that is still open has reached the last revision."""
+        end = self.checks.reference.state.store.revision
+        for watch, record in self.watches:
+            if record.error is None and watch.endpoint in self._healthy_hosts():
+                require(record.revision == end, "W14", f"a watch at {watch.endpoint} has reached revision {record.revision} of {end}")
 
     def _healthy_hosts(self) -> list[str]:
         members = ((host, self.cluster.member(host)) for host in self.cluster.hosts)
-        return [host for host, member in members if not member.is_removed and not self._is_stranger(member)]
+        return [host for host, member in members if not member.is_removed and not self._is_removed(member)]
 
-    # -- who
+    # -- for the actions
 
     def host(self, target: int) -> str:
         """The n-th member's host; 0: the leader's."""
@@ -253,31 +220,33 @@ class Run:
             return hosts[0] if leader is None else leader.name
         return hosts[(target - 1) % len(hosts)]
 
-    def client(self, target: int) -> tuple[int, EtcdClient]:
-        """The n-th client and its number; 0: the one that goes round."""
-        number = target % len(self.clients)
-        return number, self.clients[number]
+    def client(self, target: int) -> EtcdClient:
+        """The n-th client; 0: the one that knows all members."""
+        return self.clients[target % len(self.clients)]
 
-    def linear(self, step: Step, *request: Any, serializable: bool = False) -> None:
-        """Send a recorded request."""
-        number, client = self.client(step.target)
-        self.recorder.submit(number, client, request, serializable)
+    def send(self, target: int, *request: Any, serializable: bool = False, then: Callable[[Any], object] = bool) -> None:
+        """Send and record a request of the n-th client, and call ``then`` with a successful response."""
 
-    def send(self, step: Step, *request: Any, then: Callable[[Any], object] = lambda answer: None) -> None:
-        """Send a request that is only checked by the reference."""
-
-        def done(answer: Any, error: Exception | None) -> None:
+        def done(response: Any, error: Exception | None) -> None:
             if error is None:
-                self.answered_count += 1
-                then(answer)
+                then(response)
+            else:
+                status_of(error)  # raises unless it is one of etcd's errors
 
-        self.client(step.target)[1].submit(request, done)
+        client = self.client(target)
+        client.submit(request, self.history.record(client.host, request, done, serializable), serializable)
+
+    def watch(self, target: int, key: bytes, range_end: bytes, start_revision: int) -> None:
+        """Open and record a watch of the n-th client."""
+        record = WatchRecord(key, range_end, start_revision)
+        self.history.watches.append(record)
+        self.watches.append((self.client(target).watch(key, range_end, start_revision, record.received, record.ended), record))
 
     def lease(self, step: Step) -> int:
         """One of the leases that were granted; 0 when there is none."""
         return self.leases[step.key // 2 % len(self.leases)] if self.leases else 0
 
 
-def run_schedule(schedule: Schedule, is_raft_checked: bool = True) -> Outcome:
+def run_schedule(schedule: Schedule) -> Outcome:
     """Run a schedule. Raises AssertionError, mostly Broken with the name of the rule, if anything is wrong."""
-    return Run(schedule, is_raft_checked).run()
+    return Run(schedule).run()

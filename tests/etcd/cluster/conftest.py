@@ -8,7 +8,7 @@ from kubesim.etcd.cluster import EtcdCluster
 from kubesim.etcd.member import MemberSettings
 from kubesim.kernel import Kernel, Network
 from kubesim.kernel.time import MILLISECOND, SECOND
-from kubesim.selftest.etcd.schedules import Checks
+from kubesim.selftest.etcd.lease_rules import LeaseChecks
 
 
 class World:
@@ -16,7 +16,7 @@ class World:
 
     def __init__(self, member_count: int, seed: int = 1, **settings: Any) -> None:
         self.kernel = Kernel(seed)
-        self.checks = Checks()
+        self.checks = LeaseChecks()
         self.cluster = EtcdCluster(
             self.kernel, Network(self.kernel), member_count, settings=MemberSettings(**settings), observer=self.checks
         )

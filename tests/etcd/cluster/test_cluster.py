@@ -167,10 +167,10 @@ def test_a_member_far_behind_gets_a_snapshot_with_its_leases(world) -> None:
     w.run(2)
     member = w.cluster.member(behind)
     assert member.disk.storage.first_index > 20
-    w.checks.reference.check_member(member)
+    w.checks.reference.compare_current(member)
     assert lease in member.state.leases
     w.ask("revoke", lease)
-    w.checks.reference.check_member(member)
+    w.checks.reference.compare_current(member)
 
 
 def test_what_was_answered_survives_a_power_cut_of_all(world) -> None:

@@ -8,14 +8,17 @@ import kubesim
 from kubesim.etcd import Compacted, Delete, EtcdError, FutureRevision, Get, Key, LeaseNotFound, Put, Range, Txn
 
 
-@pytest.fixture
-def clock():
-    return kubesim.Store()
+@pytest.fixture(params=["Store", "Quorum"])
+def clock(request):
+    made = getattr(kubesim, request.param)()
+    yield made
+    if isinstance(made, kubesim.Quorum):
+        made.check()
 
 
 @pytest.fixture
 def store(clock):
-    return clock
+    return clock.client() if isinstance(clock, kubesim.Quorum) else clock
 
 
 def keys(found):

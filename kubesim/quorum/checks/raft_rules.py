@@ -1,4 +1,4 @@
-"""The safety of Raft, checked after every step of every member: an Observer of a cluster that raises at the first broken rule.
+"""The safety of Raft, checked after every step of every member. The first broken rule raises ``Broken``.
 
 The eight invariants of etcd's TLA+ specification (raft ``tla/etcdraft.tla``), and those of Raft's contract with its host:
 
@@ -7,7 +7,7 @@ The eight invariants of etcd's TLA+ specification (raft ``tla/etcdraft.tla``), a
 - S3 ElectionSafetyInv: a leader has the greatest index of its term
 - S4 LogMatchingInv: index and term of an entry determine everything before it
 - S5 QuorumLogInv: every quorum has a member that holds what is committed
-- S6 MoreUpToDateCorrectInv: whose log is as up to date as another's has all that the other has committed
+- S6 MoreUpToDateCorrectInv: a log that is as up to date as another has all that the other has committed
 - S7 LeaderCompletenessInv: a leader has what was committed in earlier terms
 - S8 CommittedIsDurableInv: what a leader commits is durable on a quorum (the specification says: on the leader, which is stronger
   than etcd, whose leader sends while it writes and may count a quorum without itself)
@@ -16,12 +16,12 @@ The eight invariants of etcd's TLA+ specification (raft ``tla/etcdraft.tla``), a
 - S13 windows stay within their limits, learners do not lead
 
 The checks are incremental: log matching, for example, needs only that no (index, term) is ever seen with another predecessor or
-content, which is one look-up per new entry. ``tests/etcd/cluster`` holds them to the plain definitions over whole logs.
+content, which is one look-up per new entry. ``check_logs`` has the plain definitions over whole logs.
 """
 
+from itertools import permutations
 from typing import Any
 
-from kubesim.errors import PicklableError
 from kubesim.etcd.member import Member
 from kubesim.etcd.raft import (
     CANDIDATE,
@@ -37,30 +37,7 @@ from kubesim.etcd.raft import (
     messages,
     quorum,
 )
-
-NAMES = {
-    "S1": "commits-agree", "S2": "one-leader-per-term", "S3": "leader-has-its-term", "S4": "log-matching", "S5": "quorum-holds-commits",
-    "S6": "up-to-date-is-complete", "S7": "leader-completeness", "S8": "commits-are-durable", "S9": "promises-are-durable",
-    "S12": "commit-own-term", "S13": "replication-limits",
-    "K1": "linearizable", "K2": "revisions-agree", "K9": "entries-apply-once", "K10": "states-agree", "K11": "reads-show-the-past",
-    "K12": "refused-writes-vanish", "L1": "atomic-revocation", "L3": "leases-last-their-ttl",
-    "W2": "watch-order", "W5": "watch-progress", "W7": "watch-complete", "W8": "watch-previous-value", "W9": "watch-new-key",
-    "W11": "watch-compaction", "W12": "watch-end", "W14": "watch-catches-up",
-}  # fmt: skip
-
-
-class Broken(PicklableError, AssertionError):
-    """A rule does not hold. ``rule`` is its code, a key of ``NAMES``."""
-
-    def __init__(self, rule: str, text: str) -> None:
-        super().__init__(f"{rule}: {text} [{NAMES.get(rule, rule)}]")
-        self.rule = rule
-
-
-def require(condition: object, rule: str, text: str) -> None:
-    """Raise Broken unless the condition holds."""
-    if not condition:
-        raise Broken(rule, text)
+from kubesim.quorum.checks.rules import require
 
 
 def holds(log: RaftLog | MemoryStorage, index: int, term: int) -> bool:
@@ -146,16 +123,10 @@ class RaftRules:
             is_durable = durable.term > message.term or durable.vote == candidate
             require(is_durable, "S9", f"{name} votes for {candidate:x} in term {message.term}, durable is {durable}")
 
-    def applied(self, member: Member, entry: Entry, answer: Any, error: Exception | None) -> None:
+    def applied(self, member: Member, entry: Entry) -> None:
         """Check that it is committed, and the same everywhere: a step may commit, apply and compact at once."""
         require(entry.index <= member.node.raft.log.committed, "S1", f"{member.name} applies {entry.index} before it is committed")
         self._note_committed(member, entry.index, entry.term)
-
-    def expiring(self, member: Member, lease_id: int) -> None:
-        """Nothing to check."""
-
-    def renewed(self, member: Member, lease_id: int, ttl_seconds: int) -> None:
-        """Nothing to check."""
 
     def stepped(self, member: Member) -> None:
         """Check everything that this step can have broken."""
@@ -308,7 +279,7 @@ class RaftRules:
         return [(member_id, member.disk.storage) for member_id, member in self.members.items()]
 
     def _check_quorum_log(self, member: Member) -> None:
-        """S5: those who do not hold it are no quorum."""
+        """S5: the members that lack the committed entry are not a quorum."""
         index = member.node.raft.log.committed
         raft = member.node.raft
         if not 0 < index <= len(self.committed) or not raft.tracker.config.incoming or _is_behind(raft):
@@ -343,32 +314,25 @@ class RaftRules:
             require(progress.inflights.count <= inflight_max, "S13", f"{progress.inflights.count} appends to {target:x} are on the way")
             require(0 <= progress.match < progress.next, "S13", f"{target:x} matches {progress.match}, next is {progress.next}")
 
-    # -- the definitions over whole logs: what the checks above stand for
 
-    def check_plainly(self) -> None:
-        """Check S1 to S7 by their definitions, over all that is in the logs now. O(members² · entries)."""
-        running = [member for member in self.members.values() if member.is_running]
-        logs = {member.member_id: whole_log(member) for member in running}
-        for member in running:
-            own = logs[member.member_id]
-            commit = member.node.raft.log.committed
-            raft = member.node.raft
-            for other in running:
-                theirs = logs[other.member_id]
-                both = sorted(own.keys() & theirs.keys())
-                matching = [index for index in both if own[index][0] == theirs[index][0]]
-                if matching:
-                    text = f"the logs of {member.name} and {other.name} differ before {matching[-1]}"
-                    require(all(own[index] == theirs[index] for index in both if index <= matching[-1]), "S4", text)
-                shared = min(commit, other.node.raft.log.committed)
-                text = f"{member.name} and {other.name} differ in what is committed"
-                require(all(own[index] == theirs[index] for index in both if index <= shared), "S1", text)
-                if other is not member and raft.role == LEADER == other.node.raft.role:
-                    require(raft.term != other.node.raft.term, "S2", f"{member.name} and {other.name} lead term {raft.term}")
-                if raft.role == LEADER:
-                    mine = raft.log.last_index if raft.log.last_term == raft.term else 0
-                    most = max((index for index, entry in theirs.items() if entry[0] == raft.term), default=0)
-                    require(mine >= most, "S3", f"{other.name} has a later entry of {member.name}'s term {raft.term}")
+def check_logs(running: list[Member]) -> None:
+    """Check S1 to S4 by their definitions, over the whole logs of running members. O(members² · entries)."""
+    logs = {member: whole_log(member) for member in running}
+    for member, other in permutations(running, 2):
+        own, theirs = logs[member], logs[other]
+        raft, their_raft = member.node.raft, other.node.raft
+        pair = f"{member.name} and {other.name}"
+        both = own.keys() & theirs.keys()
+        differing = min((index for index in both if own[index] != theirs[index]), default=None)
+        if differing is not None:
+            matching = max((index for index in both if own[index][0] == theirs[index][0]), default=0)
+            require(differing > matching, "S4", f"the logs of {pair} differ before entry {matching}")
+            require(differing > min(raft.log.committed, their_raft.log.committed), "S1", f"{pair} differ in the committed {differing}")
+        if raft.role == LEADER:
+            require(their_raft.role != LEADER or raft.term != their_raft.term, "S2", f"{pair} lead term {raft.term}")
+            mine = raft.log.last_index if raft.log.last_term == raft.term else 0
+            most = max((index for index, entry in theirs.items() if entry[0] == raft.term), default=0)
+            require(mine >= most, "S3", f"{other.name} has a later entry of {member.name}'s term {raft.term}")
 
 
 def whole_log(member: Member) -> dict[int, tuple[int, str, Any]]:

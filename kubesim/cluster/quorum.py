@@ -1,0 +1,99 @@
+"""The etcd of a cluster with several control planes, as the environment of a ``Quorum``."""
+
+from collections.abc import Callable
+from typing import Any, Protocol
+
+import orjson
+
+from kubesim._core.store.records import KeyValue, RangeResult, record_of
+from kubesim.etcd.cluster import EtcdCluster
+from kubesim.etcd.kv import DeleteRequest, PutRequest, RangeResponse
+from kubesim.etcd.requests import Request
+from kubesim.etcd.txn import TxnRequest, TxnResponse
+from kubesim.faults.hosts import Hosts
+from kubesim.faults.injector import Injector
+from kubesim.kernel.loop import Kernel
+from kubesim.process import Process
+from kubesim.quorum.checks.observer import Checks
+from kubesim.quorum.client_host import ClientHost
+from kubesim.quorum.environment import Driver, Environment
+
+REGISTRY, REGISTRY_END = b"/registry/", b"/registry0"
+
+
+class Drive(Protocol):
+    """Runs a cluster, with its callbacks and operators, until a time or a predicate."""
+
+    def __call__(self, until_ns: int, progress: None, **how: Any) -> str:
+        """Run it."""
+
+
+class ClusterDriver(Driver):
+    """Lets time pass as the cluster's own ``run_*`` methods do."""
+
+    def __init__(self, kernel: Kernel, drive: Drive) -> None:
+        super().__init__(kernel)
+        self._drive = drive
+
+    def run_for(self, duration_ns: int) -> None:
+        """Run the cluster."""
+        self._drive(self.kernel.now_ns + duration_ns, None)
+
+    def run_until(self, predicate: Callable[[], object], timeout_ns: int) -> bool:
+        """Run the cluster until the predicate holds; return False after the timeout."""
+        self._drive(self.kernel.now_ns + timeout_ns, None, predicate=predicate)
+        return bool(predicate())
+
+
+class ClusterEnvironment(Environment):
+    """The members are checked from now on. Clients may read the apiserver's keys, as JSON, and write all others."""
+
+    def __init__(
+        self, etcd: EtcdCluster, hosts: Hosts, faults: Injector, spawn: Callable[..., Process], abandon: Callable[[str], object]
+    ) -> None:
+        super().__init__(etcd, hosts, faults, spawn, Checks.attached_to(etcd))
+        self._abandon = abandon
+
+    def client_host(self, name: str) -> ClientHost:
+        """Add a host. ``Cluster.fork`` could not replay what is sent from it."""
+        self._abandon("its quorum has clients")
+        return super().client_host(name)
+
+    def admit(self, request: Request) -> None:
+        """Refuse writes to the apiserver's keys: it stores decoded objects, and could not read bytes."""
+        if _writes_registry(request):
+            raise ValueError("keys under /registry/ belong to the apiserver; change them through the cluster, or use other keys")
+
+    def exported(self, response: Any) -> Any:
+        """Encode the objects in a response, which are shared with the apiserver, as JSON."""
+        if isinstance(response, KeyValue):
+            return _encoded(response)
+        if isinstance(response, RangeResult | RangeResponse):
+            return RangeResponse(self.exported(response.kvs), response.count, response.more, response.revision)
+        if isinstance(response, TxnResponse):
+            return response._replace(responses=self.exported(response.responses))
+        return [self.exported(each) for each in response] if type(response) is list else response
+
+
+def _encoded(record: KeyValue) -> KeyValue:
+    """A record of the apiserver's loses its ``previous``, which would be a shared object."""
+    if not record.key.startswith(REGISTRY) and isinstance(record.value, bytes | None):
+        return record
+    value = record.value if isinstance(record.value, bytes | None) else orjson.dumps(record.value)
+    return record_of(record.key, value, record.create_revision, record.mod_revision, record.version, record.lease, record.sub)
+
+
+def _writes_registry(request: Request) -> bool:
+    if request[0] == "txn":
+        return _operation_writes(request[1])
+    if request[0] == "put":
+        return _operation_writes(PutRequest(request[1]))
+    return request[0] == "delete_range" and _operation_writes(DeleteRequest(*request[1:]))
+
+
+def _operation_writes(operation: object) -> bool:
+    if isinstance(operation, TxnRequest):
+        return any(map(_operation_writes, operation.success + operation.failure))
+    if isinstance(operation, DeleteRequest) and operation.range_end is not None:
+        return operation.key < REGISTRY_END and (operation.range_end == b"\0" or operation.range_end > REGISTRY)
+    return isinstance(operation, PutRequest | DeleteRequest) and operation.key.startswith(REGISTRY)

@@ -1,0 +1,9 @@
+"""An etcd quorum to test against: simulated members, blocking clients, faults, and checks of what the clients saw."""
+
+from kubesim.quorum.checks.operations import Operation
+from kubesim.quorum.checks.rules import Broken
+from kubesim.quorum.client import Client
+from kubesim.quorum.membership import MemberStatus
+from kubesim.quorum.quorum import Quorum
+
+__all__ = ["Broken", "Client", "MemberStatus", "Operation", "Quorum"]

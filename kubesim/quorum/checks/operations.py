@@ -1,0 +1,148 @@
+"""One recorded call of a client, and how it is shown."""
+
+from dataclasses import dataclass
+from typing import Any
+
+from kubesim._core.store.records import KeyValue
+from kubesim.etcd.kv import DeleteRequest, PutRequest, RangeRequest
+from kubesim.etcd.requests import Request
+from kubesim.etcd.service import is_read_only
+from kubesim.etcd.txn import TxnRequest
+from kubesim.etcd.unavailable import ClusterError
+from kubesim.kernel.time import SECOND
+
+REVISION_IS_RESPONSE = ("put", "put_if", "delete_if", "revoke")
+SHOWN_MAX = 3  # key-values of a range
+BYTES_SHOWN_MAX = 40
+
+
+@dataclass(slots=True, eq=False)
+class Operation:
+    """A client's request with its response or error. ``str`` gives one readable line.
+
+    Attributes:
+        client: The client's name.
+        request: etcd's request, as a tuple.
+        called_ns: The virtual nanoseconds from the start to the call.
+        returned_ns: The same for the response; None while there is none.
+        revision: The store's revision according to the response; 0 if it does not say.
+    """
+
+    client: str
+    request: Request
+    is_serializable: bool
+    called_ns: int
+    returned_count: int  # how many operations had returned at the call
+    returned_ns: int | None = None
+    response: Any = None
+    error: Exception | None = None
+    revision: int = 0
+
+    def __str__(self) -> str:
+        end = "" if self.returned_ns is None else f"{self.returned_ns / SECOND:.6f}s"
+        local = " (serializable)" if self.is_serializable else ""
+        return f"{self.called_ns / SECOND:.6f}s..{end}  {self.client}: {describe(self.request)}{local} -> {self._outcome()}"
+
+    def _outcome(self) -> str:
+        if self.is_unknown:
+            return "unknown" if self.error is None else f"unknown ({self.error})"
+        if self.error is not None:
+            return f"error ({self.error})"
+        kind, at = self.request[0], f"revision {self.revision}"
+        if kind == "range":
+            return f"{_shown_records(self.response.kvs)} at {at}"
+        if kind == "delete_range":
+            return f"{self.response.deleted} deleted at {at}"
+        if kind == "txn":
+            return f"{'succeeded' if self.response.succeeded else 'failed'} at {at}"
+        return at if self.revision else repr(self.response)
+
+    @property
+    def is_unknown(self) -> bool:
+        """Whether the client has not learned if it took effect."""
+        return self.returned_ns is None or (isinstance(self.error, ClusterError) and self.error.is_unknown)
+
+    @property
+    def is_read(self) -> bool:
+        """Whether it is served without an entry in the log."""
+        return is_read(self.request)
+
+    def touches(self, other: "Operation") -> bool:
+        """Whether the two have a key in common."""
+        return any(_overlap(mine, theirs) for mine in _spans(self.request) for theirs in _spans(other.request))
+
+
+def is_read(request: Request) -> bool:
+    """Whether a request reads keys and changes nothing."""
+    return request[0] in ("range", "barrier") or (request[0] == "txn" and is_read_only(request[1]))
+
+
+def revision_of(request: Request, response: Any) -> int:
+    """The store's revision according to a response; 0 if it does not say."""
+    kind = request[0]
+    if kind in REVISION_IS_RESPONSE or kind == "barrier":
+        return int(response)
+    if kind == "api":
+        return int(response["header"].get("revision", 0))
+    return int(response.revision) if kind in ("range", "delete_range", "txn") else 0
+
+
+def describe(request: Request) -> str:
+    """A request in a few words."""
+    kind, arguments = request[0], request[1:]
+    if kind == "put":
+        return f"put {_shown(request[1])} = {_shown(request[2])}"
+    if kind == "range":
+        at = f" at revision {request[3]}" if len(request) > 3 and request[3] > 0 else ""
+        return f"{'get' if request[2] is None else 'range'} {_shown_span(request[1], request[2])}{at}"
+    if kind == "delete_range":
+        return f"delete {_shown_span(request[1], request[2])}"
+    if kind == "txn":
+        return f"txn on {', '.join(dict.fromkeys(_shown_span(*span) for span in _spans(request))) or 'no key'}"
+    if kind == "api":
+        return " ".join(f"{name} {_shown(part.get('key', ''))}".strip() for name, part in request[1].items() if name != "header")
+    return "read" if kind == "barrier" else " ".join([kind, *map(_shown, arguments)])
+
+
+def _shown(value: Any) -> str:
+    if not isinstance(value, bytes):
+        return "an object" if isinstance(value, dict) else str(value)
+    return repr(value[:BYTES_SHOWN_MAX])[1:] + ("..." if len(value) > BYTES_SHOWN_MAX else "")
+
+
+def _shown_span(key: bytes, range_end: bytes | None) -> str:
+    return _shown(key) if range_end is None else f"[{_shown(key)}, {_shown(range_end)})"
+
+
+def _shown_records(records: list[KeyValue]) -> str:
+    shown = [f"{_shown(record.key)} = {_shown(record.value)}" for record in records[:SHOWN_MAX]]
+    return ", ".join([*shown, "..."] if len(records) > SHOWN_MAX else shown) or "nothing"
+
+
+Span = tuple[bytes, bytes | None]
+
+
+def _spans(request: Request) -> list[Span]:
+    """The keys and ranges that a request names."""
+    if request[0] in ("put", "put_if", "delete_if"):
+        return [(request[1], None)]
+    if request[0] in ("range", "delete_range"):
+        return [(request[1], request[2])]
+    return _txn_spans(request[1]) if request[0] == "txn" else []
+
+
+def _txn_spans(txn: TxnRequest) -> list[Span]:
+    spans = [(compare.key, compare.range_end) for compare in txn.compares]
+    for operation in txn.success + txn.failure:
+        if isinstance(operation, TxnRequest):
+            spans += _txn_spans(operation)
+        elif isinstance(operation, PutRequest):
+            spans.append((operation.key, None))
+        elif isinstance(operation, RangeRequest | DeleteRequest):
+            spans.append((operation.key, operation.range_end))
+    return spans
+
+
+def _overlap(one: Span, other: Span) -> bool:
+    first, second = sorted((one, other), key=lambda span: span[0])
+    return first[0] == second[0] or (first[1] is not None and (first[1] == b"\0" or second[0] < first[1]))

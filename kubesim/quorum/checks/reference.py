@@ -1,0 +1,137 @@
+"""What every member's state must be: one plain state that executes the committed entries, once each and in order.
+
+An entry is executed here when the first member applies it. Each member's response and revision after it must equal the reference's.
+"""
+
+from typing import Any, NamedTuple
+
+from kubesim._core.store.records import DeleteResult, KeyValue, RangeResult
+from kubesim._core.store.revision_store import Compacted, FutureRevision, RevisionStore
+from kubesim.etcd.errors import EtcdError
+from kubesim.etcd.kv import RangeResponse
+from kubesim.etcd.member import Member
+from kubesim.etcd.raft import NORMAL, Entry
+from kubesim.etcd.requests import Request, execute
+from kubesim.etcd.state import State
+from kubesim.quorum.checks.rules import Broken, require
+
+
+def plain(record: KeyValue | None) -> tuple[Any, ...] | None:
+    """Return a record as a tuple that compares by content."""
+    if record is None:
+        return None
+    return (record.key, record.value, record.create_revision, record.mod_revision, record.sub, record.version, record.lease)
+
+
+def plain_state(state: State) -> tuple[Any, ...]:
+    """Return the keys, their history and the leases of a state as tuples."""
+    dump = state.dump()
+    return (dump.revision, dump.compact_revision, tuple(plain(record) for record in dump.records), tuple(dump.leases))
+
+
+def plain_response(response: Any) -> Any:
+    """Return a response or an error in a form that compares by content."""
+    if type(response) is int or response is None:
+        return response
+    if isinstance(response, KeyValue):
+        return plain(response)
+    if isinstance(response, RangeResult | RangeResponse):
+        return response.revision, response.count, plain_response(response.kvs)
+    if isinstance(response, list | tuple):
+        return [plain_response(part) for part in response]
+    if isinstance(response, dict):
+        return {name: plain_response(part) for name, part in response.items()}
+    if isinstance(response, DeleteResult):
+        return response.revision, plain_response(response.previous)
+    return type(response).__name__ if isinstance(response, Exception) else response
+
+
+class Applied(NamedTuple):
+    """A committed entry: its request (None for an entry of Raft's own), the response, and the store's revisions after it."""
+
+    term: int
+    request: Request | None
+    response: Any
+    revision: int
+    compact_revision: int
+    has_changed: bool
+
+
+class Reference:
+    """The reference state, starting from that of ``member`` or empty.
+
+    With ``compared_every``, members' whole states are also compared at each entry whose index is a multiple of it.
+
+    Attributes:
+        history: A store with the same changes that is never compacted.
+        log: The entries since the start, in order.
+    """
+
+    def __init__(self, member: Member | None = None, compared_every: int = 0) -> None:
+        self.state = State()
+        self.history = RevisionStore()
+        self.log: list[Applied] = []
+        self._start_index = 0
+        self._compared_every = compared_every
+        self._whole: dict[int, tuple[Any, ...]] = {}  # by index
+        if member is not None:
+            dump = member.state.dump()
+            self.state.load(dump, 0)
+            self.history.load(dump.records, dump.revision, dump.compact_revision)
+            self._start_index = member.applied_index
+
+    @property
+    def applied_index(self) -> int:
+        """The index of the last entry that any member has applied."""
+        return self._start_index + len(self.log)
+
+    def applied(self, member: Member, entry: Entry, outcome: Any) -> None:
+        """Execute an entry if it is new, and compare the member and its response or error with the reference. Raises Broken."""
+        position = entry.index - self._start_index - 1
+        if position < 0:
+            return
+        if position == len(self.log):
+            self._execute(entry)
+        elif position > len(self.log):
+            raise Broken("K9", f"{member.name} applies entry {entry.index}, but the last one applied is {self.applied_index}")
+        expected, store = self.log[position], member.state.store
+        if entry.term != expected.term:
+            raise Broken("S1", f"{member.name} applies entry {entry.index} of term {entry.term}, not of term {expected.term}")
+        if expected.request is not None and plain_response(outcome) != expected.response:
+            text = f"{member.name} responds {plain_response(outcome)} to entry {entry.index} {expected.request}, not {expected.response}"
+            raise Broken("K1", text)
+        if store.revision != expected.revision:
+            raise Broken("K2", f"{member.name} is at revision {store.revision} after entry {entry.index}, not {expected.revision}")
+        if store.compact_revision != expected.compact_revision:
+            text = f"{member.name} has compacted {store.compact_revision} after entry {entry.index}, not {expected.compact_revision}"
+            raise Broken("K10", text)
+        if self._compared_every:
+            self.compare_saved(member)
+
+    def _execute(self, entry: Entry) -> None:
+        store = self.state.store
+        before = store.revision
+        request = response = None
+        if entry.type == NORMAL and entry.data is not None and entry.data.request[0] != "publish":
+            request = entry.data.request
+            try:
+                response = execute(self.state, 0, request)
+            except (EtcdError, Compacted, FutureRevision) as error:
+                response = error
+        has_changed = store.revision != before
+        if has_changed:
+            self.history.follow(store.changes(before))
+        self.log.append(Applied(entry.term, request, plain_response(response), store.revision, store.compact_revision, has_changed))
+        if self._compared_every and entry.index % self._compared_every == 0:
+            self._whole[entry.index] = plain_state(self.state)
+
+    def compare_saved(self, member: Member) -> None:
+        """Compare a member's whole state, if the reference has saved its own at that entry."""
+        whole = self._whole.get(member.applied_index)
+        if whole is not None and plain_state(member.state) != whole:
+            raise Broken("K10", f"{member.name} has other keys or leases than the reference after entry {member.applied_index}")
+
+    def compare_current(self, member: Member) -> None:
+        """Compare the whole state of a member that must have applied every entry."""
+        require(member.applied_index == self.applied_index, "K9", f"{member.name} is at {member.applied_index}, not {self.applied_index}")
+        require(plain_state(member.state) == plain_state(self.state), "K10", f"{member.name} has other keys or leases than the reference")

@@ -1,0 +1,227 @@
+"""``kubesim.Quorum``: etcd members on a simulated network, in virtual time."""
+
+from collections.abc import Callable, Iterable
+from numbers import Integral
+from typing import Any, Self
+
+from kubesim._core.kernel.agenda import TIME_NS_MAX
+from kubesim.callables import check_plain
+from kubesim.drive.branching import Branching
+from kubesim.faults.contract import SEED_MAX
+from kubesim.kernel.durations import Duration, duration_ns
+from kubesim.kernel.loop import Kernel
+from kubesim.kernel.time import MILLISECOND, SECOND, format_duration
+from kubesim.process import Process, running
+from kubesim.process.process import TIMEOUT_SECONDS
+from kubesim.quorum.checks.observer import Checks, StepChecks
+from kubesim.quorum.checks.operations import Operation
+from kubesim.quorum.client import Client
+from kubesim.quorum.environment import Environment, exclusive
+from kubesim.quorum.failing import Failing
+from kubesim.quorum.membership import MEMBERS_MAX, Membership
+from kubesim.quorum.standalone import Timing, standalone
+
+
+class Quorum(Membership, Failing, Branching):
+    """etcd members that run Raft on a simulated network, with disks and clocks that can fail. A new quorum has a leader.
+
+    Time is virtual: it passes in ``run_for`` and ``run_until``, and while a call waits for a response. The same seed and calls give
+    the same run. ``close``, or the end of a ``with`` block, ends the spawned functions.
+
+    Args:
+        members: How many, 1 to 9. They are called ``etcd-1``, ``etcd-2`` and so on.
+        seed: Seeds all random choices.
+        latency: A message takes between this and twice this.
+        fsync: The same for a write to a disk.
+        election_timeout: As etcd's. A heartbeat is sent ten times as often.
+        snapshot_count: The entries between two snapshots. With a small number, a member that lags is sent a snapshot.
+        shuffle_ties: Run simultaneous events in an order drawn from the seed, to expose races.
+        record: Keep the history that ``check`` needs. Its size grows with the number of calls.
+        debug: Also check all of Raft's rules after every step of every member, and raise at once. This is several times slower.
+
+    Raises:
+        ValueError: An argument is invalid.
+
+    Examples:
+        >>> quorum = Quorum(members=3, seed=1)
+        >>> client = quorum.client()
+        >>> client.put("a", "1")
+        2
+        >>> _ = quorum.kill(quorum.leader)
+        >>> client.get("a").value
+        b'1'
+        >>> quorum.check()
+    """
+
+    def __init__(
+        self,
+        members: int = 3,
+        seed: int = 0,
+        *,
+        latency: Duration = "250us",
+        fsync: Duration = "500us",
+        election_timeout: Duration = "1s",
+        snapshot_count: int = 10_000,
+        shuffle_ties: bool = False,
+        record: bool = True,
+        debug: bool = False,
+    ) -> None:
+        timing = Timing(duration_ns("latency", latency), duration_ns("fsync", fsync), duration_ns("election_timeout", election_timeout))
+        if not 10 * MILLISECOND <= timing.election_ns <= 50 * SECOND:
+            raise ValueError(f"election_timeout is {election_timeout!r}; expected 10ms to 50s")
+        if debug and not record:
+            raise ValueError("debug=True cannot be combined with record=False")
+        kernel = Kernel(_number("seed", seed, 0, SEED_MAX), shuffle_ties=shuffle_ties)
+        checks = StepChecks() if debug else Checks() if record else None
+        member_count = _number("members", members, 1, MEMBERS_MAX)
+        self._environment = standalone(kernel, member_count, timing, _number("snapshot_count", snapshot_count, 1, 10**9), checks)
+
+    @classmethod
+    def _of(cls, environment: Environment) -> Self:
+        quorum = cls.__new__(cls)
+        quorum._environment = environment
+        return quorum
+
+    def __repr__(self) -> str:
+        return f"<Quorum: {len(self.members)} members, leader {self.leader}, after {self.virtual_seconds:g} s>"
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """End the spawned functions and stop serving. The members and the history stay."""
+        try:
+            self._environment.closing.close()
+        finally:
+            if self._environment.processes is not None:
+                self._environment.processes.close()
+
+    # -- clients
+
+    @exclusive
+    def client(
+        self, name: str | None = None, *, members: str | Iterable[str] | None = None, timeout: Duration = "10s", serializable: bool = False
+    ) -> Client:
+        """Return a new client, which has the methods of ``Store``.
+
+        Args:
+            name: Its host, for faults. In a spawned function the default is the function's host, and otherwise a new one.
+            members: The members that it knows. Default: all, also those added later.
+            timeout: How long a call waits for its response.
+            serializable: Read from one member without asking the others. Such a read needs no majority, and may be stale.
+        """
+        environment = self._environment
+        places = environment.places
+        if members is not None:
+            places = [environment.member(each).name for each in ([members] if isinstance(members, str) else members)]
+        if not places:
+            raise ValueError("members is empty; expected at least one member")
+        timeout_ns = self._span_ns("timeout", timeout)
+        if name is None:
+            name = environment.process_name() or self._free_client_name()
+        return Client(environment, environment.client_host(name), places, timeout_ns, serializable)
+
+    def _free_client_name(self) -> str:
+        hosts = self._environment.hosts
+        number = len(self._environment.client_hosts) + 1
+        while f"client-{number}" in hosts:
+            number += 1
+        return f"client-{number}"
+
+    @exclusive
+    def spawn(self, function: Callable[..., Any], *arguments: Any, name: str | None = None, timeout: float = TIMEOUT_SECONDS) -> Process:
+        """Run ``function(*arguments)``, plain or ``async``, on the virtual clock and on a host of its own.
+
+        It starts when time next passes. Sleeps, clocks, threads and clients work in it. Its exception is raised by the call that
+        lets time pass. ``kill``, ``pause`` and the faults of the network take the process or its name.
+
+        Args:
+            function: What to run. It is called anew when it is restarted.
+            *arguments: Its arguments.
+            name: By default the function's, numbered if it is taken.
+            timeout: After so many real seconds without waiting for the simulation, it counts as hanging.
+        """
+        process = self._environment.spawn(function, *arguments, name=name, timeout=timeout)
+        try:
+            self._environment.client_host(process.name).program = process
+        except ValueError:
+            process.kill()
+            raise
+        return process
+
+    # -- time
+
+    @property
+    def virtual_seconds(self) -> float:
+        """The virtual seconds since the quorum was ready."""
+        return (self._environment.kernel.now_ns - self._environment.start_ns) / SECOND
+
+    def run_for(self, duration: Duration) -> Self:
+        """Let time pass, such as ``"10s"``, and return the quorum."""
+        self._environment.driver.run_for(self._span_ns("duration", duration))
+        return self
+
+    def run_until(self, condition: Callable[[Self], object], timeout: Duration = "1m") -> Self:
+        """Let time pass until ``condition(quorum)`` is true. It is called after each instant with an event, and must not wait itself.
+
+        Raises TimeoutError after ``timeout``.
+        """
+        check_plain("the condition", condition)
+        timeout_ns = self._span_ns("timeout", timeout)
+        if not self._environment.driver.run_until(lambda: condition(self), timeout_ns):
+            raise TimeoutError(f"the condition was not reached within {format_duration(timeout_ns)} of virtual time")
+        return self
+
+    def _span_ns(self, field: str, duration: Duration) -> int:
+        span_ns = duration_ns(field, duration)
+        if self._environment.kernel.now_ns + span_ns > TIME_NS_MAX:
+            raise ValueError(f"{field} is too long; virtual time ends in the year 2262")
+        return span_ns
+
+    # -- checks
+
+    @property
+    @exclusive
+    def history(self) -> list[Operation]:
+        """The clients' operations in the order of their calls. Each prints as one line."""
+        history = self._environment.history
+        return [] if history is None else list(history.operations)
+
+    @exclusive
+    def check(self, *, stale_reads: bool = True) -> None:
+        """Verify Raft's invariants, that the members agree, that the clients' history is linearizable, and that watches miss nothing.
+
+        It can be called at any time, also under faults, and takes no virtual time.
+
+        Args:
+            stale_reads: Whether serializable reads may be stale. They must always show a state that existed.
+
+        Raises:
+            Broken: A rule does not hold. The message shows the few operations that contradict each other.
+            RuntimeError: The quorum was created with ``record=False``.
+        """
+        checks, history = self._environment.checks, self._environment.history
+        if checks is None or history is None:
+            raise RuntimeError("this quorum was created with record=False, so it has no history to check")
+        history.check_order(stale_reads)
+        checks.check()
+        history.check_responses(checks.reference)
+
+    # -- branches
+
+    def _branch_kernel(self) -> Kernel:
+        return self._environment.kernel
+
+    def _branch_obstacle(self) -> str:
+        if names := running(self._environment.kernel):
+            return f"spawned functions run in it: {', '.join(names)}"
+        return self._environment.copy_obstacle() or super()._branch_obstacle()
+
+
+def _number(argument: str, value: int, low: int, high: int) -> int:
+    if isinstance(value, bool) or not isinstance(value, Integral) or not low <= value <= high:
+        raise ValueError(f"{argument} is {value!r}; expected a whole number from {low} to {high}")
+    return int(value)

@@ -1,0 +1,105 @@
+"""The environment of a quorum that is not part of a cluster."""
+
+import warnings
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import cast
+
+from kubesim.api.problems import Problem
+from kubesim.etcd.cluster import EtcdCluster
+from kubesim.etcd.disk import DiskProfile
+from kubesim.etcd.member import MemberSettings
+from kubesim.faults.contract import End, Target
+from kubesim.faults.hosts import Host, Hosts, etcd_process
+from kubesim.faults.injector import Injector
+from kubesim.faults.scenario import ScenarioError
+from kubesim.kernel.loop import Kernel
+from kubesim.kernel.network import LinkProfile, Network
+from kubesim.kernel.time import SECOND
+from kubesim.process import Processes
+from kubesim.quorum.checks.observer import Checks
+from kubesim.quorum.environment import PLACE_SUFFIX, Environment
+
+WATCH_PROGRESS_NS = 5 * SECOND
+ELECTION_TICKS = 10
+START_ELECTIONS_MAX = 100  # election timeouts that the first election may take
+
+
+@dataclass(frozen=True, slots=True)
+class Timing:
+    """The usual delays. A message or an fsync takes between its latency and twice that."""
+
+    latency_ns: int
+    fsync_ns: int
+    election_ns: int
+
+
+def standalone(kernel: Kernel, member_count: int, timing: Timing, snapshot_count: int, checks: Checks | None) -> Environment:
+    """Start members on hosts of their own, and run until they have a leader. Raises ValueError if they cannot elect one."""
+    link = LinkProfile(timing.latency_ns, timing.latency_ns)
+    network = Network(kernel, link)
+    names = [f"etcd-{number}" for number in range(1, member_count + 1)]
+    settings = MemberSettings(
+        heartbeat_ns=timing.election_ns // ELECTION_TICKS,
+        election_ticks=ELECTION_TICKS,
+        snapshot_count=snapshot_count,
+        catch_up_count=snapshot_count // 2,
+        progress_ns=WATCH_PROGRESS_NS,
+    )
+    etcd = EtcdCluster(
+        kernel,
+        network,
+        hosts=[name + PLACE_SUFFIX for name in names],
+        settings=settings,
+        disk=DiskProfile(timing.fsync_ns, timing.fsync_ns),
+        link=replace(link, standing=True),
+        observer=checks,
+    )
+    hosts = Hosts(network, link)
+    for name in names:
+        hosts.add(name, [etcd_process(etcd, name)])
+    faults = QuorumTarget(kernel, hosts).faults
+    processes = Processes(kernel)
+    environment = Environment(etcd, hosts, faults, processes.spawn, checks)
+    environment.processes = processes
+    if not environment.driver.run_until(lambda: _has_started(etcd), START_ELECTIONS_MAX * settings.election_ns):
+        raise ValueError("the members elect no leader; expected an election_timeout well above the latency and the fsync time")
+    environment.begin(kernel.now_ns)
+    return environment
+
+
+def _has_started(etcd: EtcdCluster) -> bool:
+    """Whether every member knows that all have started. Until then, changes of membership are refused."""
+    return all(info.name for machine in etcd.machines.values() for info in machine.member.members.by_id.values())
+
+
+class QuorumTarget:
+    """The part of ``faults.contract.Target`` that the faults of hosts use."""
+
+    def __init__(self, kernel: Kernel, hosts: Hosts) -> None:
+        self.kernel = kernel
+        self._hosts = hosts
+        self.faults = Injector(cast(Target, self))
+
+    def warn(self, problem: Problem) -> None:
+        """Raise a Python warning."""
+        warnings.warn(str(problem), stacklevel=2)
+
+    def hosts(self) -> Sequence[str]:
+        """The hosts of the members and the clients."""
+        return list(self._hosts)
+
+    def host(self, name: str) -> Host:
+        """One of them."""
+        return self._hosts[name]
+
+    def crash(self, component: str, host: str) -> End:
+        """Kill a host's process; the end starts it again if the host is up."""
+        return self._hosts.states.kill(host, component)
+
+    def slow_disk(self, host: str, latency_ns: int) -> End:
+        """Set a member's fsync latency; return the undo."""
+        process = self._hosts[host].processes.get("etcd")
+        if process is None or process.member is None:
+            raise ScenarioError(f'host: "{host}": there is no etcd on it')
+        return process.member.slow_disk(latency_ns)
