@@ -89,3 +89,62 @@ def test_mistakes_are_named():
         started(lambda *_: 30).run_for("1s")
     with pytest.raises(NotConverged, match="hot loop"):
         started(lambda *_: "1ms").run_for("1h")
+
+
+def config_map(name, **data):
+    return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": data}
+
+
+@pytest.mark.parametrize("watch_latency", ["1ms", "300ms"])
+@pytest.mark.parametrize("delay", ["100ms", "1s", "5m"])
+def test_convergence_awaits_a_requeue_after_a_conflict(delay, watch_latency):
+    def reconcile(client, namespace, name):
+        ticket = client.get("ConfigMap", name, namespace)
+        if name.startswith("ticket-") and not ticket.get("data"):
+            counter = client.get("ConfigMap", "counter", namespace)
+            data = {"number": str(int(counter["data"]["number"]) + 1)}
+            try:
+                client.update({**counter, "data": data})
+            except ApiError:
+                return delay
+            client.update({**ticket, "data": data})
+        return None
+
+    with Cluster(nodes=1, watch_latency=watch_latency) as cluster:
+        cluster.apply(config_map("counter", number="0"))
+        cluster.add_controller("ConfigMap", reconcile)
+        cluster.apply(config_map(f"ticket-{each}") for each in range(5))
+        assert cluster.run_until_converged().get("ConfigMap", "counter")["data"] == {"number": "5"}
+
+
+@pytest.mark.parametrize("watch_latency", ["1ms", "3500ms"])
+def test_convergence_awaits_a_poll_that_saw_a_stale_cache(watch_latency):
+    def reconcile(client, namespace, name):
+        if name.startswith("step-") and not client.get("Secret", name, namespace):
+            number = int(name[-1])
+            if number and not client.get("Secret", f"step-{number - 1}", namespace):
+                return "1s"
+            client.create({**config_map(name), "kind": "Secret"})
+        return None
+
+    with Cluster(nodes=1, watch_latency=watch_latency) as cluster:
+        cluster.add_controller("ConfigMap", reconcile)
+        cluster.apply(config_map(f"step-{each}") for each in range(5))
+        assert len(cluster.run_until_converged().list("Secret", "default")) == 5
+
+
+@pytest.mark.parametrize("fault", ["conflict", "too-many-requests", "internal-error", "lost-request"])
+def test_convergence_awaits_a_requeue_after_any_transient_error(fault):
+    def reconcile(client, namespace, name):
+        try:
+            if name == "one":
+                client.patch("ConfigMap", name, {"data": {"seen": "yes"}}, namespace)
+        except ApiError:
+            return "10s"
+        return None
+
+    with Cluster(nodes=1) as cluster:
+        cluster.apply(config_map("one"))
+        cluster.inject(fault, verb="patch", resource="configmaps", times=40)
+        cluster.add_controller("ConfigMap", reconcile)
+        assert cluster.run_until_converged().get("ConfigMap", "one")["data"] == {"seen": "yes"}

@@ -8,6 +8,7 @@ from kubesim.client.informer import Informer
 from kubesim.cluster.custom.cache import Cache
 from kubesim.cluster.custom.supervisor import Supervisor
 from kubesim.faults.interceptor import Attempt
+from kubesim.types import Object
 
 
 class Crashed(BaseException):
@@ -15,13 +16,19 @@ class Crashed(BaseException):
 
 
 class Connection:
-    """Synchronous requests and informers for one user, until ``close``."""
+    """Synchronous requests and informers for one user, until ``close``.
+
+    Attributes:
+        transient_error_count: How many requests have failed in a way that a retry may cure.
+        delivered_count: How many changes have reached its caches. Heartbeats after the last real change do not count.
+    """
 
     def __init__(self, supervisor: Supervisor, user: str, life: int) -> None:
         self.plane = supervisor.plane
         self.is_remote = self.plane.hosts is not None
         self.is_closed = False
         self.user = user
+        self.transient_error_count = self.delivered_count = 0
         self._faults = supervisor.faults
         self._progress = supervisor.progress
         self._on_response = supervisor.on_response
@@ -43,11 +50,22 @@ class Connection:
         cache.on_list(listed["items"], int(listed["metadata"]["resourceVersion"]))
         if lag_ns := self._faults.lag_of(self.user)[1]:
             cache.hold(lag_ns)
+        cache.informer.add_handler(self._count_delivery)
         self._link.subscribe(resource, cache)
         return cache
 
+    def _count_delivery(self, old: Object | None, new: Object | None) -> None:
+        self.delivered_count += new is None or int(new["metadata"]["resourceVersion"]) <= self._progress.revision
+
     def call(self, request: Request, version: str = "") -> Any:
         """Send a request and return the response. Raises ApiError, or Crashed if the controller is dead by then."""
+        try:
+            return self._call(request, version)
+        except ApiError as error:
+            self.transient_error_count += error.reason == "Conflict" or error.code == 429 or error.code >= 500
+            raise
+
+    def _call(self, request: Request, version: str) -> Any:
         if self.is_closed:
             raise Crashed
         request.user = self.user

@@ -20,12 +20,14 @@ class Progress:
     Attributes:
         count: The number of changes so far.
         time_ns: The time of the last one.
+        revision: The revision of the last write that counted.
         collected_count: How many objects the garbage collector has deleted.
         relevant: Strips further fields that do not count.
     """
 
     def __init__(self, users: Container[str], time_ns: int) -> None:
         self.count = 0
+        self.revision = 0
         self.collected_count = 0
         self.time_ns = time_ns
         self.relevant: Callable[[Object], object] = lambda obj: obj
@@ -45,6 +47,7 @@ class Progress:
             content = self._contents[uid] = self._content(obj)
             if content == before:
                 return
+        self.revision = revision
         self.note(time_ns)
 
     def note(self, time_ns: int) -> None:

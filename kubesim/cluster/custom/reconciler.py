@@ -5,7 +5,7 @@ import traceback
 from collections.abc import Callable, Mapping, Sequence
 from datetime import timedelta
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 
 from kubesim.api import meta
 from kubesim.api.errors import ApiError
@@ -27,6 +27,20 @@ HOT_GAP_NS = 50 * MILLISECOND
 HOT_RECONCILES = 5_000  # of one object in a row, each within HOT_GAP_NS of the last
 
 
+class _Requeue(NamedTuple):
+    """A delay that a reconcile has returned.
+
+    Attributes:
+        due_ns: When the object is reconciled again.
+        is_idle_poll: That reconcile only polled, so the next will do the same unless something changes.
+        change_count: The count of changes when that reconcile began.
+    """
+
+    due_ns: int
+    is_idle_poll: bool
+    change_count: int
+
+
 class Reconciler(Controller):
     """A controller made of a reconcile function, or of a class whose instances are one."""
 
@@ -46,7 +60,7 @@ class Reconciler(Controller):
         self._source = reconcile
         self._wakeup = Wakeup(self._kernel, self._on_wakeup, 0, PRIORITY_LATE)  # after all deliveries of an instant
         self._connection: Connection | None = None
-        self._timers: dict[str, tuple[int, int]] = {}  # key -> when it is requeued; the progress count at its last idle poll
+        self._timers: dict[str, _Requeue] = {}
         self._life = self._pause_count = 0
         self.had_choice = False  # whether several objects were ever queued together
         self.failures: dict[str, tuple[int, int, int]] = {}  # key -> the first and last time, and the count, of errors since a success
@@ -80,9 +94,15 @@ class Reconciler(Controller):
         self._pause_count -= 1
         self._wakeup.set()
 
+    @property
+    def _change_count(self) -> int:
+        """Grows when the cluster changes, and again when that change reaches the controller's cache."""
+        return self._supervisor.progress.count + (self._connection.delivered_count if self._connection else 0)
+
     def busy_until_ns(self) -> int:
-        count = self._supervisor.progress.count
-        return max((due_ns for due_ns, idle_count in self._timers.values() if idle_count != count), default=0)
+        count = self._change_count
+        awaited = (each for each in self._timers.values() if not each.is_idle_poll or each.change_count != count)
+        return max((each.due_ns for each in awaited), default=0)
 
     def _enqueue_owner(self, obj: Object) -> None:
         owner, kind = meta.controller_of(obj), self._resource.kind
@@ -132,7 +152,8 @@ class Reconciler(Controller):
             pass
 
     def _process(self, connection: Connection, queue: WorkQueue) -> None:
-        key, count = queue.get(), self._supervisor.progress.count
+        key, count = queue.get(), self._change_count
+        error_count = connection.transient_error_count
         try:
             result = self._reconcile(self._client, *meta.split_key(key))
         except Exception as error:
@@ -148,7 +169,7 @@ class Reconciler(Controller):
             if queue:
                 self._wakeup.set()
         if not connection.is_closed:
-            self._requeue(key, result, count)
+            self._requeue(key, result, count, has_failed=connection.transient_error_count > error_count)
             self._count_streak(key)
 
     def _is_wanted(self, connection: Connection, key: str) -> bool:
@@ -156,10 +177,11 @@ class Reconciler(Controller):
         obj = connection.informer(self._resource.name).objects.get(key)
         return obj is not None and not meta.is_terminating(obj)
 
-    def _requeue(self, key: str, result: Any, count: int) -> None:
+    def _requeue(self, key: str, result: Any, count: int, has_failed: bool) -> None:
         now_ns, timer = self._kernel.now_ns, self._timers.get(key)
-        has_fired = timer is not None and timer[0] <= now_ns
-        if has_fired:
+        is_idle_poll = False
+        if timer is not None and timer.due_ns <= now_ns:
+            is_idle_poll = timer.change_count == count and not has_failed  # a failed request has left work undone
             del self._timers[key]
         if result is True:
             self._queue.set_after(key, None)  # a pending poll is a background timer, and would hide the retry from convergence
@@ -172,7 +194,7 @@ class Reconciler(Controller):
         if delay_ns := _delay_ns(result):
             self._queue.add_after(key, delay_ns, True)
             if delay_ns <= TIMER_NS_MAX:
-                timer = (now_ns + delay_ns, count if has_fired and delay_ns >= HOT_GAP_NS else -1)
+                timer = _Requeue(now_ns + delay_ns, is_idle_poll and delay_ns >= HOT_GAP_NS, count)
                 self._timers[key] = min(self._timers.get(key, timer), timer)
 
     def _count_streak(self, key: str) -> None:
