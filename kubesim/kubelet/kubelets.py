@@ -22,6 +22,7 @@ from kubesim.kubelet.adoption import AdoptingAgent
 from kubesim.kubelet.config import KubeletConfig
 from kubesim.kubelet.doors.cni import NODE_COUNT_MAX, pod_cidr
 from kubesim.kubelet.doors.volumes import File, Line
+from kubesim.kubelet.exec_rules import ExecRule
 from kubesim.kubelet.models.behaviors import RESOURCE as BEHAVIORS
 from kubesim.kubelet.models.behaviors import Behaviors
 from kubesim.kubelet.node_agent import NodeAgent
@@ -56,6 +57,7 @@ class Kubelets(Shared):
         self.stages: Stages | None = None  # once the kind is served
         self.on_warning: list[Callable[[Problem], object]] = []
         self.on_added: list[Callable[[NodeAgent], object]] = []  # called for each node that joins
+        self.exec_rules: list[ExecRule] = []
         self._has_listed = False  # the owner decides about the Nodes that exist at the start
         self._pods = self.factory.informer("pods")
         self._pods.add_handler(self._on_pod)

@@ -9,6 +9,8 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from kubesim.cluster.custom.client import Client as Client
     from kubesim.cluster.custom.contract import OperatorError as OperatorError
+    from kubesim.kubelet.exec_rules import ExecCall as ExecCall
+    from kubesim.kubelet.exec_rules import ExecResult as ExecResult
     from kubesim.testing.exploration.explorer import explore as explore
     from kubesim.testing.exploration.report import Coverage as Coverage
     from kubesim.testing.exploration.report import Violation as Violation
@@ -18,11 +20,13 @@ _HOMES = {
     "Client": "kubesim.cluster.custom.client",
     "ClusterMachine": "kubesim.testing.machine",
     "Coverage": "kubesim.testing.exploration.report",
+    "ExecCall": "kubesim.kubelet.exec_rules",
+    "ExecResult": "kubesim.kubelet.exec_rules",
     "OperatorError": "kubesim.cluster.custom.contract",
     "Violation": "kubesim.testing.exploration.report",
     "explore": "kubesim.testing.exploration.explorer",
 }
-__all__ = ["Client", "Coverage", "OperatorError", "Violation", "explore"]
+__all__ = ["Client", "Coverage", "ExecCall", "ExecResult", "OperatorError", "Violation", "explore"]
 
 
 def __getattr__(name: str) -> Any:

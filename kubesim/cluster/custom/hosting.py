@@ -1,4 +1,4 @@
-"""The methods of ``Cluster`` that add the user's own controllers."""
+"""The methods of ``Cluster`` that add the user's own code: controllers, spawned functions, and the results of exec."""
 
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
@@ -9,6 +9,7 @@ from kubesim.cluster.custom.reconciler import Mapper, Reconciler
 from kubesim.cluster.custom.spawned import ClusterProcess, SpawnedFunction
 from kubesim.cluster.custom.supervisor import Supervisor
 from kubesim.cluster.journal import Journal, recorded
+from kubesim.kubelet.exec_rules import ExecResult, ExecRule, Respond, command_prefix, responder
 from kubesim.process.process import TIMEOUT_SECONDS, Process, bind, default_name
 
 
@@ -17,6 +18,7 @@ class Hosting:
 
     supervisor: Supervisor
     journal: Journal
+    _closed: bool
     run_until: Callable[..., Any]
 
     def spawn(self, function: Callable[..., Any], *arguments: Any, name: str | None = None, timeout: float = TIMEOUT_SECONDS) -> Process:
@@ -39,6 +41,8 @@ class Hosting:
             ValueError: The name is taken.
         """
         call = bind(function, arguments)
+        if self._closed:
+            raise RuntimeError("the cluster is closed; spawn inside its with block")
         name = self.supervisor.free_name(name, default_name(function))
         process = ClusterProcess(self.supervisor, call, name, timeout, self.run_until)
         self.journal.abandon("a function was spawned in it")
@@ -116,3 +120,32 @@ class Hosting:
             raise OperatorError(f'an operator needs {error.name}; run pip install ".[server,clients]" in the kubesim checkout') from None
         self.supervisor.add(controller)
         return controller
+
+    @recorded
+    def on_exec(
+        self,
+        command: str | Sequence[str],
+        result: ExecResult | Respond | str | bytes = "",
+        *,
+        pod: str = "*",
+        container: str = "*",
+        namespace: str = "*",
+        reads_stdin: bool = False,
+    ) -> ExecRule:
+        """Set what a command returns when a client execs it in a running container, also within ``sh -c``. A later rule wins.
+
+        Args:
+            command: The start of the command, such as ``"redis-cli ping"``. With ``""`` the rule answers every command.
+            result: Its standard output, or an ``ExecResult``. Or a function from an ``ExecCall`` to one of these; if that returns
+                None, earlier rules and then the built-in programs answer.
+            pod: The Pod's name, or a pattern such as ``"db-*"``.
+            container: The same for the container.
+            namespace: The same for the namespace.
+            reads_stdin: Wait until the client has closed standard input, and pass it in ``ExecCall.stdin``.
+
+        Returns:
+            The rule. Its ``calls`` are the commands that it has answered.
+        """
+        rule = ExecRule(command_prefix(command), responder(result), namespace, pod, container, reads_stdin)
+        self.supervisor.plane.kubelets.exec_rules.append(rule)
+        return rule

@@ -8,6 +8,7 @@ import time
 import traceback
 from collections import Counter
 from collections.abc import Awaitable, Callable, MutableMapping
+from functools import partial
 from typing import Any, TypeVar
 from urllib.parse import unquote
 
@@ -17,6 +18,7 @@ from kubesim.apiserver.registry import no_such_resource
 from kubesim.apiserver.requests import Suspended
 from kubesim.apiserver.server import ApiServer
 from kubesim.faults.interceptor import Attempt
+from kubesim.process.loop import SteppedLoop
 from kubesim.server.apiserver.admitting import CONNECTIONS, connected
 from kubesim.server.apiserver.answers import Answer, Broken, text
 from kubesim.server.apiserver.audit import Audit
@@ -454,7 +456,8 @@ class App:
                     self._audit_answer(call, 101)
                     return
             else:
-                options = await self._settled(self._connected, call)
+                is_translated = protocol == PROTOCOLS[0] and "kubesim.spdy" not in scope
+                options = await self._settled(partial(self._connected, is_translated=is_translated or not protocol), call)
                 if not protocol:
                     raise ApiError(403, "Forbidden", f"no protocol is known among {scope['subprotocols']}; expected one of {PROTOCOLS}")
         except ApiError as error:
@@ -470,7 +473,7 @@ class App:
         await self.channels.serve(call, options, receive, send)
         self._audit_answer(call, 101)
 
-    def _connected(self, call: Call) -> dict[str, Any]:
+    def _connected(self, call: Call, is_translated: bool) -> dict[str, Any]:
         """The options of a connection to a container that may be made. Raises ApiError, Suspended."""
         self.admit(call)
         if call.target.subresource not in CONNECTIONS:
@@ -479,7 +482,7 @@ class App:
         options = connected(self.server, call)
         if call.target.subresource not in ("exec", "attach"):
             raise no_forwarding()
-        self.channels.check(call, options)
+        self.channels.check(call, options, is_translated)
         return options
 
     # -- watches --
@@ -514,6 +517,8 @@ class App:
         timeout_text = call.query.get("timeoutSeconds", "")
         timeout = (float(timeout_text) if timeout_text.isdecimal() else 0) or TIMEOUT_SECONDS_MIN
         deadline = loop.time() + timeout
+        if not isinstance(loop, SteppedLoop):  # an operator's loop follows the operator's clock
+            stream.end_after(timeout)
         gone = loop.create_task(self._until_gone(receive, stream))
         self.streams[stream] = call
         try:

@@ -129,6 +129,8 @@ class Stream:
         self._first: list[tuple[str, Object]] = []  # what comes before the events of the watch
         self._faulty: FaultyWatch | None = None
         self._converting: Converting | None = None
+        self._end_timer = 0
+        self._is_timed_out = False
         self.is_over = False
         check_options(options)
         if encode.is_impossible:
@@ -187,7 +189,19 @@ class Stream:
         if self._converting is not None:
             events = self._converting.through(events)
         self.is_over = self.is_over or any(event[0] == "ERROR" for event in events)
-        return b"".join([self._encode.encode(*event) for event in events])
+        data = b"".join([self._encode.encode(*event) for event in events])
+        if self._is_timed_out:
+            data += self.bookmark()  # the client resumes from here
+            self.is_over = True
+        return data
+
+    def end_after(self, seconds: float) -> None:
+        """End the stream once so much of the cluster's time has passed, after the events that are waiting by then."""
+        self._end_timer = self._server.kernel.after(round(min(seconds, 1e9) * SECOND), self._time_out, priority=PRIORITY_STANDING)
+
+    def _time_out(self) -> None:
+        self._is_timed_out = True
+        self._ready.set()
 
     def expire(self, error: ApiError) -> None:
         """Say nothing but this error, and end."""
@@ -233,5 +247,6 @@ class Stream:
     def close(self) -> None:
         """Watch no longer."""
         self.is_over = True
+        self._server.kernel.cancel(self._end_timer)
         if hasattr(self, "_watch"):
             self._watch.cancel()

@@ -53,7 +53,7 @@ class Files:
         self._server = server
         self._kubelets = kubelets
         self._written = written
-        self._pod = pod
+        self.pod = pod
         self.container = next(each for group in GROUPS for each in pod["spec"].get(group) or () if each["name"] == container)
         statuses = (pod.get("status") or {}).get("containerStatuses") or ()
         self._life = next((each.get("containerID", "") for each in statuses if each["name"] == container), "")
@@ -61,8 +61,8 @@ class Files:
 
     def all(self) -> dict[str, bytes]:
         """Every file with its content."""
-        metadata, status = self._pod["metadata"], self._pod.get("status") or {}
-        host = self._pod["spec"].get("hostname") or metadata["name"]
+        metadata, status = self.pod["metadata"], self.pod.get("status") or {}
+        host = self.pod["spec"].get("hostname") or metadata["name"]
         search = f"{metadata['namespace']}.svc.cluster.local svc.cluster.local cluster.local"
         texts = {
             "/etc/hostname": f"{host}\n",
@@ -106,14 +106,14 @@ class Files:
         return "" if self._written.put(self._key(path), data) else "No space left on device"
 
     def _key(self, path: str) -> Key:
-        uid = self._pod["metadata"]["uid"]
+        uid = self.pod["metadata"]["uid"]
         place = locate(self.container, path, tuple(self._volumes))
         return (uid, f"volume/{place[0]}", place[1]) if place else (uid, self._life, path)
 
     def _seen_at(self, key: Key) -> str:
         """The path at which this container sees a written file, "" when it does not."""
         uid, place, path = key
-        if uid != self._pod["metadata"]["uid"]:
+        if uid != self.pod["metadata"]["uid"]:
             return ""
         if place == self._life:
             return path
@@ -125,7 +125,7 @@ class Files:
 
     def _of_volume(self, volume: Object, root: str) -> Iterator[tuple[str, bytes]]:
         if "emptyDir" in volume:
-            metadata = self._pod["metadata"]
+            metadata = self.pod["metadata"]
             volumes = self._kubelets.worker(metadata["namespace"], metadata["name"]).empty_dirs or EmptyDirs()
             for path in volumes.paths(volume["name"]):
                 lines = volumes.file(volume["name"], path).read(self._server.kernel.now_ns)
@@ -146,7 +146,7 @@ class Files:
     def _data(self, kind: str, name: str) -> dict[str, bytes]:
         """The keys of a ConfigMap or Secret."""
         resource = "configmaps" if kind == "configMap" else "secrets"
-        obj = self._server.peek(resource, self._pod["metadata"]["namespace"], name) or {}
+        obj = self._server.peek(resource, self.pod["metadata"]["namespace"], name) or {}
         packed = {**(obj.get("binaryData") or {}), **((obj.get("data") or {}) if kind == "secret" else {})}
         plain = (obj.get("data") or {}) if kind == "configMap" else {}
         return {**{key: value.encode() for key, value in plain.items()}, **{key: base64.b64decode(value) for key, value in packed.items()}}
@@ -161,7 +161,7 @@ class Files:
         return str(-(-quantity.milli_value(amount) // quantity.milli_value(reference.get("divisor") or "1")))
 
     def _field(self, path: str) -> str:
-        pod, status = self._pod, self._pod.get("status") or {}
+        pod, status = self.pod, self.pod.get("status") or {}
         mapped = _MAPPED.fullmatch(path)
         if mapped:
             return str((pod["metadata"].get(mapped[1]) or {}).get(mapped[2], ""))
@@ -171,7 +171,7 @@ class Files:
 
     def environment(self) -> dict[str, str]:
         """The environment variables, references to earlier ones filled in."""
-        found = {"PATH": PATH, "HOSTNAME": self._pod["spec"].get("hostname") or self._pod["metadata"]["name"]}
+        found = {"PATH": PATH, "HOSTNAME": self.pod["spec"].get("hostname") or self.pod["metadata"]["name"]}
         for source in self.container.get("envFrom") or ():
             for kind in ("configMap", "secret"):
                 if f"{kind}Ref" in source:

@@ -7,6 +7,8 @@ error.
 import re
 from collections.abc import Sequence
 
+from kubesim.kubelet.exec_rules import ExecCall, ExecRule, first_result
+from kubesim.server.apiserver.exec.container_files import Files
 from kubesim.server.apiserver.exec.programs import MISUSED, NOT_FOUND, PROGRAMS, Outcome, Session, failure
 
 SHELLS = ("sh", "bash", "ash")
@@ -29,8 +31,21 @@ class Shell(Session):
     wants_session = False  # the script started a shell that reads standard input
     _depth = 0
 
+    def __init__(self, files: Files, now_text: str, rules: Sequence[ExecRule] = ()) -> None:
+        super().__init__(files, now_text)
+        self._rules = rules
+
+    def _call(self, command: Sequence[str], given: bytes = b"") -> ExecCall:
+        return ExecCall(self.files.pod, self.files.container["name"], list(command), given)
+
+    def has_rule_that_reads(self, command: Sequence[str]) -> bool:
+        """Whether a rule of ``on_exec`` wants the standard input of this command."""
+        return any(rule.reads_stdin and rule.matches(self._call(command)) for rule in self._rules)
+
     def run(self, command: Sequence[str], given: bytes = b"") -> Outcome:
-        """Run a program with arguments and standard input."""
+        """Run a program with arguments and standard input. Raises ApiError 500 if a function of ``on_exec`` fails."""
+        if result := first_result(self._rules, self._call(command, given)):
+            return Outcome(_as_bytes(result.stdout), _as_bytes(result.stderr), result.exit_code)
         name, arguments = (command[0].rpartition("/")[2], list(command[1:])) if command else ("", [])
         if name in (*SHELLS, *BUILT_INS):
             if self._depth == DEPTH_MAX:
@@ -55,7 +70,8 @@ class Shell(Session):
     def _built_in(self, name: str, arguments: list[str], given: bytes) -> Outcome:
         if name in ("which", "type") or (name == "command" and arguments[:1] in (["-v"], ["-V"])):
             asked = [word.rpartition("/")[2] for word in arguments if word[:1] != "-"]
-            found = [word for word in asked if word in (*SHELLS, *BUILT_INS, *PROGRAMS)]
+            ruled = [rule.prefix[0] for rule in self._rules if rule.prefix and rule.matches(self._call(rule.prefix))]
+            found = [word for word in asked if word in (*SHELLS, *BUILT_INS, *PROGRAMS, *ruled)]
             return Outcome("".join(f"/bin/{word}\n" for word in found).encode(), code=int(found != asked))
         if not arguments:
             return Outcome()
@@ -167,3 +183,7 @@ def reads_input(command: Sequence[str]) -> bool:
     """Whether a command may wait for its standard input."""
     name = command[0].rpartition("/")[2] if command else ""
     return name in READERS and not (name in SHELLS and len(command) > 1)
+
+
+def _as_bytes(output: str | bytes) -> bytes:
+    return output.encode() if isinstance(output, str) else output

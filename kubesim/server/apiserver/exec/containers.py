@@ -144,15 +144,21 @@ class Containers:
 
     def shell(self, namespace: str, name: str, container: str) -> Shell:
         """A shell in a running container. Raises ApiError 404, 400 or 500."""
+        pod, chosen = self.find_running(namespace, name, container)
+        assert self._kubelets is not None
+        files = Files(self._server, self._kubelets, self._written, pod, chosen)
+        return Shell(files, format_time(self._server.kernel.now_ns), self._kubelets.exec_rules)
+
+    def find_running(self, namespace: str, name: str, container: str) -> tuple[Object, str]:
+        """Like ``find``, but also raises ApiError 500 unless the container is running."""
         pod, chosen = self.find(namespace, name, container)
         self.check_node(pod)
-        assert self._kubelets is not None
         phase = (pod.get("status") or {}).get("phase")
         if phase in ("Succeeded", "Failed"):
             raise ApiError(500, "InternalError", f"cannot exec into a container in a completed pod; current phase is {phase}")
         if "running" not in (_status(pod, chosen).get("state") or {}):
             raise ApiError(500, "InternalError", f'container not found ("{chosen}")')
-        return Shell(Files(self._server, self._kubelets, self._written, pod, chosen), format_time(self._server.kernel.now_ns))
+        return pod, chosen
 
 
 def check_addresses(node: Object) -> None:

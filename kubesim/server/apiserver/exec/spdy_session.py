@@ -30,7 +30,7 @@ class SpdySession(asyncio.Protocol):
     def __init__(self, scope: MutableMapping[str, Any], transport: Any, connections: set[Any]) -> None:
         versions = [value.decode("latin-1") for name, value in scope["headers"] if name == VERSION_HEADER]
         protocols = [each.strip() for value in versions for each in value.split(",")]
-        self.scope = {**scope, "type": "websocket", "subprotocols": protocols}
+        self.scope = {**scope, "type": "websocket", "subprotocols": protocols, "kubesim.spdy": True}
         self.transport = transport  # as all connections have, so that the server can end them
         self._connections = connections
         self._frames = Frames()

@@ -88,10 +88,17 @@ class Streams:
         self._containers.check_node(pod)
         return ApiError(400, "BadRequest", "Upgrade request required")
 
-    def check(self, call: Call, options: Options) -> None:
-        """Raise ApiError when there is no such container, or no node that it could run on."""
-        pod, _ = self._containers.find(call.target.namespace, call.target.name, options.get("container", ""))
+    def check(self, call: Call, options: Options, is_translated: bool = True) -> None:
+        """Raise the ApiError that refuses the upgrade of an exec or attach.
+
+        The apiserver translates websockets of version 5, and upgrades them before it calls the kubelet: there, the kubelet's refusal
+        comes on the error channel. Any other protocol is passed through, so a container that is not running fails the handshake.
+        """
+        place = call.target.namespace, call.target.name, options.get("container", "")
+        pod, _ = self._containers.find(*place)
         self._containers.locate(pod)
+        if not is_translated:
+            self._containers.find_running(*place)
 
     async def serve(self, call: Call, options: Options, receive: Receive, send: Send) -> None:
         """Serve exec or attach on a websocket that is accepted already; ``options`` are PodExecOptions or PodAttachOptions."""
@@ -122,7 +129,8 @@ class Streams:
 
         has_input = bool(options.get("stdin"))
         if not (has_input and is_session(commands)):
-            outcome = shell.run(commands, await given.all() if has_input and reads_input(commands) else b"")
+            wants_input = has_input and (reads_input(commands) or shell.has_rule_that_reads(commands))
+            outcome = shell.run(commands, await given.all() if wants_input else b"")
             await tell(outcome)
             if not (has_input and shell.wants_session):
                 return _ending(outcome.code)

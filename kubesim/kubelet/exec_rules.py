@@ -1,0 +1,101 @@
+"""What commands return when a client execs them in a container, as set by ``Cluster.on_exec``."""
+
+import shlex
+import traceback
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
+from typing import NamedTuple
+
+from kubesim.api.errors import ApiError
+from kubesim.callables import check_plain
+from kubesim.types import Object
+
+
+class ExecCall(NamedTuple):
+    """One command that a client runs in a container. ``pod`` is the stored Pod: read it, never change it."""
+
+    pod: Object
+    container: str
+    command: list[str]
+    stdin: bytes = b""
+
+
+@dataclass(frozen=True, slots=True)
+class ExecResult:
+    """What a command prints, and its exit status."""
+
+    stdout: str | bytes = ""
+    stderr: str | bytes = ""
+    exit_code: int = 0
+
+    def __post_init__(self) -> None:
+        if not isinstance(self.stdout, str | bytes) or not isinstance(self.stderr, str | bytes):
+            raise ValueError(f"the output is {self.stdout!r} and {self.stderr!r}; expected strings or bytes")
+        if type(self.exit_code) is not int or not 0 <= self.exit_code <= 255:
+            raise ValueError(f"exit_code is {self.exit_code!r}; expected an integer from 0 to 255")
+
+
+Respond = Callable[[ExecCall], ExecResult | str | bytes | None]
+
+
+@dataclass(slots=True)
+class ExecRule:
+    """The result of the commands that begin with ``prefix``, in the containers that match three shell patterns.
+
+    Attributes:
+        calls: The commands that it has answered, oldest first.
+    """
+
+    prefix: list[str]
+    respond: Respond
+    namespace: str = "*"
+    pod: str = "*"
+    container: str = "*"
+    reads_stdin: bool = False
+    calls: list[ExecCall] = field(default_factory=list)
+
+    def matches(self, call: ExecCall) -> bool:
+        """Whether it applies. A program that the rule names without a directory matches in any directory."""
+        words = call.command[: len(self.prefix)]
+        if words and "/" not in self.prefix[0]:
+            words[0] = words[0].rpartition("/")[2]
+        metadata = call.pod["metadata"]
+        places = ((metadata["namespace"], self.namespace), (metadata["name"], self.pod), (call.container, self.container))
+        return words == self.prefix and all(fnmatchcase(name, pattern) for name, pattern in places)
+
+    def result(self, call: ExecCall) -> ExecResult | None:
+        """Call ``respond``. Its exception becomes an ApiError 500 with the traceback, which the client shows."""
+        try:
+            result = self.respond(call)
+            if result is not None and not isinstance(result, ExecResult):
+                result = ExecResult(result)
+        except Exception as error:
+            details = "".join(traceback.format_exception(error, limit=-3))
+            raise ApiError(500, "InternalError", f"the function given to on_exec has failed:\n{details}") from None
+        if result is not None:
+            self.calls.append(call)
+        return result
+
+
+def command_prefix(command: str | Sequence[str]) -> list[str]:
+    """Split a string as a shell would. Raises ValueError for anything but a string or a list of them."""
+    words = shlex.split(command) if isinstance(command, str) else command
+    if not isinstance(words, list | tuple) or not all(isinstance(each, str) for each in words):
+        raise ValueError(f'command is {command!r}; expected the start of a command, such as "pg_isready" or ["redis-cli", "ping"]')
+    return list(words)
+
+
+def responder(result: Respond | ExecResult | str | bytes) -> Respond:
+    """A function that gives ``result``. Raises ValueError for a value that is no result, and for an async function."""
+    if callable(result):
+        check_plain("result", result)
+        return result
+    fixed = result if isinstance(result, ExecResult) else ExecResult(result)
+    return lambda call: fixed
+
+
+def first_result(rules: Sequence[ExecRule], call: ExecCall) -> ExecResult | None:
+    """The result of the newest matching rule that gives one."""
+    results = (rule.result(call) for rule in reversed(rules) if rule.matches(call))
+    return next((each for each in results if each is not None), None)
