@@ -43,6 +43,7 @@ nav:
   - guides/scheduler-plugins.md
   - guides/test-controller.md
   - guides/test-operators.md
+  - guides/spawn.md
   - guides/hypothesis.md
   - guides/embed.md
   - guides/serve.md

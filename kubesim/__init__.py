@@ -25,6 +25,8 @@ if TYPE_CHECKING:
     from kubesim.errors import ForkError as ForkError
     from kubesim.etcd.library.store import Store as Store
     from kubesim.faults.scenario import ScenarioError as ScenarioError
+    from kubesim.process import Process as Process
+    from kubesim.process import ProcessError as ProcessError
     from kubesim.quorum.quorum import Quorum as Quorum
     from kubesim.results import Results as Results
     from kubesim.results import Table as Table
@@ -52,6 +54,8 @@ _HOMES = {
     "ForkError": "kubesim.errors",
     "ManifestError": "kubesim.workload.manifests",
     "NotConverged": "kubesim.cluster.cluster",
+    "Process": "kubesim.process",
+    "ProcessError": "kubesim.process",
     "ScenarioError": "kubesim.faults.scenario",
     "SchedulingEngine": "kubesim.scheduler.engine",
     "SnapshotError": "kubesim.snapshot.model",
@@ -82,6 +86,8 @@ __all__ = [
     "Job",
     "ManifestError",
     "NotConverged",
+    "Process",
+    "ProcessError",
     "Quorum",
     "Results",
     "ScenarioError",

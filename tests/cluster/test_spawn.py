@@ -87,8 +87,15 @@ def test_kr8s_finds_the_cluster(is_async):
     async def coroutine():
         return [each.name async for each in kr8s.asyncio.get("nodes")]
 
+    def plain():
+        api = kr8s.api()
+        try:
+            return [each.name for each in api.get("nodes")]
+        finally:
+            kr8s._async_utils.Portal().call(api._session.aclose)  # its thread outlives the function, and would keep the connection
+
     with Cluster(nodes=2) as cluster:
-        assert cluster.spawn(coroutine if is_async else lambda: [each.name for each in kr8s.get("nodes")]).join() == ["node-1", "node-2"]
+        assert cluster.spawn(coroutine if is_async else plain).join() == ["node-1", "node-2"]
 
 
 def test_faults_name_a_function():

@@ -4,6 +4,7 @@ import asyncio
 import select
 import socket
 import time
+from contextlib import closing
 
 import pytest
 
@@ -48,7 +49,8 @@ def test_an_async_client_waits_for_its_response(echo):
     async def client(address):
         reader, writer = await asyncio.open_connection(*address)
         writer.write(b"hello\n")
-        return await reader.readline(), time.monotonic()
+        with closing(writer):
+            return await reader.readline(), time.monotonic()
 
     processes, address = echo
     assert processes.spawn(client, address).join() == (b"hello\n", 5)

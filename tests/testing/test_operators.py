@@ -10,7 +10,7 @@ import pytest
 
 kopf = pytest.importorskip("kopf")
 from kubesim import Cluster, NotConverged  # noqa: E402
-from kubesim.testing import OperatorError, Violation, explore  # noqa: E402
+from kubesim.testing import OperatorError, Violation, builders, explore  # noqa: E402
 from tests.testing.controllers import kit, operators  # noqa: E402
 
 BUGS = {
@@ -176,3 +176,39 @@ def test_the_fixture_runs_an_operator_in_all_namespaces(kubesim_factory, tmp_pat
     with served.kopf(path):
         served.wait_for(lambda _: served.cluster.list("Site")[0].get("status") == {"ticks": ticks})
     assert not path.exists()
+
+
+def test_a_timer_that_waits_for_an_idle_object_fires_whenever_the_last_change_was():
+    def handlers():
+        @kopf.timer("sites", interval=600, idle=15)
+        async def settle(name, **_):
+            fired.add(name)
+
+    fired = set()
+    with Cluster(nodes=1) as cluster:
+        cluster.apply(kit.definition())
+        cluster.add_operator(handlers, timeout=10)
+        for number in range(20):
+            cluster.apply(kit.site(f"site-{number}"))
+            cluster.run_for("3007ms")
+        cluster.run_for("20s")
+    assert len(fired) == 20
+
+
+@pytest.mark.filterwarnings("ignore:Kubernetes version")
+def test_an_exec_of_a_handler_takes_none_of_the_clusters_time():
+    objects = pytest.importorskip("kr8s.asyncio.objects")
+
+    def handlers():
+        @kopf.timer("pods", interval=60)
+        async def probe(name, **_):
+            pod, start = await objects.Pod.get(name, namespace="default"), time.time()
+            results.append(((await pod.exec(["echo", "hello"])).stdout, time.time() - start))
+
+    results = []
+    with Cluster(nodes=1) as cluster:
+        cluster.apply(builders.pod("db"))
+        cluster.run_until("Pod db Running")
+        cluster.add_operator(handlers)
+        cluster.run_for("570s")
+    assert results == [(b"hello\n", 0)] * 10

@@ -15,6 +15,8 @@ from kubesim.process.current import outside
 from kubesim.process.patches.redirect import Function, Replacement
 from kubesim.process.thread import ProcessThread
 
+_metric_owners: dict[int, Any] = {}  # the id of a collector -> the runtime that has registered it
+
 
 def _exit(thread: ProcessThread, real: Function, status: int) -> None:
     if os.getpid() != thread.runtime.pid:  # a forked child
@@ -43,8 +45,28 @@ def _start_process(thread: ProcessThread, real: Function, process: "subprocess.P
 
 
 def _register_metric(thread: ProcessThread, real: Function, registry: Any, collector: Any) -> None:
+    """A real process has registries of its own. So a metric displaces its namesake of the test or of another process, while it lives."""
+    runtime = thread.runtime
+    namesakes = dict.fromkeys(registry._names_to_collectors.get(name) for name in registry._get_names(collector))
+    for other in filter(None, namesakes):
+        if _metric_owners.get(id(other)) is not runtime:
+            registry.unregister(other)
+            runtime.leftovers.callback(_register_again, registry, other, _metric_owners.get(id(other)))
     real(registry, collector)
-    thread.runtime.leftovers.callback(lambda: collector in registry._collector_to_names and registry.unregister(collector))
+    _metric_owners[id(collector)] = runtime
+    runtime.leftovers.callback(_unregister, registry, collector)
+
+
+def _unregister(registry: Any, collector: Any) -> None:
+    _metric_owners.pop(id(collector), None)
+    with suppress(KeyError):  # it was displaced, or unregistered by its owner
+        registry.unregister(collector)
+
+
+def _register_again(registry: Any, collector: Any, owner: Any) -> None:
+    if owner is None or not owner.is_dead:
+        with suppress(ValueError):  # a third process has the name now
+            registry.register(collector)
 
 
 def _add_log_handler(thread: ProcessThread, real: Function, logger: logging.Logger, hdlr: logging.Handler) -> None:

@@ -6,7 +6,9 @@ in a fixed order. A blocking client is answered at once, which is deterministic 
 
 import logging
 import traceback
+from collections.abc import Callable
 from contextlib import ExitStack
+from functools import partial
 
 import kopf
 
@@ -43,6 +45,7 @@ class KopfOperator(Operator):
         self._program = program
         self._epoch_ns = self.kernel.now_ns // SECOND * SECOND
         self._lead_ns = 0  # of the operator's clock over the cluster's
+        self._pause_count = 0
         self._awaited = (-1, 0)  # the progress count, and the last of the timers that were pending then
         with ExitStack() as resources:
             endpoint = resources.enter_context(reused_endpoint())
@@ -62,6 +65,7 @@ class KopfOperator(Operator):
         clock = Clock(lambda: self.kernel.now_ns + self._lead_ns, self._epoch_ns)
         environment = Environment(self._program, self.gateway.endpoint, self.kernel.rng(f"operator/{self.name}").u64())
         runtime = KopfRuntime(self.kernel, self.name, clock, self.wakeup.set, environment, self._settings())
+        runtime.is_suspended = self._pause_count > 0
         runtime.on_output = self._on_output
         runtime.servers.append(self.gateway.loop)
         runtime.async_ports = self.gateway.ordered_ports
@@ -92,6 +96,8 @@ class KopfOperator(Operator):
         """Answer the requests of the last round, and run the next."""
         runtime, gateway = self.runtime, self.gateway
         assert runtime is not None
+        if runtime.is_suspended:
+            return
         gateway.release()
         if gateway.is_open and not self.run_round(runtime):
             raise self.hang(" of real time")
@@ -140,6 +146,16 @@ class KopfOperator(Operator):
         self.set_timer(None)
         if self.runtime is not None:
             self.runtime.is_dead = True
+
+    def pause(self) -> Callable[[], object]:
+        self._count_pause_faults(1)
+        return partial(self._count_pause_faults, -1)
+
+    def _count_pause_faults(self, change: int) -> None:
+        self._pause_count += change
+        if self.runtime is not None:
+            self.runtime.is_suspended = self._pause_count > 0
+            self.wakeup.set()
 
     def _close_runtime(self) -> None:
         """End the threads of a killed operator. ``kill`` cannot: a fault calls it in the middle of a request."""

@@ -72,7 +72,7 @@ class OperatorWebhooks:
         self._send(runtime, question, port, replies.append)
         while not replies and operator.runtime is runtime and operator.gateway.is_open and runtime.exit is None:
             operator.gateway.release()
-            if not operator.run_round(runtime) or runtime.main.is_running:
+            if not operator.run_round(runtime) or runtime.main.is_running or runtime.is_suspended:
                 break
             if not replies and not operator.gateway.waiting:
                 if runtime.clock.now_ns() >= end_ns:

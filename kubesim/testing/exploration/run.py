@@ -17,6 +17,7 @@ from kubesim.faults.contract import End
 from kubesim.faults.interceptor import CATCH_UP_NS, Attempt
 from kubesim.kernel.durations import Nanoseconds
 from kubesim.kernel.time import MINUTE, SECOND
+from kubesim.process import in_process
 from kubesim.testing.exploration import timeline
 from kubesim.testing.exploration.fields import Ignore
 from kubesim.testing.exploration.plan import Injection, Plan
@@ -105,6 +106,7 @@ class Run:
         cluster._explored = self
         self._supervisor = cluster.supervisor
         self._supervisor.shuffles_work = setup.shuffles_work
+        self._supervisor.restarts_functions = True
         self._supervisor.progress.relevant = setup.ignore.fields
         self._return: End | None = None
         self._prepare()
@@ -195,6 +197,9 @@ class Run:
     @contextmanager
     def step(self) -> Iterator[None]:
         """Place the faults of one step around it."""
+        if in_process(self.cluster.kernel):  # a spawned function that waits is no step of the scenario
+            yield
+            return
         trace, controllers = self.trace, self._supervisor.controllers
         trace.first_steps = dict.fromkeys(controllers, trace.step) | trace.first_steps
         own = [each for each in self.plan if not each.verb and each.after == trace.step and each.user in controllers]
