@@ -227,6 +227,11 @@ class Framework:
                 return plugin.name, rejection
         return None
 
+    def repeat_reserve(self, pod: PodInfo) -> None:
+        """Rebuild the plugins' state for a Pod that passed Reserve earlier. It keeps its node, so rejections are ignored."""
+        for plugin in self._after(pod).reserve:
+            plugin.reserve(pod, pod.row)
+
     def run_unreserve(self, pod: PodInfo, row: int) -> None:
         """Give everything back, the last plugin first."""
         for plugin in reversed(self._after(pod).reserve):

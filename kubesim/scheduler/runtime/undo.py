@@ -111,7 +111,7 @@ class Recorder:
 
 def reserve_again(framework: Framework, pod: PodInfo, gpus: tuple[tuple[int, ...], int] | None) -> None:
     """Repeat Reserve for a Pod that is on its node, and give it the GPUs that it had, which Reserve might not choose now."""
-    framework.run_reserve(pod, pod.row)
+    framework.repeat_reserve(pod)
     if pod.gpus != gpus:
         table, row = framework.table, pod.row
         order = dict(table.pods[row])
