@@ -5,5 +5,6 @@ from kubesim.quorum.checks.rules import Broken
 from kubesim.quorum.client import Client
 from kubesim.quorum.membership import MemberStatus
 from kubesim.quorum.quorum import Quorum
+from kubesim.quorum.serving import Endpoint
 
-__all__ = ["Broken", "Client", "MemberStatus", "Operation", "Quorum"]
+__all__ = ["Broken", "Client", "Endpoint", "MemberStatus", "Operation", "Quorum"]

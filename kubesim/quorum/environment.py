@@ -45,6 +45,10 @@ class Driver:
 
             virtual.run(self.kernel, self.kernel.now_ns + duration_ns)
 
+    def skip(self, duration_ns: int) -> None:
+        """Let time pass without waiting for the wall clock."""
+        self.run_for(duration_ns)
+
     def run_until(self, predicate: Callable[[], object], timeout_ns: int) -> bool:
         """Let time pass until the predicate holds; return False after the timeout."""
         return wait_until(self.kernel, predicate, timeout_ns)
@@ -66,6 +70,7 @@ class Environment:
         self.driver = Driver(self.kernel)
         self.places = etcd.hosts  # of the members, with those that were removed; clients share this list
         self.client_hosts: dict[str, ClientHost] = {}
+        self.on_member: list[Callable[[str], object]] = []  # called with the place of a member that was added
         self.closing = ExitStack()
         self.copy_obstacle: Callable[[], str] = str  # why it cannot be branched, if so
 

@@ -90,6 +90,8 @@ class Membership:
                 environment.etcd.add_member(info.member_id, place, configured.values())
                 environment.places.append(place)
                 environment.hosts.add(member_name(place), [etcd_process(environment.etcd, member_name(place))])
+                for listener in environment.on_member:
+                    listener(place)
 
     def promote(self, member: str) -> None:
         """Give a learner a vote. Raises EtcdError if it has not caught up with the leader."""

@@ -18,11 +18,12 @@ from kubesim.quorum.checks.operations import Operation
 from kubesim.quorum.client import Client
 from kubesim.quorum.environment import Environment, exclusive
 from kubesim.quorum.failing import Failing
-from kubesim.quorum.membership import MEMBERS_MAX, Membership
+from kubesim.quorum.membership import MEMBERS_MAX
+from kubesim.quorum.serving import Serving
 from kubesim.quorum.standalone import Timing, standalone
 
 
-class Quorum(Membership, Failing, Branching):
+class Quorum(Serving, Failing, Branching):
     """etcd members that run Raft on a simulated network, with disks and clocks that can fail. A new quorum has a leader.
 
     Time is virtual: it passes in ``run_for`` and ``run_until``, and while a call waits for a response. The same seed and calls give
@@ -160,8 +161,13 @@ class Quorum(Membership, Failing, Branching):
         return (self._environment.kernel.now_ns - self._environment.start_ns) / SECOND
 
     def run_for(self, duration: Duration) -> Self:
-        """Let time pass, such as ``"10s"``, and return the quorum."""
+        """Let time pass, such as ``"10s"``, and return the quorum. While it is served in real time, this takes that long."""
         self._environment.driver.run_for(self._span_ns("duration", duration))
+        return self
+
+    def skip(self, duration: Duration) -> Self:
+        """Like ``run_for``, but at once also while the quorum is served in real time. Real clients are silent meanwhile."""
+        self._environment.driver.skip(self._span_ns("duration", duration))
         return self
 
     def run_until(self, condition: Callable[[Self], object], timeout: Duration = "1m") -> Self:

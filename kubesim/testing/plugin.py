@@ -1,4 +1,4 @@
-"""The pytest plugin with the fixtures ``kubesim`` and ``kubesim_factory``.
+"""The pytest plugin with the fixtures ``kubesim``, ``kubesim_factory`` and ``kubesim_etcd``.
 
 pytest imports this module at every start, so the rest of kubesim is imported only when a test uses a fixture.
 """
@@ -11,12 +11,14 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 if TYPE_CHECKING:
+    from kubesim.quorum import Quorum
     from kubesim.server.embedded import Embedded
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Make the marker known."""
+    """Make the markers known."""
     config.addinivalue_line("markers", "kubesim(nodes, seed, time, **flags): configure the cluster of the `kubesim` fixture")
+    config.addinivalue_line("markers", "kubesim_etcd(members, seed, time, **options): configure the quorum of the `kubesim_etcd` fixture")
 
 
 @pytest.fixture(scope="session")
@@ -58,6 +60,25 @@ def kubesim(request: pytest.FixtureRequest, kubesim_factory: Callable[..., "Embe
         if hasattr(request.function, "hypothesis"):
             _renew_for_each_example(request, start, patch)
         yield start()
+
+
+@pytest.fixture
+def kubesim_etcd(request: pytest.FixtureRequest) -> Iterator["Quorum"]:
+    """A new ``Quorum`` of three members for each test, served in real time at its ``endpoints``, and checked when the test ends.
+
+    ``@pytest.mark.kubesim_etcd(members=5, seed=1, time="virtual")`` passes other arguments to ``Quorum`` and its ``serve``.
+    """
+    from kubesim.quorum import Quorum
+
+    marker = request.node.get_closest_marker("kubesim_etcd")
+    if marker is not None and marker.args:
+        raise pytest.UsageError(f"the marker kubesim_etcd has {marker.args!r}; expected named arguments, such as members=5")
+    options = {} if marker is None else dict(marker.kwargs)
+    time = options.pop("time", "real")
+    with Quorum(**options) as quorum:
+        yield quorum.serve(time)
+        if options.get("record", True):
+            quorum.check()
 
 
 def _renew_for_each_example(request: pytest.FixtureRequest, start: Callable[[], "Embedded"], patch: pytest.MonkeyPatch) -> None:

@@ -83,7 +83,7 @@ def revision_of(request: Request, response: Any) -> int:
     if kind in REVISION_IS_RESPONSE or kind == "barrier":
         return int(response)
     if kind == "api":
-        return int(response["header"].get("revision", 0))
+        return int(response.get("header", {}).get("revision", 0))
     return int(response.revision) if kind in ("range", "delete_range", "txn") else 0
 
 

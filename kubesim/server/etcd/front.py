@@ -2,9 +2,9 @@
 
 import asyncio
 import socket
-from typing import Any
+from collections.abc import Callable
+from typing import Any, Protocol
 
-from kubesim.drive.guest import Guest
 from kubesim.etcd.api.context import Context
 from kubesim.etcd.api.exchange import LeaderMonitor
 from kubesim.server.etcd import grpc
@@ -15,10 +15,22 @@ from kubesim.server.http import http2
 WRITE_BYTES_HIGH = 1 << 20
 
 
+class Clock(Protocol):
+    """Runs the member's kernel: ``drive.guest.Guest``, or a simulation. It calls ``flush`` at the end of a turn."""
+
+    flush: list[Callable[[], object]]
+
+    def wake(self) -> None:
+        """Bring the member up to date, before it gets input."""
+
+    def soon(self) -> None:
+        """End the turn soon."""
+
+
 class Front:
     """What all connections share: the member's API, the clock to wake, and the connections themselves."""
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, context: Context, clock: Guest) -> None:
+    def __init__(self, loop: asyncio.AbstractEventLoop, context: Context, clock: Clock) -> None:
         self.loop = loop
         self.context = context
         self.monitor = LeaderMonitor(context)

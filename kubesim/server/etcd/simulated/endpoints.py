@@ -1,0 +1,65 @@
+"""The loopback ports of a served quorum: one for each member and client host, so that faults can tell the clients apart."""
+
+import asyncio
+from functools import partial
+
+from kubesim.etcd.membership import cluster_id_of
+from kubesim.process import Processes
+from kubesim.process.current import outside
+from kubesim.quorum.environment import Driver, Environment, member_name
+from kubesim.quorum.serving import EXTERNAL, Endpoint
+from kubesim.server.etcd.simulated.api import MemberApi
+from kubesim.server.etcd.simulated.connection import Connection
+from kubesim.server.etcd.simulated.real_time import RealTimeDriver
+
+PUBLISH_ELECTIONS_MAX = 3  # election timeouts that ``wait_until_published`` waits
+
+
+class Endpoints:
+    """Serves all members, also those that are added later, until the environment is closed."""
+
+    def __init__(self, environment: Environment, processes: Processes) -> None:
+        self._environment = environment
+        self._loop = processes.server_loop
+        self._cluster_id = cluster_id_of([machine.member.member_id for machine in environment.etcd.machines.values()])
+        self._apis: dict[str, MemberApi] = {}  # by member
+        self._servers: dict[tuple[str, str], asyncio.Server] = {}  # by member and client host
+        for place in environment.places:
+            self.add_member(place)
+
+    def add_member(self, place: str) -> None:
+        """Serve a member, and have it publish its URL, which clients find in the member list."""
+        machine, name = self._environment.etcd.machines[place], member_name(place)
+        self._apis[name] = MemberApi(machine, self._loop, self._cluster_id, self._environment.history)
+        machine.service.client_urls = (self.endpoint(name, EXTERNAL).url,)
+        machine.network.announce_fault()
+        machine.member.enter(machine.service.publish)
+
+    def wait_until_published(self) -> None:
+        """Let time pass until the running members know each other's URLs; without a majority, for a short while."""
+        etcd = self._environment.etcd
+
+        def is_published() -> bool:
+            running = [machine.member for machine in etcd.machines.values() if machine.member.is_running]
+            known = (member.members.by_id.get(other.member_id) for member in running for other in running)
+            return all(info is None or info.client_urls for info in known)
+
+        self._environment.driver.run_until(is_published, PUBLISH_ELECTIONS_MAX * etcd.settings.election_ns)
+
+    def endpoint(self, member: str, client: str) -> Endpoint:
+        """The address at which a client on this host reaches a member."""
+        server = self._servers.get((member, client))
+        if server is None:
+            place = self._environment.client_host(client).place
+            connect = partial(Connection, self._loop, self._environment.etcd.network, self._apis[member], client, place)
+            with outside():
+                server = self._servers[member, client] = self._loop.listen(connect)
+        host, port = server.sockets[0].getsockname()
+        return Endpoint(member, host, port)
+
+    def follow_real_time(self) -> None:
+        """Run the kernel in a thread, by the wall clock, until the environment is closed."""
+        environment = self._environment
+        driver = environment.driver = RealTimeDriver(environment.kernel, self._loop)
+        environment.closing.callback(setattr, environment, "driver", Driver(environment.kernel))
+        environment.closing.callback(driver.stop)

@@ -1,0 +1,164 @@
+"""Runs a served quorum's kernel by the wall clock, in a thread of its own."""
+
+import select
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+
+from kubesim.kernel.loop import PRIORITY_STANDING, Kernel
+from kubesim.kernel.time import MILLISECOND, SECOND, format_duration
+from kubesim.process import in_process
+from kubesim.process.server_loop import ServerLoop
+from kubesim.quorum.environment import Driver, Result
+
+POLL_SECONDS = 0.002  # between two looks at a condition
+SLEEP_MILLISECONDS_MAX = 1_000
+
+
+class RealTimeDriver(Driver):
+    """Whichever thread holds the lock brings the kernel up to date and may use it. The driver's own thread does so for input and timers.
+
+    After a stall of the machine the kernel runs what was due in order, so members hold no election because of it.
+    """
+
+    def __init__(self, kernel: Kernel, loop: ServerLoop) -> None:
+        super().__init__(kernel)
+        self._loop = loop
+        self._offset_ns = kernel.now_ns - time.monotonic_ns()
+        self._lock = threading.RLock()
+        self._holder: int | None = None  # the thread that has the lock
+        self._error: BaseException | None = None  # raised in the driver's thread, and not yet by a call
+        self._waiters: set[threading.Event] = set()
+        self._is_stopped = False
+        self._thread = threading.Thread(target=self._run, name="kubesim-quorum", daemon=True)
+        self._thread.start()
+
+    # -- the driver's thread
+
+    def _run(self) -> None:
+        poll = select.poll()
+        poll.register(vars(self._loop)["_selector"].fileno(), select.POLLIN)  # readable when one of the loop's sockets is
+        while not self._is_stopped:
+            with self._locked():
+                self._serve()
+                next_ns = self.kernel.next_time()
+            wait_ms = SLEEP_MILLISECONDS_MAX if next_ns < 0 else (next_ns - self._now_ns()) / MILLISECOND
+            poll.poll(min(max(wait_ms, 0), SLEEP_MILLISECONDS_MAX))
+
+    def _serve(self) -> None:
+        try:
+            self._catch_up()
+            self._loop.run_until_idle()
+        except BaseException as error:  # of a spawned function, or a broken rule
+            self._error = self._error or error
+            for waiter in self._waiters:
+                waiter.set()
+
+    def _now_ns(self) -> int:
+        return time.monotonic_ns() + self._offset_ns
+
+    def _catch_up(self) -> None:
+        self.kernel.run_due(max(self._now_ns(), self.kernel.now_ns))
+
+    @contextmanager
+    def _locked(self) -> Iterator[None]:
+        with self._lock:
+            self._holder = threading.get_ident()
+            try:
+                yield
+            finally:
+                self._holder = None
+
+    # -- other threads
+
+    def _is_inside(self) -> bool:
+        """Whether the caller has the lock, or is a spawned function, which runs only while the holder waits for it."""
+        return self._holder == threading.get_ident() or in_process(self.kernel)
+
+    @contextmanager
+    def exclusive(self) -> Iterator[None]:
+        """Stop the driver's thread inside this block. Raises what has gone wrong there since the last call."""
+        if self._is_inside():
+            yield
+            return
+        with self._locked():
+            try:
+                self._raise_error()
+                self._catch_up()
+                yield
+            finally:
+                self._wake()
+
+    def _raise_error(self) -> None:
+        error, self._error = self._error, None
+        if error is not None:
+            raise error
+
+    def _wake(self) -> None:
+        if not self._loop.is_closed():
+            self._loop.call_soon_threadsafe(bool)
+
+    def wait(self, start: Callable[[Callable[[Result], None]], object], timeout_ns: int | None = None) -> Result:
+        """Call ``start(done)``, wait in real time, and return the argument of ``done``. Raises TimeoutError."""
+        if self._is_inside():
+            return super().wait(start, timeout_ns)
+        results: list[Result] = []
+        waiter = threading.Event()
+
+        def done(result: Result) -> None:
+            results.append(result)
+            waiter.set()
+
+        with self.exclusive():
+            start(done)
+            self._waiters.add(waiter)
+            timer = 0 if timeout_ns is None else self.kernel.after(timeout_ns, waiter.set, priority=PRIORITY_STANDING)
+        try:
+            waiter.wait()
+        finally:
+            with self._locked():
+                self._waiters.discard(waiter)
+                self.kernel.cancel(timer)
+                self._raise_error()
+        if not results:
+            raise TimeoutError("the quorum was closed" if self._is_stopped else f"no response within {format_duration(timeout_ns or 0)}")
+        return results[0]
+
+    def run_for(self, duration_ns: int) -> None:
+        """Wait in real time, so that real clients can renew their leases."""
+        if self._is_inside():
+            super().run_for(duration_ns)
+        else:
+            self.wait(lambda done: self.kernel.after(duration_ns, done, None, priority=PRIORITY_STANDING))
+
+    def run_until(self, predicate: Callable[[], object], timeout_ns: int) -> bool:
+        """Poll the predicate in real time; return False after the timeout."""
+        if self._is_inside():
+            return super().run_until(predicate, timeout_ns)
+        deadline_ns = self._now_ns() + timeout_ns
+        while True:
+            with self.exclusive():
+                if predicate():
+                    return True
+                if self.kernel.now_ns >= deadline_ns:
+                    return False
+            time.sleep(min(POLL_SECONDS, timeout_ns / SECOND))
+
+    def skip(self, duration_ns: int) -> None:
+        """Let time pass at once, and follow the wall clock from there."""
+        with self.exclusive():
+            try:
+                super().run_for(duration_ns)
+            finally:
+                self._offset_ns = max(self._offset_ns, self.kernel.now_ns - time.monotonic_ns())
+
+    def stop(self) -> None:
+        """End the thread. Raises what has gone wrong there since the last call."""
+        with self._locked():
+            self._is_stopped = True
+            self._wake()
+            for waiter in self._waiters:
+                waiter.set()
+        self._thread.join()
+        self._raise_error()

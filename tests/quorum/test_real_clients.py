@@ -1,0 +1,160 @@
+"""Real etcd clients, unchanged, against simulated members with faults in force."""
+
+import asyncio
+import time
+from contextlib import suppress
+
+import pytest
+
+from kubesim import Cluster, ForkError, Quorum
+
+etcd3gw = pytest.importorskip("etcd3gw", reason="etcd3gw is not installed")
+from etcd3gw.exceptions import ConnectionFailedError, ConnectionTimeoutError, Etcd3Exception  # noqa: E402
+
+virtual = pytest.mark.kubesim_etcd(time="virtual")
+
+
+def gateway(endpoint, timeout=30):
+    client = etcd3gw.client(host=endpoint.host, port=endpoint.port, timeout=timeout, api_path="/v3/")
+    client.session.trust_env = False  # no proxy
+    return client
+
+
+def follower_of(quorum):
+    return next(name for name in quorum.members if name != quorum.leader)
+
+
+def test_etcd3gw_reaches_each_member_in_real_time(kubesim_etcd):
+    quorum = kubesim_etcd
+    clients = {endpoint.member: gateway(endpoint) for endpoint in quorum.endpoints}
+    for name, client in clients.items():
+        client.put(name, "up")
+    assert len(quorum.client().range(prefix="etcd-")) == 3
+    assert sorted(url for each in clients["etcd-1"].members() for url in each["clientURLs"]) == sorted(e.url for e in quorum.endpoints)
+    follower = follower_of(quorum)
+    quorum.kill(follower)
+    with pytest.raises(ConnectionFailedError):
+        clients[follower].get("etcd-1")
+    clients[quorum.leader].put("short", "lived", lease=clients[quorum.leader].lease(ttl=600))
+    quorum.restart(follower)
+    quorum.skip("5s")
+    assert clients[follower].get("short") == [b"lived"]
+    quorum.skip("10m")
+    assert clients[follower].get("short") == []
+    assert {each.client for each in quorum.history} >= {"external"}
+    for client in clients.values():
+        client.session.close()
+
+
+def test_aetcd_watches_across_a_partition_in_real_time(kubesim_etcd):
+    aetcd = pytest.importorskip("aetcd", reason="aetcd is not installed")
+    quorum = kubesim_etcd
+    follower = follower_of(quorum)
+
+    def connect(member):
+        endpoint = quorum.endpoint(member)
+        return aetcd.Client(endpoint.host, endpoint.port, options={"grpc.enable_http_proxy": 0})
+
+    async def run():
+        async with connect(quorum.leader) as writer, connect(follower) as reader:
+            watch = await reader.watch(b"a")
+            event = asyncio.ensure_future(anext(aiter(watch)))
+            quorum.partition(follower)
+            await writer.put(b"a", b"1")
+            await asyncio.sleep(0.1)
+            assert not event.done()
+            quorum.heal()
+            assert (await event).kv.value == b"1"
+            await watch.cancel()
+
+    asyncio.run(asyncio.wait_for(run(), 60))
+
+
+def test_a_functions_exception_reaches_the_caller_in_real_time(kubesim_etcd):
+    def failing():
+        kubesim_etcd.client().put("a", "1")
+        raise KeyError("mine")
+
+    kubesim_etcd.spawn(failing)
+    with pytest.raises(KeyError, match="mine"):
+        kubesim_etcd.run_for("1m")
+    assert kubesim_etcd.client().get("a").value == b"1"
+
+
+def test_etcd3gw_in_spawned_functions_is_deterministic():
+    def writer(quorum, member):
+        client = gateway(quorum.endpoint(member), timeout=2)
+        with client.session:
+            for number in range(6):
+                with suppress(Etcd3Exception):
+                    client.put(member, str(number))
+                time.sleep(1)
+
+    def run(seed):
+        with Quorum(seed=seed).serve("virtual") as quorum:
+            processes = [quorum.spawn(writer, quorum, member) for member in quorum.members]
+            quorum.run_for("1500ms").isolate(quorum.leader, "4s")
+            for process in processes:
+                process.join()
+            quorum.check()
+            return [str(each) for each in quorum.history]
+
+    first = run(1)
+    assert first == run(1) != run(2)
+    assert 9 < sum("-> revision" in line for line in first) < 18
+
+
+@virtual
+@pytest.mark.parametrize(
+    ("fault", "error"), [("kill", ConnectionFailedError), *((each, ConnectionTimeoutError) for each in ("power_off", "pause", "isolate"))]
+)
+def test_a_fault_of_a_member_shows_as_on_a_real_connection(kubesim_etcd, fault, error):
+    quorum = kubesim_etcd
+    follower = follower_of(quorum)
+
+    def run():
+        client = gateway(quorum.endpoint(follower), timeout=60)
+        with client.session:
+            client.put("a", "1")
+            getattr(quorum, fault)(follower, "90s")
+            with pytest.raises(error):
+                client.get("a")
+            time.sleep(100)
+            return client.get("a")
+
+    assert quorum.spawn(run).join() == [b"1"]
+
+
+@virtual
+def test_each_function_has_its_own_links_and_new_members_are_served(kubesim_etcd):
+    quorum = kubesim_etcd
+    added = quorum.add_member()
+    quorum.run_for("1s")
+
+    def seconds_of_a_put():
+        client, start = gateway(quorum.endpoint(added)), time.monotonic()
+        with client.session:
+            client.put("a", "1")
+        return round(time.monotonic() - start)
+
+    near, far = quorum.spawn(seconds_of_a_put), quorum.spawn(seconds_of_a_put)
+    quorum.slow_link(far, "2s")
+    assert (near.join(), far.join()) == (0, 4)
+
+
+def test_what_cannot_be_served_is_refused():
+    quorum = Quorum()
+    with pytest.raises(RuntimeError, match="not served"):
+        _ = quorum.endpoints
+    with pytest.raises(ValueError, match='expected "real" or "virtual"'):
+        quorum.serve("stepped")
+    with quorum.serve():
+        with pytest.raises(RuntimeError, match="served before"):
+            quorum.serve()
+        with pytest.raises(ForkError, match="it is served"):
+            quorum.branch(repr)
+    with pytest.raises(RuntimeError, match="closed"):
+        quorum.endpoint("etcd-1")
+    assert quorum.run_for("1h").client().put("a", "1") == 2
+    with pytest.raises(RuntimeError, match="cannot be served"):
+        Cluster(nodes=1, control_planes=3).quorum.serve()
