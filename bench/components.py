@@ -39,5 +39,7 @@ def _figures(benchmark: dict[str, Any]) -> Iterator[str]:
         yield f"{seconds:.2f} s"
     if "count" in info:
         yield f"{figure(info['count'] / (seconds or benchmark['stats']['median']))} {info['unit']}/s"
+    if "per_key_bytes" in info:
+        yield f"{info['per_key_bytes']} bytes a key"
     if "peak_memory_bytes" in info:
         yield f"{info['peak_memory_bytes'] / 1e6:,.0f} MB"

@@ -231,7 +231,7 @@ def test_memory_per_key(benchmark, scale) -> None:
         run = subprocess.run([sys.executable, "-c", SIZE_SCRIPT, str(count)], cwd=root, capture_output=True, text=True, check=True)
         return int(run.stdout) / count
 
-    benchmark.extra_info.update(component="store", operation=f"memory beside key and value, {count:,} keys", count=count, unit="keys")
+    benchmark.extra_info.update(component="store", operation=f"memory beside key and value, {count:,} keys")
     per_key_bytes = benchmark.pedantic(work, rounds=1)
     benchmark.extra_info.update(per_key_bytes=round(per_key_bytes))
     assert 0 < per_key_bytes <= 250

@@ -25,7 +25,7 @@ ctypedef struct Cursor:             # an entry of the order; (leaf_count, 0) is 
 cdef class KeyIndex:
     cdef PyObject** keys            # slot -> the key, an owned bytes object; NULL: a free slot
     cdef uint8_t* live              # slot -> 1 when the key exists at the head
-    cdef uint32_t* free_slots
+    cdef uint32_t free_slot         # the first of free_count free slots; loose_place has the next for each
     cdef Py_ssize_t slot_count
     cdef Py_ssize_t slot_max
     cdef Py_ssize_t free_count
@@ -34,6 +34,7 @@ cdef class KeyIndex:
     cdef uint32_t* loose            # the slots that are not in the order yet
     cdef uint32_t* loose_place      # slot -> 1 + its place among them; 0: it is in the order
     cdef Py_ssize_t loose_count
+    cdef Py_ssize_t loose_capacity
     cdef bytes loose_min            # none of their keys is below the one or above the other
     cdef bytes loose_max
 

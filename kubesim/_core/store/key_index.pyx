@@ -20,6 +20,7 @@ from cpython.mem cimport PyMem_Calloc, PyMem_Free, PyMem_Malloc, PyMem_Realloc
 from cpython.ref cimport Py_DECREF, Py_INCREF, PyObject
 from libc.stdint cimport int32_t, uint8_t, uint32_t, uint64_t
 from libc.string cimport memcmp, memcpy, memmove, memset
+from posix.mman cimport MAP_ANON, MAP_FAILED, MAP_PRIVATE, PROT_READ, PROT_WRITE, mmap, munmap
 
 from kubesim._core.support.arenas cimport prefer_large_pages
 
@@ -42,6 +43,7 @@ cdef extern from *:
 
 cdef enum:
     SLOT_MAX = 0x7FFFFFFF
+    MAPPED_ENTRIES_MIN = 16384  # hash tables of this size get a mapping of their own
     LEAF_SMALL = 64  # a quarter of LEAF_MAX; below it a leaf looks for a neighbour to join
 
 
@@ -112,13 +114,33 @@ cdef void* resized(void* block, Py_ssize_t size) except NULL:
     return moved
 
 
+cdef Entry* new_table(Py_ssize_t size) except NULL:
+    """An empty hash table. A large one is mapped, because malloc would keep the tables that it has outgrown: as much memory again."""
+    cdef void* table
+    if size < MAPPED_ENTRIES_MIN:
+        table = PyMem_Calloc(size, sizeof(Entry))
+    else:
+        table = mmap(NULL, size * sizeof(Entry), PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANON, -1, 0)
+    if table is NULL or table is MAP_FAILED:
+        raise MemoryError
+    prefer_large_pages(table, size * sizeof(Entry))
+    return <Entry*> table
+
+
+cdef void free_table(Entry* table, Py_ssize_t size) noexcept:
+    if size < MAPPED_ENTRIES_MIN:
+        PyMem_Free(table)
+    else:
+        munmap(table, size * sizeof(Entry))
+
+
 cdef class KeyIndex:
     """Slots of keys by hash and in order. Single-threaded; keys are non-empty ``bytes`` (the owner checks)."""
 
     def __cinit__(self):
         self.keys = NULL
         self.live = NULL
-        self.free_slots = self.loose = self.loose_place = NULL
+        self.loose = self.loose_place = NULL
         self.table = NULL
         self.leaves = NULL
         self.first = NULL
@@ -138,10 +160,9 @@ cdef class KeyIndex:
             PyMem_Free(self.leaves[i])
         PyMem_Free(self.keys)
         PyMem_Free(self.live)
-        PyMem_Free(self.free_slots)
         PyMem_Free(self.loose)
         PyMem_Free(self.loose_place)
-        PyMem_Free(self.table)
+        free_table(self.table, self.table_size)
         PyMem_Free(self.leaves)
         PyMem_Free(self.first)
         PyMem_Free(self.first_fragment)
@@ -171,11 +192,15 @@ cdef class KeyIndex:
         cdef Entry entry
         if self.free_count == 0 and self.slot_count == self.slot_max:
             self.grow_slots()
+        if is_loose and self.loose_count == self.loose_capacity:
+            self.loose = <uint32_t*> resized(self.loose, self.slot_max * sizeof(uint32_t))
+            self.loose_capacity = self.slot_max
         if 3 * (self.key_count() + 1) > 2 * self.table_size:
             self.grow_table()
         if self.free_count:
             self.free_count -= 1
-            slot = self.free_slots[self.free_count]
+            slot = self.free_slot
+            self.free_slot = self.loose_place[slot]
         else:
             slot = self.slot_count
             self.slot_count += 1
@@ -214,7 +239,8 @@ cdef class KeyIndex:
         self.keys[slot] = NULL
         self.live[slot] = 0
         Py_DECREF(key)
-        self.free_slots[self.free_count] = <uint32_t> slot
+        self.loose_place[slot] = self.free_slot
+        self.free_slot = <uint32_t> slot
         self.free_count += 1
         return 0
 
@@ -248,17 +274,13 @@ cdef class KeyIndex:
         cdef Py_ssize_t old_size = self.table_size
         cdef Py_ssize_t size = 2 * old_size if old_size else 16
         cdef Entry* old = self.table
-        cdef Entry* table = <Entry*> PyMem_Calloc(size, sizeof(Entry))
-        if table is NULL:
-            raise MemoryError
-        prefer_large_pages(table, size * sizeof(Entry))
-        self.table = table
+        self.table = new_table(size)
         self.table_size = size
         cdef Py_ssize_t i
         for i in range(old_size):
             if old[i].key is not NULL:
                 self.table_insert(old[i])
-        PyMem_Free(old)
+        free_table(old, old_size)
         return 0
 
     cdef int grow_slots(self) except -1:
@@ -267,8 +289,6 @@ cdef class KeyIndex:
             raise MemoryError(f"a store holds at most {SLOT_MAX} keys")
         self.keys = <PyObject**> resized(self.keys, size * sizeof(PyObject*))
         self.live = <uint8_t*> resized(self.live, size)
-        self.free_slots = <uint32_t*> resized(self.free_slots, size * sizeof(uint32_t))
-        self.loose = <uint32_t*> resized(self.loose, size * sizeof(uint32_t))
         self.loose_place = <uint32_t*> resized(self.loose_place, size * sizeof(uint32_t))
         self.slot_max = size
         return 0
@@ -586,8 +606,10 @@ cdef class KeyIndex:
         assert self.live_count == sum(self.live[i] for i in range(self.slot_count)), "the live keys are miscounted"
         assert seen == self.key_count(), f"{seen} keys in order or loose, {self.key_count()} by hash"
         assert seen == sum(1 for i in range(self.table_size) if self.table[i].key is not NULL), "the hash table has entries without a key"
+        j = self.free_slot
         for i in range(self.free_count):
-            assert self.keys[self.free_slots[i]] is NULL, "a free slot has a key"
+            assert self.keys[j] is NULL, "a free slot has a key"
+            j = self.loose_place[j]
 
 
 cdef int check_fragment(bytes key, bytes first, Py_ssize_t shared, uint64_t fragment) except -1:
