@@ -45,7 +45,7 @@ def draw_fault(draw, cluster):
 
 
 def timeline(seed, skips):
-    """Run idle, through a fault, and idle again. Return what must be equal, the times that must be close, and the number of events."""
+    """Run idle, through a fault, and idle again. Return what must be equal, times that must be close, and facts about the run."""
     draw = random.Random(seed)
     cluster = Cluster(nodes=2, control_planes=3, etcd_members=draw.choice((0, 0, 3)), seed=seed)
     cluster.parts.idle.is_enabled = skips
@@ -65,6 +65,7 @@ def timeline(seed, skips):
         times.extend(time_ns for time_ns, _ in cluster.parts.address.moves)
 
     observe()
+    was_between_rounds = all(candidate.elector.has_succeeded_since(0) for candidate in cluster.parts.candidates)
     cluster.inject(kind, duration="70s", **parameters)
     cluster.run_for("69s")
     observe()
@@ -73,16 +74,16 @@ def timeline(seed, skips):
     cluster.run_for("10s")
     observe()
     assert states[-1][1] == 3 and cluster.parts.idle.is_asleep == skips
-    return states, times, cluster.kernel.dispatched_count
+    return states, times, cluster.kernel.dispatched_count, was_between_rounds
 
 
 @pytest.mark.parametrize("seed", range(RUNS))
 def test_a_fault_after_skipped_time_has_the_same_effects_at_the_same_times(seed):
-    states, times, event_count = timeline(seed, skips=True)
-    full_states, full_times, full_event_count = timeline(seed, skips=False)
+    states, times, event_count, _ = timeline(seed, skips=True)
+    full_states, full_times, full_event_count, was_between_rounds = timeline(seed, skips=False)
     assert states == full_states
     # A skipped round that would have been in flight at the fault counts as done, so a fail-over may differ by one round of 2 s.
-    assert times == pytest.approx(full_times, abs=2.1 * SECOND, rel=0)
+    assert times == pytest.approx(full_times, abs=(0.05 if was_between_rounds else 2.1) * SECOND, rel=0)
     assert event_count < full_event_count
 
 
