@@ -9,6 +9,8 @@ from pathlib import Path
 from tempfile import mkdtemp
 from typing import IO
 
+from kubesim.filesystem import FileSystem
+
 STAGING_PREFIX, STAGING_SUFFIX = ".kubesim-", ".tmp"
 
 
@@ -26,13 +28,12 @@ def replacing(path: str | Path, *, is_private: bool = False) -> Iterator[IO[byte
         return
     place = place.resolve()
     with _staging(place.parent) as staging:
-        with (staging / place.name).open("wb") as file:
-            if is_private or place.exists():
-                os.fchmod(file.fileno(), 0o600 if is_private else stat.S_IMODE(place.stat().st_mode))
+        part = staging / place.name
+        part.touch(0o600 if is_private else 0o666)
+        mode = stat.S_IMODE((place if place.exists() and not is_private else part).stat().st_mode)  # a new file follows the umask
+        with FileSystem().replacing(place, part) as handle, open(handle, "wb", closefd=False) as file:
+            os.fchmod(handle, mode)
             yield file
-            file.flush()
-            os.fsync(file.fileno())
-        (staging / place.name).replace(place)
 
 
 def write_file(path: str | Path, content: bytes) -> None:

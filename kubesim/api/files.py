@@ -1,25 +1,22 @@
 """The one loader behind every file option: bytes to text to documents, with errors that name the file and the line.
 
-A file may be compressed with gzip and saved as UTF-8, UTF-16 or UTF-32, with or without a byte order mark, or as Windows-1252.
-``-`` is standard input.
+A file may be compressed with gzip, bzip2, xz or zstd, and saved as UTF-8, UTF-16 or UTF-32, with or without a byte order mark, or as
+Windows-1252. ``-`` is standard input.
 """
 
-import gzip
 import io
 import json
 import re
 import sys
-import zlib
-from collections.abc import Callable
 from pathlib import Path
+from typing import IO
 
+from kubesim import compression
 from kubesim.api.documents import BYTES_MAX, Document, TextError, read_documents
 from kubesim.api.problems import ManifestError, Problem, refusal
 
 STDIN = "-"
 INLINE = "<text>"
-CHUNK_BYTES = 1 << 20
-_GZIP = b"\x1f\x8b"
 _NOT_UTF8 = re.compile("[\udc80-\udcff]+")  # what the error handler surrogateescape leaves
 # The usual causes of a syntax error, as they look in its line or the ones before.
 _HINTS = (
@@ -42,21 +39,18 @@ def read_text(path: str | Path) -> str:
     try:
         if path != STDIN:
             with Path(path).expanduser().open("rb") as file:
-                return decode(_bounded(file.read, source), source)
+                return decode(_content(file, source), source)
         if not hasattr(sys.stdin, "buffer"):  # replaced by a text stream
             return sys.stdin.read()
-        return decode(_bounded(sys.stdin.buffer.read, source), source)
+        return decode(_content(sys.stdin.buffer, source), source)
     except OSError as error:
         raise refusal(source, f"cannot be read: {error.strerror}") from None
 
 
 def decode(raw: bytes, source: str) -> str:
     """Return the text in the bytes of a file, with LF line ends and no byte order marks. Raises ManifestError."""
-    if raw.startswith(_GZIP):
-        try:
-            raw = _bounded(gzip.GzipFile(fileobj=io.BytesIO(raw)).read, source)
-        except (OSError, EOFError, zlib.error) as error:
-            raise refusal(source, f"the gzip data is damaged: {error}") from None
+    if raw.startswith(compression.MAGIC):
+        raw = _content(io.BytesIO(raw), source)
     encoding = json.detect_encoding(raw)
     try:
         text = raw.decode(encoding)
@@ -72,12 +66,15 @@ def _as_windows_1252(match: re.Match[str]) -> str:
     return match[0].encode(errors="surrogateescape").decode("cp1252", "replace")
 
 
-def _bounded(read: Callable[[int], bytes], source: str) -> bytes:
+def _content(file: IO[bytes], source: str) -> bytes:
     content = io.BytesIO()
-    while chunk := read(CHUNK_BYTES):
-        content.write(chunk)
-        if content.tell() > BYTES_MAX:
-            raise refusal(source, f"the file is too large; expected at most {BYTES_MAX >> 20} MiB, uncompressed")
+    try:
+        for chunk in compression.chunks(file):
+            content.write(chunk)
+            if content.tell() > BYTES_MAX:
+                raise refusal(source, f"the file is too large; expected at most {BYTES_MAX >> 20} MiB, uncompressed")
+    except compression.Unreadable as error:
+        raise refusal(source, str(error)) from None
     return content.getvalue()
 
 

@@ -1,6 +1,5 @@
 """The files of a dump, as bytes: plain or compressed files, folders, and tar or zip archives. Nothing is unpacked to disk."""
 
-import gzip
 import io
 import sys
 import tarfile
@@ -11,12 +10,13 @@ from contextlib import nullcontext
 from pathlib import Path, PurePath
 from typing import Any
 
-from kubesim.api.files import CHUNK_BYTES, STDIN, source_name
+from kubesim import compression
+from kubesim.api.files import STDIN, source_name
 from kubesim.snapshot.model import SnapshotError
 
 BYTES_MAX = 2 << 30
 SUFFIXES = (".json", ".yaml", ".yml")
-GZIP_MAGIC, XZ_MAGIC, BZIP2_MAGIC, ZSTD_MAGIC, ZIP_MAGIC = b"\x1f\x8b", b"\xfd7zXZ", b"BZh", b"\x28\xb5\x2f\xfd", b"PK\x03\x04"
+ZIP_MAGIC = b"PK\x03\x04"
 TAR_MAGIC, TAR_MAGIC_AT = b"ustar", 257
 
 
@@ -45,7 +45,7 @@ class DumpFiles:
                 yield from self._zip_members(content, source)
             else:
                 yield source, content
-        except (EOFError, zlib.error, gzip.BadGzipFile, tarfile.TarError, zipfile.BadZipFile) as error:
+        except (EOFError, zlib.error, tarfile.TarError, zipfile.BadZipFile) as error:
             raise SnapshotError(f"{source}: the archive is truncated or damaged ({str(error).splitlines()[0]})") from None
         except OSError as error:
             raise SnapshotError(f"{source}: cannot be read: {error.strerror or error}") from None
@@ -82,29 +82,13 @@ class DumpFiles:
 
 
 def _chunks(file: Any, source: str) -> Iterator[bytes]:
-    """Decompress by the first bytes. The modules are imported late, because Python can be built without them."""
-    head = file.peek(len(XZ_MAGIC))
-    damaged: tuple[type[Exception], ...] = ()
-    if head.startswith(GZIP_MAGIC):
-        file = gzip.GzipFile(fileobj=file, mode="rb")
-    elif head.startswith(XZ_MAGIC):
-        import lzma
-
-        file, damaged = lzma.LZMAFile(file), (lzma.LZMAError,)  # noqa: SIM115 - the caller closes the file below it
-    elif head.startswith(BZIP2_MAGIC):
-        import bz2
-
-        file, damaged = bz2.BZ2File(file), (OSError,)
-    elif head.startswith(ZSTD_MAGIC):
-        raise SnapshotError(f"{source}: it is compressed with zstd; expected gzip, xz or bzip2, so unpack it first")
     try:
-        while chunk := file.read(CHUNK_BYTES):
-            yield chunk
-    except damaged as error:
-        raise EOFError(error) from None
+        yield from compression.chunks(file)
+    except compression.Unreadable as error:
+        raise SnapshotError(f"{source}: {error}") from None
 
 
 def _holds_objects(path: PurePath) -> bool:
     """Leave out logs, and hidden files such as the ``._nodes.json`` that macOS adds to archives."""
     is_hidden = any(part.startswith(".") and part != ".." for part in path.parts)
-    return not is_hidden and path.name.lower().removesuffix(".gz").endswith(SUFFIXES)
+    return not is_hidden and compression.without_suffix(path.name).lower().endswith(SUFFIXES)

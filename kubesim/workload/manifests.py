@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from kubesim import compression
 from kubesim.api.checker import shown
 from kubesim.api.documents import Document
 from kubesim.api.files import INLINE, parse_documents, read_text, source_name
@@ -78,7 +79,8 @@ class Manifest:
 
 def is_manifest(path: Path) -> bool:
     """Whether a folder's entry is a visible YAML or JSON file, compressed or not."""
-    return path.name.lower().removesuffix(".gz").endswith(SUFFIXES) and not path.name.startswith(".") and path.is_file()
+    name = compression.without_suffix(path.name).lower()
+    return name.endswith(SUFFIXES) and not path.name.startswith(".") and path.is_file()
 
 
 def sources(path: str | Path) -> list[Path]:

@@ -5,9 +5,9 @@ import errno
 import pytest
 import yaml
 
+from kubesim.filesystem import FileSystem
 from kubesim.server.apiserver.auth import kubeconfig
 from kubesim.server.apiserver.auth.certificates import Pair
-from kubesim.server.datadir.filesystem import FileSystem
 
 OURS = kubeconfig.kubeconfig("https://127.0.0.1:1", b"ca", Pair(b"crt", b"key"))
 THEIRS = """

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 PACKAGE = Path(__file__).resolve().parents[2] / "kubesim"
-IO_LAYER = ("process/", "drive/", "cli/", "server/", "studies/", "output.py", "collector.py", "__main__.py")
+IO_LAYER = ("process/", "drive/", "cli/", "server/", "studies/", "output.py", "filesystem.py", "collector.py", "__main__.py")
 AMBIENT = {"time", "random", "os", "threading", "asyncio", "socket", "uuid", "secrets", "multiprocessing", "subprocess"}
 WITHOUT_NUMPY = ("kernel/", "api/", "etcd/", "apiserver/", "client/", "controllers/", "kubelet/", "proxy/", "network/", "cloud/", "server/")
 

@@ -1,7 +1,9 @@
 """Files as people save them, folders, kustomizations and charts."""
 
+import bz2
 import gzip
 import io
+import lzma
 import shutil
 
 import pytest
@@ -27,7 +29,7 @@ def names(*sources, **options):
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-be", "utf-32", "cp1252"])
-@pytest.mark.parametrize("pack", [bytes, gzip.compress])
+@pytest.mark.parametrize("pack", [bytes, gzip.compress, bz2.compress, lzma.compress])
 def test_encoding_and_compression_do_not_matter(tmp_path, encoding, pack):
     (tmp_path / "a").write_bytes(pack("a: café\r\n".encode(encoding)))
     assert files.read_text(tmp_path / "a") == "a: café\n"

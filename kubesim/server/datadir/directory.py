@@ -13,7 +13,7 @@ import time
 from pathlib import Path
 from zlib import crc32
 
-from kubesim.server.datadir.filesystem import FileSystem
+from kubesim.filesystem import FileSystem
 
 SNAPSHOT_MAGIC = b"KSIMSNAP\x01"
 SNAPSHOTS_KEPT = 2

@@ -3,8 +3,8 @@
 from collections.abc import Iterable, Iterator
 
 from kubesim.etcd import wal
+from kubesim.filesystem import sync
 from kubesim.server.datadir.directory import BadDataDir, Directory
-from kubesim.server.datadir.filesystem import sync
 
 
 class SegmentLog:

@@ -21,9 +21,9 @@ from kubesim.etcd.member import Member
 from kubesim.etcd.membership import MemberInfo, cluster_id_of, member_id_of
 from kubesim.etcd.raft import NONE
 from kubesim.etcd.service import Service
+from kubesim.filesystem import FileSystem
 from kubesim.kernel.loop import Kernel
 from kubesim.server.datadir.directory import RELEASE_LOOK_SECONDS, RELEASE_SECONDS_MAX, BadDataDir
-from kubesim.server.datadir.filesystem import FileSystem
 from kubesim.server.etcd.compaction import Compactor
 from kubesim.server.etcd.disk import FileDisk, is_full
 from kubesim.server.etcd.errors import UNAVAILABLE, Refused

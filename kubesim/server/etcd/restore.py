@@ -12,7 +12,7 @@ from kubesim.etcd.membership import MemberInfo, Members, cluster_id_of, member_i
 from kubesim.etcd.raft import NONE, ConfState, Snapshot
 from kubesim.etcd.snapshot_file import BadSnapshot, SnapshotStatus, read_file, status_of_file
 from kubesim.etcd.wire.plain import pack
-from kubesim.server.datadir.filesystem import FileSystem
+from kubesim.filesystem import FileSystem
 from kubesim.server.etcd.files import BadDataDir, DataDir
 from kubesim.server.etcd.flags import Flags
 

@@ -1,11 +1,10 @@
 """Find the files of a trace in a folder, and tell a trace from a manifest."""
 
-import gzip
 import re
-import zlib
 from collections.abc import Sequence
 from pathlib import Path
 
+from kubesim import compression
 from kubesim.workload.traces.formats import FORMATS, plain
 from kubesim.workload.traces.tables.content import parts
 
@@ -39,12 +38,12 @@ def is_trace(source: object) -> bool:
 def _is_trace_file(path: Path) -> bool:
     if _TABLE.fullmatch(path.name):
         return True
-    if path.suffix in (".yaml", ".yml") or not path.is_file():
+    if compression.without_suffix(path.name).endswith((".yaml", ".yml")) or not path.is_file():
         return False
     try:
-        with gzip.open(path) if path.suffix == ".gz" else path.open("rb") as file:
-            head = file.read(SNIFFED_BYTES)
-    except (OSError, EOFError, zlib.error):
+        with path.open("rb") as file:
+            head = next(compression.chunks(file), b"")[:SNIFFED_BYTES]
+    except (OSError, compression.Unreadable):
         return False
     return _MARKS.search(head) is not None and b'"apiVersion"' not in head
 

@@ -4,7 +4,7 @@ import errno
 import os
 from pathlib import Path
 
-from kubesim.server.datadir.filesystem import FileSystem
+from kubesim.filesystem import FileSystem
 
 
 class Faulty(FileSystem):

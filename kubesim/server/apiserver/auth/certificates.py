@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from kubesim.server.datadir.filesystem import FileSystem
+from kubesim.filesystem import FileSystem
 
 AUTHORITY = "kubesim-ca"
 VALID_DAYS = 3650

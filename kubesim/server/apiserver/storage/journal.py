@@ -21,10 +21,10 @@ from kubesim.apiserver.event_leases import EVENT_TTL_SECONDS, LONGER_SECONDS
 from kubesim.etcd import wal
 from kubesim.etcd.lease import LeaseRecord
 from kubesim.etcd.state import State, StateDump
+from kubesim.filesystem import FileSystem
 from kubesim.kernel.loop import Kernel
 from kubesim.server.apiserver.storage import legacy
 from kubesim.server.datadir.directory import BadDataDir, Directory
-from kubesim.server.datadir.filesystem import FileSystem
 from kubesim.server.datadir.log import SegmentLog
 
 FORMAT = 1

@@ -14,7 +14,8 @@ from typing import IO, Any
 
 import orjson
 
-from kubesim.api.files import CHUNK_BYTES, STDIN, decode, source_name
+from kubesim import compression
+from kubesim.api.files import STDIN, decode, source_name
 from kubesim.workload.traces.csv_rows import ROWS_MAX, Source
 from kubesim.workload.traces.tables.cells import JOINER
 from kubesim.workload.traces.tables.grid import Grid, from_memory, split_csv, text_lines
@@ -23,8 +24,8 @@ BYTES_MAX = 2 << 30
 HEAD_CHARACTERS = 1 << 16
 SEPARATORS = ",;\t|"
 TITLE_LINES_MAX = 50
-CODECS = {b"\x1f\x8b": "gzip", b"BZh": "bz2", b"\xfd7zXZ\0": "lzma"}
-ZSTANDARD, ZIP, PARQUET, SQLITE = b"\x28\xb5\x2f\xfd", b"PK\x03\x04", b"PAR1", b"SQLite format 3\0"
+ZIP, PARQUET, SQLITE = b"PK\x03\x04", b"PAR1", b"SQLite format 3\0"
+DAMAGED = "the compressed data is cut off or damaged"
 _PART = re.compile(r"part-\d+-of-\d+\.csv")
 
 
@@ -142,32 +143,34 @@ def _read(path: str | Path) -> bytes:
         raise ValueError(f"{source_name(path)}: cannot be read: {error.strerror}") from None
 
 
-def _bounded(file: Any, name: str, content: io.BytesIO | None = None) -> bytes:
-    content = content or io.BytesIO()
-    read = getattr(file, "read1", file.read)  # gives what it has before it fails
-    while chunk := read(CHUNK_BYTES):
-        content.write(chunk)
-        if content.tell() > BYTES_MAX:
-            raise ValueError(f"{name}: the file is too large; expected at most {BYTES_MAX >> 30} GiB, uncompressed")
+def _bounded(file: Any, name: str) -> bytes:
+    """The content of a file, decompressed."""
+    content = io.BytesIO()
+    try:
+        for chunk in compression.chunks(file):
+            content.write(chunk)
+            if content.tell() > BYTES_MAX:
+                raise ValueError(f"{name}: the file is too large; expected at most {BYTES_MAX >> 30} GiB, uncompressed")
+    except compression.Unreadable as error:
+        line = content.getvalue().count(b"\n") + 1
+        raise ValueError(f"{name}:{line}: {DAMAGED}: {error.__cause__}" if error.__cause__ else f"{name}: {error}") from None
     return content.getvalue()
 
 
 def _unpacked(raw: bytes, name: str) -> bytes:
-    """The content of a compressed file, or of an archive with one file."""
-    for _ in range(3):  # as in a ZIP file with a .csv.gz
-        if not raw.startswith((*CODECS, ZSTANDARD, ZIP)) and raw[257:262] != b"ustar":
+    """The content of an archive with one file."""
+    for _ in range(2):  # as in a ZIP file with a .tar.gz
+        if not raw.startswith(ZIP) and raw[257:262] != b"ustar":
             break
         import lzma
         import tarfile
         import zipfile
 
-        content = io.BytesIO()
         try:
             with _opened(raw, name) as file:
-                raw = _bounded(file, name, content)
+                raw = _bounded(file, name)
         except (OSError, EOFError, RuntimeError, zlib.error, lzma.LZMAError, tarfile.TarError, zipfile.BadZipFile) as error:
-            line = content.getvalue().count(b"\n") + 1
-            raise ValueError(f"{name}:{line}: the compressed data is cut off or damaged: {error}") from None
+            raise ValueError(f"{name}:1: {DAMAGED}: {error}") from None
     return raw
 
 
@@ -176,12 +179,7 @@ def _opened(raw: bytes, name: str) -> Iterator[IO[bytes]]:
     import tarfile
     import zipfile
 
-    if codec := next((codec for magic, codec in CODECS.items() if raw.startswith(magic)), None):
-        yield import_module(codec).open(io.BytesIO(raw))
-    elif raw.startswith(ZSTANDARD):
-        arrow = _arrow("pyarrow", name)
-        yield io.BufferedReader(arrow.CompressedInputStream(arrow.BufferReader(raw), "zstd"))
-    elif raw.startswith(ZIP):
+    if raw.startswith(ZIP):
         with zipfile.ZipFile(io.BytesIO(raw)) as archive:
             yield archive.open(_only([each.filename for each in archive.infolist() if not each.is_dir()], name))
     else:

@@ -1,8 +1,9 @@
-"""The system calls of durable storage, behind an interface that tests replace with a failing disk."""
+"""The system calls that write files, behind an interface that tests replace with a failing disk; and the one atomic writer."""
 
 import contextlib
 import fcntl
 import os
+from collections.abc import Iterator
 from pathlib import Path
 
 
@@ -61,17 +62,23 @@ class FileSystem:
             count = self.write(handle, view, offset)
             view, offset = view[count:], offset + count
 
-    def write_whole(self, path: Path, data: bytes) -> None:
-        """Write a file of mode 600 so that after a crash it is there whole or not at all."""
-        part = Path(f"{path}.{os.getpid()}.part")  # a child of a killed member may still write the same file
+    @contextlib.contextmanager
+    def replacing(self, path: Path, part: Path) -> Iterator[int]:
+        """Yield the handle of the file ``part``, which takes the place of ``path`` once it is complete and synced."""
         handle = self.create(part)
         try:
-            self.write_all(handle, data)
+            yield handle
             self.sync(handle)
             self.rename(part, path)
         finally:
             self.close(handle)
             self.delete(part)
+
+    def write_whole(self, path: Path, data: bytes) -> None:
+        """Write a file of mode 600 so that after a crash it is there whole or not at all."""
+        part = Path(f"{path}.{os.getpid()}.part")  # a child of a killed member may still write the same file
+        with self.replacing(path, part) as handle:
+            self.write_all(handle, data)
         self.sync_dir(path.parent)
 
 

@@ -1,0 +1,49 @@
+"""The one decompressor, for manifests, dumps and traces. The first bytes of the data decide the codec, not the name of a file."""
+
+import io
+import zlib
+from collections.abc import Iterator
+from importlib import import_module
+from typing import Any
+
+CHUNK_BYTES = 1 << 20
+CODECS = {b"\x1f\x8b": "gzip", b"BZh": "bz2", b"\xfd7zXZ\0": "lzma", b"\x28\xb5\x2f\xfd": "zstd"}  # the module that reads each
+MAGIC = tuple(CODECS)
+SUFFIXES = (".gz", ".bz2", ".xz", ".zst")
+
+
+class Unreadable(ValueError):
+    """Compressed data is truncated or damaged, with the codec's error as the cause; or the codec is not installed."""
+
+
+def without_suffix(name: str) -> str:
+    """The name of a file without the suffix of a codec."""
+    return name.rpartition(".")[0] if name.lower().endswith(SUFFIXES) else name
+
+
+def chunks(file: Any) -> Iterator[bytes]:
+    """Yield the content of a binary file, decompressed if it is compressed. The caller bounds the size. Raises Unreadable."""
+    file = file if hasattr(file, "peek") else io.BufferedReader(file)
+    head = file.peek(max(map(len, MAGIC)))
+    codec = next((codec for magic, codec in CODECS.items() if head.startswith(magic)), None)
+    if codec is None:
+        yield from iter(lambda: file.read(CHUNK_BYTES), b"")
+        return
+    reader, errors = _open(codec, file)
+    read = getattr(reader, "read1", reader.read)  # gives what it has before it fails, so that a message can name the line
+    try:
+        yield from iter(lambda: read(CHUNK_BYTES), b"")
+    except errors as error:
+        raise Unreadable(f"the {codec.replace('lzma', 'xz')} data is damaged or truncated: {error}") from error
+
+
+def _open(codec: str, file: Any) -> tuple[Any, tuple[type[Exception], ...]]:
+    """A reader, and what it raises for bad data. The modules are imported late, because Python can be built without them."""
+    try:
+        module = import_module("pyarrow" if codec == "zstd" else codec)
+    except ImportError:
+        advice = 'run pip install ".[tables]" in the kubesim checkout' if codec == "zstd" else "unpack it first"
+        raise Unreadable(f"it is compressed with {codec}, and the module for that is not installed; {advice}") from None
+    if codec == "zstd":
+        return module.CompressedInputStream(module.BufferReader(file.read()), "zstd"), (OSError, module.ArrowException)
+    return module.open(file), (OSError, EOFError, zlib.error, getattr(module, "LZMAError", OSError))
