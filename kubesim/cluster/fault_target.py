@@ -42,9 +42,11 @@ class ClusterTarget:
 
     def provider(self) -> Provider | None:
         """The autoscaler's cloud."""
-        from kubesim.autoscaler.provider import CloudProvider
+        if self._cluster.autoscaler is None:
+            return None
+        from kubesim.autoscaler.provider import CloudProvider  # slow to import
 
-        return None if self._cluster.autoscaler is None else CloudProvider(self._cluster.autoscaler)
+        return CloudProvider(self._cluster.autoscaler)
 
     def node_names(self) -> Collection[str]:
         """The nodes that have a kubelet."""

@@ -12,6 +12,7 @@ import traceback
 import warnings
 from collections.abc import Callable, Iterable
 from contextlib import suppress
+from importlib import import_module
 from itertools import islice
 from multiprocessing.connection import Connection, Pipe, wait
 from typing import Any, NoReturn, TypeVar
@@ -20,7 +21,7 @@ from kubesim.drive.session import GC_THRESHOLDS
 from kubesim.errors import ForkError
 
 PARENT_POLL_SECONDS = 0.5
-PROGRESS, RESULT, ERROR = range(3)  # the kinds of message from a child
+PROGRESS, IMPORTED, RESULT, ERROR = range(4)  # the kinds of message from a child
 Result = TypeVar("Result")
 Progress = Callable[[str], object]
 
@@ -67,6 +68,8 @@ def in_children(functions: Iterable[Callable[[], Result]], workers: int, progres
                 failure = value
                 for later in [each for each in running.values() if each.index >= child.index]:
                     running.pop(later.connection).end()
+            elif kind == IMPORTED:
+                _import(value)
             elif progress is not None:
                 progress(value)
     finally:
@@ -145,14 +148,30 @@ def _serve(function: Callable[[], object], writer: Connection, parent: int) -> N
         gc.freeze()  # collecting the parent's objects would copy every page, and run their finalizers
         gc.set_threshold(*GC_THRESHOLDS)
         end_with_parent(parent)
+        module_count = len(sys.modules)
         try:
             message = _packed_result(function())
         except BaseException as error:
             message = _packed_error(error)
         _flush_output()
+        if names := _own_modules(module_count):
+            writer.send((IMPORTED, names))
         writer.send_bytes(message)
     finally:
         os._exit(0)
+
+
+def _own_modules(start: int) -> list[str]:
+    """The modules of kubesim and numpy from a position in ``sys.modules`` on, without aliases."""
+    modules = list(sys.modules.items())[start:]
+    return [name for name, module in modules if name.startswith(("kubesim.", "numpy.")) and getattr(module, "__name__", "") == name]
+
+
+def _import(names: Iterable[str]) -> None:
+    """Import what a child had to, so that later children inherit it. Imports can cost more than a short branch."""
+    for name in names:
+        with suppress(ImportError):
+            import_module(name)
 
 
 def _packed_result(result: object) -> bytes:
