@@ -46,6 +46,7 @@ nav:
   - guides/spawn.md
   - guides/hypothesis.md
   - guides/embed.md
+  - guides/load.md
   - guides/serve.md
   - guides/etcd.md
 - Concepts:

@@ -18,13 +18,19 @@ from kubesim.version import VERSION as __version__
 
 if TYPE_CHECKING:
     from kubesim.api.errors import ApiError as ApiError
+    from kubesim.cluster.callbacks import Change as Change
+    from kubesim.cluster.callbacks import Handle as Handle
     from kubesim.cluster.cluster import Cluster as Cluster
     from kubesim.cluster.cluster import NotConverged as NotConverged
     from kubesim.cluster.config import ClusterConfig as ClusterConfig
+    from kubesim.cluster.custom.client import Client as Client
+    from kubesim.cluster.options import ClusterOptions as ClusterOptions
     from kubesim.errors import Error as Error
     from kubesim.errors import ForkError as ForkError
+    from kubesim.errors import PluginError as PluginError
     from kubesim.etcd.library.store import Store as Store
     from kubesim.faults.scenario import ScenarioError as ScenarioError
+    from kubesim.kernel.durations import UnitWarning as UnitWarning
     from kubesim.process import Process as Process
     from kubesim.process import ProcessError as ProcessError
     from kubesim.quorum.quorum import Quorum as Quorum
@@ -51,6 +57,12 @@ _HOMES = {
     "Cluster": "kubesim.cluster.cluster",
     "ClusterConfig": "kubesim.cluster.config",
     "Error": "kubesim.errors",
+    "Change": "kubesim.cluster.callbacks",
+    "Handle": "kubesim.cluster.callbacks",
+    "Client": "kubesim.cluster.custom.client",
+    "ClusterOptions": "kubesim.cluster.options",
+    "PluginError": "kubesim.errors",
+    "UnitWarning": "kubesim.kernel.durations",
     "ForkError": "kubesim.errors",
     "ManifestError": "kubesim.workload.manifests",
     "NotConverged": "kubesim.cluster.cluster",
@@ -77,15 +89,20 @@ _HOMES = {
 __all__ = [
     "ApiError",
     "BatchQueue",
+    "Change",
+    "Client",
     "Cluster",
     "ClusterConfig",
+    "ClusterOptions",
     "Comparison",
     "Decision",
     "Error",
     "ForkError",
+    "Handle",
     "Job",
     "ManifestError",
     "NotConverged",
+    "PluginError",
     "Process",
     "ProcessError",
     "Quorum",
@@ -96,6 +113,7 @@ __all__ = [
     "SteppedReplay",
     "Store",
     "Table",
+    "UnitWarning",
     "__version__",
     "compare",
     "load_sweep",

@@ -73,6 +73,7 @@ recursive_option = click.option("-R", "--recursive", is_flag=True, help="Also re
 manifest_options = option_group(
     recursive_option,
     click.option("--create-namespaces", is_flag=True, help="Create the namespaces that the manifests use but do not define."),
+    click.option("--demand", metavar="FILE", help="A table of the load on workloads over time. Without --until, the run lasts as long."),
 )
 seed_option = cluster_option("--seed", type=int, metavar="S", help="The same seed gives the same run.  [default: 0]")
 queue_options = option_group(

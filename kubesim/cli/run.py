@@ -1,6 +1,7 @@
 """``kubesim run``: a cluster, manifests or generated Pods, until it has converged or for a time."""
 
 import time
+from dataclasses import replace
 from typing import Any
 
 import click
@@ -47,6 +48,7 @@ def run(
       kubesim run --nodes 1000 --pods 10000 --report report.html
       kubesim run shop.yaml --nodes-file nodes.yaml --until 90s
       kubesim run shop.yaml --nodes 6 --faults examples/faults.yaml
+      kubesim run shop.yaml --demand day.csv
       kubesim run --from dump.json --autoscaler karpenter --pools pools.yaml
     """
     started = time.perf_counter()
@@ -61,25 +63,32 @@ def run(
     use_large_pages()
     click.get_current_context().with_resource(steady_collector())  # also while modules are read and the result is put together
     with shared.bad_input():
-        cluster, follower = simulation.start(manifests, output is not None or report is not None, pods or 0, follow=flow)
+        records = any(each is not None for each in (output, report, simulation.demand, simulation.faults))
+        cluster, follower = simulation.start(manifests, records, pods or 0, follow=flow)
         if flow and not manifests and not pods:
             cluster.apply(deployment("hello", FLOW_REPLICAS, "docker.io/library/nginx:1.27", {"cpu": "100m", "memory": "64Mi"}))
     if follower is not None and follower.name == "":
         raise BadInput("--flow follows a Deployment, and the manifests have none; add one, or pass no MANIFEST")
     simulation.run(cluster)
+    results = cluster.results() if cluster.config.record else None
     result = _result(cluster, time.perf_counter() - started)
     document = summary_report(result, follower, " ".join(["kubesim run", *manifests]))
     if "autoscaler" in result:
         from kubesim.autoscaler.summary import with_autoscaler
 
         document = with_autoscaler(document, result["autoscaler"])
+    if results is not None and results.lead():
+        from kubesim.results.service_sections import table_section
+
+        result["service_results"] = list(results.services)
+        sections = [table_section(results.services), *document.sections]
+        document = replace(document, answer=f"{results.lead()}\n{document.answer}", sections=sections)
     if as_json:
         print_json(result if follower is None else {**result, "flow": [step.as_dict() for step in follower.steps]})
     else:
         sections = [section for section in document.sections if not section.collapsed]
         print_report(document.answer, sections, headings=True, rows_max=None if flow else ROWS_MAX)
-    if cluster.config.record:
-        results = cluster.results()
+    if results is not None:
         shared.save_output(output, table_format, results, report, lambda: with_results(document, results.report()))
 
 

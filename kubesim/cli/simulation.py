@@ -17,13 +17,14 @@ if TYPE_CHECKING:
 simulation_options = shared.option_group(from_option(), shared.manifest_options, shared.cluster_options)
 
 
-@dataclass(frozen=True)
+@dataclass
 class Simulation:
     """The values of ``simulation_options`` that are not arguments of ``Cluster``. The methods raise ValueError for bad input."""
 
     recursive: bool
     create_namespaces: bool
     faults: str | None
+    demand: str | None
     until: str | None
     dumps: Sequence[str]
 
@@ -34,6 +35,8 @@ class Simulation:
 
         arguments = shared.cluster_arguments()
         contents = Contents.read(paths, pods, self.faults, self.recursive, self.create_namespaces)
+        if (end_ns := contents.read_demand(self.demand)) and self.until is None:
+            self.until = f"{end_ns}ns"
         cluster = open_cluster(self.dumps, timeline_entries_max=0, record=record, **arguments)
         if "nodes" not in arguments and not self.dumps:
             contents.warn_of_default_nodes(len(cluster.config.nodes))
@@ -63,6 +66,7 @@ class Simulation:
             raise Interrupted(f"interrupted after {passed} of virtual time, {cluster.metrics.running_count} Pods had started") from None
         if self.faults is not None:
             cluster.warnings += cluster.faults.without_effect()
+        cluster.warnings += cluster._unread_metrics()
         if diagnosis:
             print_error(diagnosis)
         print_warnings(cluster.warnings[printed:])

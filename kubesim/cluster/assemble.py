@@ -16,6 +16,7 @@ from kubesim.cluster import metrics_api
 from kubesim.cluster.config import ClusterConfig, configure
 from kubesim.cluster.control_plane import ControlPlane
 from kubesim.cluster.kubelets import make_kubelets
+from kubesim.cluster.usage import KubeletUsage
 from kubesim.controllers import all_controllers
 from kubesim.controllers.runner import ControllerManager
 from kubesim.etcd.local import LocalEtcd
@@ -51,8 +52,13 @@ class LocalControlPlane:
     config: ClusterConfig = field(default_factory=lambda: configure(0, 0))  # for restarted components
     hosts: None = None
     is_serving: bool = True
+    usage: KubeletUsage = field(init=False)
     _holds: Holds = field(default_factory=Holds)
     _down: list[str] = field(default_factory=list)  # crashed components that have not restarted yet
+
+    def __post_init__(self) -> None:
+        self.usage = KubeletUsage(self.kubelets)
+        self.usage.connect(self.controllers)
 
     @property
     def controller_names(self) -> Collection[str]:
@@ -102,6 +108,7 @@ class LocalControlPlane:
             observers = self.controllers.observers
             self.controllers = start_controllers(self.config, self.kernel, self.apiserver, links=self.links)
             self.controllers.observers.extend(observers)
+            self.usage.connect(self.controllers)
         else:
             self.scheduler = start_scheduler(self.config, self.kernel, self.apiserver, self.links)
 
@@ -160,7 +167,8 @@ def assemble(config: ClusterConfig, audit: Sequence[Audit] = ()) -> ControlPlane
     profile = admission_profile(snapshot)
     apiserver = ApiServer(kernel, etcd, kinds=config.kinds, profile=profile, debug=config.debug, service_cidr=service_cidr)
     apiserver.audit.extend(audit)
-    apiserver.outside.functions.register(metrics_api.PATH, metrics_api.MetricsApi(apiserver))
+    metrics = metrics_api.MetricsApi(apiserver)
+    apiserver.outside.functions.register(metrics_api.PATH, metrics)
     apiserver.api_services.start()
     if snapshot is None or snapshot.lacks("StorageClass"):
         add_storage(config, kernel, apiserver)
@@ -168,7 +176,9 @@ def assemble(config: ClusterConfig, audit: Sequence[Audit] = ()) -> ControlPlane
     controllers = start_controllers(config, kernel, apiserver, links=links)
     scheduler = start_scheduler(config, kernel, apiserver, links)
     kubelets = start_kubelets(config, kernel, apiserver, links)
-    return LocalControlPlane(kernel, etcd, apiserver, controllers, scheduler, kubelets, links, config)
+    local = LocalControlPlane(kernel, etcd, apiserver, controllers, scheduler, kubelets, links, config)
+    metrics.usage = local.usage
+    return local
 
 
 def add_storage(config: ClusterConfig, kernel: Kernel, apiserver: ApiServer) -> None:

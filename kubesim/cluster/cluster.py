@@ -37,6 +37,7 @@ from kubesim.cluster.custom.supervisor import Supervisor
 from kubesim.cluster.durations import RUN_NS_MAX, YEARS_MAX, unit_warning
 from kubesim.cluster.failing import Failing
 from kubesim.cluster.journal import Journal, recorded
+from kubesim.cluster.load import Load
 from kubesim.cluster.names import resource_of, stored_name
 from kubesim.cluster.operations import Operations
 from kubesim.cluster.options import DeleteOptions
@@ -93,7 +94,7 @@ class NotConverged(PicklableError, TimeoutError):
         self.waits = tuple(waiting)
 
 
-class Cluster(Operations, Copies, Hosting, Failing):
+class Cluster(Operations, Copies, Hosting, Failing, Load):
     """A control plane with ready nodes, in this process and in virtual time.
 
     Arguments and results are copies. The clock is paused between calls. After a ``with`` block the cluster can be read but not run.
@@ -217,6 +218,7 @@ class Cluster(Operations, Copies, Hosting, Failing):
         self.recorder = Recorder(self.start_ns, self.apiserver.peek_all) if self.config.record else None
         if self.recorder is not None:
             self.apiserver.audit.append(self.recorder)
+            _ = self._replicas  # starts counting
         self.autoscaler = start_autoscaler(self.config, self.parts, self.objects, self.warnings)
 
     def __repr__(self) -> str:
@@ -543,16 +545,19 @@ class Cluster(Operations, Copies, Hosting, Failing):
         return self._timeline.entries(resource, namespace, name)
 
     def results(self) -> "Results":
-        """Return the run so far as tables (Pods, nodes, series over time) and metrics. Deleted Pods are included.
+        """Return the run so far as tables (Pods, nodes, Services, series over time) and metrics. Deleted Pods are included.
 
         Raises RuntimeError for a cluster created with ``record=False``.
         """
+        from kubesim.results.services import with_services
         from kubesim.results.tabulate import tabulate
 
         if self.recorder is None:
             raise RuntimeError("this cluster was created with record=False, so it has no results")
         faults, scaling = self.faults.log if "faults" in vars(self) else (), self.autoscaler.history if self.autoscaler else None
-        return tabulate(self.recorder, self.kernel.now_ns, faults, self.warnings, scaling=scaling)
+        warnings = [*self.warnings, *(each for each in self._unread_metrics() if each not in self.warnings)]
+        results = tabulate(self.recorder, self.kernel.now_ns, faults, warnings, scaling=scaling)
+        return with_services(results, self._replicas.groups.values(), self.parts.usage.demands.values(), self.start_ns, self.kernel.now_ns)
 
     def summary(self) -> Object:
         """Return a JSON-serialisable overview: nodes, Pods, placements, Deployments, Services, waits, writes and latencies."""

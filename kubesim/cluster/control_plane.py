@@ -7,6 +7,7 @@ from kubesim._core.store.revision_store import RevisionStore
 from kubesim.apiserver.requests import Request
 from kubesim.client.contract import Link
 from kubesim.cluster.api_client import ApiClient
+from kubesim.cluster.usage import KubeletUsage
 from kubesim.controllers.runner import ControllerManager
 from kubesim.faults.contract import End
 from kubesim.faults.hosts import Hosts
@@ -20,6 +21,7 @@ class ControlPlane(Protocol):
 
     kernel: Kernel
     kubelets: Kubelets
+    usage: KubeletUsage
 
     @property
     def apiserver(self) -> ApiClient:

@@ -150,6 +150,7 @@ class Copies(Branching):
         """
         snapshot = _capture(self.parts, self.config)
         code = {"callbacks": self.callbacks.functions, "added controllers": self.supervisor.controllers, "faults": "faults" in vars(self)}
+        code["demand"] = self.parts.usage.demands
         code["webhook functions"] = self.parts.apiserver.outside.functions.paths() - {metrics_api.PATH}
         snapshot.warn("a saved cluster has no code, so these do not go on", (name for name, exists in code.items() if exists))
         snapshot.warn("these options are not saved, and have their defaults after loading", _lost_options(self.config, snapshot))

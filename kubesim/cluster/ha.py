@@ -26,6 +26,7 @@ from kubesim.cluster.api_client import HAClient
 from kubesim.cluster.config import ClusterConfig
 from kubesim.cluster.idle import IdlePlane
 from kubesim.cluster.kubelets import make_kubelets
+from kubesim.cluster.usage import KubeletUsage
 from kubesim.controllers import all_controllers
 from kubesim.controllers.runner import ControllerManager
 from kubesim.etcd.cluster import EtcdCluster
@@ -169,10 +170,11 @@ class HAControlPlane:
             self.hosts.add(host, [etcd_process(self.etcd_cluster, host)])
         self.balancers = [self._add_balancer(host, priority) for host, priority in BALANCERS]
         self.apiserver = HAClient(self.kernel, self.link("kubectl"), self._store, audit, self._registry, self.outside)
-        self.outside.register(metrics_api.PATH, metrics_api.MetricsApi(self.apiserver))
         self.apiserver.read_leases = self.idle.with_skipped_renewals
         self.wait = self.apiserver.wait
         self.kubelets = make_kubelets(config, self.kernel, self.link("kubelet"))
+        self.usage = KubeletUsage(self.kubelets)
+        self.outside.register(metrics_api.PATH, metrics_api.MetricsApi(self.apiserver, self.usage))
         for process in self.apiservers.values():
             process.start()
         for balancer in self.balancers:
@@ -230,6 +232,7 @@ class HAControlPlane:
     def _make_controllers(self, link: NetworkLink) -> ControllerManager:
         manager = ControllerManager(self.kernel, link, all_controllers(for_cloud=True))
         manager.observers = self.observers
+        self.usage.connect(manager)
         return manager
 
     def new_link(self, place: Place, user: str) -> NetworkLink:

@@ -12,7 +12,7 @@ from kubesim.api import selectors
 from kubesim.api.errors import not_found
 from kubesim.api.meta import labels_of
 from kubesim.apiserver.registry import no_such_method, no_such_resource
-from kubesim.controllers.horizontal_pod_autoscaler.usage import annotated_usage, used_by_containers
+from kubesim.controllers.horizontal_pod_autoscaler.usage import Usage
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import format_time
 from kubesim.types import Object
@@ -35,7 +35,8 @@ class Objects(Protocol):
 class MetricsApi:
     """A function that serves the API, to be registered for its ``PATH``."""
 
-    def __init__(self, objects: Objects) -> None:
+    def __init__(self, objects: Objects, usage: Usage | None = None) -> None:
+        self.usage = usage or Usage()
         self._objects = objects
 
     def __call__(self, request: Mapping[str, Any]) -> Object:
@@ -78,8 +79,16 @@ class MetricsApi:
         return {**head, "timestamp": now, "window": WINDOW, **usage}
 
     def _containers(self, pod: Object) -> list[Object]:
-        used, containers = used_by_containers(pod, self._objects.kernel.now_ns), pod["spec"]["containers"]
+        used, containers = self._used(pod), pod["spec"]["containers"]
         return [{"name": each["name"], "usage": quantities(used.get(each["name"], {}))} for each in containers]
+
+    def _used(self, pod: Object) -> Mapping[str, Mapping[str, int]]:
+        """Millicores and bytes, by container and resource."""
+        found: dict[str, dict[str, int]] = {}
+        for resource, unit in (("cpu", 1), ("memory", 1000)):
+            for container, sample in self.usage.samples(pod, resource, self._objects.kernel.now_ns).items():
+                found.setdefault(container, {})[resource] = sample.value() // unit
+        return found
 
     def _used_by_nodes(self) -> Mapping[str, Mapping[str, int]]:
         """What the Pods of each node use. O(Pods)."""
@@ -87,8 +96,9 @@ class MetricsApi:
         for pod in self._objects.peek_all("pods"):
             if _runs(pod):
                 usage = found.setdefault(pod["spec"]["nodeName"], {})
-                for name, amount in annotated_usage(pod, self._objects.kernel.now_ns).items():
-                    usage[name] = usage.get(name, 0) + amount
+                for amounts in self._used(pod).values():
+                    for name, amount in amounts.items():
+                        usage[name] = usage.get(name, 0) + amount
         return found
 
 

@@ -60,10 +60,11 @@ Intent = Request | EventIntent | Burst | Again
 
 
 class Result(NamedTuple):
-    """What to do about a key, and when to look at it again if nothing happens (``requeue_after_ns``)."""
+    """What to do about a key, and when to look at it again if nothing happens (``requeue_after_ns``); see ``Again``."""
 
     intents: Sequence[Intent] = ()
     requeue_after_ns: int | None = None
+    is_standing: bool = False
 
 
 DONE = Result()

@@ -213,7 +213,7 @@ class _Worker:
             caches.derived(build)
         self.watch(controller.watches, self.queue.add)
         if controller.late_watches:
-            self.watch(controller.late_watches, self._gather)
+            self.watch(controller.late_watches, self.gather)
         if controller.resource in self._watched:
             caches.when_needed((controller.resource,), self._forget_with)
 
@@ -275,7 +275,7 @@ class _Worker:
         if len(queue):
             self.wakeup.set()
 
-    def _gather(self, key: str) -> None:
+    def gather(self, key: str) -> None:
         """Queue a key after the controller's delay, together with what else comes until then."""
         # Not the queue's own delay: that is replaced when a reconcile ends, and this change may have come after it began.
         if key not in self._gathered:
@@ -302,7 +302,7 @@ class _Worker:
             _Job(self, key, result, has_turn).step()
         else:
             self.queue.forget(key)
-            self.queue.set_after(key, result.requeue_after_ns)
+            self.queue.set_after(key, result.requeue_after_ns, result.is_standing)
             self.queue.done(key)
 
 
@@ -331,7 +331,7 @@ class _Job:
     def __init__(self, worker: _Worker, key: str, result: Result, has_turn: bool) -> None:
         self.worker = worker
         self.key = key
-        self.again = Again(result.requeue_after_ns) if result.requeue_after_ns is not None else None
+        self.again = Again(result.requeue_after_ns, result.is_standing) if result.requeue_after_ns is not None else None
         self.intents: deque[Intent] = deque(result.intents)
         self.outstanding = 0
         self.wrote = False

@@ -6,7 +6,7 @@ that adding a fault changes nothing about the others.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeVar
+from typing import Any, NamedTuple, Protocol, TypeVar
 
 from kubesim.api import checker
 from kubesim.api.problems import Problem
@@ -19,9 +19,6 @@ from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import read_duration
 from kubesim.kubelet.kubelets import Kubelets
 from kubesim.network.links import NodeLinks
-
-if TYPE_CHECKING:
-    from kubesim.faults.injector import Injector
 
 __all__ = ["CONTROL_PLANE", "End", "Fault", "Kind", "Parameter", "Parameters", "Provider", "Target"]
 
@@ -48,6 +45,16 @@ class Provider(Protocol):
         """Take a node away after a notice."""
 
 
+class Injecting(Protocol):
+    """The injector, as a fault that begins others uses it."""
+
+    def begin(self, fault: "Fault") -> int:
+        """Begin a fault at once, and return its number."""
+
+    def end(self, number: int) -> None:
+        """End a fault."""
+
+
 class Target(Protocol):
     """What faults need of a cluster."""
 
@@ -59,8 +66,8 @@ class Target(Protocol):
     links: NodeLinks
 
     @property
-    def faults(self) -> "Injector":
-        """The injector, for a fault that begins others."""
+    def faults(self) -> Injecting:
+        """The injector."""
 
     def warn(self, problem: Problem) -> None:
         """Report a doubt about the input."""

@@ -6,11 +6,11 @@ A hold belongs to a node's agent, not to its name, so it does not reach a later 
 from collections.abc import Callable
 from functools import partial
 
-from kubesim.faults.holds import End, Holds
+from kubesim.faults.holds import End, Holds, end_all
 from kubesim.kubelet.kubelets import Kubelets
 from kubesim.kubelet.node_agent import NodeAgent
 
-OFF, DISCONNECTED, LEASE, SLOW = "off", "disconnected", "lease", "slow"
+OFF, DISCONNECTED, ISOLATED, LEASE, SLOW = "off", "disconnected", "isolated", "lease", "slow"
 GRACEFUL, ABRUPT = 1, 2  # levels of OFF: a power cut ends a shutdown that is in progress
 
 
@@ -39,6 +39,16 @@ class NodeStates:
     def disconnect(self, agent: NodeAgent) -> End:
         """Disconnect a kubelet from the apiserver. Its containers keep running."""
         return self._holds.hold((DISCONNECTED, agent), agent.disconnect, partial(self._recover, agent))
+
+    def isolate(self, agent: NodeAgent) -> End:
+        """Disconnect a node from the apiserver, and its Pods from their clients."""
+
+        def set_isolated(is_isolated: bool) -> None:
+            (self._kubelets.isolated.add if is_isolated else self._kubelets.isolated.discard)(agent.name)
+            self._kubelets.reachability_changed(agent.name)
+
+        rejoin = self._holds.hold((ISOLATED, agent), partial(set_isolated, True), partial(self._if_present, agent, set_isolated, False))
+        return end_all([self.disconnect(agent), rejoin])
 
     def _recover(self, agent: NodeAgent) -> None:
         if self._kubelets.nodes.get(agent.name) is not agent:

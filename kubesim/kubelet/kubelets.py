@@ -89,6 +89,8 @@ class Kubelets(Shared):
         agent.register(is_stored)
         if isinstance(agent, AdoptingAgent):
             agent.adopt(self._orphans.pop(name).values())
+        self.isolated.discard(name)
+        self.reachability_changed(name)
         for listener in list(self.on_added):
             listener(agent)
         return agent
@@ -132,6 +134,10 @@ class Kubelets(Shared):
         if agent is None:
             raise ValueError(f"node {name!r} does not exist; there are {len(self.nodes)} nodes")
         return agent
+
+    def is_reachable(self, name: str) -> bool:
+        """Whether a node runs and clients can reach it."""
+        return name in self.nodes and self.nodes[name].alive and name not in self.isolated
 
     def fail(self, name: str) -> None:
         """Kubelet and containers of a node stop: no status, no heartbeats."""

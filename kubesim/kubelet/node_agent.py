@@ -434,6 +434,7 @@ class NodeAgent:
             worker.sync_id += 1
             for index in range(len(worker.state.containers)):
                 worker.close_files(index, now_ns)
+        self.kubelets.reachability_changed(self.name)
 
     def restore(self) -> None:
         """Power on: register again, end what was deleted meanwhile, start the rest anew."""
@@ -460,6 +461,7 @@ class NodeAgent:
         self._read(inbox)
         if self.monitor is not None:
             self.monitor.plan()
+        self.kubelets.reachability_changed(self.name)
 
     def disconnect(self) -> None:
         """Cut the node off from the apiserver: its Pods run on."""

@@ -99,13 +99,14 @@ class Container:
     """One container of a Pod. ``attempt`` counts starts, so that news of an earlier one is recognised."""
 
     __slots__ = (
-        "attempt", "container_id", "facts", "history", "image_id", "probes", "ready", "restarts", "started", "started_ns", "status",
+        "attempt", "container_id", "exit_timer", "facts", "history", "image_id", "probes", "ready", "restarts", "started", "started_ns",
+        "status",
     )  # fmt: skip
 
     def __init__(self, facts: ContainerFacts) -> None:
         self.facts = facts
         self.status = WAITING
-        self.attempt = 0
+        self.attempt = self.exit_timer = 0
         self.restarts = 0
         self.started = False
         self.ready = False

@@ -9,6 +9,7 @@ from kubesim.kernel.loop import PRIORITY_NORMAL, PRIORITY_STANDING
 from kubesim.kernel.time import format_time
 from kubesim.kubelet import resizing
 from kubesim.kubelet.doors.simulated import KILLED
+from kubesim.kubelet.models.contract import ContainerBehaviour
 from kubesim.kubelet.pod_machine import step
 from kubesim.kubelet.pod_state import (
     POKE,
@@ -65,12 +66,25 @@ class PodWorker(StatusWriter):
 
     def reconsider(self) -> None:
         """Ask the model again how the Pod behaves: from now on it does so."""
-        self.behaviour = self.node.adopt_behaviour(self.pod)
+        before, self.behaviour = self.behaviour, self.node.adopt_behaviour(self.pod)
         for container in self.state.containers:
             if container.status == RUNNING:
-                running.track_usage(self, container.facts.index, container.attempt, container.started_ns)
+                facts = container.facts
+                running.track_usage(self, facts.index, container.attempt, container.started_ns)
+                if _ends_differently(before.of(facts.name), self.behaviour.of(facts.name)):
+                    running.plan_exit(self, facts.index, container.attempt, container.started_ns, facts.restart == "Always")
+        for listener in self.node.kubelets.on_usage:
+            listener(self.pod)
         self.handle((POKE,))
         self.await_retry()
+
+    def add_memory(self, name: str, amount_bytes: int) -> None:
+        """Let a container use this much beyond what its behaviour says, in place of an earlier amount."""
+        if amount_bytes != self.added_bytes(name):
+            self.added_memory = (name, amount_bytes)
+            for container in self.state.containers:
+                if container.status == RUNNING and self.node.alive:
+                    running.track_usage(self, container.facts.index, container.attempt, container.started_ns)
 
     def await_retry(self) -> None:
         """What kept the Pod from starting may be gone: the cluster is not idle before its next try."""
@@ -107,6 +121,12 @@ class PodWorker(StatusWriter):
 
     def _forget(self, call: Call) -> None:
         self.node.forget(self)
+
+
+def _ends_differently(old: ContainerBehaviour, new: ContainerBehaviour) -> bool:
+    """Whether a running container needs a new end. One that loses its ``run-for`` keeps the end that it has."""
+    runs_differently = (old.run_for_ns, old.exit_codes) != (new.run_for_ns, new.exit_codes)
+    return old.crashes != new.crashes or (new.run_for_ns is not None and runs_differently)
 
 
 _CALLS: tuple[Callable[[PodWorker, Call], None], ...] = (

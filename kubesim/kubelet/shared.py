@@ -36,12 +36,20 @@ class Shared:
         self.image_refs: dict[str, str] = {}
         self.image_errors: dict[str, str] = {}  # pattern of names -> why a pull fails, while a fault lasts
         self.tampers: list[Callable[[Object, PodBehaviour], PodBehaviour]] = []  # faults that change how containers behave
+        self.isolated: set[str] = set()  # nodes that run, but that a partition cuts off from clients
+        self.on_reachability: list[Callable[[str], object]] = []  # called with a node that has stopped, booted, been cut off or joined
+        self.on_usage: list[Callable[[Object], object]] = []  # called with a Pod whose behaviour has changed
         self._awaited: dict[tuple[str, str], list[Callable[[], None]]] = {}
         self._watched: set[str] = set()
         self._changed: list[Callable[[], None]] = []
         self._flush = Wakeup(kernel, self._write_all, priority=PRIORITY_LATE)
         self.behaviors: Behaviors | None = None  # once the kind is served
         self.is_staged: Callable[[], bool] = lambda: False  # whether kwok Stages run new Pods instead of the kubelets
+
+    def reachability_changed(self, node: str) -> None:
+        """Notify ``on_reachability``."""
+        for listener in self.on_reachability:
+            listener(node)
 
     def queue(self, write: Callable[[], None]) -> None:
         """Have a Pod's status written at the end of this instant."""

@@ -32,7 +32,8 @@ def summary_report(result: Object, flow: Flow | None = None, title: str = "kubes
 
 def with_results(summary: Report, results: Report) -> Report:
     """Add the figures, charts and warnings of ``Results.report``, which also knows of Pods that are gone."""
-    sections = sorted([*summary.sections, *results.sections], key=lambda section: (section.collapsed, section.heading == "Run"))
+    by_heading = {section.heading: section for section in (*summary.sections, *results.sections)}  # those of the results have charts
+    sections = sorted(by_heading.values(), key=lambda section: (section.collapsed, section.heading == "Run"))
     verdict = "bad" if results.verdict == "bad" else summary.verdict
     return replace(results, title=summary.title, answer=summary.answer, verdict=verdict, sections=sections)
 

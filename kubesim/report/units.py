@@ -1,5 +1,7 @@
 """Format numbers and names for reading. A missing value is a dash."""
 
+from math import floor, log10
+
 MISSING = "–"
 _TIME_UNITS = (("d", 86400.0), ("h", 3600.0), ("min", 60.0))
 
@@ -28,6 +30,13 @@ def duration(seconds: float | None, like: float | None = None) -> str:
 def percent(fraction: float | None) -> str:
     """Return a fraction as a percentage."""
     return MISSING if fraction is None else f"{number(round(100 * fraction, 4))} %"
+
+
+def nines(fraction: float | None) -> str:
+    """Return an availability as a percentage, with two digits of what is missing: "99.9986 %" must not become "100 %"."""
+    if fraction is None or not 0.9 < fraction < 1:
+        return percent(fraction)
+    return f"{100 * fraction:.{-1 - floor(log10(1 - fraction))}f} %"
 
 
 def counted(count: int, noun: str) -> str:

@@ -6,7 +6,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from kubesim.report.units import duration, number, percent
+from kubesim.report.units import duration, nines, number, percent
 from kubesim.results.table import Table
 
 LOWER, HIGHER, NEITHER = -1, 1, 0
@@ -46,6 +46,13 @@ SCALING_METRICS = {
     "node_wait_mean_seconds": Metric("mean wait for a node", duration, LOWER),
     "node_wait_max_seconds": Metric("longest wait for a node", duration, LOWER),
 }
+SERVICE_METRICS = {
+    "availability": Metric("availability", nines, HIGHER),
+    "downtime_seconds": Metric("downtime", duration, LOWER),
+    "outages": Metric("outages", number, LOWER),
+    "unserved_demand": Metric("unserved demand", percent, LOWER),
+    "replica_hours": Metric("replica-hours", number, LOWER),
+}
 METRICS = {
     "pods": Metric("Pods", number, NEITHER),
     "attempts": Metric("attempts", number, LOWER),
@@ -67,6 +74,7 @@ METRICS = {
     "cost_per_hour": Metric("hourly cost", number, LOWER),
     "cost_in_use_per_hour": Metric("hourly cost of nodes in use", number, LOWER),
     **SCALING_METRICS,
+    **SERVICE_METRICS,
     **JOB_METRICS,
 }
 RESOURCE_METRICS = {

@@ -11,7 +11,7 @@ from typing import Any, Self
 import orjson
 
 from kubesim.report import Report, Section
-from kubesim.results import archive, sections
+from kubesim.results import archive, sections, service_sections
 from kubesim.results import folder as folders
 from kubesim.results.jobs import by_owner
 from kubesim.results.table import Table
@@ -34,6 +34,9 @@ class Results:
         warnings: What was assumed or ignored in the input.
         jobs: A row per job of a replayed trace; empty for any other run.
         mode: "direct" or "cluster" for a replay, and ``mode_reason`` why.
+        services: A row per Service and workload: availability, downtime, replica-hours and unserved demand.
+        replicas: A row per change of a workload's replicas or a Service's endpoints.
+        demand: A row per change of a demand, or of the capacity that serves it.
     """
 
     pods: Table
@@ -45,6 +48,9 @@ class Results:
     jobs: Table = field(default_factory=lambda: Table({}))
     mode: str = field(default="", compare=False)
     mode_reason: str = field(default="", compare=False)
+    services: Table = field(default_factory=lambda: Table({}))
+    replicas: Table = field(default_factory=lambda: Table({}))
+    demand: Table = field(default_factory=lambda: Table({}))
 
     @cached_property
     def owners(self) -> Table:
@@ -53,8 +59,8 @@ class Results:
 
     @property
     def tables(self) -> dict[str, Table]:
-        """The tables by name; jobs and owners only where the run has them."""
-        optional = {name: table for name, table in (("jobs", self.jobs), ("owners", self.owners)) if table.names}
+        """The tables by name; those after the first four only where the run has them."""
+        optional = {name: table for name in ("jobs", "owners", "services", "replicas", "demand") if (table := getattr(self, name)).names}
         return {"pods": self.pods, "nodes": self.nodes, "series": self.series, "faults": self.faults, **optional}
 
     def to_pandas(self) -> dict[str, Any]:
@@ -85,26 +91,42 @@ class Results:
         except (OSError, EOFError, ValueError, KeyError, zlib.error) as error:
             raise ValueError(f"{path} is missing or damaged: {error}") from error
 
+    def lead(self) -> str:
+        """Return how the Services did, if the run had a demand or faults; otherwise the empty string."""
+        is_about_services = len(self.services) and (len(self.demand) or len(self.faults))
+        return service_sections.answer(self.services, self.metrics) if is_about_services else ""
+
     def answer(self) -> str:
-        """Return the outcome in a few sentences."""
-        return sections.answer(self.pods, self.nodes, self.metrics, self.jobs)
+        """Return the outcome in a few sentences. What the run was about comes first: Services, then a node autoscaler, then Pods."""
+        parts = self.lead(), sections.scaling_answer(self.metrics), sections.answer(self.pods, self.nodes, self.metrics, self.jobs)
+        return " ".join(filter(None, parts))
+
+    def _service_sections(self) -> list[Section]:
+        if not len(self.services):
+            return []
+        charts = service_sections.charts(self.services, self.replicas, self.demand, sections.fault_spans(self.faults))
+        return [service_sections.table_section(self.services, charts)]
 
     def sections(self) -> list[Section]:
         """Return the report's charts and tables, for use in another ``Report``."""
+        first, last = (self._service_sections(), []) if self.lead() else ([], self._service_sections())
         return [
-            sections.over_time(self.series, self.faults),
+            *first,
             *sections.autoscaling(self.metrics),
+            sections.over_time(self.series, self.faults),
             *sections.waits(self.pods),
             *sections.jobs(self.metrics, self.owners),
             *sections.node_map(self.nodes, self.series),
             sections.causes(self.pods, self.series.array("time")[-1]),
+            *last,
             Section("All metrics", ("metric", "value"), sections.figures(self.metrics, self.metrics), collapsed=True),
         ]
 
     def report(self, title: str = "kubesim run") -> Report:
         """Return the report; ``results.report().write("report.html")`` saves it."""
         verdict = "bad" if sections.unready_count(self.pods) or self.metrics["pods_unscheduled"] or self.metrics["pods_failed"] else "good"
-        return Report(title, self.answer(), verdict, sections.headline(self.metrics, self.series), self.sections(), self.warnings)
+        figures = sections.headline(self.metrics, self.series, bool(self.lead()))
+        return Report(title, self.answer(), verdict, figures, self.sections(), self.warnings)
 
     def __repr__(self) -> str:
         return f"<Results: {self.answer()}>"

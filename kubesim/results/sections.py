@@ -42,6 +42,8 @@ def unready_count(pods: Table) -> int:
 def answer(pods: Table, nodes: Table, metrics: Mapping[str, Any], jobs: Table | None = None) -> str:
     """Say whether everything was placed, what went wrong, and how long it took."""
     sentences = [f"{_placed(pods, metrics)}, on {np.count_nonzero(nodes.array('pods')):,} of {counted(len(nodes), 'node')}"]
+    if removed := len(nodes) - nodes["removed"].count(None):
+        sentences[0] += f" ({removed:,} removed, {len(nodes) - removed:,} left)"
     troubles = {"still without a node": metrics["pods_unscheduled"], "not ready": unready_count(pods)}
     troubles |= {"failed": metrics["pods_failed"], "preempted": metrics["preemptions"], "evicted": metrics["evictions"]}
     if any(troubles.values()):
@@ -55,6 +57,13 @@ def answer(pods: Table, nodes: Table, metrics: Mapping[str, Any], jobs: Table | 
     if metrics["makespan_seconds"] is not None:
         sentences.append(f"The last Pod finished after {duration(metrics['makespan_seconds'])}")
     return ". ".join(sentences) + "."
+
+
+def scaling_answer(metrics: Mapping[str, Any]) -> str:
+    """Say what a node autoscaler did; the empty string if none ran."""
+    if "nodes_launched" not in metrics:
+        return ""
+    return f"The autoscaler launched {counted(metrics['nodes_launched'], 'node')} and removed {metrics['nodes_removed']:,}."
 
 
 def _were_held(metrics: Mapping[str, Any]) -> bool:
@@ -76,11 +85,13 @@ def figures(metrics: Mapping[str, Any], names: Iterable[str]) -> list[tuple[str,
     return [(describe(name).label, describe(name).format(metrics[name])) for name in names if metrics.get(name) is not None]
 
 
-def headline(metrics: Mapping[str, Any], series: Table) -> list[tuple[str, str]]:
+def headline(metrics: Mapping[str, Any], series: Table, about_services: bool = False) -> list[tuple[str, str]]:
     """Return the six figures that head a report."""
     scarcest = by_scarcity(series)[0]
     span, cost = ("duration_seconds", "cost_per_hour") if metrics["makespan_seconds"] is None else ("makespan_seconds", "cost")
     usage = (f"{scarcest}_utilisation", f"{scarcest}_fragmentation")
+    if about_services:
+        return figures(metrics, ("unserved_demand", "availability", "downtime_seconds", "replica_hours", span, cost, "nodes_in_use"))[:6]
     return figures(metrics, ("wait_mean_seconds", "wait_p99_seconds", span, *usage, cost, "nodes_in_use"))[:6]
 
 

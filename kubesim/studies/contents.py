@@ -1,4 +1,4 @@
-"""What ``run``, ``explain`` and the studies put into a new cluster: manifests, generated Deployments and faults."""
+"""What ``run``, ``explain`` and the studies put into a new cluster: manifests, generated Deployments, faults and demand."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -13,6 +13,7 @@ from kubesim.workload.manifests import Manifest
 
 if TYPE_CHECKING:  # a direct replay imports nothing of a cluster
     from kubesim.cluster.cluster import Cluster
+    from kubesim.studies.demand import DemandTable
 
 TIMEOUT = "24h"  # of a run that is given no length
 
@@ -26,6 +27,7 @@ class Contents:
     faults: tuple[str, str] | None = None  # the text of a FaultScenario, and its file
     create_namespaces: bool = False
     warnings: list[str] = field(default_factory=list)
+    demand: "DemandTable | None" = None
 
     @classmethod
     def read(cls, manifests: Any, pods: int, faults: str | Path | None, recursive: bool, create_namespaces: bool) -> Self:
@@ -34,6 +36,15 @@ class Contents:
         flags = {"--recursive": recursive, "--create-namespaces": create_namespaces}
         unused = [f"{flag}: has no effect without a MANIFEST" for flag, is_given in flags.items() if is_given and not manifests]
         return cls(manifest, pods, None if faults is None else (read_text(faults), str(faults)), create_namespaces, unused)
+
+    def read_demand(self, source: Any) -> int | None:
+        """Read a file or table of demand, if there is one, and return the time at which it ends. Raises ValueError."""
+        if source is None:
+            return None
+        from kubesim.studies.demand import DemandTable
+
+        self.demand = DemandTable.read(source)
+        return self.demand.end_ns
 
     def warn_of_default_nodes(self, count: int) -> None:
         """Warn if the manifests have Nodes; the caller has made ``count`` more, which nobody asked for."""
@@ -53,5 +64,7 @@ class Contents:
         if self.pods:
             nodes = nodes or cluster.config.all_nodes or cluster.list("Node")
             cluster.apply(generators.deployments(self.pods, nodes, cluster.kernel.rng("workload")))
+        if self.demand is not None:
+            self.demand.apply(cluster)
         for fault in parse_scenario(self.faults[0], cluster.faults.target, self.faults[1]) if self.faults else ():
             cluster.faults.schedule(fault)

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, cast
 from kubesim.api.meta import name_of
 from kubesim.cluster.config import DEFAULT_NODES, ClusterConfig, Duration, configure, duration_ns
 from kubesim.collector import POSTPONEMENT
+from kubesim.kernel.durations import Nanoseconds
 from kubesim.kubelet.config import KubeletConfig
 from kubesim.results import Results
 from kubesim.studies import variant
@@ -78,7 +79,7 @@ class Run(NamedTuple):
                 Decisions(self.player, self.until_ns).follow(self.policy, progress)
             self.player.run(self.until_ns, progress)
         elif self.cluster is not None and self.until_ns is not None:
-            self.cluster.run_for(self.until_ns, progress)
+            self.cluster.run_for(Nanoseconds(self.until_ns), progress)
         elif self.cluster is not None:
             self.cluster.run_until_converged(TIMEOUT, progress)
 
@@ -195,6 +196,7 @@ def read_workload(
     limit: int | None = None,
     saturate: float | None = None,
     faults: str | Path | None = None,
+    demand: Any = None,
     until: Duration | None = None,
     recursive: bool = False,
     create_namespaces: bool = False,
@@ -214,6 +216,10 @@ def read_workload(
         raise ValueError(f"limit is {limit}; expected 1 or more")
     workload = Workload.read(manifests, pods, faults, recursive, create_namespaces)
     workload.saturate, workload.mode, workload.until_ns = saturate, mode, None if until is None else duration_ns("until", until)
+    if trace is not None and demand is not None:
+        raise ValueError("demand applies to manifests or a dump; expected no trace beside it")
+    demand_end_ns = workload.read_demand(demand)
+    workload.until_ns = demand_end_ns if until is None else workload.until_ns
     if trace is not None:
         target = nodes if nodes is None or isinstance(nodes, int) else cache(partial(make_nodes, nodes, lambda _: None))
         needs_times = saturate is None or reading.get("window") is not None
@@ -226,6 +232,6 @@ def read_workload(
 
         paths = snapshot if isinstance(snapshot, list | tuple) else [snapshot]
         workload.snapshot = snapshot if isinstance(snapshot, Snapshot) else read_snapshot(*paths)
-        workload.reschedule = reschedule or not (manifests or pods or faults)
+        workload.reschedule = reschedule or not (manifests or pods or faults or workload.demand)
         workload.warnings += [*workload.snapshot.warnings, *([rescheduling.NOTE] if workload.reschedule else [])]
     return workload

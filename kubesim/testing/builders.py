@@ -60,6 +60,15 @@ def service(name: str = "web", *, port: int = 80, namespace: str = "default", se
     return {"apiVersion": "v1", "kind": "Service", "metadata": {"name": name, "namespace": namespace}, "spec": body}
 
 
+def autoscaler(name: str = "web", max_replicas: int = 10, *, cpu: int = 80, namespace: str = "default", **spec: Any) -> Object:
+    """A HorizontalPodAutoscaler that keeps the Deployment of this name at ``cpu`` percent of its request; ``spec`` sets other fields."""
+    metric = {"type": "Resource", "resource": {"name": "cpu", "target": {"type": "Utilization", "averageUtilization": cpu}}}
+    target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": name}
+    full = {"scaleTargetRef": target, "maxReplicas": max_replicas, "metrics": [metric], **spec}
+    metadata = {"name": name, "namespace": namespace}
+    return {"apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler", "metadata": metadata, "spec": full}
+
+
 def namespace(name: str) -> Object:
     """A Namespace."""
     return {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}

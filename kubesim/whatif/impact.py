@@ -1,7 +1,6 @@
 """Follow what a disruption does to Pods, workloads and Services, in time proportional to what changes.
 
-A Service counts as up while it selects a ready Pod on a running node. The API shows a lost node's Pods as ready for another
-50 seconds, but clients get no response from them.
+``observe/replicas.py`` defines when a Pod serves.
 """
 
 from collections import defaultdict
@@ -91,8 +90,6 @@ class Observer:
             self._on_node[node_of(pod)].append(pod)
             self._count(uid, pod)
         self._was_ready = set(self._ready)
-        self.services.start()
-        self._budgets.start()
         cluster.apiserver.audit.append(self._on_write)
 
     def lose(self, nodes: Iterable[str]) -> None:
@@ -115,11 +112,8 @@ class Observer:
         return is_active(pod) and node_of(pod) not in self._down_nodes
 
     def _count(self, uid: str, pod: Object | None) -> None:
-        ready = pod if pod is not None and self._is_alive(pod) and is_true(pod, "Ready") else None
-        if ready is not None or uid in self._ready:
-            (self._ready.discard if ready is None else self._ready.add)(uid)
-            self.services.count(uid, ready, self._cluster.kernel.now_ns)
-            self._budgets.count(uid, ready, self._cluster.kernel.now_ns)
+        is_ready = pod is not None and self._is_alive(pod) and is_true(pod, "Ready")
+        (self._ready.add if is_ready else self._ready.discard)(uid)
 
     def gone(self) -> list[Object]:
         """The Pods that no longer run, as they were."""

@@ -111,3 +111,12 @@ def test_a_bad_behavior_is_refused() -> None:
         pytest.raises(ManifestError, match=r'spec.exitCode: Invalid value: "300": .* expected a number from 0 to 255'),
     ):
         cluster.apply(behavior(exitCode=300))
+
+
+def test_a_crash_loop_reaches_running_pods_and_ends_with_its_behavior() -> None:
+    cluster = Cluster(nodes=1)
+    cluster.apply(builders.pod("p"))
+    cluster.run_until_converged().apply(behavior(crashLoop="always 1m"))
+    assert restarts(cluster.run_for("90s"), "p") == 1
+    cluster.delete("Behavior", "b")
+    assert restarts(cluster.run_for("10m"), "p") == 1

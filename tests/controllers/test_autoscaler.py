@@ -1,13 +1,13 @@
 """How many Pods an autoscaler asks for, and when: pkg/controller/podautoscaler (replica_calculator.go, horizontal.go)."""
 
-from functools import partial
 from typing import Any
 
 import pytest
 
 from kubesim import Cluster
-from kubesim.controllers.horizontal_pod_autoscaler.behaviour import is_tolerated
-from kubesim.controllers.horizontal_pod_autoscaler.replicas import NoMetric, asked_for
+from kubesim.controllers.horizontal_pod_autoscaler.behaviour import tolerances
+from kubesim.controllers.horizontal_pod_autoscaler.replicas import NoMetric, PodsEstimate
+from kubesim.controllers.horizontal_pod_autoscaler.usage import Sample
 from kubesim.kernel.time import HOUR, MINUTE, format_time
 from kubesim.selftest.lab import workload
 
@@ -29,8 +29,9 @@ def pod(used: int | None, phase: str = "Running", unready_since_ns: int | None =
 
 def replicas_of(pods: list[Object], target: Object, **source: str) -> int:
     named = [{**each, "metadata": {"name": f"p{number}"}} for number, each in enumerate(pods)]
-    used = {each["metadata"]["name"]: each["used"] for each in named if each["used"] is not None}
-    return asked_for({"name": "cpu", "target": target, **source}, named, used, len(pods), partial(is_tolerated, {}), HOUR)[0]
+    used = {each["metadata"]["name"]: [Sample(each["used"])] for each in named if each["used"] is not None}
+    estimate = PodsEstimate({"name": "cpu", "target": target, **source}, named, used, len(pods), tolerances({}), HOUR)
+    return estimate.replicas(estimate.value())
 
 
 SIDECARS = [container("setup"), container("proxy", restartPolicy="Always")]

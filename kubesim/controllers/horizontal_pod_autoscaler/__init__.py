@@ -1,14 +1,15 @@
-"""The HorizontalPodAutoscaler: as many Pods as the usage of those that are there asks for, within bounds, not too fast.
+"""The HorizontalPodAutoscaler controller.
 
-A usage model says what Pods use (``usage.py``), each metric asks for a number of them (``replicas.py``), and the largest is held back by
-the behaviours (``behaviour.py``). Resource and container metrics are served; Pods, Object and External metrics have no source.
+A usage source says what Pods use (``usage.py``), each metric asks for a number of replicas (``replicas.py``), and the scaling behaviour
+limits the largest (``behaviour.py``).
 
-Upstream: pkg/controller/podautoscaler (horizontal.go, replica_calculator.go). It looks every 15 s; here a look that can change nothing
-by itself waits for a change of the Pods or the target.
+Upstream evaluates each autoscaler in full every 15 s. Here a full evaluation (``_Look``) follows a change of the Pods, the target or the
+autoscaler. In between, only a demand can change: ``Steady`` decides from the last evaluation's sums whether another is needed.
+
+Upstream: pkg/controller/podautoscaler (horizontal.go, replica_calculator.go).
 """
 
-from collections.abc import Iterable, Mapping, Sequence
-from functools import partial
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from kubesim.api.conditions import set_condition
@@ -16,27 +17,30 @@ from kubesim.api.errors import ApiError
 from kubesim.api.kinds import KINDS
 from kubesim.api.meta import key_of, labels_of
 from kubesim.api.selector_index import SelectorIndex
-from kubesim.api.selectors import Selector, from_labels, from_object
+from kubesim.api.selectors import Selector, as_go_prints, from_labels, from_object
 from kubesim.apiserver.requests import Request, update
 from kubesim.client.informer import IndexFunction, looks_at, only_while_any
 from kubesim.controllers.contract import DONE, Burst, ControllerBase, EventIntent, Intent, Mapper, Result, View, own_key
-from kubesim.controllers.horizontal_pod_autoscaler.behaviour import MESSAGES, PERIOD_NS, History, is_tolerated
-from kubesim.controllers.horizontal_pod_autoscaler.metric_errors import first_words, kind_of, no_usage, not_served, source_of
+from kubesim.controllers.horizontal_pod_autoscaler.behaviour import MESSAGES, PERIOD_NS, History, tolerances
+from kubesim.controllers.horizontal_pod_autoscaler.metric_errors import field_of, first_words, kind_of, no_usage, not_served, source_of
 from kubesim.controllers.horizontal_pod_autoscaler.replicas import (
-    Amounts,
+    Estimate,
     NoMetric,
-    asked_for,
+    PodsEstimate,
+    Samples,
+    TotalEstimate,
     counts_later,
-    in_thousandths,
     lasting_containers,
 )
-from kubesim.controllers.horizontal_pod_autoscaler.usage import Usage, changes_later, used_by_containers
+from kubesim.controllers.horizontal_pod_autoscaler.steady import Steady
+from kubesim.controllers.horizontal_pod_autoscaler.usage import Usage
 from kubesim.controllers.owned_pods import ENDED
 from kubesim.kernel.time import format_time
 from kubesim.types import Object
 
 RESOURCE = "horizontalpodautoscalers.autoscaling"
 SCALED = ("deployments.apps", "replicasets.apps", "replicationcontrollers", "statefulsets.apps")
+RESOURCE_METRICS = ("Resource", "ContainerResource")
 AMBIGUOUS = "AmbiguousSelector"
 UNKNOWN: Object = {"type": ""}  # how the status shows a metric that could not be had
 
@@ -47,6 +51,7 @@ class Proposal(NamedTuple):
     replicas: int
     current: Object
     error: str = ""
+    estimate: Estimate | None = None
 
 
 @looks_at("spec")
@@ -84,21 +89,41 @@ class HorizontalController(ControllerBase):
     indexes: Mapping[str, Mapping[str, IndexFunction]] = {RESOURCE: {"target": by_target, "rivalled": rivalled}}
     late_ns = PERIOD_NS
 
-    def __init__(self, usage: Usage = used_by_containers) -> None:
-        self.usage = usage
+    def __init__(self) -> None:
+        self.usage = Usage()
+        self.steady: dict[str, Steady] = {}  # by key, until a Pod changes
         self.histories: dict[str, History] = {}
         self.targets: SelectorIndex[str] = SelectorIndex()  # by key what the target selects, once metrics were asked for
         self.late_watches = {RESOURCE: self._on_autoscaler, **dict.fromkeys(SCALED, target_to_autoscalers), "pods": self._on_pod}
+
+    def read_from(self, usage: Usage, queue: Callable[[str], object]) -> None:
+        """Use another source of usage; ``queue`` has a key reconciled after a period."""
+
+        def on_change(pod: Object | None) -> None:
+            for key in self._unsettled(list(self.histories) if pod is None else self.selecting([pod])) if self.histories else ():
+                queue(key)
+
+        self.usage, usage.listener = usage, on_change
+
+    def _unsettled(self, keys: list[str]) -> list[str]:
+        """Make the next evaluation of these autoscalers a full one."""
+        for key in keys:
+            self.steady.pop(key, None)
+        return keys
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Look at an autoscaler, not sooner than a period after the last time. O(its Pods)."""
         autoscaler = view.get(RESOURCE, key)
         if autoscaler is None:
             self.histories.pop(key, None)
+            self.steady.pop(key, None)
             self.targets.remove(key)
             return DONE
         if key in self.histories and (left_ns := self.histories[key].now_ns + PERIOD_NS - now_ns) > 0:
-            return Result((), left_ns)
+            return Result((), left_ns, key in self.steady and self.steady[key].is_idle)
+        if key in self.steady and (result := self.steady[key].result(autoscaler, view, now_ns)) is not None:
+            return result
+        self.steady.pop(key, None)
         return _Look(self, key, autoscaler, view, now_ns).result()
 
     def selecting(self, pods: Iterable[Object]) -> list[str]:
@@ -112,17 +137,18 @@ class HorizontalController(ControllerBase):
         selector, namespace = self.targets.selectors.get(own), own.partition("/")[0]
         if selector is None or (old and new and by_target(old) == by_target(new) and rivalled(old) == rivalled(new)):
             return (own,)
-        return (own, *self.selecting(view.selected("pods", namespace, selector).values()), *view.indexed(RESOURCE, "rivalled", namespace))
+        rivals = self.selecting(view.selected("pods", namespace, selector).values())
+        return self._unsettled([own, *rivals, *view.indexed(RESOURCE, "rivalled", namespace)])
 
     @only_while_any(RESOURCE)
     @looks_at("metadata.annotations", "metadata.labels", "metadata.deletionTimestamp", "spec", "status.phase", "status.conditions")
     def _on_pod(self, view: View, old: Object | None, new: Object | None) -> Iterable[str]:
         """The autoscalers of a Pod that came, went, or changed its readiness, what it asks for or what it uses."""
-        return self.selecting(filter(None, (old, new)))
+        return self._unsettled(self.selecting(filter(None, (old, new))))
 
 
 class _Look:
-    """One look at one autoscaler."""
+    """One full evaluation of one autoscaler."""
 
     def __init__(self, controller: HorizontalController, key: str, autoscaler: Object, view: View, now_ns: int) -> None:
         self.controller = controller
@@ -134,7 +160,9 @@ class _Look:
         self.status: Object = {**(autoscaler.get("status") or {})}
         self.conditions: Sequence[Object] = self.status.get("conditions") or []
         self.intents: list[Intent] = []
-        self.is_moving = False  # time alone may lead to something else
+        self.is_moving = False  # a window, a policy or a usage curve may change the result by time alone
+        self.varies = controller.usage.varies(autoscaler["metadata"]["namespace"])
+        self.steady: Steady | None = None
 
     def result(self) -> Result:
         """The rescale if there is one, and the status."""
@@ -170,7 +198,9 @@ class _Look:
 
     def unchanged(self) -> Result:
         """The end of a look that leaves the target as it is."""
-        return Result([*self.intents, *self.written()], PERIOD_NS if self.is_moving else None)
+        if self.steady is not None:
+            self.controller.steady[self.key] = self.steady
+        return Result([*self.intents, *self.written()], PERIOD_NS if self.is_moving or self.varies else None, not self.is_moving)
 
     def _target(self, reference: Object) -> Object | None:
         namespace = self.autoscaler["metadata"]["namespace"]
@@ -203,8 +233,9 @@ class _Look:
         pods = list(self.view.selected("pods", target["metadata"]["namespace"], matches).values())
         if self.is_ambiguous(matches, pods):
             return None
-        self.is_moving = any(changes_later(pod, self.now_ns) or counts_later(pod, self.now_ns) for pod in pods if not _has_ended(pod))
-        proposals = [(metric, self.by_metric(metric, pods, current)) for metric in self.spec.get("metrics") or ()]
+        usage, now_ns = self.controller.usage, self.now_ns
+        self.is_moving = any(usage.changes_later(pod, now_ns) or counts_later(pod, now_ns) for pod in pods if not _has_ended(pod))
+        proposals = [(metric, self.by_metric(metric, pods, target)) for metric in self.spec.get("metrics") or ()]
         good = [(metric, found) for metric, found in proposals if not found.error]
         self.status["currentMetrics"] = [found.current for _, found in proposals] or None
         failed = [(metric, f"FailedGet{metric['type']}Metric", found.error) for metric, found in proposals if found.error]
@@ -223,6 +254,9 @@ class _Look:
         self.condition("ScalingActive", "True", "ValidMetricFound", text)
         wanted = best[1].replicas
         reason = f"{named} above target" if wanted > current else "All metrics below target" if wanted < current else ""
+        if self.varies and not failed and not self.is_moving:
+            estimates = [found.estimate for _, found in good if found.estimate is not None]
+            self.steady = Steady(self.spec, self.resource, target, self.history, estimates)
         return self.behave(current, wanted), reason
 
     def is_ambiguous(self, selector: Selector, pods: Sequence[Object]) -> bool:
@@ -237,28 +271,40 @@ class _Look:
             self.intents.append(EventIntent(self.autoscaler, "Warning", reason, text))
         return True
 
-    def by_metric(self, metric: Object, pods: Sequence[Object], current: int) -> Proposal:
+    def by_metric(self, metric: Object, pods: Sequence[Object], target: Object) -> Proposal:
         """What one metric asks for."""
-        if metric["type"] not in ("Resource", "ContainerResource"):
-            return Proposal(0, UNKNOWN, not_served(metric, self.autoscaler["metadata"]["namespace"]))
-        source, field = source_of(metric), "resource" if metric["type"] == "Resource" else "containerResource"
+        source, is_resource = source_of(metric), metric["type"] in RESOURCE_METRICS
         try:
-            replicas, value = asked_for(source, pods, self.used(source, pods), current, partial(is_tolerated, self.spec), self.now_ns)
+            estimate = self.estimate(metric, pods, target)
         except NoMetric as why:
-            return Proposal(0, UNKNOWN, f"failed to get {source['name']} {kind_of(source['target'])}: {why}")
-        named = {key: source[key] for key in ("name", "container") if key in source}
-        return Proposal(replicas, {"type": metric["type"], field: {**named, "current": value}})
+            return Proposal(0, UNKNOWN, f"failed to get {source['name']} {kind_of(source['target'])}: {why}" if is_resource else str(why))
+        value = estimate.value()
+        named = {key: source[key] for key in ("name", "container", "metric", "describedObject") if key in source}
+        shown = {"type": metric["type"], field_of(metric): {**named, "current": estimate.shown(value)}}
+        return Proposal(estimate.replicas(value), shown, estimate=estimate)
 
-    def used(self, source: Object, pods: Sequence[Object]) -> Amounts:
-        """What the Pods, or one container of each, use of a resource, as far as they tell of it. Raises NoMetric if none does."""
-        resource, found = source["name"], {}
+    def estimate(self, metric: Object, pods: Sequence[Object], target: Object) -> Estimate:
+        """Sum up the Pods for one metric. Raises NoMetric."""
+        source, namespace = source_of(metric), self.autoscaler["metadata"]["namespace"]
+        current, is_resource = target["spec"].get("replicas", 1), metric["type"] in RESOURCE_METRICS
+        name = source["name"] if is_resource else source["metric"]["name"]
+        if metric["type"] in ("Object", "External"):
+            value = self.controller.usage.total(namespace, source.get("describedObject") or self.spec["scaleTargetRef"], name)
+            if value is not None:
+                observed = (target.get("status") or {}).get("replicas", 0)
+                return TotalEstimate(source["target"], value, pods, current, observed, tolerances(self.spec))
+        elif samples := self.samples(name, source.get("container"), pods):
+            return PodsEstimate(source, pods, samples, current, tolerances(self.spec), self.now_ns)
+        raise NoMetric(no_usage(name, self.view) if is_resource else not_served(metric, namespace))
+
+    def samples(self, metric: str, container: str | None, pods: Sequence[Object]) -> Samples:
+        """The samples of the Pods that report a metric: of all their lasting containers, or of one."""
+        found = {}
         for pod in pods:
-            usage = {} if _has_ended(pod) else self.controller.usage(pod, self.now_ns)
-            meant = [usage.get(each["name"], {}) for each in lasting_containers(pod) if source.get("container") in (None, each["name"])]
-            if meant and any(resource in amounts for amounts in usage.values()):
-                found[pod["metadata"]["name"]] = in_thousandths(resource, sum(amounts.get(resource, 0) for amounts in meant))
-        if not found:
-            raise NoMetric(no_usage(resource, self.view))
+            samples = {} if _has_ended(pod) else self.controller.usage.samples(pod, metric, self.now_ns)
+            names = [each["name"] for each in lasting_containers(pod) if container in (None, each["name"])]
+            if names and samples:
+                found[pod["metadata"]["name"]] = [samples[name] for name in names if name in samples]
         return found
 
     def behave(self, current: int, wanted: int) -> int:
@@ -268,6 +314,8 @@ class _Look:
         desired, reason = self.history.limited(self.spec, current, stable)
         self.condition("ScalingLimited", str(desired != stable), reason, MESSAGES[reason])
         self.is_moving |= stable != wanted or (desired != stable and self.history.counts_changes(self.spec))
+        if self.steady is not None:
+            self.steady.is_idle = not self.is_moving
         return desired
 
     # -- writes --
@@ -320,6 +368,12 @@ def _has_ended(pod: Object) -> bool:
 
 def _metric_name(metric: Object) -> str:
     source = source_of(metric)
+    if metric["type"] == "Pods":
+        return f"pods metric {source['metric']['name']}"
+    if metric["type"] == "Object" and source["target"]["type"] == "Value":
+        return f"{source['describedObject']['kind']} metric {source['metric']['name']}"
+    if "metric" in source:
+        return f"external metric {source['metric']['name']}({as_go_prints(source['metric'].get('selector'))})"
     if "averageValue" in source["target"]:
         return f"{source['name']} resource"
     return f"{source['name']} {'container ' if 'container' in source else ''}resource utilization (percentage of request)"

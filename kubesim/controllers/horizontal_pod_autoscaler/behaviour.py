@@ -29,10 +29,10 @@ MESSAGES = {
 }
 
 
-def is_tolerated(spec: Object, ratio: float) -> bool:
-    """Whether a ratio of usage and target is too near to 1 to act on."""
+def tolerances(spec: Object) -> tuple[float, float]:
+    """The ratios of usage and target between which the autoscaler does not act."""
     down, up = (quantity.parse(quantity.as_text(_rules(spec, way).get("tolerance", TOLERANCE))).nanos / quantity.NANO for way in (DOWN, UP))
-    return 1 - down <= ratio <= 1 + up
+    return 1 - down, 1 + up
 
 
 def _rules(spec: Object, way: str) -> Object:
@@ -62,12 +62,18 @@ class History:
 
     def stabilized(self, spec: Object, current: int, wanted: int) -> tuple[int, str]:
         """Note a recommendation; return what the windows make of it, and the reason of the condition AbleToScale."""
-        up_seconds = _rules(spec, UP).get("stabilizationWindowSeconds", 0)
-        down_seconds = _rules(spec, DOWN).get("stabilizationWindowSeconds", DOWN_WINDOW_SECONDS)
-        lowest = min([wanted, *(count for _, count in self._recent(self._recommended, up_seconds))])
-        highest = max([wanted, *(count for _, count in self._recent(self._recommended, down_seconds))])
-        self._recommended = [*self._recent(self._recommended, max(up_seconds, down_seconds)), (self.now_ns, wanted)]
         self._stands = True
+        recommended = self._recommended
+        if recommended and recommended[-1][1] == wanted:  # of equal ones in a row, only the last matters to a window
+            recommended.pop()
+        lowest = highest = wanted
+        if recommended:
+            up_ns = self.now_ns - _rules(spec, UP).get("stabilizationWindowSeconds", 0) * SECOND
+            down_ns = self.now_ns - _rules(spec, DOWN).get("stabilizationWindowSeconds", DOWN_WINDOW_SECONDS) * SECOND
+            recommended[:] = [entry for entry in recommended if entry[0] > min(up_ns, down_ns)]
+            lowest = min([wanted, *(count for time_ns, count in recommended if time_ns > up_ns)])
+            highest = max([wanted, *(count for time_ns, count in recommended if time_ns > down_ns)])
+        recommended.append((self.now_ns, wanted))
         stable = min(max(current, lowest), highest) if spec.get("behavior") else highest
         return stable, "ReadyForNewScale" if stable == wanted else "ScaleUpStabilized" if stable < wanted else "ScaleDownStabilized"
 

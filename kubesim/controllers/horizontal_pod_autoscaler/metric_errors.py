@@ -12,10 +12,15 @@ NO_CUSTOM_API = "unable to fetch metrics from custom metrics API: no custom metr
 NOT_SERVED = "the server could not find the requested resource"
 
 
+def field_of(metric: Object) -> str:
+    """The field of a metric that its type names."""
+    kind: str = metric["type"]
+    return kind[:1].lower() + kind[1:]
+
+
 def source_of(metric: Object) -> Object:
-    """The part of a metric that its type names."""
-    kind = metric["type"]
-    source: Object = metric[kind[:1].lower() + kind[1:]]
+    """The value of that field."""
+    source: Object = metric[field_of(metric)]
     return source
 
 

@@ -3,42 +3,109 @@
     ratio = utilization in whole percent (or mean usage in whole thousandths) / target        in float64
     replicas = ceil(ratio * Pods that were measured)                                          unless the ratio is within the tolerances
 
-Pods that say nothing make it careful: going up they count as idle, and so do those that are not ready yet; going down they count as busy.
+Pods without a sample damp the change: on the way up they count as idle, as do unready ones; on the way down they count as busy.
+An estimate sums up the Pods once. After that, it can follow a changing demand in constant time.
 
 Upstream: pkg/controller/podautoscaler (replica_calculator.go, metrics/utilization.go). A sample is of one instant, not of a window.
 """
 
+from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from math import ceil
 
 from kubesim.api import quantity, resources
+from kubesim.api.conditions import is_true
+from kubesim.controllers.horizontal_pod_autoscaler.usage import Sample, in_thousandths
 from kubesim.controllers.owned_pods import ready_condition, ready_since_ns
 from kubesim.kernel.time import MINUTE, SECOND, parse_time
 from kubesim.types import Object
 
 WARM_UP_NS = 5 * MINUTE  # --horizontal-pod-autoscaler-cpu-initialization-period
 FIRST_READINESS_NS = 30 * SECOND  # --horizontal-pod-autoscaler-initial-readiness-delay
-Amounts = Mapping[str, int]  # thousandths, by the name of the Pod
+Samples = Mapping[str, Sequence[Sample]]  # of the containers, by the name of the Pod
+Tolerances = tuple[float, float]  # the ratios between which nothing changes
 
 
 class NoMetric(Exception):
-    """Why a metric cannot be had, in upstream's words."""
+    """Why a metric is not available, in upstream's words."""
 
 
-def asked_for(
-    source: Object, pods: Sequence[Object], used: Amounts, current: int, is_tolerated: Callable[[float], bool], now_ns: int
-) -> tuple[int, Object]:
-    """The replicas for a metric of a resource, and its value as a status shows it. Raises NoMetric."""
-    measured, unready, silent = _sorted_out(pods, used, source["name"] == "cpu", now_ns)
-    if not measured:
-        raise NoMetric("did not receive metrics for targeted pods (pods might be unready)")
-    goal = _Goal(source, pods)
-    ratio = goal.level(measured) / goal.target
-    assumed = dict.fromkeys((*unready, *silent), 0) if ratio > 1 else {name: goal.busy(name) for name in silent if ratio < 1}
-    careful = goal.level({**measured, **assumed}) / goal.target
-    replicas = ceil(careful * (len(measured) + len(assumed)))
-    turns_round = bool(assumed) and ((careful - 1) * (ratio - 1) < 0 or (careful - 1) * (replicas - current) < 0)
-    return current if is_tolerated(careful) or turns_round else replicas, goal.shown(measured)
+class PodsEstimate:
+    """The replicas for a Resource, ContainerResource or Pods metric. Raises NoMetric."""
+
+    def __init__(self, source: Object, pods: Sequence[Object], samples: Samples, current: int, tolerances: Tolerances, now_ns: int) -> None:
+        self._resource, self._current, self._tolerances = source.get("name", ""), current, tolerances
+        measured, unready, silent = _sorted_out(pods, samples, self._resource == "cpu", now_ns)
+        if not measured:
+            raise NoMetric("did not receive metrics for targeted pods (pods might be unready)")
+        goal = source["target"]
+        self._is_utilization = "averageValue" not in goal
+        self._target: int = goal["averageUtilization"] if self._is_utilization else _milli(goal["averageValue"])
+        weights = {pod["metadata"]["name"]: self._weight(pod, source.get("container", "")) for pod in pods}
+        self._samples = list(Counter(sample for name in measured for sample in samples[name]).items())
+        self._count, self._weight_sum = len(measured), sum(weights[name] for name in measured)
+        if not self._weight_sum:
+            raise NoMetric("no metrics returned matched known pods")
+        # What is assumed of the other Pods: their number, their weight and their usage.
+        self._going_up = len(unready) + len(silent), sum(weights[name] for name in (*unready, *silent)), 0
+        self._going_down = len(silent), sum(weights[name] for name in silent), sum(self._busy(weights[name]) for name in silent)
+
+    def _weight(self, pod: Object, container: str) -> int:
+        return _request(pod, self._resource, container) if self._is_utilization else 1
+
+    def _busy(self, weight: int) -> int:
+        return weight * max(100, self._target) // 100 if self._is_utilization else self._target
+
+    def _level(self, used: int, weight: int) -> int:
+        """In the unit of the target."""
+        return used * 100 // weight if self._is_utilization else used // weight
+
+    def value(self) -> int:
+        """What the measured Pods use now, in thousandths."""
+        return sum([count * sample.value() for sample, count in self._samples])
+
+    def replicas(self, used: int) -> int:
+        """The replicas for a ``value``."""
+        ratio = self._level(used, self._weight_sum) / self._target
+        count, weight, assumed = self._going_up if ratio > 1 else self._going_down if ratio < 1 else (0, 0, 0)
+        damped = self._level(used + assumed, self._weight_sum + weight) / self._target if count else ratio
+        replicas = ceil(damped * (self._count + count))
+        turns_round = count and ((damped - 1) * (ratio - 1) < 0 or (damped - 1) * (replicas - self._current) < 0)
+        return self._current if turns_round or self._tolerances[0] <= damped <= self._tolerances[1] else replicas
+
+    def shown(self, used: int) -> Object:
+        """A ``value`` as the status shows it."""
+        mean = quantity.from_milli(used // self._count, quantity.BINARY if self._resource == "memory" else quantity.DECIMAL)
+        return {"averageValue": mean, **({"averageUtilization": self._level(used, self._weight_sum)} if self._is_utilization else {})}
+
+
+class TotalEstimate:
+    """The replicas for an Object or External metric, which ``value`` reads. ``observed`` is the target's ``status.replicas``."""
+
+    def __init__(
+        self, goal: Object, value: Callable[[], int], pods: Sequence[Object], current: int, observed: int, tolerances: Tolerances
+    ) -> None:
+        self.value = value
+        self._current, self._observed, self._tolerances = current, max(observed, 1), tolerances
+        self._is_average = goal["type"] == "AverageValue"
+        self._target = _milli(goal["averageValue" if self._is_average else "value"])
+        self._ready_count = sum(pod["status"].get("phase") == "Running" and is_true(pod, "Ready") for pod in pods)
+
+    def replicas(self, value: int) -> int:
+        """The replicas for a ``value``."""
+        ratio = value / (self._target * self._observed if self._is_average else self._target)
+        if self._tolerances[0] <= ratio <= self._tolerances[1]:
+            return self._observed if self._is_average else self._current
+        return ceil(value / self._target if self._is_average else ratio * self._ready_count)
+
+    def shown(self, value: int) -> Object:
+        """A ``value`` as the status shows it."""
+        if self._is_average:
+            return {"averageValue": quantity.from_milli(ceil(value / self._observed))}
+        return {"value": quantity.from_milli(value)}
+
+
+Estimate = PodsEstimate | TotalEstimate
 
 
 def counts_later(pod: Object, now_ns: int) -> bool:
@@ -46,9 +113,9 @@ def counts_later(pod: Object, now_ns: int) -> bool:
     return _is_warming_up(pod, now_ns) and not _is_warming_up(pod, now_ns + WARM_UP_NS)
 
 
-def _sorted_out(pods: Sequence[Object], used: Amounts, is_cpu: bool, now_ns: int) -> tuple[Amounts, list[str], list[str]]:
-    """What the Pods use that count, those that are not ready to, and those that say nothing. One that failed or goes is none of them."""
-    measured, unready, silent = {}, [], []
+def _sorted_out(pods: Sequence[Object], used: Samples, is_cpu: bool, now_ns: int) -> tuple[list[str], list[str], list[str]]:
+    """The names of the Pods that count, that are not ready to, and that have no sample. Failed and terminating Pods are left out."""
+    measured, unready, silent = [], [], []
     for pod in pods:
         name, phase = pod["metadata"]["name"], pod["status"].get("phase")
         if phase == "Failed" or pod["metadata"].get("deletionTimestamp"):
@@ -56,7 +123,7 @@ def _sorted_out(pods: Sequence[Object], used: Amounts, is_cpu: bool, now_ns: int
         if phase == "Pending" or (name in used and is_cpu and _is_warming_up(pod, now_ns)):
             unready.append(name)
         elif name in used:
-            measured[name] = used[name]
+            measured.append(name)
         else:
             silent.append(name)
     return measured, unready, silent
@@ -69,37 +136,6 @@ def _is_warming_up(pod: Object, now_ns: int) -> bool:
         return True
     start_ns = parse_time(start)
     return condition["status"] == "False" and (now_ns < start_ns + WARM_UP_NS or ready_since_ns(pod) < start_ns + FIRST_READINESS_NS)
-
-
-class _Goal:
-    """The target of a metric: percent of the ``requests`` where it has them, else thousandths."""
-
-    def __init__(self, source: Object, pods: Sequence[Object]) -> None:
-        self.resource, wish = source["name"], source["target"]
-        self.requests: Amounts = {}
-        if "averageValue" in wish:
-            self.target = _milli(wish["averageValue"])
-        else:
-            self.target = wish["averageUtilization"]
-            self.requests = {pod["metadata"]["name"]: _request(pod, self.resource, source.get("container", "")) for pod in pods}
-
-    def level(self, used: Amounts) -> int:
-        """Where some Pods stand, in the unit of the target."""
-        if not self.requests:
-            return sum(used.values()) // len(used)
-        asked = sum(self.requests[name] for name in used)
-        if not asked:
-            raise NoMetric("no metrics returned matched known pods")
-        return sum(used.values()) * 100 // asked
-
-    def busy(self, pod: str) -> int:
-        """What a Pod is taken to use that says nothing."""
-        return self.requests[pod] * max(100, self.target) // 100 if self.requests else self.target
-
-    def shown(self, used: Amounts) -> Object:
-        """For the status."""
-        mean = quantity.from_milli(sum(used.values()) // len(used), quantity.BINARY if self.resource == "memory" else quantity.DECIMAL)
-        return {"averageValue": mean, "averageUtilization": self.level(used)} if self.requests else {"averageValue": mean}
 
 
 def lasting_containers(pod: Object) -> list[Object]:
@@ -123,11 +159,6 @@ def _request(pod: Object, resource: str, container: str) -> int:
         if resource not in _requests_of(each):
             raise NoMetric(f"missing request for {resource} in container {each['name']} of Pod {name}")
     return sum(_milli(_requests_of(each)[resource]) for each in meant)
-
-
-def in_thousandths(resource: str, amount: int) -> int:
-    """Of millicores, or of whole units of anything else."""
-    return amount if resource == "cpu" else amount * 1000
 
 
 def _requests_of(holder: Object) -> Object:

@@ -43,7 +43,7 @@ def _partition(target: Target, parameters: Parameters, stream: Stream) -> End:
 
     def cut_off(agent: NodeAgent) -> End:
         group.add(agent.name)
-        return target.nodes.disconnect(agent)
+        return target.nodes.isolate(agent)
 
     reconnect = hold_nodes("partition", target, parameters, cut_off)
     return end_all([reconnect, target.links.isolate(group), *_stop_launches(target, parameters)])

@@ -61,8 +61,8 @@ class PodContext:
     """One Pod on one node. ``pod`` is the newest version seen, from the informer or from the worker's own write."""
 
     __slots__ = (
-        "api_uid", "behaviour", "empty_dirs", "files", "in_flight", "is_static", "name", "namespace", "node", "pod", "queued", "state",
-        "stdout", "sync_id", "taken", "uid", "waits", "wants_delete",
+        "added_memory", "api_uid", "behaviour", "empty_dirs", "files", "in_flight", "is_static", "name", "namespace", "node", "pod",
+        "queued", "state", "stdout", "sync_id", "taken", "uid", "waits", "wants_delete",
     )  # fmt: skip
 
     def __init__(self, node: PodHost, pod: Object, facts: TemplateFacts, behaviour: PodBehaviour) -> None:
@@ -82,6 +82,11 @@ class PodContext:
         self.empty_dirs: EmptyDirs | None = None
         self.stdout: dict[str, File] | None = None
         self.files: dict[int, list[Callable[[int], None]]] | None = None
+        self.added_memory = ("", 0)  # a container, and its share of a demand in bytes
+
+    def added_bytes(self, container: str) -> int:
+        """The memory that a container uses beyond what its behaviour says."""
+        return self.added_memory[1] if self.added_memory[0] == container else 0
 
     @abstractmethod
     def handle(self, event: Event) -> None:

@@ -1,6 +1,8 @@
 """Running containers: exits, resource usage, OOM kills and probes, as the Pod's behaviour model decides them."""
 
 
+from collections.abc import Mapping
+
 from kubesim.api.curve import Curve, first_at_least
 from kubesim.api.quantity import value
 from kubesim.kernel.loop import PRIORITY_NORMAL, PRIORITY_STANDING
@@ -20,17 +22,9 @@ from kubesim.kubelet.worker.context import PodContext
 
 def run_container(worker: PodContext, index: int, attempt: int, started_ns: int, stays: bool) -> None:
     """Have a container do what its behaviour says: end by itself, write to files."""
-    node, container = worker.node, worker.state.containers[index]
+    container = worker.state.containers[index]
     behaviour = worker.behaviour.of(container.facts.name)
-    run = node.model.run(node.stream, behaviour, container.facts, container.restarts, stays)
-    if run is not None:
-        end_ns = max(started_ns + run[0], node.kernel.now_ns)
-        reason = "Completed" if run[1] == 0 else "Error"
-        # "sleep" is the usual way to keep a container up, so its end must not keep the cluster from being idle.
-        ending = container.facts.ending if behaviour.run_for_ns is None else None
-        is_idle = ending is not None and 0 < ending.after_ns <= run[0] and (stays or ending.after_ns >= HOUR)
-        priority = PRIORITY_STANDING if is_idle else PRIORITY_NORMAL
-        node.kernel.at(end_ns, exit_container, worker, index, attempt, run[1], reason, end_ns, priority=priority)
+    plan_exit(worker, index, attempt, started_ns, stays)
     if behaviour.usage or behaviour.volumes:
         track_usage(worker, index, attempt, started_ns)
     if behaviour.writes:
@@ -39,6 +33,23 @@ def run_container(worker: PodContext, index: int, attempt: int, started_ns: int,
         worker.files[index] = [
             worker.file(container.facts.name, path).stream(started_ns, period_ns, text) for path, period_ns, text in behaviour.writes
         ]
+
+
+def plan_exit(worker: PodContext, index: int, attempt: int, started_ns: int, stays: bool) -> None:
+    """Set the time at which a running container ends by itself, in place of an earlier one."""
+    node, container = worker.node, worker.state.containers[index]
+    behaviour = worker.behaviour.of(container.facts.name)
+    if container.exit_timer:
+        node.kernel.cancel(container.exit_timer)
+    run = node.model.run(node.stream, behaviour, container.facts, container.restarts, stays)
+    if run is not None:
+        end_ns = max(started_ns + run[0], node.kernel.now_ns)
+        reason = "Completed" if run[1] == 0 else "Error"
+        # "sleep" is the usual way to keep a container up, so its end must not keep the cluster from being idle.
+        ending = container.facts.ending if behaviour.run_for_ns is None else None
+        is_idle = ending is not None and 0 < ending.after_ns <= run[0] and (stays or ending.after_ns >= HOUR)
+        priority = PRIORITY_STANDING if is_idle else PRIORITY_NORMAL
+        container.exit_timer = node.kernel.at(end_ns, exit_container, worker, index, attempt, run[1], reason, end_ns, priority=priority)
 
 
 def exit_container(worker: PodContext, index: int, attempt: int, exit_code: int, reason: str, finished_ns: int) -> None:
@@ -51,6 +62,16 @@ def exit_container(worker: PodContext, index: int, attempt: int, exit_code: int,
         worker.handle((EXIT, index, attempt, exit_code, reason, finished_ns))
 
 
+def usage_curves(worker: PodContext, container: str) -> Mapping[str, Curve]:
+    """What a container uses since its start, by resource: its behaviour's curves, with its share of a demand for memory."""
+    curves = worker.behaviour.of(container).usage
+    added_bytes = worker.added_bytes(container)
+    if not added_bytes:
+        return curves
+    own = curves.get(MEMORY, Curve(((0, 0),)))
+    return {**curves, MEMORY: own._replace(points=tuple((time_ns, amount + added_bytes) for time_ns, amount in own.points))}
+
+
 def track_usage(worker: PodContext, index: int, attempt: int, started_ns: int) -> None:
     """Say what a container uses from its start on, and when it will have used more memory than it may."""
     node = worker.node
@@ -58,7 +79,7 @@ def track_usage(worker: PodContext, index: int, attempt: int, started_ns: int) -
     behaviour = worker.behaviour.of(facts.name)
     if node.monitor is not None:
         node.monitor.end(worker, index)
-    curves = {name: curve for name, curve in behaviour.usage.items() if name != "cpu"}
+    curves = {name: curve for name, curve in usage_curves(worker, facts.name).items() if name != "cpu"}
     if curves or behaviour.volumes:
         node.watch().begin(worker, index, started_ns, curves, behaviour.volumes)
     memory, limit = curves.get(MEMORY), limit_of(facts.spec, MEMORY)
@@ -73,7 +94,7 @@ def track_usage(worker: PodContext, index: int, attempt: int, started_ns: int) -
 def _out_of_memory(worker: PodContext, index: int, attempt: int, memory: Curve) -> None:
     """A container needs more memory than its limit: it is killed, unless its behaviour has changed meanwhile."""
     container = worker.state.containers[index]
-    if container.attempt == attempt and worker.behaviour.of(container.facts.name).usage.get(MEMORY) is memory:
+    if container.attempt == attempt and usage_curves(worker, container.facts.name).get(MEMORY) == memory:
         worker.kill_for_memory(index)
 
 

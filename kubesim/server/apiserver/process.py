@@ -279,7 +279,7 @@ class Process:
         flags, pods = self.flags, None
         if runs_kubelets:
             pods = Callables(server.kernel)
-            pods.register(metrics_api.PATH, metrics_api.MetricsApi(server))
+            pods.register(metrics_api.PATH, metrics_api.MetricsApi(server, self.cluster_parts[1].usage if self.cluster_parts else None))
         hooks = server.outside = HttpHooks(server, self.guest.wake, self.certificates.pair_files(certificates.FRONT_PROXY), pods)
         reserved = (flags.service_cluster_ip_range, Flags().advertise_address)
         hooks.dialer = Dialer(server.peek_all, runs_kubelets, flags.outbound_loopback_only, reserved)

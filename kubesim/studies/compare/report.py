@@ -9,8 +9,8 @@ from kubesim.report import Cell, Section
 from kubesim.report.charts import thin, time_chart
 from kubesim.report.heat_map import heat_map
 from kubesim.report.units import counted, duration
-from kubesim.results import Results, Table, sections
-from kubesim.results.metrics import JOB_METRICS, describe
+from kubesim.results import Results, Table, sections, service_sections
+from kubesim.results.metrics import JOB_METRICS, SERVICE_METRICS, describe
 
 Row = Mapping[str, Any]
 MAPS_MAX, CAUSES_MAX = 4, 8
@@ -20,6 +20,7 @@ LIKE_PODS = {"jobs_unscheduled": "pods_unscheduled", **{f"job_wait_{each}_second
 ZERO_NOT_SHOWN = ("pods_failed", "evictions", "launches_failed", "jobs_timed_out", "work_lost_cpu_seconds", "work_lost_gpu_seconds")
 OWNERS_SHOWN = ("job_wait_mean_seconds", "job_slowdown_mean")
 FIRST_IN_ANSWER = (
+    *("unserved_demand", "availability", "replica_hours"),
     *("pods_unscheduled", "pods_failed", "job_wait_mean_seconds", "wait_mean_seconds"),
     *("makespan_seconds", "cost", "cost_per_hour", "preemptions"),
 )
@@ -37,7 +38,15 @@ def details_of(results: Results) -> dict[str, Any]:
         "waits": sections.wait_counts(results.pods),
         "nodes": sections.node_tiles(results.nodes, series),
         "causes": sections.causes(results.pods, series.array("time")[-1]).rows[:CAUSES_MAX],
+        **_service_details(results),
     }
+
+
+def _service_details(results: Results) -> dict[str, Any]:
+    """The ready Pods over time of the first Services and workloads, if the run was about them. Those with a demand come first."""
+    rows = sorted(results.services, key=lambda row: row["unserved_demand"] is None)[:MAPS_MAX] if results.lead() else []
+    ready = {service_sections.name_of(row): service_sections.lines(results.replicas, row, "ready")["ready"] for row in rows}
+    return {"ready": ready} if ready else {}
 
 
 def _shown(table: Table) -> dict[str, list[Row]]:
@@ -49,6 +58,7 @@ def _shown(table: Table) -> dict[str, list[Row]]:
     means = defaultdict(list, {metric: [row["mean"] for row in each] for metric, each in rows.items()})
     absent = [metric for metric in ZERO_NOT_SHOWN if not any(means[metric])]
     absent += [metric for metric, of_pods in LIKE_PODS.items() if means[metric] == means[of_pods]]
+    absent += [] if means["unserved_demand"] or any(means["outages"]) else SERVICE_METRICS
     absent += [] if means["nodes_launched"] else ["node_hours"]
     absent += [metric for metric in JOB_METRICS if metric not in (*JOBS_SHOWN, *LIKE_PODS, *ZERO_NOT_SHOWN)]
     return {metric: each for metric, each in rows.items() if metric not in (*NOT_SHOWN, *costs, *absent)}
@@ -118,11 +128,20 @@ def detail_sections(details: Mapping[str, Row], seed: int) -> list[Section]:
     maps = [heat_map(name, **each["nodes"]) for name, each in list(details.items())[:MAPS_MAX] if each["nodes"]["names"]]
     causes = [(name, *row) for name, each in details.items() for row in each["causes"]]
     return [
+        *_ready_over_time(details, seed),
         _over_time(details, seed),
         sections.wait_section("Pods by time until scheduled", {name: each["waits"] for name, each in details.items()}),
         Section("Nodes by zone and pool", text="The allocated share of each node.", charts=maps),
         Section("Why Pods wait", ("variant", *sections.CAUSE_COLUMNS), causes, "" if causes else "No Pod had to wait."),
     ]
+
+
+def _ready_over_time(details: Mapping[str, Row], seed: int) -> list[Section]:
+    first, charts = next(iter(details.values())), []
+    for name in first.get("ready", ()):
+        lines = {variant: each["ready"][name] for variant, each in details.items() if name in each.get("ready", ())}
+        charts.append(time_chart(f"{name}: ready Pods", lines, "", first["faults"]))
+    return [Section("Services and workloads", text=f"The runs with seed {seed}.", charts=charts)] if charts else []
 
 
 def _over_time(details: Mapping[str, Row], seed: int) -> Section:

@@ -38,6 +38,7 @@ def compare(
     limit: int | None = None,
     saturate: float | None = None,
     faults: str | Path | None = None,
+    demand: Any = None,
     until: Duration | None = None,
     recursive: bool = False,
     create_namespaces: bool = False,
@@ -67,6 +68,7 @@ def compare(
         limit: As in ``replay``.
         saturate: As in ``replay``.
         faults: A FaultScenario file.
+        demand: A file or table with a time column, a column for each metric, and optionally ``workload``. Runs last as long as it.
         until: Stop each run after this virtual time instead of when nothing more happens.
         recursive: Also read the subfolders of a folder of manifests.
         create_namespaces: Create the namespaces that the manifests use but do not define.
@@ -87,7 +89,7 @@ def compare(
         raise ValueError("there is no workload; expected a trace, manifests, a dump or a number of Pods")
     folders.check_format(table_format)
     seeds = seed_list(seeds)
-    inputs: dict[str, Any] = {"pods": pods, "limit": limit, "saturate": saturate, "faults": faults, "until": until}
+    inputs: dict[str, Any] = {"pods": pods, "limit": limit, "saturate": saturate, "faults": faults, "demand": demand, "until": until}
     reading: dict[str, Any] = {"trace_format": trace_format, "columns": columns, "machine": machine, "window": window, "load": load}
     inputs |= {"recursive": recursive, "create_namespaces": create_namespaces, "mode": mode, "nodes": _target(variants, options)}
     workload = read_workload(trace, manifests, snapshot, reschedule, **inputs, **reading)

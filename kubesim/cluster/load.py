@@ -1,0 +1,115 @@
+"""The methods of ``Cluster`` that put load on workloads and count their replicas."""
+
+from collections.abc import Mapping
+from functools import cached_property
+
+from kubesim.api.errors import not_found
+from kubesim.api.meta import controller_of
+from kubesim.api.problems import Problem
+from kubesim.cluster.control_plane import ControlPlane
+from kubesim.cluster.journal import recorded
+from kubesim.cluster.names import resource_of
+from kubesim.controllers.horizontal_pod_autoscaler import RESOURCE as AUTOSCALERS
+from kubesim.controllers.horizontal_pod_autoscaler.metric_errors import source_of
+from kubesim.observe.replicas import WORKLOADS, Key, Replicas
+from kubesim.workload.amounts import Amount, DemandSource, Function, Steps, read_amount
+
+
+class Load:
+    """The part of ``Cluster`` that knows the demand on workloads."""
+
+    parts: ControlPlane
+    start_ns: int
+
+    @cached_property
+    def _replicas(self) -> Replicas:
+        """Counts from its first use on: from the start in a cluster that records."""
+        kernel, kubelets, apiserver = self.parts.kernel, self.parts.kubelets, self.parts.apiserver
+        replicas = Replicas(kernel.now_ns, apiserver.peek_all, [name for name in kubelets.nodes if not kubelets.is_reachable(name)])
+        apiserver.audit.append(replicas)
+        kubelets.on_reachability.append(lambda node: replicas.set_reachable(node, kubelets.is_reachable(node), kernel.now_ns))
+        return replicas
+
+    def set_demand(
+        self,
+        kind: str,
+        name: str,
+        namespace: str = "default",
+        *,
+        cpu: DemandSource | None = None,
+        memory: DemandSource | None = None,
+        metrics: Mapping[str, DemandSource] | None = None,
+        capacity: Mapping[str, Amount] | None = None,
+        container: str = "",
+    ) -> None:
+        """Put a load on a workload, which its ready replicas share equally: ``set_demand("Deployment", "web", cpu=3)``.
+
+        A demand is a number or a quantity; a function of ``virtual_seconds``, which is called every 15 seconds; or a time series: pairs
+        of a time and a value, a table, or a file. It replaces the workload's earlier demand for that metric, and adds to what
+        annotations and Behaviors say. HorizontalPodAutoscalers, the metrics API and eviction see it.
+
+        Args:
+            kind: Deployment, StatefulSet, DaemonSet, ReplicaSet or ReplicationController.
+            name: The workload's name.
+            namespace: Its namespace.
+            cpu: Cores in all.
+            memory: Bytes in all.
+            metrics: Custom and external metrics by name, such as ``{"requests_per_second": 900}``.
+            capacity: What one replica can serve of a metric, for unserved demand. Default: its limit, else its request, else no bound.
+            container: The container that does the work. Default: the first.
+
+        Raises:
+            ApiError: 404 for an unknown workload.
+            ValueError: A demand is invalid.
+        """
+        from kubesim.workload.demand import read_demand  # imports the table readers
+
+        sources = {metric: source for metric, source in {"cpu": cpu, "memory": memory}.items() if source is not None} | dict(metrics or {})
+        if not sources:
+            raise ValueError("there is no demand; expected cpu, memory or metrics")
+        capacities = {}
+        for metric, amount in (capacity or {}).items():
+            if metric not in sources:
+                raise ValueError(f"capacity has {metric!r}, which has no demand here; expected {', '.join(sources)}")
+            capacities[metric] = _capacity(metric, amount)
+        key = self._workload_key(kind, name, namespace, container)
+        self._set_demand(key, {metric: read_demand(metric, source) for metric, source in sources.items()}, capacities, container)
+
+    def _workload_key(self, kind: str, name: str, namespace: str, container: str) -> Key:
+        apiserver = self.parts.apiserver
+        resource = resource_of(apiserver, kind).name
+        if resource not in WORKLOADS:
+            raise ValueError(f"kind is {kind!r}; expected one of {', '.join(WORKLOADS.values())}")
+        workload = apiserver.peek(resource, namespace, name)
+        if workload is None:
+            raise not_found(resource, name)
+        if resource == "replicasets.apps" and (owner := controller_of(workload)) is not None and owner["kind"] == "Deployment":
+            raise ValueError(f"ReplicaSet {name} belongs to a Deployment; expected the demand on Deployment {owner['name']}")
+        names = [each["name"] for each in workload["spec"]["template"]["spec"]["containers"]]
+        if container and container not in names:
+            raise ValueError(f"container is {container!r}; expected one of {', '.join(names)}")
+        return namespace, WORKLOADS[resource], name
+
+    @recorded
+    def _set_demand(self, key: Key, sources: Mapping[str, Steps | Function], capacities: Mapping[str, float], container: str) -> None:
+        group = self._replicas.group(key)
+        pods = self._replicas.serving(group) if group.ready else []
+        for metric, source in sources.items():
+            self.parts.usage.demand(group, metric).set(source, self.start_ns, pods, container, capacities.get(metric))
+        self.parts.usage.changed(None)
+
+    def _unread_metrics(self) -> list[Problem]:
+        """A warning for each custom metric that has a demand and that no HorizontalPodAutoscaler names."""
+        custom = [(key, metric) for key, metric in self.parts.usage.demands if metric not in ("cpu", "memory")]
+        autoscalers = self.parts.apiserver.peek_all(AUTOSCALERS) if custom else ()
+        sources = ((each["metadata"]["namespace"], source_of(metric)) for each in autoscalers for metric in each["spec"].get("metrics", ()))
+        read = {(namespace, source["metric"]["name"]) for namespace, source in sources if "metric" in source}
+        unread = [(key, metric) for key, metric in custom if (key[0], metric) not in read]
+        return [Problem("demand", f"no HorizontalPodAutoscaler reads the metric {metric!r} of {key[1]} {key[2]}") for key, metric in unread]
+
+
+def _capacity(metric: str, value: Amount) -> float:
+    try:
+        return read_amount(value)
+    except ValueError as error:
+        raise ValueError(f"the capacity for {metric} is {value!r}; {error}") from None

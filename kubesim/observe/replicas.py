@@ -1,0 +1,257 @@
+"""Count the replicas of each workload and the endpoints of each Service over time, from the apiserver's audit hook.
+
+A Pod serves while it is Ready, is not terminating, and its node runs and can be reached. The API shows a lost node's Pods as Ready for
+another 50 seconds, but clients get no response from them. Results, demand and the what-if questions all use this one definition.
+Counting sends no request and schedules no event, so it cannot change a run.
+"""
+
+from array import array
+from collections.abc import Callable, Iterable, Iterator
+from typing import NamedTuple
+
+from kubesim._core.support.tally import WriteObserver
+from kubesim.api import selectors
+from kubesim.api.meta import controller_of, labels_of
+from kubesim.api.selector_index import SelectorIndex
+from kubesim.apiserver.requests import Request
+from kubesim.observe.pod_outcome import FINISHED
+from kubesim.observe.recorder import is_removal
+from kubesim.observe.summary import condition_is_true
+from kubesim.types import Object
+
+SERVICE = "Service"
+WORKLOADS = {
+    "deployments.apps": "Deployment",
+    "statefulsets.apps": "StatefulSet",
+    "daemonsets.apps": "DaemonSet",
+    "replicasets.apps": "ReplicaSet",
+    "replicationcontrollers": "ReplicationController",
+}
+WORKLOAD_KINDS = frozenset(WORKLOADS.values())
+Key = tuple[str, str, str]  # namespace, kind, name
+
+
+class Row(NamedTuple):
+    """The counts of a group from ``time_ns`` on."""
+
+    time_ns: int
+    desired: int
+    replicas: int
+    ready: int
+
+
+class Group:
+    """The Pods of a workload or of a selector.
+
+    Attributes:
+        desired: A workload's ``spec.replicas``, or 1 for a selector; 0 once it is deleted.
+        replicas: Its Pods that have a node and have not ended.
+        ready: Those that serve.
+        listeners: Called with a Pod, and whether it serves from now on.
+    """
+
+    __slots__ = ("_log", "desired", "key", "listeners", "ready", "replicas")
+
+    def __init__(self, key: Key) -> None:
+        self.key = key
+        self.desired = self.replicas = self.ready = 0
+        self.listeners: tuple[Callable[[Object, bool], object], ...] = ()
+        self._log = array("q")  # rows, one after the other
+
+    def note(self, time_ns: int) -> None:
+        """Log the present counts. Of several changes in one instant, the last stays."""
+        log = self._log
+        if log and log[-4] == time_ns:
+            del log[-4:]
+        log.extend((time_ns, self.desired, self.replicas, self.ready))
+
+    @property
+    def changed_ns(self) -> int:
+        """The time of the last change."""
+        return self._log[-4] if self._log else 0
+
+    def rows(self, since_ns: int = 0) -> list[Row]:
+        """The logged counts, starting with those in force at ``since_ns``."""
+        start = len(self._log) - 4 if since_ns else 0
+        while start > 0 and self._log[start] > since_ns:
+            start -= 4
+        return [Row(*self._log[index : index + 4]) for index in range(max(start, 0), len(self._log), 4)]
+
+
+class _Member:
+    """A Pod that has a node and has not ended."""
+
+    __slots__ = ("groups", "is_ready", "pod", "serves")
+
+    def __init__(self, pod: Object, is_ready: bool, groups: tuple[Group, ...]) -> None:
+        self.pod, self.is_ready, self.groups = pod, is_ready, groups
+        self.serves = False
+
+
+def workload_of(pod: Object) -> Key | None:
+    """The workload that a Pod is a replica of. The ReplicaSets of a Deployment count as the Deployment."""
+    owner = controller_of(pod)
+    if owner is None or owner["kind"] not in WORKLOAD_KINDS:
+        return None
+    namespace, name = pod["metadata"]["namespace"], owner["name"]
+    if owner["kind"] == "ReplicaSet" and name.endswith(suffix := f"-{labels_of(pod).get('pod-template-hash')}"):
+        return namespace, "Deployment", name.removesuffix(suffix)
+    return namespace, owner["kind"], name
+
+
+class Replicas(WriteObserver):
+    """An audit function that keeps a ``Group`` for each workload and each Service with a selector."""
+
+    def __init__(self, now_ns: int, objects: Callable[[str], Iterable[Object]], unreachable: Iterable[str]) -> None:
+        self.groups: dict[Key, Group] = {}
+        self._selectors: SelectorIndex[Key] = SelectorIndex()
+        self._members: dict[str, _Member] = {}  # by uid
+        self._unreachable = set(unreachable)
+        self._indexes: tuple[dict[object, dict[str, _Member]], ...] = ()  # by node and by label; built on first use
+        for resource in (*WORKLOADS, "services", "pods"):
+            for obj in objects(resource):
+                self._observe(now_ns, resource, obj, False)
+
+    def group(self, key: Key) -> Group:
+        """The group of this key; an empty one if there was none."""
+        if key not in self.groups:
+            self.groups[key] = Group(key)
+        return self.groups[key]
+
+    def serves(self, uid: str) -> bool:
+        """Whether a Pod serves."""
+        return uid in self._members and self._members[uid].serves
+
+    def serving(self, group: Group) -> list[Object]:
+        """The Pods of a group that serve. O(Pods)."""
+        return [member.pod for member in self._members.values() if member.serves and group in member.groups]
+
+    def selecting(self, pod: Object) -> tuple[Key, ...]:
+        """The keys of the selectors that match a Pod."""
+        return self._selectors.selecting(pod["metadata"]["namespace"], labels_of(pod)) if self._selectors.selectors else ()
+
+    def wrote(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
+        """Count one write."""
+        resource = request.resource
+        if resource == "pods":
+            self._observe_pod(time_ns, obj, is_removal(request, obj, revision))
+        elif resource in WORKLOADS or resource == "services":
+            self._observe(time_ns, resource, obj, is_removal(request, obj, revision))
+
+    def _observe(self, time_ns: int, resource: str, obj: Object, is_removed: bool) -> None:
+        metadata, spec = obj["metadata"], obj.get("spec") or {}
+        if resource == "pods":
+            self._observe_pod(time_ns, obj, is_removed)
+        elif resource == "services":
+            has_pods = not is_removed and spec.get("selector") and spec.get("type") != "ExternalName"
+            selector = selectors.from_labels(spec["selector"]) if has_pods else None
+            self.select((metadata["namespace"], SERVICE, metadata["name"]), selector, time_ns)
+        elif resource != "replicasets.apps" or (controller_of(obj) or {}).get("kind") != "Deployment":
+            group = self.group((metadata["namespace"], WORKLOADS[resource], metadata["name"]))
+            desired = 0 if is_removed else spec.get("replicas", (obj.get("status") or {}).get("desiredNumberScheduled", 0))
+            if desired != group.desired:
+                group.desired = desired
+                group.note(time_ns)
+
+    def _observe_pod(self, time_ns: int, pod: Object, is_removed: bool) -> None:
+        if "nodeName" not in pod["spec"]:
+            return
+        metadata, phase = pod["metadata"], (pod.get("status") or {}).get("phase")
+        is_member = not is_removed and phase not in FINISHED
+        is_ready = phase == "Running" and "deletionTimestamp" not in metadata and condition_is_true(pod, "Ready")
+        member = self._members.get(metadata["uid"])
+        if member is not None:
+            before = member.pod["metadata"]
+            if is_member and before.get("labels") == metadata.get("labels") and controller_of(member.pod) == controller_of(pod):
+                member.pod, member.is_ready = pod, is_ready
+                self._update(member, time_ns)
+                return
+            self._leave(member, time_ns)
+        if is_member:
+            self._join(pod, is_ready, time_ns)
+
+    def _join(self, pod: Object, is_ready: bool, time_ns: int) -> None:
+        workload = workload_of(pod)
+        keys = self.selecting(pod) if workload is None else (workload, *self.selecting(pod))
+        member = self._members[pod["metadata"]["uid"]] = _Member(pod, is_ready, tuple(map(self.group, keys)))
+        self._index(member)
+        for group in member.groups:
+            group.replicas += 1
+            group.note(time_ns)
+        self._update(member, time_ns)
+
+    def _leave(self, member: _Member, time_ns: int) -> None:
+        member.is_ready = False
+        self._update(member, time_ns)
+        for group in member.groups:
+            group.replicas -= 1
+            group.note(time_ns)
+        uid = member.pod["metadata"]["uid"]
+        del self._members[uid]
+        for index, value in self._places(member):
+            del index[value][uid]
+            if not index[value]:
+                del index[value]
+
+    def _update(self, member: _Member, time_ns: int) -> None:
+        serves = member.is_ready and member.pod["spec"]["nodeName"] not in self._unreachable
+        if serves != member.serves:
+            member.serves = serves
+            for group in member.groups:
+                group.ready += 1 if serves else -1
+                group.note(time_ns)
+                for listener in group.listeners:
+                    listener(member.pod, serves)
+
+    def set_reachable(self, node: str, is_reachable: bool, time_ns: int) -> None:
+        """Note that a node has stopped or is cut off, or that it is back."""
+        if is_reachable == (node in self._unreachable):
+            (self._unreachable.discard if is_reachable else self._unreachable.add)(node)
+            for member in self.indexed()[0].get(node, {}).values():
+                self._update(member, time_ns)
+
+    def select(self, key: Key, selector: selectors.Selector | None, time_ns: int) -> None:
+        """Count the Pods that a selector matches in the key's namespace, from now on; with None, stop counting them."""
+        old = self._selectors.selectors.get(key)
+        if selector == old:
+            return
+        before = () if old is None else self._matching(key[0], old)
+        self._selectors.remove(key)
+        group = self.group(key)
+        for member in before:
+            member.groups = tuple(each for each in member.groups if each is not group)
+        group.desired = group.replicas = group.ready = 0
+        if selector is not None:
+            self._selectors.set(key, selector, [key[0]])
+            group.desired = 1
+            for member in self._matching(key[0], selector):
+                member.groups += (group,)
+                group.replicas += 1
+                group.ready += member.serves
+        group.note(time_ns)
+
+    def _matching(self, namespace: str, selector: selectors.Selector) -> list[_Member]:
+        if not self._members:
+            return []
+        by_label = self.indexed()[1]
+        candidates = min((by_label.get(pair, {}) for pair in selector.pairs), key=len, default=self._members)
+        pods = ((member, member.pod["metadata"]) for member in candidates.values())
+        return [member for member, metadata in pods if metadata["namespace"] == namespace and selector.matches(labels_of(member.pod))]
+
+    def indexed(self) -> tuple[dict[object, dict[str, _Member]], ...]:
+        """Index the Pods by node and by label from now on. Most runs never need that."""
+        if not self._indexes:
+            self._indexes = {}, {}
+            for member in self._members.values():
+                self._index(member)
+        return self._indexes
+
+    def _index(self, member: _Member) -> None:
+        for index, value in self._places(member) if self._indexes else ():
+            index.setdefault(value, {})[member.pod["metadata"]["uid"]] = member
+
+    def _places(self, member: _Member) -> Iterator[tuple[dict[object, dict[str, _Member]], object]]:
+        if self._indexes:
+            by_node, by_label = self._indexes
+            yield by_node, member.pod["spec"]["nodeName"]
+            yield from ((by_label, pair) for pair in labels_of(member.pod).items())

@@ -1,0 +1,53 @@
+"""A file of demand, as ``run`` and ``compare`` take it: a time column, a column for each metric, and optionally one of workloads."""
+
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, NamedTuple, Self
+
+from kubesim.api.errors import ApiError
+from kubesim.api.meta import name_of, namespace_of
+from kubesim.workload.amounts import Steps
+from kubesim.workload.demand import read_demands
+
+if TYPE_CHECKING:
+    from kubesim.cluster.cluster import Cluster
+
+KINDS = {"Deployment": "deployments.apps", "StatefulSet": "statefulsets.apps"}  # among which a bare name is sought
+
+
+class DemandTable(NamedTuple):
+    """The series of each metric by workload: ``[[NAMESPACE/]KIND/]NAME``, or "" for the cluster's only one."""
+
+    source: str
+    series: dict[str, dict[str, Steps]]
+
+    @classmethod
+    def read(cls, source: Any) -> Self:
+        """Read a file or a table. Raises ValueError."""
+        return cls(str(source) if isinstance(source, str | Path) else "demand", read_demands(source))
+
+    @property
+    def end_ns(self) -> int | None:
+        """When the longest series ends; None if all are constants."""
+        return max(steps.end_ns for metrics in self.series.values() for steps in metrics.values()) or None
+
+    def apply(self, cluster: "Cluster") -> None:
+        """Set each demand. Raises ValueError for an unknown workload."""
+        for name, metrics in self.series.items():
+            try:
+                if metrics:
+                    cluster.set_demand(*_workload(cluster, name), metrics=metrics)
+            except (ApiError, ValueError) as error:
+                raise ValueError(f"{self.source}: workload {name!r}: {error}" if name else f"{self.source}: {error}") from None
+
+
+def _workload(cluster: "Cluster", text: str) -> tuple[str, str, str]:
+    """The kind, name and namespace."""
+    *namespace, kind, name = ["", text] if "/" not in text else text.split("/", 2)
+    if kind:
+        return kind, name, namespace[0] if namespace else "default"
+    found = [(kind, name_of(obj), namespace_of(obj)) for kind, resource in KINDS.items() for obj in cluster.objects(resource)]
+    found = [each for each in found if name in ("", each[1])]
+    if len(found) != 1:
+        expected = "NAMESPACE/KIND/NAME" if name else "a column called workload"
+        raise ValueError(f"{len(found)} Deployments or StatefulSets fit; expected {expected}")
+    return found[0]
