@@ -8,18 +8,19 @@ from kubesim.api.node_labels import is_control_plane
 from kubesim.api.problems import Problem
 from kubesim.autoscaler.checks import is_too_large, useless
 from kubesim.autoscaler.cloud import Cloud
-from kubesim.autoscaler.drain_rules import Stay
+from kubesim.autoscaler.drain_rules import Reason, Stay
 from kubesim.autoscaler.environment import Environment
 from kubesim.autoscaler.fleet import Fleet
-from kubesim.autoscaler.history import ENDLESS, REMOVED, History
+from kubesim.autoscaler.history import LAUNCHED, REMOVED, History
 from kubesim.autoscaler.records import DELETING, PROBE, UPCOMING, Node, Pod
 from kubesim.autoscaler.view import View, state_of
 from kubesim.kernel.loop import Kernel
+from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import format_duration
 from kubesim.types import Object
 
 INTERRUPTED = "spot interruption"
-GOING = frozenset(("NotUnneededYet", "NotUnneededLongEnough", "Unneeded", "NotConsolidatableYet", "Nominated", "Consolidatable"))
+GOING: set[Reason] = {"NotUnneededYet", "NotUnneededLongEnough", "Unneeded", "NotConsolidatableYet", "Nominated", "Consolidatable"}
 
 
 class Autoscaler(Follower, ABC):
@@ -30,6 +31,7 @@ class Autoscaler(Follower, ABC):
         warnings: Input that has no effect or cannot work, and endless loops.
         told: The last message of a repeated Event, by the uid of a Pod or the name of a node.
         changed_ns: When anything last changed.
+        occupancy_ns: When a Pod was last bound or removed, or ``occupancy_changed`` was called. ``occupancy_version`` moves with it.
         is_awake: A Pod that comes to a node or leaves it need not call ``wake``. A subclass clears it when one of its timers has fired.
         adds_nodes: While False, nothing is launched.
         removes_healthy_nodes: While False, only nodes that are down are removed.
@@ -47,13 +49,21 @@ class Autoscaler(Follower, ABC):
         super().__init__(view, self.fleet)
         self.cloud, self.environment, self.warnings = cloud, environment, warnings
         self.stream, self.start_ns = self.kernel.rng(self.name), self.kernel.now_ns
-        self._checked_version, self._has_told_too_large = -1, False
+        self._checked_version = -1
+        self._has_told_too_large = self._has_told_endless = False
         self.on_expiry: list[Callable[[str, int], object]] = []
         cloud.on_change.append(self._cloud_changed)
 
     def __repr__(self) -> str:
         metrics = self.history.metrics()
         return f"<Autoscaler {self.name}: {metrics['nodes_launched']:,} nodes launched, {metrics['nodes_removed']:,} removed>"
+
+    def draws(self, purpose: str = "") -> Stream:
+        """The random numbers for a decision, in place of upstream's map order.
+
+        They depend only on the seed and the time, so a question or a trial that only explains changes no decision.
+        """
+        return Stream(self.kernel.seed, f"{self.name}/{purpose}/{self.kernel.now_ns}")
 
     # ---- what each autoscaler decides ----------------------------------------------------------------------------------------
 
@@ -147,7 +157,8 @@ class Autoscaler(Follower, ABC):
 
     def may_act(self) -> bool:
         """False while launches and removals go round in circles."""
-        if self.history.diagnosis and not any(each.message.startswith(ENDLESS) for each in self.warnings):
+        if self.history.diagnosis and not self._has_told_endless:
+            self._has_told_endless = True
             self.warn(f"{self.history.diagnosis}. It is paused until the workload changes")
         return not self.history.diagnosis
 
@@ -171,6 +182,11 @@ class Autoscaler(Follower, ABC):
         stay = self.managed_stay(node)
         return Stay("Flapping", self.history.diagnosis) if self.history.diagnosis and stay.reason in GOING else stay
 
+    def why_launched(self, name: str) -> str:
+        """For which Pods a node was launched, and why as this group or offering; "" for a node that was given."""
+        launches = (each for each in self.history.changes if each.node == name and each.action == LAUNCHED)
+        return next((f"{each.reason}; {each.choice}" for each in launches), "")
+
     def explain_pod(self, uid: str) -> str:
         """What is done for a Pod that waits for a node, or why nothing is; "" for any other Pod."""
         pod = self.view.pods.get(uid)
@@ -185,7 +201,7 @@ class Autoscaler(Follower, ABC):
     def planned_on(self, node: Node) -> str:
         """The answer of ``why_no_node`` for a Pod that fits on this node."""
         if self.view.phase(node) == UPCOMING:
-            return f"it waits for node {node.name}, which is starting"
+            return f"it waits for node {node.name}, which is starting; it was launched {self.why_launched(node.name)}"
         return f"it fits on the existing node {node.name}, so no node is added"
 
 

@@ -8,7 +8,7 @@ from kubesim.api.node_labels import is_control_plane
 from kubesim.api.node_template import NodeTemplate
 from kubesim.api.resources import node_amounts
 from kubesim.autoscaler.cloud import Cloud
-from kubesim.autoscaler.options import CaOptions, KarpenterOptions
+from kubesim.autoscaler.options import REGISTRATION_NS_MAX, CaOptions, KarpenterOptions
 from kubesim.autoscaler.records import Pod
 from kubesim.autoscaler.view import View
 from kubesim.kernel.time import format_duration
@@ -34,6 +34,8 @@ def cloud_warnings(pools: Sequence[Pool], options: CaOptions | KarpenterOptions,
         if sizes[pool.name] > pool.max:
             yield f"{pool.name} has {sizes[pool.name]} nodes, more than its max of {pool.max}; it will not grow"
         if not isinstance(options, CaOptions):
+            if pool.provision_time_ns > REGISTRATION_NS_MAX:
+                yield f"{pool.name} can never grow: its provision_time exceeds Karpenter's {format_duration(REGISTRATION_NS_MAX)}"
             continue
         if sizes[pool.name] < pool.min and not options.enforce_node_group_min_size:
             yield f"{pool.name} has {sizes[pool.name]} nodes; it grows to its min of {pool.min} only with enforce-node-group-min-size"

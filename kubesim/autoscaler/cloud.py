@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 
 from kubesim.api.gpus import GPU, MODEL_LABEL
 from kubesim.api.meta import labels_of, without_field
-from kubesim.api.node_labels import INSTANCE_TYPE, is_control_plane, zone_of
+from kubesim.api.node_labels import INSTANCE_TYPE, is_control_plane, registered_labels, zone_of
 from kubesim.api.node_template import NodeTemplate, NodeTemplates, ObjectsOf
 from kubesim.api.resources import Amounts, node_amounts
 from kubesim.types import Object
@@ -160,6 +160,7 @@ def _offerings(pool: Pool, zone: str, like: NodeTemplate, has_prices: bool) -> l
     offerings = []
     for capacity_type, price in prices.items():
         told = {key: values[capacity_type != SPOT] for key, values in SPOT_LABELS.items() if key in labels_of(node) or key == CAPACITY_TYPE}
-        metadata = {"labels": {**labels_of(node), **told}, "annotations": {PRICE_ANNOTATION: str(price)} if has_prices else {}}
+        labels = registered_labels({**labels_of(node), **told})
+        metadata = {"labels": labels, "annotations": {PRICE_ANNOTATION: str(price)} if has_prices else {}}
         offerings.append(Offering(pool, zone, capacity_type, price, replace(like, node={**node, "metadata": metadata})))
     return offerings

@@ -1,6 +1,7 @@
 """The Pods that a new node gets by itself: those of the DaemonSets that match it, and its static Pods."""
 
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Hashable, Sequence
+from dataclasses import dataclass
 
 from kubesim.api.meta import labels_of, name_of, namespace_of
 from kubesim.api.node_template import MIRROR, NodeTemplate
@@ -8,6 +9,13 @@ from kubesim.api.resources import node_amounts
 from kubesim.autoscaler.records import Pod
 from kubesim.controllers.daemonset.template import Template
 from kubesim.types import Object
+
+
+@dataclass(frozen=True)
+class WithDaemons(NodeTemplate):
+    """A template whose DaemonSet and static Pods are given, and do not follow from its labels."""
+
+    daemons: Sequence[Pod] = ()
 
 
 class Daemons:
@@ -52,6 +60,8 @@ class Daemons:
 
     def on(self, template: NodeTemplate) -> list[Pod]:
         """The Pods of a fresh node."""
+        if isinstance(template, WithDaemons):
+            return list(template.daemons)
         node = template.named("")
         pods = [self._samples.get(key, pod) for key, (_, rules, pod) in self._sets.items() if rules.fits(node)[0]]
         return pods + list(map(self._static_pod, template.static_pods))

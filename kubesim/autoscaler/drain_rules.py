@@ -5,7 +5,7 @@ Upstream: cluster-autoscaler/simulator/drainability/rules; karpenter/pkg/control
 
 from collections import Counter
 from collections.abc import Iterable
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 from kubesim.api.conditions import status_of
 from kubesim.api.meta import annotations_of
@@ -17,22 +17,43 @@ from kubesim.kubelet.admission import tolerates
 from kubesim.types import Object
 
 LOCAL_VOLUMES = f"{CA_PREFIX}safe-to-evict-local-volumes"
+CUSTOM_CONTROLLERS = "skip-nodes-with-custom-controller-pods"
 REPLICATING = frozenset(("ReplicaSet", "ReplicationController", "StatefulSet", "Job"))
-NODE_REASONS = {SCALE_DOWN_DISABLED: "ScaleDownDisabledAnnotation", DO_NOT_DISRUPT: "DoNotDisrupt"}
+Reason = Literal[
+    "NotAutoscaled", "Starting", "CurrentlyBeingDeleted", "Removed", "Flapping", "NotEnoughPdb", "SeveralPdbs", "LosesWork",
+    # Cluster Autoscaler's
+    "ClusterUnhealthy", "ScaleDownDisabled", "ScaleDownDisabledAnnotation", "NodeGroupMinSizeReached", "MinimalResourceLimitExceeded",
+    "NotUnderutilized", "NotReplicated", "ControllerNotFound", "UnmovableKubeSystemPod", "NotSafeToEvictAnnotation",
+    "BlockedByOnCompletionPod", "LocalStorageRequested", "NoPlaceToMovePods", "ScaleDownFailed", "NotUnneededYet", "NotUnneededLongEnough",
+    "Unneeded",
+    # Karpenter's
+    "DoNotDisrupt", "Unconsolidatable", "NotConsolidatableYet", "Nominated", "DisruptionBudget", "Consolidatable",
+]  # fmt: skip
+NODE_REASONS: dict[str, Reason] = {SCALE_DOWN_DISABLED: "ScaleDownDisabledAnnotation", DO_NOT_DISRUPT: "DoNotDisrupt"}
 DISRUPTED = {"key": "karpenter.sh/disrupted", "effect": "NoSchedule"}
 
 
 class Stay(NamedTuple):
-    """Why a node is not removed: upstream's name of the reason, a sentence, and the time at which it lapses (0: not by itself)."""
+    """Why a node is not removed.
 
-    reason: str
+    Attributes:
+        reason: Upstream's name of the reason.
+        message: A sentence.
+        until_ns: When it lapses; 0 if it does not by itself.
+        setting: The flag, field or annotation to change so that it no longer applies; "" if there is none.
+    """
+
+    reason: Reason
     message: str
     until_ns: int = 0
+    setting: str = ""
 
 
 def node_blocker(node: Object, annotation: str) -> Stay | None:
     """Whether a node has this autoscaler's annotation against its removal."""
-    return Stay(NODE_REASONS[annotation], f'it has {annotation}: "true"') if annotations_of(node).get(annotation) == "true" else None
+    if annotations_of(node).get(annotation) != "true":
+        return None
+    return Stay(NODE_REASONS[annotation], f'it has {annotation}: "true"', setting=annotation)
 
 
 def is_left_behind(pod: Pod, node: Node, now_ns: int) -> bool:
@@ -57,22 +78,23 @@ def drain_blocker(view: View, pod: Pod, options: DrainOptions, now_ns: int, spen
         return None
     (kind, owner), what, safe = pod.owner, f"Pod {pod.info.key}", pod.annotations.get(SAFE_TO_EVICT)
     if kind in REPLICATING and options.skip_nodes_with_custom_controller_pods and not view.has_controller(pod):
-        return Stay("ControllerNotFound", f"{what} belongs to {kind} {owner}, but there is no built-in {kind} of that name")
+        message = f"{what} belongs to {kind} {owner}, but there is no built-in {kind} of that name"
+        return Stay("ControllerNotFound", message, setting=CUSTOM_CONTROLLERS)
     if safe == "true":
         return None
     if safe == "on-completion":
-        return Stay("BlockedByOnCompletionPod", f"{what} has {SAFE_TO_EVICT}: on-completion and is still running")
+        return Stay("BlockedByOnCompletionPod", f"{what} has {SAFE_TO_EVICT}: on-completion and is still running", setting=SAFE_TO_EVICT)
     if not kind and not view.replaces_bare_pods:
-        return Stay("NotReplicated", f"{what} has no controller that would replace it")
+        return Stay("NotReplicated", f"{what} has no controller that would replace it", setting=SAFE_TO_EVICT)
     if kind and kind not in REPLICATING and options.skip_nodes_with_custom_controller_pods:
-        return Stay("NotReplicated", f"{what} belongs to a custom controller, {kind} {owner}")
+        return Stay("NotReplicated", f"{what} belongs to a custom controller, {kind} {owner}", setting=CUSTOM_CONTROLLERS)
     budgets = view.budgets_of(pod)
     if pod.info.namespace == "kube-system" and options.skip_nodes_with_system_pods and not budgets:
         return _system_pod(pod, options.blocking_system_pod_distruption_timeout_ns, now_ns)
     if safe == "false":
-        return Stay("NotSafeToEvictAnnotation", f'{what} has {SAFE_TO_EVICT}: "false"')
+        return Stay("NotSafeToEvictAnnotation", f'{what} has {SAFE_TO_EVICT}: "false"', setting=SAFE_TO_EVICT)
     if options.skip_nodes_with_local_storage and (volume := local_volume(pod.obj)):
-        return Stay("LocalStorageRequested", f"{what} has local storage in the volume {volume}")
+        return Stay("LocalStorageRequested", f"{what} has local storage in the volume {volume}", setting="skip-nodes-with-local-storage")
     return _exhausted(what, {name: allowed - (spent[name] if spent else 0) for name, allowed in budgets.items()})
 
 
@@ -80,7 +102,7 @@ def _system_pod(pod: Pod, age_ns: int, now_ns: int) -> Stay | None:
     if now_ns > pod.created_ns + age_ns:
         return None
     message = f"Pod {pod.info.key} is a system Pod without a PodDisruptionBudget, and younger than {format_duration(age_ns)}"
-    return Stay("UnmovableKubeSystemPod", message, pod.created_ns + age_ns + 1)
+    return Stay("UnmovableKubeSystemPod", message, pod.created_ns + age_ns + 1, "skip-nodes-with-system-pods")
 
 
 def local_volume(pod: Object) -> str:
@@ -95,7 +117,8 @@ def local_volume(pod: Object) -> str:
 
 def _exhausted(what: str, budgets: dict[str, int]) -> Stay | None:
     name = next((name for name, allowed in budgets.items() if allowed < 1), None)
-    return Stay("NotEnoughPdb", f"{what} is covered by PodDisruptionBudget {name}, which allows no more disruptions") if name else None
+    setting = f"PodDisruptionBudget {name}"
+    return Stay("NotEnoughPdb", f"{what} is covered by {setting}, which allows no more disruptions", setting=setting) if name else None
 
 
 def do_not_disrupt(pod: Pod, now_ns: int) -> Stay | None:
@@ -103,7 +126,7 @@ def do_not_disrupt(pod: Pod, now_ns: int) -> Stay | None:
     value = pod.annotations.get(DO_NOT_DISRUPT)
     if value is None or pod.info.is_terminating:
         return None
-    stay = Stay("DoNotDisrupt", f'Pod {pod.info.key} has {DO_NOT_DISRUPT}: "{value}"')
+    stay = Stay("DoNotDisrupt", f'Pod {pod.info.key} has {DO_NOT_DISRUPT}: "{value}"', setting=DO_NOT_DISRUPT)
     try:
         span_ns = parse_duration(value)
     except ValueError:
@@ -127,3 +150,10 @@ def budget_blocker(view: View, pod: Pod) -> Stay | None:
         return Stay("SeveralPdbs", f"{what} is covered by several PodDisruptionBudgets ({', '.join(budgets)}), so it cannot be evicted")
     policy = view.budgets[next(iter(budgets))]["spec"].get("unhealthyPodEvictionPolicy")
     return None if policy == "AlwaysAllow" and status_of(pod.obj, "Ready") == "False" else _exhausted(what, budgets)
+
+
+def is_pinned(view: View, pod: Pod, now_ns: int) -> bool:
+    """Whether Karpenter expects a Pod to stay on a node that it removes, and so keeps no other place for it."""
+    specs = [view.budgets[name]["spec"] for name in view.budgets_of(pod)]
+    allows_none = any(spec.get("maxUnavailable") in (0, "0%") or spec.get("minAvailable") == "100%" for spec in specs)
+    return bool(do_not_disrupt(pod, now_ns) or ((allows_none or len(specs) > 1) and budget_blocker(view, pod)))

@@ -39,10 +39,13 @@ class Filters:
 
     def plain_mask(self, pod: Pod) -> NodeVerdicts | None:
         """The current mask of a plain Pod; None for any other."""
+        mask = self.rule_mask(pod)
+        return None if mask is None or (self._table.index_of_pods.carriers and self._is_repelled(pod)) else mask
+
+    def rule_mask(self, pod: Pod) -> NodeVerdicts | None:
+        """The same, whatever the anti-affinity of other Pods says."""
         mask: NodeVerdicts | None = pod.mask or self.give_mask(pod)
-        if mask is None or (self._table.index_of_pods.carriers and self._is_repelled(pod)):
-            return None
-        if mask.position != self._table.node_log.end:
+        if mask is not None and mask.position != self._table.node_log.end:
             mask.refresh()
         return mask
 

@@ -3,6 +3,7 @@
 from collections import Counter
 from collections.abc import Callable
 from functools import partial
+from typing import NamedTuple
 
 from kubesim.api.conditions import is_down
 from kubesim.api.node_template import NodeTemplate
@@ -19,6 +20,14 @@ from kubesim.workload.pools import SPOT, name_prefix
 # A new node registers cordoned and opens this much later, so that its DaemonSets' Pods come first, as on a real node.
 JOIN_NS = 5 * TICK_NS
 NOT_READY = "node.kubernetes.io/not-ready"
+
+
+class Cause(NamedTuple):
+    """Why a node is launched; see ``Change``."""
+
+    reason: str
+    pod_count: int
+    choice: str
 
 
 class Fleet:
@@ -43,7 +52,7 @@ class Fleet:
         self._lifetimes = self.history.lifetimes
         self._name_count = 0
         self.on_change: list[Callable[[Node, bool], object]] = []
-        self.version = 0  # moves when a node comes or goes
+        self.version = 0  # moves when a node comes, is marked for removal or goes
 
     def adopt(self, node: Node, offering: Offering | None) -> None:
         """Count a node that is new in the view."""
@@ -58,6 +67,7 @@ class Fleet:
         self.view.columns.price_N[node.row] = offering.price if offering and (price is None or not self.cloud.has_prices) else price or 0
         self.view.columns.is_spot_N[node.row] = offering is not None and offering.capacity_type == SPOT
         self.view.columns.type_N[node.row] = self.types[offering.pool.name] if offering else -1
+        self.view.columns.changed_ns_N[node.row] = self.kernel.now_ns  # a dump's timers start now
         self._lifetimes[node.name] = Lifetime(self.kernel.now_ns, price)
 
     def forget(self, node: Node) -> None:
@@ -81,9 +91,7 @@ class Fleet:
 
     # ---- launching -----------------------------------------------------------------------------------------------------------
 
-    def launch(
-        self, offering: Offering, template: NodeTemplate, reason: str, pod_count: int, timeout_ns: int, timed_out: Callable[[], object]
-    ) -> Node:
+    def launch(self, offering: Offering, template: NodeTemplate, cause: Cause, timeout_ns: int, timed_out: Callable[[], object]) -> Node:
         """Request a node. If it takes longer than ``timeout_ns``, it is given up then, and ``timed_out`` is called."""
         now_ns = self.kernel.now_ns
         node = self.view.expect_node(template, self._new_name(offering), now_ns)
@@ -91,7 +99,7 @@ class Fleet:
         self.starting.add(node.name)
         self._lifetimes[node.name].starting = node.obj
         columns = self.view.columns
-        change = self._change(LAUNCHED, node.name, offering, reason, pod_count)
+        change = self._change(LAUNCHED, node.name, offering, cause.reason, cause.pod_count)._replace(choice=cause.choice)
         self.history.launched(change, len(self.view.pending), float(columns.price_N[columns.phase_N != DELETING].sum()))
         if offering.provision_time_ns > timeout_ns:
             self.kernel.at(whole_tick(now_ns + timeout_ns), self._give_up, node, timed_out)
@@ -140,11 +148,13 @@ class Fleet:
 
     def close(self, node: Node, taint: Object, cordons: bool | None = None) -> None:
         """Mark a node for removal."""
+        self.version += 1
         self.view.columns.phase_N[node.row] = DELETING
         self.environment.update_node(node, add=[taint], cordoned=cordons)
 
     def reopen(self, node: Node, taint_key: str, cordoned: bool | None = None) -> None:
         """Undo ``close``."""
+        self.version += 1
         self.view.columns.phase_N[node.row] = READY if node.is_ready else UNREADY
         self.environment.update_node(node, remove=[taint_key], cordoned=cordoned)
 
@@ -180,6 +190,7 @@ class Fleet:
         self.history.removed(self._change(REMOVED, node.name, node.offering, reason, len(evicted | node.movable)), is_chosen)
         self._lifetimes[node.name].end_ns = self.kernel.now_ns
         self.view.columns.phase_N[node.row] = DELETING
+        self.version += 1
         self.starting.discard(node.name)
         self.deleted.add(node.name)
         self.environment.delete_node(node)

@@ -13,11 +13,13 @@ from kubesim.workload.node_pool import PRICE_ANNOTATION
 
 LAUNCHED, REMOVED, FAILED = "launched", "removed", "failed"
 ROUNDS_MAX = 8
-ENDLESS = "nodes are launched"
 
 
 class Change(NamedTuple):
-    """One launch, removal or failed launch. ``pod_count`` Pods asked for the node, or were evicted from it."""
+    """One launch, removal or failed launch. ``pod_count`` Pods asked for the node, or were evicted from it.
+
+    ``choice`` says why a launch was of this group or offering, and not of another.
+    """
 
     time_ns: int
     action: str
@@ -28,6 +30,7 @@ class Change(NamedTuple):
     price: float | None
     reason: str
     pod_count: int = 0
+    choice: str = ""
 
 
 @dataclass(slots=True)
@@ -81,10 +84,10 @@ class History:
         self._lowest = (min(self._lowest[0], pending_count), min(self._lowest[1], total_price))
         if self._rounds >= ROUNDS_MAX:
             self.diagnosis = (
-                f"{ENDLESS}{' and removed' * bool(self._removal)} without end, while the workload stays the same. The last launch was "
-                f"{change.node}, {change.reason}{self._removal and f'; the last removal was {self._removal}'}. Pods do not land where the "
-                "autoscaler plans them: the nodes are so full that the scheduler's choices matter, the Pods have preferences, or a new "
-                "node's taints and labels differ from its pool's"
+                f"nodes are launched{' and removed' * bool(self._removal)} without end, while the workload stays the same. The last "
+                f"launch was {change.node}, {change.reason}{self._removal and f'; the last removal was {self._removal}'}. Pods do not "
+                "land where the autoscaler plans them: the nodes are so full that the scheduler's choices matter, the Pods have "
+                "preferences, or a new node's taints and labels differ from its pool's"
             )
 
     def removed(self, change: Change, is_chosen: bool) -> None:

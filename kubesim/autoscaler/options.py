@@ -15,10 +15,11 @@ EXPANDERS = ("least-waste", "least-nodes", "most-pods", "price", "priority", "ra
 SPOT_TO_SPOT = "SpotToSpotConsolidation"
 GATES = (SPOT_TO_SPOT, "ReservedCapacity", "NodeRepair", "NodeOverlay", "StaticCapacity", "CapacityBuffer")
 UNLIMITED = 2**62
+REGISTRATION_NS_MAX = 15 * MINUTE  # after which Karpenter gives a node up
 # Upstream's flags about the process itself, and about steps that decide nothing. Most deployments set some.
 IDLE_FLAGS = frozenset((
     "v", "vmodule", "logtostderr", "alsologtostderr", "stderrthreshold", "logging-format", "address", "profiling", "namespace",
-    "kubeconfig", "cluster-name", "cloud-provider", "cloud-config", "node-group-auto-discovery", "aws-use-static-instance-list",
+    "kubeconfig", "cluster-name", "cloud-config", "node-group-auto-discovery", "aws-use-static-instance-list",
     "write-status-configmap", "status-config-map-name", "max-inactivity", "max-failing-time", "emit-per-nodegroup-metrics",
     "record-duplicated-events", "debugging-snapshot-enabled", "cordon-node-before-terminating", "daemonset-eviction-for-empty-nodes",
     "daemonset-eviction-for-occupied-nodes", "cluster-endpoint", "metrics-port", "health-probe-port", "enable-profiling",
@@ -49,6 +50,7 @@ class CaOptions(DrainOptions):
     expander: tuple[str, ...] = ("least-waste",)
     priorities: Mapping[int, list[str]] | None = None
     balance_similar_node_groups: bool = False
+    cloud_provider: str = ""  # decides which labels balancing ignores; by default the nodes' labels tell
     balancing_label: tuple[str, ...] = ()
     balancing_ignore_label: tuple[str, ...] = ()
     enforce_node_group_min_size: bool = False
@@ -162,6 +164,7 @@ BY_NAME: dict[str, Any] = {
     "expendable_pods_priority_cutoff": _typed(whole(-(2**31), 2**31)),
     "max_scale_down_parallelism": _typed(whole(1, 2**31)),
     "expander": _expanders,
+    "cloud_provider": str,
     "balancing_label": lambda value: tuple(_words(value)),
     "balancing_ignore_label": lambda value: tuple(_words(value)),
     "priorities": read_priorities,

@@ -1,9 +1,9 @@
-"""Two questions that every sizing of a cluster asks: how many new nodes do these Pods need, and can this node's Pods go elsewhere?
+"""Cluster Autoscaler's two simulations: how many new nodes do these Pods need, and can this node's Pods go elsewhere?
 
-Upstream: cluster-autoscaler/estimator/binpacking_estimator.go, simulator/cluster.go.
+Upstream: estimator/binpacking_estimator.go, simulator/cluster.go.
 """
 
-from collections.abc import Sequence
+from collections.abc import Hashable, Iterable, Sequence
 from typing import NamedTuple
 
 from kubesim._core.autoscaler.search import Search
@@ -12,7 +12,12 @@ from kubesim.api.node_template import NodeTemplate
 from kubesim.api.resources import node_amounts
 from kubesim.autoscaler.records import READY, UPCOMING, Node, Pod
 from kubesim.autoscaler.trial import Trial, summed
+from kubesim.autoscaler.view import View
+from kubesim.kernel.rng import Stream
+from kubesim.scheduler.state.pod_facts import SPREAD
 from kubesim.types import Object
+
+SPREAD_PLUGIN = "PodTopologySpread"
 
 
 class Packing(NamedTuple):
@@ -22,49 +27,100 @@ class Packing(NamedTuple):
     pods: list[Pod]
 
 
-def fitting(trial: Trial, pods: Sequence[Pod], template: NodeTemplate) -> list[Pod]:
-    """The Pods that pass the filters alone on a fresh node."""
+def equivalence_groups(view: View, pods: Iterable[Pod]) -> list[list[Pod]]:
+    """The Pods of one controller that no filter can tell apart are one group, and any other Pod is its own."""
+    groups: dict[Hashable, list[Pod]] = {}
+    for pod in pods:
+        groups.setdefault(view.filters.likeness(pod) if pod.owner[0] else pod, []).append(pod)
+    return list(groups.values())
+
+
+def fitting(trial: Trial, groups: Sequence[list[Pod]], template: NodeTemplate) -> list[list[Pod]]:
+    """The equivalence groups whose Pods pass the filters alone on a fresh node."""
     mark = trial.mark()
     search = trial.search([trial.add_node(template)])
-    keys = list(map(trial.view.filters.likeness, pods))
-    fits = {key: trial.find(pod, search) >= 0 for key, pod in dict(zip(keys, pods)).items()}
+    found = [pods for pods in groups if trial.find(pods[0], search) >= 0]
     trial.undo(mark)
-    return [pod for key, pod in zip(keys, pods) if fits[key]]
+    return found
 
 
-def pack(trial: Trial, pods: Sequence[Pod], template: NodeTemplate, node_count_max: int) -> Packing:
-    """Pack Pods onto at most so many fresh nodes, first fit and the largest first. The trial is left as it was."""
+def fit_anywhere(trial: Trial, pod: Pod, search: Search, stream: Stream) -> int:
+    """Place a Pod on the first row that takes it from a random start, as upstream does on its map of nodes. Returns the row, or -1."""
+    search.cursor = stream.below(len(search) or 1)
+    return trial.fit(pod, search)
+
+
+def pack(trial: Trial, groups: Sequence[list[Pod]], template: NodeTemplate, node_count_max: int, stream: Stream) -> Packing:
+    """Pack equivalence groups onto at most so many fresh nodes, the largest Pods first. The trial is left as it was."""
     mark, allocatable = trial.mark(), node_amounts(template.node["status"]["allocatable"])
 
-    def size(pod: Pod) -> float:
-        return sum(pod.facts.requests.real.get(name, 0) / allocatable[name] for name in ("cpu", "memory") if allocatable.get(name))
+    def size(pods: list[Pod]) -> float:
+        requests = pods[0].facts.requests.real
+        return sum(requests.get(name, 0) / allocatable[name] for name in ("cpu", "memory") if allocatable.get(name))
 
-    rows: list[int] = []
-    used: set[int] = set()
-    placed, search = [], trial.search([])
-    for pod in sorted(pods, key=size, reverse=True):
-        pod.hint = -1
-        row = trial.find(pod, search)
-        if row < 0 and rows:
-            row = _for_spread(trial, pod, rows[-1])
-        if row < 0 and len(rows) < node_count_max and (not rows or rows[-1] in used):
-            rows.append(trial.add_node(template))
-            search = trial.search(rows, True, search.cursor)
-            row = trial.find(pod, search)
-        if row >= 0:
-            trial.place(pod, row)
-            used.add(row)
-            placed.append(pod)
+    estimate = _Estimate(trial, template, node_count_max, stream)
+    for pods in sorted(groups, key=size, reverse=True):
+        estimate.add(pods)
     trial.undo(mark)
-    return Packing(len(used), placed)
+    return Packing(len(estimate.used_rows), estimate.placed)
 
 
-def _for_spread(trial: Trial, pod: Pod, last_row: int) -> int:
-    """A Pod that only its spread over hosts keeps off the newest node may take an existing one, which upstream counts as new."""
-    if not any(each["topologyKey"] == HOSTNAME for each in pod.facts.spec.get("topologySpreadConstraints") or ()):
-        return -1
-    is_skewed = any("topology spread" in reason for reason in trial.rejections(pod, [last_row]))
-    return trial.find(pod, trial.view.search(READY, UPCOMING)) if is_skewed else -1
+class _Estimate:
+    """The new nodes so far. ``used_rows`` are those that got a Pod."""
+
+    def __init__(self, trial: Trial, template: NodeTemplate, node_count_max: int, stream: Stream) -> None:
+        self._trial, self._template, self._node_count_max, self._stream = trial, template, node_count_max, stream
+        self._rows: list[int] = []
+        self._newest = trial.search([])
+        self._all: Search | None = None  # made when it is needed
+        self._is_full = False
+        self.used_rows: set[int] = set()
+        self.placed: list[Pod] = []
+
+    def add(self, pods: list[Pod]) -> None:
+        """Fill the nodes so far until one Pod fits on none. From then on only the newest node is tried, and more are added."""
+        if self._all is None:
+            self._all = self._trial.search(self._rows, True)
+        count = 0
+        while count < len(pods) and self._note(pods[count], self._fit_anew(pods[count], self._all)):
+            count += 1
+        for pod in () if self._is_full else pods[count:]:
+            if not (self._note(pod, self._trial.fit(pod, self._newest)) or self._fit_for_spread(pod) or self._fit_on_new_node(pod)):
+                return
+
+    def _note(self, pod: Pod, row: int) -> bool:
+        if row >= 0:
+            self.used_rows.add(row)
+            self.placed.append(pod)
+        return row >= 0
+
+    def _fit_anew(self, pod: Pod, search: Search) -> int:
+        hint, pod.hint = pod.hint, -1
+        row = fit_anywhere(self._trial, pod, search, self._stream)
+        pod.hint = hint
+        return row
+
+    def _fit_for_spread(self, pod: Pod) -> bool:
+        """A Pod that only its spread over hosts keeps off the newest node may take any other, which upstream counts as new."""
+        spreads = pod.facts.spec["topologySpreadConstraints"] if pod.facts.features & SPREAD else ()
+        if not self._rows or all(each["topologyKey"] != HOSTNAME for each in spreads):
+            return False
+        self._trial.view.table.undo_log.complete()
+        plugin, _ = self._trial.view.filters.diagnosis(pod).rejection(self._rows[-1]) or ("", None)
+        if plugin != SPREAD_PLUGIN:
+            return False
+        others = self._trial.search([*self._trial.view.rows(READY, UPCOMING), *self._rows[:-1]], True)
+        return self._note(pod, self._fit_anew(pod, others))
+
+    def _fit_on_new_node(self, pod: Pod) -> bool:
+        if self._rows and self._rows[-1] not in self.used_rows:
+            return False
+        self._is_full = len(self._rows) >= self._node_count_max
+        if self._is_full:
+            return False
+        self._rows.append(self._trial.add_node(self._template))
+        self._newest, self._all = self._trial.search(self._rows[-1:]), None
+        return self._note(pod, self._trial.fit(pod, self._newest))
 
 
 class Stuck(NamedTuple):

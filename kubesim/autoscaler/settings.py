@@ -1,7 +1,7 @@
 """Which autoscaler a cluster has, with its pools and options. The models are imported only when one starts."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from kubesim.api.checker import choices
@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from kubesim.autoscaler.environment import Environment
 
 NAMES = (CLUSTER_AUTOSCALER, KARPENTER)
+TOPOLOGY_PLUGINS = ("PodTopologySpread", "InterPodAffinity")
 
 
 @dataclass(frozen=True)
@@ -59,7 +60,8 @@ class AutoscalerSettings:
 
         autoscaler: Autoscaler
         if isinstance(self.options, KarpenterOptions):
-            autoscaler = Karpenter(View(scheduler, plugins, counts_nominated=False), cloud, environment, warnings, self.options)
+            view = View(_without_topology(scheduler or SchedulerConfig()), plugins, counts_nominated=False)
+            autoscaler = Karpenter(view, cloud, environment, warnings, self.options)
         else:
             view = View(scheduler, plugins, self.options.expendable_pods_priority_cutoff)
             autoscaler = ClusterAutoscaler(view, cloud, environment, warnings, self.options)
@@ -67,6 +69,16 @@ class AutoscalerSettings:
         if self.ignored_flags:
             autoscaler.warn(f"flags that change no decision are ignored: {', '.join(self.ignored_flags)}")
         return autoscaler
+
+
+def _without_topology(config: SchedulerConfig) -> SchedulerConfig:
+    """A configuration without the plugins whose work Karpenter does in its own way."""
+    profiles = []
+    for profile in config.profiles:
+        plugins = tuple(each for each in profile.plugins if each.name not in TOPOLOGY_PLUGINS)
+        points = {point: tuple(name for name in names if name not in TOPOLOGY_PLUGINS) for point, names in profile.points.items()}
+        profiles.append(replace(profile, plugins=plugins, points=points))
+    return replace(config, profiles=tuple(profiles))
 
 
 def configure_autoscaler(name: Any, options: Mapping[str, Any] | None, pools: Sequence[Pool]) -> AutoscalerSettings:

@@ -1,7 +1,6 @@
 """What an autoscaler did, as data and as parts of a report: the answer of a dry run."""
 
-from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
 from kubesim.api.meta import namespace_of
@@ -15,6 +14,13 @@ from kubesim.snapshot.model import some
 from kubesim.types import Object
 
 TITLES = {"cluster-autoscaler": "Cluster Autoscaler", "karpenter": "Karpenter"}
+RANGE_WORDS = {
+    "nodes_launched": "nodes launched",
+    "nodes_removed": "nodes removed",
+    "autoscaler_evictions": "evictions",
+    "pods_pending": "Pods left pending",
+    "cost_per_hour_after": "an hour in the end",
+}
 EXPLAINED_MAX = 10  # each answer costs a trial of all pending Pods
 
 
@@ -34,10 +40,26 @@ def summarize(autoscaler: Autoscaler) -> Object:
         "saving_per_hour": None if costs[0] is None or costs[1] is None else round(costs[0] - costs[1], 9),
         **history.metrics(),
         "changes": [as_dict(change, autoscaler.start_ns) for change in history.changes],
-        "stays": {name: {"reason": stay.reason, "message": stay.message} for name, stay in stays.items()},
+        "stays": {
+            name: {"reason": stay.reason, "message": stay.message, "setting": stay.setting, "price": after[name].price}
+            for name, stay in stays.items()
+        },
         "pending": _pending(autoscaler),
         "lost_pods": list(history.lost_pods),
     }
+
+
+def outcome(autoscaler: Autoscaler) -> dict[str, float | None]:
+    """The figures of a run that may depend on its seed."""
+    metrics, after = autoscaler.history.metrics(), [each for each in autoscaler.history.lifetimes.values() if each.end_ns is None]
+    counts = {name: metrics[name] for name in ("nodes_launched", "nodes_removed", "autoscaler_evictions")}
+    return counts | {"nodes_after": len(after), "pods_pending": len(autoscaler.view.pending), "cost_per_hour_after": _cost_per_hour(after)}
+
+
+def ranges(outcomes: Sequence[Mapping[str, float | None]]) -> Object:
+    """The number of seeds, and ``[least, most]`` of each figure of their outcomes; None for an unknown cost."""
+    values = {name: [value for each in outcomes if (value := each[name]) is not None] for name in outcomes[0]}
+    return {"seeds": len(outcomes)} | {name: [min(each), max(each)] if each else None for name, each in values.items()}
 
 
 def _pending(autoscaler: Autoscaler) -> dict[str, str]:
@@ -64,10 +86,19 @@ def _cost_per_hour(lifetimes: Iterable[Lifetime]) -> float | None:
 def with_autoscaler(report: Report, summary: Object) -> Report:
     """A run's report, with the autoscaler's answer in front."""
     pending = Section("Why Pods have no node", ("for example", "the autoscaler's answer"), list(summary["pending"].items()))
-    sections = [changes_section(summary["changes"]), pending, _stays(summary["stays"])]
-    return replace(
-        report, answer=f"{_answer(summary)}\n{report.answer}", sections=[*(each for each in sections if each.rows), *report.sections]
-    )
+    sections = [changes_section(summary["changes"]), _choices(summary["changes"]), pending, _stays(summary["stays"])]
+    lines = filter(None, (_answer(summary), _range_text(summary.get("over_seeds")), report.answer))
+    return replace(report, answer="\n".join(lines), sections=[*(each for each in sections if each.rows), *report.sections])
+
+
+def _range_text(over_seeds: Object | None) -> str:
+    if not over_seeds or over_seeds["seeds"] < 2:
+        return ""
+    spans = {words: span for name, words in RANGE_WORDS.items() if (span := over_seeds[name]) and span[0] != span[1]}
+    if not spans:
+        return f"All {over_seeds['seeds']} seeds give these totals."
+    text = ", ".join(f"{number(low)} to {number(high)} {words}" for words, (low, high) in spans.items())
+    return f"The outcome is random. Over {over_seeds['seeds']} seeds: {text}."
 
 
 def _answer(summary: Object) -> str:
@@ -103,8 +134,23 @@ def changes_section(changes: Iterable[Object], heading: str = "Nodes launched an
     return Section(heading, ("after", "change", "price", "why"), rows)
 
 
+def _choices(changes: Iterable[Object]) -> Section:
+    nodes: dict[str, list[str]] = {}
+    for each in changes:
+        if each["action"] == LAUNCHED:
+            nodes.setdefault(each["choice"], []).append(each["node"])
+    return Section("Why these nodes were chosen", ("nodes", "why"), [(some(names), choice) for choice, names in nodes.items()])
+
+
 def _stays(stays: Object) -> Section:
-    counts = Counter(each["reason"] for each in stays.values())
-    examples = {each["reason"]: f"{name}: {each['message']}" for name, each in reversed(stays.items())}
-    rows = [(count, reason, examples[reason]) for reason, count in counts.most_common()]
-    return Section("Why nodes stay", ("nodes", "reason", "for example"), rows, "kubesim explain node/NAME gives the reason of any node.")
+    """A row for each reason and setting, with what its nodes cost."""
+    groups: dict[tuple[str, str], list[str]] = {}
+    for name, each in stays.items():
+        groups.setdefault((each["reason"], each["setting"]), []).append(name)
+    rows = []
+    for (reason, setting), names in sorted(groups.items(), key=lambda item: -len(item[1])):
+        prices = [stays[name]["price"] for name in names if stays[name]["price"] is not None]
+        example = f"{names[0]}: {stays[names[0]]['message']}" + (setting and f" (setting: {setting})")
+        rows.append((len(names), number(sum(prices) if prices else None), reason, example))
+    note = "kubesim explain node/NAME gives the reason of any node."
+    return Section("Why nodes stay", ("nodes", "an hour", "reason", "for example"), rows, note)

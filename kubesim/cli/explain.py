@@ -53,7 +53,7 @@ def explain(
     if top < 0:
         raise BadInput(f"--top is {top}; expected 0 or more")
     with bad_input():
-        cluster, _ = simulation.start(manifests, record=False)
+        cluster, _ = simulation.start(simulation.read(manifests), record=False)
         simulation.run(cluster)
         if pod.startswith(("node/", "nodes/")) and cluster.apiserver.peek("namespaces", "", pod.partition("/")[0]) is None:
             return _explain_node(cluster.explain(pod), as_json, report)
@@ -80,7 +80,9 @@ def _explain_node(answer: dict[str, Any], as_json: bool, report: str | None) -> 
 
     states = {"Removed": "is gone", "Consolidatable": "is not needed", "Unneeded": "is not needed"}
     state = states.get(answer["reason"], f"stays ({answer['reason']})")
-    document = Report(f"kubesim explain node/{answer['node']}", f"Node {answer['node']} {state}: {answer['message']}.")
+    lines = [f"Node {answer['node']} {state}: {answer['message']}."]
+    lines += (f"{label}: {answer[key]}." for key, label in (("setting", "Setting"), ("launch", "Launched")) if answer[key])
+    document = Report(f"kubesim explain node/{answer['node']}", "\n".join(lines))
     if as_json:
         print_json(answer)
     else:

@@ -2,6 +2,7 @@
 
 import time
 from dataclasses import replace
+from itertools import chain
 from typing import Any
 
 import click
@@ -14,6 +15,7 @@ from kubesim.cli.simulation import Simulation, simulation_options
 
 FLOW_REPLICAS = 2
 ROWS_MAX = 20
+SEEDS = 5
 
 
 @click.command()
@@ -21,6 +23,7 @@ ROWS_MAX = 20
 @simulation_options
 @click.option("--pods", type=int, metavar="N", help="Generate Deployments with N Pods in all.")
 @click.option("--flow", is_flag=True, help="Trace the first Deployment step by step; without a MANIFEST, a sample one.")
+@click.option("--seeds", type=click.IntRange(1, 1000), metavar="N", help=f"With --autoscaler: the range over N seeds.  [default: {SEEDS}]")
 @shared.json_option
 @shared.output_options
 @report_option
@@ -28,6 +31,7 @@ def run(
     manifests: tuple[str, ...],
     pods: int | None,
     flow: bool,
+    seeds: int | None,
     as_json: bool,
     output: str | None,
     table_format: str,
@@ -64,18 +68,25 @@ def run(
     click.get_current_context().with_resource(steady_collector())  # also while modules are read and the result is put together
     with shared.bad_input():
         records = any(each is not None for each in (output, report, simulation.demand, simulation.faults))
-        cluster, follower = simulation.start(manifests, records, pods or 0, follow=flow)
+        contents = simulation.read(manifests, pods or 0)
+        cluster, follower = simulation.start(contents, records, follow=flow)
         if flow and not manifests and not pods:
             cluster.apply(deployment("hello", FLOW_REPLICAS, "docker.io/library/nginx:1.27", {"cpu": "100m", "memory": "64Mi"}))
     if follower is not None and follower.name == "":
         raise BadInput("--flow follows a Deployment, and the manifests have none; add one, or pass no MANIFEST")
+    if seeds is not None and cluster.autoscaler is None:
+        raise BadInput("--seeds gives the range of an autoscaler's outcomes; add --autoscaler, or use --seed")
     simulation.run(cluster)
     results = cluster.results() if cluster.config.record else None
     result = _result(cluster, time.perf_counter() - started)
     document = summary_report(result, follower, " ".join(["kubesim run", *manifests]))
-    if "autoscaler" in result:
-        from kubesim.autoscaler.summary import with_autoscaler
+    if cluster.autoscaler is not None:
+        from kubesim.autoscaler.summary import outcome, ranges, with_autoscaler
 
+        is_random = (bool(cluster.autoscaler.history.changes) or bool(cluster.autoscaler.view.pending)) and not flow
+        others = range(cluster.config.seed + 1, cluster.config.seed + (seeds or (SEEDS if is_random else 1)))
+        repeated = (simulation.repeat(cluster, contents, seed % 2**64).autoscaler for seed in others)
+        result["autoscaler"]["over_seeds"] = ranges([outcome(each) for each in chain([cluster.autoscaler], repeated) if each])
         document = with_autoscaler(document, result["autoscaler"])
     if results is not None and results.lead():
         from kubesim.results.service_sections import table_section

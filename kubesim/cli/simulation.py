@@ -1,7 +1,7 @@
 """The options and steps that ``run`` and ``explain`` share: build a cluster, apply manifests, run it."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from kubesim.cli import options as shared
@@ -13,6 +13,7 @@ from kubesim.cli.reporting import print_error, print_warnings
 if TYPE_CHECKING:
     from kubesim.cluster.cluster import Cluster
     from kubesim.observe.flow import Flow
+    from kubesim.studies.contents import Contents
 
 simulation_options = shared.option_group(from_option(), shared.manifest_options, shared.cluster_options)
 
@@ -28,15 +29,20 @@ class Simulation:
     until: str | None
     dumps: Sequence[str]
 
-    def start(self, paths: Sequence[str], record: bool, pods: int = 0, follow: bool = False) -> tuple["Cluster", "Flow | None"]:
-        """Build the cluster, with the manifests, ``pods`` generated Pods and the faults."""
-        from kubesim.api.problems import Problem
+    def read(self, paths: Sequence[str], pods: int = 0) -> "Contents":
+        """Read the manifests, the faults and the demand, and generate ``pods`` Pods."""
         from kubesim.studies.contents import Contents
 
-        arguments = shared.cluster_arguments()
         contents = Contents.read(paths, pods, self.faults, self.recursive, self.create_namespaces)
         if (end_ns := contents.read_demand(self.demand)) and self.until is None:
             self.until = f"{end_ns}ns"
+        return contents
+
+    def start(self, contents: "Contents", record: bool, follow: bool = False) -> tuple["Cluster", "Flow | None"]:
+        """Build the cluster, and apply the contents."""
+        from kubesim.api.problems import Problem
+
+        arguments = shared.cluster_arguments()
         cluster = open_cluster(self.dumps, timeline_entries_max=0, record=record, **arguments)
         if "nodes" not in arguments and not self.dumps:
             contents.warn_of_default_nodes(len(cluster.config.nodes))
@@ -50,23 +56,34 @@ class Simulation:
 
     def run(self, cluster: "Cluster") -> None:
         """Run the cluster; say on stderr if it does not converge."""
-        from kubesim.cli.convergence import converge
-        from kubesim.kernel.time import format_duration, parse_duration
-        from kubesim.studies.contents import TIMEOUT
-
-        printed, diagnosis = len(cluster.warnings), ""
-        try:
-            with Progress(cluster) as progress:
-                if self.until is None:
-                    diagnosis = converge(cluster, parse_duration(TIMEOUT), progress.update)
-                else:
-                    cluster.run_for(self.until, progress=progress.update)
-        except KeyboardInterrupt:
-            passed = format_duration(cluster.kernel.now_ns - cluster.start_ns)
-            raise Interrupted(f"interrupted after {passed} of virtual time, {cluster.metrics.running_count} Pods had started") from None
+        printed = len(cluster.warnings)
+        diagnosis = self._advance(cluster)
         if self.faults is not None:
             cluster.warnings += cluster.faults.without_effect()
         cluster.warnings += cluster._unread_metrics()
         if diagnosis:
             print_error(diagnosis)
         print_warnings(cluster.warnings[printed:])
+
+    def repeat(self, cluster: "Cluster", contents: "Contents", seed: int) -> "Cluster":
+        """Make the same run with another seed, and print nothing but progress."""
+        other = type(cluster)(config=replace(cluster.config, seed=seed))
+        contents.apply(other)
+        self._advance(other)
+        return other
+
+    def _advance(self, cluster: "Cluster") -> str:
+        """Returns why the cluster does not converge, or ""."""
+        from kubesim.cli.convergence import converge
+        from kubesim.kernel.time import format_duration, parse_duration
+        from kubesim.studies.contents import TIMEOUT
+
+        try:
+            with Progress(cluster) as progress:
+                if self.until is None:
+                    return converge(cluster, parse_duration(TIMEOUT), progress.update)
+                cluster.run_for(self.until, progress=progress.update)
+                return ""
+        except KeyboardInterrupt:
+            passed = format_duration(cluster.kernel.now_ns - cluster.start_ns)
+            raise Interrupted(f"interrupted after {passed} of virtual time, {cluster.metrics.running_count} Pods had started") from None

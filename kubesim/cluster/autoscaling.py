@@ -68,7 +68,8 @@ def why_stays(autoscaler: "Autoscaler | None", node: str) -> Object:
     if autoscaler is None:
         raise ValueError(f"only an autoscaler removes nodes; give one (--autoscaler, or autoscaler= in Python) to ask why {node} stays")
     stay = autoscaler.why_stays(node)
-    return {"node": node, "autoscaler": autoscaler.name, "reason": stay.reason, "message": stay.message}
+    answer = {"node": node, "autoscaler": autoscaler.name, "reason": stay.reason, "message": stay.message, "setting": stay.setting}
+    return answer | {"launch": autoscaler.why_launched(node)}
 
 
 def why_no_node(autoscaler: "Autoscaler | None", pod: Object) -> Object:

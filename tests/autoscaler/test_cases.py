@@ -28,7 +28,7 @@ def estimate(stage):
     autoscaler = stage.autoscaler
     with Trial(stage.view) as trial:
         limits = ScaleUp(stage.view, autoscaler.groups, autoscaler.options, autoscaler.fleet.sizes, stage.kernel.now_ns)
-        options = limits.options(trial, list(stage.view.pending.values()))
+        options = limits.options(trial, list(stage.view.pending.values()), autoscaler.draws())
     placed = {pod.uid for option in options for pod in option.pods}
     counts = {option.group.name: option.node_count for option in options}
     return {"options": counts, "placed": len(placed), "placed_only": one_or_all(stage.group_of[name] for name in placed)}

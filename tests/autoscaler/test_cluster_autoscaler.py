@@ -82,7 +82,7 @@ def test_a_pod_is_told_which_limit_is_reached():
     cluster = run(CA, [pool("small", 2, max=1), pool("tiny", 1)], deployment("web", 2, cpu="2"))
     answer = cluster.explain(pending(cluster)[0])["autoscaler"]
     assert answer == "no pool can give it a node: small: max node group size reached; tiny: Insufficient cpu"
-    assert events(cluster, "NotTriggerScaleUp") == ["pod didn't trigger scale-up: 1 Insufficient cpu, 1 max node group size reached"]
+    assert set(events(cluster, "NotTriggerScaleUp")) == {"pod didn't trigger scale-up: 1 Insufficient cpu, 1 max node group size reached"}
 
 
 def test_a_stock_out_backs_off_for_twice_as_long_each_time():

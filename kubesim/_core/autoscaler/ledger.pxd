@@ -27,12 +27,14 @@ cdef class Follower:
     cdef readonly dict told
     cdef readonly int64_t changed_ns
     cdef public bint is_awake
+    cdef readonly int64_t occupancy_version, occupancy_ns  # move with ``occupancy_changed``
     cdef dict drains, ready_ns
     cdef dict pending_ns    # since when, by uid
     cdef int64_t owed_count  # Pods that were displaced and whose replacements have not come
 
     cpdef pod_changed(self, Movable pod, node_name, bint is_unschedulable=*, nominated=*)
     cpdef pod_removed(self, uid, bint is_disrupted=*)
+    cpdef occupancy_changed(self, int64_t now_ns)
     cdef int arrived(self) except -1
     cdef int left(self, Movable pod, bint is_disrupted) except -1
     cdef int restart(self) except -1

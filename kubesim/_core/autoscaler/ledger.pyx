@@ -108,6 +108,8 @@ cdef class Follower:
             self.arrived()
         elif old is not None and old.moves and not pod.moves:
             self.left(old, pod.is_disrupted)
+        if node_name and (old is None or old.node is None):
+            self.occupancy_changed(now_ns)
         self.view.put_pod(pod, node_name, is_unschedulable, nominated, now_ns)
         cdef bint is_pending = pod.uid in self.view.pending, is_new = is_pending and pod.uid not in self.pending_ns
         if is_new:
@@ -123,6 +125,7 @@ cdef class Follower:
         if old is not None:
             if old.moves:
                 self.left(old, is_disrupted)
+            self.occupancy_changed(now_ns)
             self.view.remove_pod(uid, now_ns)
             self.pending_ns.pop(uid, None)
             self.told.pop(uid, None)
@@ -131,6 +134,11 @@ cdef class Follower:
     def changed(self, bint has_new_pod=False):
         """Anything else changed that a decision may depend on."""
         self.notify(self.kernel.now_ns, True, has_new_pod)
+
+    cpdef occupancy_changed(self, int64_t now_ns):
+        """A Pod was bound or is gone, or a node came, became ready or goes."""
+        self.occupancy_version += 1
+        self.occupancy_ns = now_ns
 
     cdef int arrived(self) except -1:
         """A replacement may be reported before the Pod that it replaces is reported as gone, so draining nodes excuse it too."""

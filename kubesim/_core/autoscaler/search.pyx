@@ -26,6 +26,9 @@ cdef class Search:
         for index in range(len(order)):
             self.append(order[index])
 
+    def __len__(self):
+        return self.count
+
     def __dealloc__(self):
         PyMem_Free(self.order_K)
 

@@ -2,12 +2,16 @@
 
 import math
 from collections.abc import Callable, Mapping, Sequence
+from operator import itemgetter
 from typing import NamedTuple
 
 from kubesim.api.gpus import GPU
 from kubesim.autoscaler.ca.groups import Group
 from kubesim.autoscaler.cloud import capacity_of
 from kubesim.autoscaler.records import Pod
+from kubesim.kernel.rng import Stream
+from kubesim.report.units import counted
+from kubesim.snapshot.model import some
 
 CPU_PRICE, GIB_PRICE, GPU_PRICE = 0.033174, 0.004446, 0.7  # per hour: what the price expander takes a Pod to be worth
 PREFERRED_CPUS = ((2, 1), (6, 2), (20, 4), (60, 8), (200, 16))  # (nodes of the cluster at most, CPUs); then 32
@@ -27,8 +31,10 @@ class Option(NamedTuple):
         return sum(pod.facts.requests.real.get(resource, 0) for pod in self.pods)
 
 
-def narrow(options: list[Option], expanders: Sequence[str], node_count: int, priorities: Mapping[int, list[str]]) -> list[Option]:
-    """The options that are left after each expander in turn. ``node_count`` is the size of the cluster."""
+def choose(
+    options: list[Option], expanders: Sequence[str], node_count: int, priorities: Mapping[int, list[str]], stream: Stream
+) -> tuple[Option, list[str]]:
+    """The winning option, and a phrase for each step that dropped others. ``node_count`` is the size of the cluster."""
     scores: dict[str, Callable[[Option], float]] = {
         "least-waste": _waste,
         "least-nodes": lambda option: option.node_count,
@@ -37,11 +43,24 @@ def narrow(options: list[Option], expanders: Sequence[str], node_count: int, pri
         "priority": lambda option: -_priority(option, priorities),
         "random": lambda option: 0,
     }
+    steps = []
     for name in expanders:
-        scored = [(scores[name](option), option) for option in options]
-        lowest = min(score for score, _ in scored)
-        options = [option for score, option in scored if score == lowest]
-    return options
+        scored = sorted(((scores[name](option), option) for option in options), key=itemgetter(0))
+        options = [option for score, option in scored if score == scored[0][0]]
+        if losers := [f"{option.group.name} ({_shown(name, score)})" for score, option in scored[len(options) :]]:
+            steps.append(f"{name} prefers it ({_shown(name, scored[0][0])}) to {some(losers)}")
+    best = stream.choice(options)
+    if others := [option.group.name for option in options if option is not best]:
+        steps.append(f"it was drawn from a tie with {some(others)}")
+    return best, steps
+
+
+def _shown(expander: str, score: float) -> str:
+    if expander == "priority":
+        return "no priority" if score == math.inf else f"priority {-score}"
+    if expander in ("least-nodes", "most-pods"):
+        return counted(abs(int(score)), "node" if expander == "least-nodes" else "Pod")
+    return f"{'waste' if expander == 'least-waste' else 'score'} {score:.3g}"
 
 
 def _waste(option: Option) -> float:

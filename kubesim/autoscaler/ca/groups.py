@@ -1,22 +1,13 @@
 """Node groups: a pool has one in each of its zones, and its ``min`` and ``max`` apply to all of them together.
 
-Upstream: processors/nodegroupset, utils/backoff.
+Upstream: utils/backoff.
 """
 
-from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from kubesim.api.meta import labels_of
-from kubesim.api.node_labels import HOSTNAME, INSTANCE_TYPE, is_place
-from kubesim.api.resources import node_amounts
-from kubesim.autoscaler.cloud import Cloud, Offering, capacity_of
+from kubesim.autoscaler.cloud import Cloud, Offering
 from kubesim.autoscaler.options import CaOptions
 from kubesim.autoscaler.records import LONG_AGO_NS
-from kubesim.autoscaler.view import View
-from kubesim.workload.node_pool import POOL_LABELS
-
-MEMORY_TOLERANCE, TOLERANCE = 0.015, 0.05
-GROUP_LABELS = frozenset((HOSTNAME, *POOL_LABELS, "alpha.eksctl.io/nodegroup-name", "agentpool")) - {INSTANCE_TYPE}
 
 
 @dataclass(eq=False)
@@ -46,30 +37,3 @@ def make_groups(cloud: Cloud) -> list[Group]:
     pools = [each.pool.name for each in offerings]
     names = [each.pool.name if pools.count(each.pool.name) == 1 else f"{each.pool.name}-{each.zone}" for each in offerings]
     return [Group(index, name, offering) for index, (name, offering) in enumerate(zip(names, offerings))]
-
-
-def are_similar(view: View, one: Group, other: Group, options: CaOptions) -> bool:
-    """Whether two groups have the same capacity, nearly the same room, and the same labels apart from place and group.
-
-    With ``balancing-label``, only those labels count.
-    """
-    nodes = [group.offering.template.node for group in (one, other)]
-    if options.balancing_label:
-        return all(
-            key in labels_of(nodes[0]) and labels_of(nodes[0])[key] == labels_of(nodes[1]).get(key) for key in options.balancing_label
-        )
-    ignored = GROUP_LABELS.union(options.balancing_ignore_label)
-    labels = [{key: value for key, value in labels_of(node).items() if key not in ignored and not is_place(key)} for node in nodes]
-    return (
-        labels[0] == labels[1]
-        and _are_close([capacity_of(node) for node in nodes], 0, MEMORY_TOLERANCE)
-        and _are_close([node_amounts(node["status"]["allocatable"]) for node in nodes], TOLERANCE, TOLERANCE)
-        and _are_close([view.daemons.free_on(group.offering.template) for group in (one, other)], TOLERANCE, TOLERANCE)
-    )
-
-
-def _are_close(pair: Sequence[Mapping[str, int]], tolerance: float, memory_tolerance: float) -> bool:
-    one, other = pair
-    return one.keys() == other.keys() and all(
-        abs(one[name] - other[name]) <= max(one[name], other[name]) * (memory_tolerance if name == "memory" else tolerance) for name in one
-    )

@@ -49,12 +49,16 @@ def eligible_rows(view: View, options: CaOptions, takes_ready: bool = True) -> l
 
 
 class Removals:
-    """Removal trials, one node after the other. A successful one stays in the trial, and uses up PodDisruptionBudgets."""
+    """Removal trials, one node after the other. A successful one stays in the trial, and uses up PodDisruptionBudgets.
+
+    ``risky`` are the unneeded nodes that have more Pods of a budget than it allows to go at once, so that their drain must wait.
+    """
 
     def __init__(self, trial: Trial, options: CaOptions, now_ns: int) -> None:
         self._trial, self._options, self._now_ns = trial, options, now_ns
         self.search = trial.view.search(READY, wraps=True)
         self._spent: Counter[str] = Counter()
+        self.risky: set[Node] = set()
 
     def attempt(self, node: Node, explains: bool = False) -> Stay | None:
         """Why the node is needed; None if it is not."""
@@ -69,8 +73,15 @@ class Removals:
         if stuck := relocate(self._trial, node, self.search, explains, DRAINING, pods):
             return Stay("NoPlaceToMovePods", f"Pod {stuck.pod.info.key} fits on no other node" + (stuck.reasons and f": {stuck.reasons}"))
         if view.budgets:
-            self._spent.update(name for pod in pods for name in view.budgets_of(pod))
+            self._spend(node, pods)
         return None
+
+    def _spend(self, node: Node, pods: list[Pod]) -> None:
+        for pod in pods:
+            for name, allowed in self._trial.view.budgets_of(pod).items():
+                self._spent[name] += 1
+                if self._spent[name] > allowed > 0:
+                    self.risky.add(node)
 
     def attempt_all(self, rows: Iterable[int], count_max: int) -> tuple[list[int], dict[int, int]]:
         """Try rows until so many are unneeded. Returns these, and the others that were tried, each with its ``Stay.until_ns``."""

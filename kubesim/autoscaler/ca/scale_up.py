@@ -4,33 +4,56 @@ Upstream: core/podlistprocessor, core/scaleup/orchestrator.
 """
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
+from operator import attrgetter
 
 import numpy as np
 
 from kubesim.autoscaler.ca.expanders import Option
-from kubesim.autoscaler.ca.groups import Group, are_similar
+from kubesim.autoscaler.ca.groups import Group
+from kubesim.autoscaler.ca.similarity import difference
 from kubesim.autoscaler.cloud import capacity_of
 from kubesim.autoscaler.options import UNLIMITED, CaOptions
-from kubesim.autoscaler.packing import fitting, pack
+from kubesim.autoscaler.packing import equivalence_groups, fit_anywhere, fitting, pack
 from kubesim.autoscaler.records import DELETING, READY, UNREADY, UPCOMING, Node, Pod
 from kubesim.autoscaler.trial import Trial
 from kubesim.autoscaler.view import View
+from kubesim.kernel.rng import Stream
+from kubesim.report.units import counted
+from kubesim.snapshot.model import some
 
 AT_MAX, IN_BACKOFF, UNHEALTHY = "max node group size reached", "in backoff after failed scale-up", "not ready for scale-up"
 
 
-def unhelped_pods(trial: Trial) -> list[Pod]:
-    """Place the unschedulable Pods, and those of nodes being drained, on existing and upcoming nodes. Return those left over."""
+def unhelped_pods(trial: Trial, draws: Callable[[], Stream]) -> tuple[list[Pod], dict[Pod, int]]:
+    """Pack the unschedulable Pods, and those of nodes being drained, onto existing and upcoming nodes.
+
+    Returns the Pods that are left over, and the row of each other. Upstream takes Pods of one priority and nodes in map order, and knows
+    no hint to an upcoming node in the next loop. So each loop packs anew, and a worse packing than the estimate's buys more nodes.
+    """
     view = trial.view
     pods = list(view.pending.values())
     for row in view.rows(DELETING):
         pods += view.at[row].movable.values()
         trial.lift(view.at[row].movable.values(), row)
     if not pods:
-        return []
-    pods.sort(key=lambda pod: (-pod.facts.priority, pod.order))
-    return trial.place_all(pods, view.search(READY, UPCOMING, wraps=True))
+        return [], {}
+    stream, rows, phase_of = draws(), view.rows(READY, UPCOMING), view.columns.phase_N.item
+    pods.sort(key=attrgetter("order"))
+    stream.shuffle(pods)
+    stream.shuffle(rows)
+    pods.sort(key=lambda pod: -pod.facts.priority)
+    search, placed = trial.search(rows, True), {}
+    refused: set[Hashable] = set()  # once a controller's Pod fits nowhere, its like are not tried
+    for pod in pods:
+        if refused and pod.owner[0] and view.filters.likeness(pod) in refused:
+            continue
+        if (row := fit_anywhere(trial, pod, search, stream)) >= 0:
+            placed[pod] = row
+            pod.hint = row if phase_of(row) == READY else -1
+        elif pod.owner[0]:
+            refused.add(view.filters.likeness(pod))
+    return [pod for pod in pods if pod not in placed], placed
 
 
 def is_healthy(options: CaOptions, unready_count: int, node_count: int) -> bool:
@@ -56,6 +79,7 @@ class ScaleUp:
         self._view, self._groups, self._options, self._sizes, self._now_ns = view, groups, options, sizes, now_ns
         self._left = {name: high - total_capacity(view.nodes.values(), name) for name, (_, high) in resource_limits(options).items()}
         self._nodes_left = options.max_nodes_total - len(view.nodes) if options.max_nodes_total else UNLIMITED
+        self._fitting: dict[Group, set[Pod]] = {}  # for each group that can grow, a Pod of each equivalence group that fits
 
     def obstacle(self, group: Group) -> str:
         """Why a group cannot grow, in upstream's words; "" if it can."""
@@ -74,33 +98,63 @@ class ScaleUp:
     def _pool_room(self, groups: Iterable[Group]) -> int:
         return sum({each.offering.pool.name: each.offering.pool.max - self._sizes[each.offering.pool.name] for each in groups}.values())
 
-    def options(self, trial: Trial, pods: Sequence[Pod]) -> list[Option]:
+    def options(self, trial: Trial, pods: Sequence[Pod], stream: Stream) -> list[Option]:
         """The estimate of each group that can grow and can take any of the Pods."""
-        fits = {group: fitting(trial, pods, group.offering.template) for group in self._groups if not self.obstacle(group)}
+        alike = equivalence_groups(self._view, pods)
+        fits = {group: fitting(trial, alike, group.offering.template) for group in self._groups if not self.obstacle(group)}
+        self._fitting = {group: {pods[0] for pods in own} for group, own in fits.items()}
         options = []
         for group, own in fits.items():
-            similar = self._similar(group, fits) if own and self._options.balance_similar_node_groups else []
+            balances = own and self._options.balance_similar_node_groups
+            similar = [other for other in fits if other is not group and not self._apart(group, other)] if balances else []
             count_max = min(self._pool_room([group, *similar]), self._nodes_left, self._options.max_nodes_per_scaleup or UNLIMITED)
-            if own and (packing := pack(trial, own, group.offering.template, count_max)).pods:
+            if own and (packing := pack(trial, own, group.offering.template, count_max, stream)).pods:
                 options.append(Option(group, *packing, similar))
         return options
 
-    def _similar(self, group: Group, fits: Mapping[Group, list[Pod]]) -> list[Group]:
-        others = (other for other in fits if other is not group and set(fits[group]) <= set(fits[other]))
-        return [other for other in others if are_similar(self._view, group, other, self._options)]
+    def _apart(self, group: Group, other: Group) -> str:
+        """Why a group does not share its scale-up with another that can grow; "" if it does."""
+        if differing := difference(self._view, group, other, self._options):
+            return f"they differ in {differing}"
+        return "" if self._fitting[group] <= self._fitting[other] else "some of the Pods do not fit there"
 
-    def deal(self, option: Option) -> Counter[Group]:
-        """The new nodes by group: cut to the limits, and given one by one to the smallest of the similar groups."""
-        group_N, groups = self._view.columns.group_N, [option.group, *option.similar]
-        sizes = {group: np.count_nonzero(group_N == group.index) for group in groups}
+    def describe(self, best: Option, options: Sequence[Option], steps: Sequence[str]) -> str:
+        """Why the best of the last ``options`` won, with the expanders' steps, and why other groups share its nodes or not."""
+        others: dict[tuple[str, str], list[str]] = {}  # by the words before and after their names
+        rivals = {option.group for option in options}
+        for group in self._groups:
+            if group not in self._fitting:
+                verdict = ("", f" cannot grow: {self.obstacle(group)}")
+            elif group not in rivals:
+                verdict = ("none of the Pods fits on ", "")
+            elif group in best.similar:
+                verdict = ("shared with ", "")
+            elif group is not best.group and self._options.balance_similar_node_groups:
+                verdict = ("not shared with ", f": {self._apart(best.group, group)}")
+            else:
+                continue
+            others.setdefault(verdict, []).append(group.name)
+        need = f"group {best.group.name} needs {counted(best.node_count, 'node')} for {counted(len(best.pods), 'Pod')}"
+        return "; ".join([need, *steps, *(f"{before}{some(names)}{after}" for (before, after), names in others.items())])
+
+    def deal(self, option: Option, stream: Stream) -> Counter[Group]:
+        """The new nodes by group: cut to the limits, and given one by one to the smallest of the similar groups.
+
+        Of equal ones, the group that was smaller at first gets the node, then the option's own.
+        """
+        group_N, similar = self._view.columns.group_N, list(option.similar)
+        stream.shuffle(similar)
+        sizes = {group: int(np.count_nonzero(group_N == group.index)) for group in (option.group, *similar)}
+        groups = sorted(sizes, key=sizes.__getitem__)
         added: Counter[Group] = Counter()
         by_pool: Counter[str] = Counter()
-        left = dict(self._left)
-        for _ in range(min(option.node_count, self._nodes_left)):
-            with_room = (each for each in groups if by_pool[each.offering.pool.name] < self._pool_room([each]))
-            group = min(with_room, key=lambda each: sizes[each] + added[each], default=None)
-            if group is None:
-                break
+        left, count = dict(self._left), min(option.node_count, self._nodes_left)
+        while groups and added.total() < count:
+            group = min(groups, key=lambda each: sizes[each] + added[each])
+            if by_pool[group.offering.pool.name] >= self._pool_room([group]):
+                groups[groups.index(group)] = groups[0]  # upstream swaps a full group with the first
+                del groups[0]
+                continue
             left = {name: amount - capacity_of(group.offering.template.node).get(name, 0) for name, amount in left.items()}
             if any(amount < 0 for amount in left.values()):
                 break

@@ -10,7 +10,7 @@ from itertools import takewhile
 
 from kubesim.autoscaler.base import Autoscaler
 from kubesim.autoscaler.ca.groups import Group
-from kubesim.autoscaler.ca.scale_down import TO_BE_DELETED, Removals, eligible_rows, utilization
+from kubesim.autoscaler.ca.scale_down import GPUS, TO_BE_DELETED, Removals, eligible_rows, utilization
 from kubesim.autoscaler.ca.scale_up import resource_limits, total_capacity, unhelped_pods
 from kubesim.autoscaler.cloud import capacity_of
 from kubesim.autoscaler.drain import NEVER_NS, DrainPolicy
@@ -33,7 +33,8 @@ class Shrinking:
         self._unneeded: dict[Node, int] = {}  # since when, in the order of their trials
         self._marked: dict[Node, None] = {}  # those with the taint of a deletion candidate
         self._has_minimum = any(group.offering.pool.min for group in groups)
-        self._paused_until_ns = LONG_AGO_NS
+        self._paused_until_ns, self._pausing_flag = LONG_AGO_NS, ""
+        self._risky: set[Node] = set()  # see ``Removals``
         self._lapses_ns: dict[int, int] = {}  # by row: when a blocker ends by itself
         self._draining: set[str] = set()
         self._undrained: set[str] = set()  # the nodes whose drain failed
@@ -45,9 +46,10 @@ class Shrinking:
             grace_seconds_max=options.max_graceful_termination_sec,
         )
 
-    def pause(self, span_ns: int) -> None:
-        """Remove nothing for a while. The nodes' timers keep running."""
-        self._paused_until_ns = max(self._paused_until_ns, self._kernel.now_ns + span_ns)
+    def pause(self, span_ns: int, flag: str) -> None:
+        """Remove nothing for the time that a flag gives. The nodes' timers keep running."""
+        if self._kernel.now_ns + span_ns > self._paused_until_ns:
+            self._paused_until_ns, self._pausing_flag = self._kernel.now_ns + span_ns, flag
 
     def reset(self) -> None:
         """No node is unneeded."""
@@ -96,7 +98,9 @@ class Shrinking:
         due = sorted([row for row, time_ns in zip(rows, held_ns) if time_ns <= now_ns], key=self._rank)
         parallelism, loops = options.max_scale_down_parallelism, max(options.scale_down_unneeded_time_ns // options.scan_interval_ns, 1)
         count_max = min(len(before) + 2 * parallelism, parallelism * (loops + 1))
-        unneeded, needed = Removals(trial, options, now_ns).attempt_all(due, count_max) if due else ([], {})
+        removals = Removals(trial, options, now_ns) if due else None
+        unneeded, needed = removals.attempt_all(due, count_max) if removals else ([], {})
+        self._risky = removals.risky if removals else set()
         if len(before) < len(unneeded) == count_max:
             self._wake_at(now_ns, False)
         self._unneeded = {node: before.get(node, now_ns) for node in map(self._view.at.__getitem__, unneeded)}
@@ -126,10 +130,10 @@ class Shrinking:
 
     # ---- acting --------------------------------------------------------------------------------------------------------------
 
-    def act(self) -> bool:
+    def act(self, may_remove: bool) -> bool:
         """Start the removals that are due, and update the candidates' taints. Returns whether a removal began."""
         removed = []
-        if self._unneeded and self._autoscaler.may_act():
+        if may_remove and self._unneeded and self._autoscaler.may_act():
             now_ns, due_ns = self._kernel.now_ns, list(map(self._due_ns, self._unneeded))
             if later_ns := [time_ns for time_ns in due_ns if time_ns > now_ns]:
                 self._wake_at(min(later_ns), False)
@@ -142,13 +146,14 @@ class Shrinking:
         return bool(removed)
 
     def _within_limits(self, nodes: list[Node]) -> list[Node]:
+        """Those to remove now: the empty ones first, and last those whose drain must wait for a PodDisruptionBudget."""
         spare, left = self._spare(), self._left_above_min()
         self._draining &= self._fleet.drains.keys()
         count = self._options.max_scale_down_parallelism - len(self._fleet.drains)
         drain_count = self._options.max_drain_parallelism - len(self._draining)
         chosen: list[Node] = []
-        for node in nodes:
-            if len(chosen) >= count or (node.movable and drain_count <= 0):  # the empty nodes come first
+        for node in sorted(nodes, key=lambda each: (bool(each.movable), each in self._risky)):
+            if len(chosen) >= count or (node.movable and drain_count <= 0):
                 break
             pool, capacity = self._groups[self._columns.group_N[node.row]].offering.pool.name, capacity_of(node.obj)
             if spare[pool] > 0 and all(capacity.get(name, 0) <= amount for name, amount in left.items()):
@@ -169,7 +174,7 @@ class Shrinking:
         reason = f"{state} for {format_duration((now_ns - self._unneeded[node]) // SECOND * SECOND)}"
         self._fleet.close(node, {"key": TO_BE_DELETED, "value": str(now_ns // SECOND), "effect": "NoSchedule"}, cordons=True)
         self._fleet.drain(node, self._policy, reason, partial(self._failed, node, was_cordoned))
-        self.pause(self._options.scale_down_delay_after_delete_ns)
+        self.pause(self._options.scale_down_delay_after_delete_ns, "scale-down-delay-after-delete")
         environment = self._autoscaler.environment
         environment.event(node, "Normal", "ScaleDown", "marked the node as toBeDeleted/unschedulable")
         if node.movable:
@@ -185,7 +190,7 @@ class Shrinking:
     def _failed(self, node: Node, was_cordoned: bool) -> None:
         self._fleet.reopen(node, TO_BE_DELETED, was_cordoned)
         self._undrained.add(node.name)
-        self.pause(self._options.scale_down_delay_after_failure_ns)
+        self.pause(self._options.scale_down_delay_after_failure_ns, "scale-down-delay-after-failure")
         self._autoscaler.environment.event(node, "Warning", "ScaleDownFailed", "failed to drain the node, aborting ScaleDown")
 
     def _update_taints(self) -> None:
@@ -206,16 +211,19 @@ class Shrinking:
         """The first rule that keeps a node, in the order in which a loop applies them."""
         options, pool = self._options, self._groups[self._columns.group_N[node.row]].offering.pool
         if not options.scale_down_enabled or not (node.is_ready or options.scale_down_unready_enabled):
-            return Stay("ScaleDownDisabled", "the options switch its scale-down off")
+            flag = "scale-down-unready-enabled" if options.scale_down_enabled else "scale-down-enabled"
+            return Stay("ScaleDownDisabled", "the options switch its scale-down off", setting=flag)
         if self._spare()[pool.name] <= 0:
-            return Stay("NodeGroupMinSizeReached", f"pool {pool.name} is at its min of {pool.min}")
+            return Stay("NodeGroupMinSizeReached", f"pool {pool.name} is at its min of {pool.min}", setting=f"min of pool {pool.name}")
         if stay := self._refusal(node):
             return stay
         with Trial(self._view) as trial:
-            unhelped_pods(trial)
+            unhelped_pods(trial, self._autoscaler.draws)
             share, threshold = utilization(self._view, options).of(node.row)
             if share > threshold:
-                return Stay("NotUnderutilized", f"its Pods request {share:.0%} of it, and the threshold is {threshold:.0%}")
+                has_gpus = any(map(capacity_of(node.obj).get, GPUS))
+                flag = "scale-down-gpu-utilization-threshold" if has_gpus else "scale-down-utilization-threshold"
+                return Stay("NotUnderutilized", f"its Pods request {share:.0%} of it, and the threshold is {threshold:.0%}", setting=flag)
             earlier = takewhile(lambda each: each is not node, self._unneeded)
             before = [each.row for each in earlier if self._view.at.get(each.row) is each]
             removals = Removals(trial, options, self._kernel.now_ns)
@@ -225,10 +233,13 @@ class Shrinking:
     def _timer_stay(self, node: Node) -> Stay:
         now_ns = self._kernel.now_ns
         if short := [name for name, left in self._left_above_min().items() if capacity_of(node.obj).get(name, 0) > left]:
-            return Stay("MinimalResourceLimitExceeded", f"the cluster would fall below its least {' and '.join(short)}")
+            flag = "cores-total" if "cpu" in short else "memory-total"
+            return Stay("MinimalResourceLimitExceeded", f"the cluster would fall below its least {' and '.join(short)}", setting=flag)
         if node not in self._unneeded:
             return Stay("NotUnneededYet", "it could go, and its timer starts when it is next tried")
         due_ns = self._due_ns(node)
         if due_ns <= now_ns:
             return Stay("Unneeded", "it is unneeded, and goes when the removals before it are done")
-        return Stay("NotUnneededLongEnough", f"it is unneeded, and goes in {format_duration(round(due_ns - now_ns, -9))}", due_ns)
+        timer = "scale-down-unneeded-time" if node.is_ready else "scale-down-unready-time"
+        message = f"it is unneeded, and goes in {format_duration(round(due_ns - now_ns, -9))}"
+        return Stay("NotUnneededLongEnough", message, due_ns, self._pausing_flag if due_ns == self._paused_until_ns else timer)

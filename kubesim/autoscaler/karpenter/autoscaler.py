@@ -3,6 +3,7 @@
 Upstream: pkg/controllers/provisioning/{batcher,provisioner}.go.
 """
 
+from collections.abc import Iterable
 from functools import partial
 
 from kubesim.api.meta import name_of
@@ -11,12 +12,14 @@ from kubesim.autoscaler.base import INTERRUPTED, Autoscaler, pods_text
 from kubesim.autoscaler.cloud import Cloud, Offering
 from kubesim.autoscaler.drain_rules import Stay
 from kubesim.autoscaler.environment import Alarm, Environment, next_period
+from kubesim.autoscaler.fleet import Cause
 from kubesim.autoscaler.karpenter.batch import Batch
 from kubesim.autoscaler.karpenter.claims import Claim
 from kubesim.autoscaler.karpenter.disruption import NOMINATION_NS, Disruption
 from kubesim.autoscaler.karpenter.node_pools import read_node_pool
+from kubesim.autoscaler.karpenter.reasons import stall, why_chosen, why_failed
 from kubesim.autoscaler.karpenter.state import State
-from kubesim.autoscaler.options import KARPENTER, KarpenterOptions
+from kubesim.autoscaler.options import KARPENTER, REGISTRATION_NS_MAX, KarpenterOptions
 from kubesim.autoscaler.records import DELETING, Node, Pod
 from kubesim.autoscaler.trial import Trial
 from kubesim.autoscaler.view import View
@@ -25,22 +28,25 @@ from kubesim.types import Object
 
 RETRY_NS = 10 * SECOND
 HIDDEN_NS = 3 * MINUTE  # a sold-out offering is not tried again for this long
-REGISTRATION_NS_MAX = 15 * MINUTE
+RETRIES_MAX = 30  # of a batch that drew lots, while nothing changes and no node starts
 
 
 class Karpenter(Autoscaler):
-    """Pods that are still pending start another batch every 10 s, but only if anything has changed."""
+    """Pods that are still pending start another batch every 10 s, unless it is bound to decide as the last one did."""
 
     name = KARPENTER
 
     def __init__(self, view: View, cloud: Cloud, environment: Environment, warnings: list[Problem], options: KarpenterOptions) -> None:
         super().__init__(view, cloud, environment, warnings)
         self.options = options
-        self.state = State(self.fleet, options, self.warn)
-        self.disruption = Disruption(self, self.state, self.launch, partial(self.wake, True))
+        self.state = State(self.fleet, options, self.warn, self.draws)
+        self.disruption = Disruption(self, self.state)
         self._alarm = Alarm(self.kernel, self._close_batch)
         self._batch_ns = self.kernel.now_ns  # of the last one
         self._window: tuple[int, int] | None = None  # when the first and the last Pod of the open batch came
+        self._retry_count = 0  # batches since anything changed
+        self._failed: set[str] = set()  # the uids of the Pods that the last batch could not place
+        self._has_displaced_pods = self._has_told_stall = False
         for obj in options.node_pools:
             self.node_pool_changed(None, obj)
 
@@ -56,12 +62,18 @@ class Karpenter(Autoscaler):
         for node in self.view.nodes.values():
             self._initialize(node)
         self.history.restart()
+        self.occupancy_changed(self.kernel.now_ns)
         self.changed()
 
     def node_changed(self, obj: Object) -> None:
         """A Node was added or changed."""
+        was_starting = name_of(obj) in self.fleet.starting
         super().node_changed(obj)
-        self._initialize(self.view.nodes[name_of(obj)])
+        node = self.view.nodes[name_of(obj)]
+        if was_starting and node.name not in self.fleet.starting:
+            self.occupancy_changed(self.kernel.now_ns)
+        self.state.note_taints(node)
+        self._initialize(node)
 
     def _initialize(self, node: Node) -> None:
         """Remove the startup taints of a ready node, as its agents would. Only a node that was given can have any."""
@@ -76,11 +88,11 @@ class Karpenter(Autoscaler):
 
     def wake(self, has_new_pod: bool) -> None:
         """A new unschedulable Pod opens a batch, or keeps it open."""
-        now_ns = self.kernel.now_ns
+        now_ns, self._retry_count = self.kernel.now_ns, 0
         if has_new_pod:
             self._window = (self._window[0] if self._window else now_ns, now_ns)
             self._alarm.set(self._window_end_ns())
-        elif self._window is None and (self.view.pending or self.state.planned):
+        elif self._window is None and (self.view.pending or self.state.planned or self._has_displaced_pods):
             self._alarm.set(next_period(self._batch_ns, RETRY_NS, now_ns))
         self.disruption.wake()
 
@@ -95,8 +107,8 @@ class Karpenter(Autoscaler):
             self.provision()
 
     def _solve(self, trial: Trial) -> Batch:
-        batch, search = self.state.batch(trial), self.state.destinations()
-        batch.solve([*self.view.pending.values(), *self.state.displaced_pods(trial)], lambda pod: search)
+        batch, search = self.state.batch(trial, self.view.pending.values()), self.state.destinations()
+        batch.solve(lambda pod: search)
         return batch
 
     def provision(self) -> None:
@@ -108,20 +120,44 @@ class Karpenter(Autoscaler):
         state.refresh(now_ns)
         with Trial(self.view) as trial:
             batch = self._solve(trial)
-            self.check_pools(batch.failed)
-            for pod in batch.failed:
-                if self.environment.records_events and pod.uid not in state.hopeless and pod.node is None:
-                    self.tell(pod.uid, pod, "Warning", "FailedScheduling", f"Failed to schedule pod, {batch.why_failed(pod)}")
+            self._report_failures(batch)
         chosen = {pod: self.view.at[row] for pod, row in batch.placed.items()}
         for claim in batch.claims:
             if node := self.launch(claim, f"for {pods_text(claim.pods)}"):
                 chosen.update(dict.fromkeys(claim.pods, node))
+        self.check_limits(batch.claims)
         self._nominate(chosen)
-        state.hopeless = {pod.uid for pod in batch.failed}
-        if batch.failed and batch.claims:  # the claims were charged more than their nodes take
-            self._alarm.set(now_ns + RETRY_NS)
-        for offering, until_ns in state.hidden_ns.items() if batch.failed else ():
+        is_final = batch.topology is None and not batch.supply.limits
+        state.hopeless = {pod.uid for pod in batch.failed if is_final}
+        self._has_displaced_pods = any(pod.node is not None for pod in (*chosen, *batch.failed))
+        self._plan_retry(batch)
+
+    def _plan_retry(self, batch: Batch) -> None:
+        """Solve again where that may give another answer: beside the new nodes, after a tie between domains, or after a stock-out."""
+        is_random = batch.topology is not None and batch.topology.has_drawn
+        self._retry_count += 1
+        if batch.claims or (is_random and (self.fleet.starting or self._retry_count < RETRIES_MAX)):
+            self._alarm.set(self.kernel.now_ns + RETRY_NS)
+        elif not self._has_told_stall and not self.fleet.starting and (message := stall(batch)):
+            self._has_told_stall = True
+            self.warn(message)
+        for offering, until_ns in self.state.hidden_ns.items() if batch.failed else ():
             self._alarm.set(until_ns, offering.stock_outs > 0 or offering.provision_time_ns > REGISTRATION_NS_MAX)
+
+    def _report_failures(self, batch: Batch) -> None:
+        self.check_pools(batch.failed)
+        for pod in batch.failed if self.environment.records_events else ():
+            if pod.uid not in self._failed and pod.node is None:
+                self.tell(pod.uid, pod, "Warning", "FailedScheduling", f"Failed to schedule pod, {why_failed(batch, pod)}")
+        self._failed = {pod.uid for pod in batch.failed}
+
+    def check_limits(self, claims: Iterable[Claim]) -> None:
+        """Warn of each limit that the nodes exceed after these claims were launched."""
+        for catalogue in dict.fromkeys(claim.catalogue for claim in claims if claim.catalogue.pool.limits):
+            staying = self.state.left(catalogue)
+            for name in (name for name, left in self.state.left(catalogue, counts_deleting=True).items() if left < 0):
+                cause = "it is checked only once for each batch" if staying[name] < 0 else "nodes that are being removed do not count"
+                self.warn(f"spec.limits.{name} was exceeded, as with the real Karpenter: {cause}", f"NodePool {catalogue.pool.name}")
 
     def _nominate(self, chosen: dict[Pod, Node]) -> None:
         for node in {*self.state.planned.values(), *chosen.values()}:
@@ -142,7 +178,8 @@ class Karpenter(Autoscaler):
             offering, template = self.stream.choice([each for each in equal if each.offering.capacity_type == first.capacity_type])
             if not offering.stock_outs:
                 timed_out = partial(self._hide, offering)
-                node = self.fleet.launch(offering, template, reason, len(claim.pods), REGISTRATION_NS_MAX, timed_out)
+                cause = Cause(reason, len(claim.pods), why_chosen(claim, offering, self.state.catalogues))
+                node = self.fleet.launch(offering, template, cause, REGISTRATION_NS_MAX, timed_out)
                 self.view.columns.group_N[node.row] = claim.catalogue.index
                 return node
             self.fleet.failed(offering, "sold out")
@@ -176,5 +213,5 @@ class Karpenter(Autoscaler):
         with Trial(self.view) as trial:
             batch = self._solve(trial)
             if pod in batch.failed:
-                return f"no NodePool can give it a node: {batch.why_failed(pod)}"
+                return f"no NodePool can give it a node: {why_failed(batch, pod)}"
         return self.planned_on(self.view.at[batch.placed[pod]]) if pod in batch.placed else "the next batch launches a node for it"

@@ -1,142 +1,197 @@
 """The provisioning decision: put each Pod on an existing node, else on a claim of this batch, else on a new claim.
 
-Only the trial is changed. Dimension key: C choices of a catalogue. Upstream: provisioning/scheduling/scheduler.go.
+Only the trial is changed. Dimension key: N rows of the node table, C choices of a catalogue.
+Upstream: provisioning/scheduling/scheduler.go.
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from operator import attrgetter
-from typing import Any
-
-import numpy as np
+from typing import NamedTuple
 
 from kubesim._core.autoscaler.search import Search
+from kubesim._core.scheduler.verdicts import Mask
+from kubesim.api.node_labels import ZONE
+from kubesim.autoscaler.filters import NodeVerdicts
 from kubesim.autoscaler.karpenter.catalogue import Catalogue
-from kubesim.autoscaler.karpenter.claims import Claim, narrowed, occupy_domains
-from kubesim.autoscaler.karpenter.preferences import Relaxations
+from kubesim.autoscaler.karpenter.claims import Claim
+from kubesim.autoscaler.karpenter.node_pools import NODE_COUNT
+from kubesim.autoscaler.karpenter.preferences import Relaxations, Variant
+from kubesim.autoscaler.karpenter.requirements import Requirements
+from kubesim.autoscaler.karpenter.topology import Constraint, Topology
+from kubesim.autoscaler.karpenter.topology_groups import Flags
 from kubesim.autoscaler.records import Pod
-from kubesim.autoscaler.trial import Trial, summed
-from kubesim.scheduler.state.toleration import tolerated
+from kubesim.autoscaler.trial import Trial
+from kubesim.scheduler.state.node_selector import Requirement
+from kubesim.scheduler.state.toleration import Taint
 
-Limits = Mapping[str, Mapping[str, int]]  # what is left of each NodePool's limits
+
+class Supply(NamedTuple):
+    """What a batch can use.
+
+    Attributes:
+        catalogues: In the order in which they are tried.
+        limits: What is left of each NodePool's limits. The batch uses it up.
+        soft_taints: The PreferNoSchedule taints of existing and upcoming nodes, by row.
+    """
+
+    catalogues: Sequence[Catalogue]
+    limits: Mapping[str, dict[str, int]]
+    soft_taints: Mapping[int, Sequence[Taint]]
+
+
+class Attempt(NamedTuple):
+    """One variant of a Pod. ``filtered`` is what the scheduler's filters see, and ``mask`` is None unless node rules and amounts decide."""
+
+    pod: Pod
+    variant: Variant
+    filtered: Pod
+    mask: NodeVerdicts | None
+    constraints: Sequence[Constraint]
 
 
 class Batch:
-    """One run of Karpenter's scheduler. ``catalogues`` are in the order in which they are tried.
+    """One run of Karpenter's scheduler. ``topology`` is None if no Pod has or meets any such rule.
 
     Attributes:
         claims: The nodes to launch.
         placed: The row of each Pod that fits on an existing or upcoming node.
         failed: The Pods that fit nowhere.
+        refusals: For a Pod and a NodePool, the constraint that last kept an offering that fits from being launched.
     """
 
-    def __init__(self, trial: Trial, catalogues: Sequence[Catalogue], limits: Limits, relaxations: Relaxations) -> None:
-        self._trial, self._catalogues, self._relaxations = trial, catalogues, relaxations
-        self._filters = trial.view.filters
-        self._left = {name: dict(left) for name, left in limits.items()}
+    def __init__(self, trial: Trial, pods: Sequence[Pod], supply: Supply, relaxations: Relaxations, topology: Topology | None) -> None:
+        self.trial, self.supply, self.topology = trial, supply, topology
+        self._pods, self._relaxations, self._filters = pods, relaxations, trial.view.filters
         self.claims: list[Claim] = []
         self.placed: dict[Pod, int] = {}
         self.failed: list[Pod] = []
+        self.refusals: dict[tuple[Pod, Catalogue], Constraint] = {}
 
-    def solve(self, pods: Iterable[Pod], search_of: Callable[[Pod], Search], gives_up: Callable[[list[Claim]], bool] | None = None) -> None:
+    def solve(self, search_of: Callable[[Pod], Search], gives_up: Callable[[list[Claim]], bool] | None = None) -> None:
         """Place the Pods, the largest first, on the rows of their searches or on claims. Stops once it ``gives_up`` on the claims."""
-        waiting = sorted(pods, key=attrgetter("order"))
+        waiting = sorted(self._pods, key=attrgetter("order"))
+        is_plain = self.topology is None and not self.supply.soft_taints
         while waiting:
             self.failed = []
             for pod in waiting:
-                search = search_of(pod)
-                if pod.is_simple and (row := self._trial.fit(pod, search)) >= 0:
+                search, is_simple = search_of(pod), is_plain and pod.is_simple
+                if is_simple and (row := self.trial.fit(pod, search)) >= 0:
                     self.placed[pod] = row
-                elif not self._add(pod, search):
+                elif not self._add(pod, None if is_simple else search):
                     self.failed.append(pod)
                 elif gives_up is not None and gives_up(self.claims):
                     return
-            if len(self.failed) == len(waiting) or all(map(self._filters.plain_mask, self.failed)):  # others' places cannot help those
-                return
+            if len(self.failed) == len(waiting) or (is_plain and all(map(self._filters.rule_mask, self.failed))):
+                return  # the places of other Pods cannot help these
             waiting = self.failed
 
-    def _add(self, pod: Pod, search: Search) -> bool:
-        version = pod
-        for version in self._relaxations.of(pod):
-            if (row := self._trial.find(version, search)) >= 0:
-                self._trial.place(pod, row)
-                self.placed[pod] = row
-                return True
-            if self._add_to_claim(pod, version, heeds_soft_taints=True):
-                return True
-        return any(each.soft_taints for each in self._catalogues) and self._add_to_claim(pod, version, heeds_soft_taints=False)
+    def last_attempt(self, pod: Pod) -> Attempt:
+        """The Pod without any of its preferences."""
+        return self._attempt(pod, self._relaxations.of(pod)[-1])
 
-    def _add_to_claim(self, pod: Pod, version: Pod, heeds_soft_taints: bool) -> bool:
-        trial, mask = self._trial, self._filters.plain_mask(version)
-        if mask is None:
-            for claim in self.claims:
-                claim.show(trial, claim.choices_C)
-        alone_N = beside_N = trial.feasible_N(version) if mask is None else mask.open_N
-        if mask is None and self.claims and (apart := self._relaxations.apart(version)) is not version:
-            beside_N = trial.feasible_N(apart)
-        catalogues = [each for each in self._catalogues if not heeds_soft_taints or _tolerates(pod, each)]
-        allowed = {catalogue: beside_N[catalogue.rows_C] for catalogue in catalogues} if self.claims else {}
+    def _attempt(self, pod: Pod, variant: Variant) -> Attempt:
+        filtered = self._relaxations.for_filters(pod, variant)
+        constraints = () if self.topology is None else self.topology.constraints(pod, variant)
+        return Attempt(pod, variant, filtered, self._filters.rule_mask(filtered), constraints)
+
+    def _add(self, pod: Pod, search: Search | None) -> bool:
+        for variant in self._relaxations.of(pod):
+            attempt = self._attempt(pod, variant)
+            if (search is not None and self._add_to_node(attempt, search)) or self._add_to_claim(attempt):
+                return True
+        return False
+
+    # ---- existing and upcoming nodes -----------------------------------------------------------------------------------------
+
+    def _add_to_node(self, attempt: Attempt, search: Search) -> bool:
+        pod = attempt.filtered
+        mask: Mask | None = attempt.mask
+        if mask is None and self._filters.amounts_must_fit and not search.has_room(pod):
+            return False
+        closed_rows = [row for row, taints in self.supply.soft_taints.items() if not attempt.variant.tolerates(taints)]
+        if mask is None or closed_rows or attempt.constraints:
+            open_N = self._allowed_N(attempt).copy()
+            open_N[closed_rows] = False
+            for group, asker in attempt.constraints:
+                allowed_N = group.open_N(asker)
+                open_N = open_N[: len(allowed_N)] & allowed_N
+            mask = Mask(open_N)
+        if (row := search.find(pod, mask, attempt.mask is not None)) < 0:
+            return False
+        self.trial.place(pod, row)
+        self.placed[attempt.pod] = row
+        if self.topology is not None:
+            self.topology.add_to_row(attempt.pod, row)
+        return True
+
+    def _allowed_N(self, attempt: Attempt) -> Flags:
+        allowed_N: Flags = self.trial.feasible_N(attempt.filtered) if attempt.mask is None else attempt.mask.open_N
+        return allowed_N
+
+    # ---- claims --------------------------------------------------------------------------------------------------------------
+
+    def _add_to_claim(self, attempt: Attempt) -> bool:
+        for claim in self.claims if attempt.mask is None else ():
+            claim.show(self.trial, claim.choices_C)
+        allowed_N = self._allowed_N(attempt)
+        catalogues = (each for each in self.supply.catalogues if not each.soft_taints or attempt.variant.tolerates(each.soft_taints))
+        allowed = {catalogue: allowed_N[catalogue.rows_C] for catalogue in catalogues}
         self.claims.sort(key=lambda claim: len(claim.pods))
         for claim in self.claims:
-            if claim.catalogue in allowed and self._join(claim, pod, version, allowed[claim.catalogue], None if mask else alone_N):
+            if claim.catalogue in allowed and self._join(claim, attempt, allowed[claim.catalogue], allowed_N):
                 return True
-        for catalogue in catalogues:
-            claim = Claim(catalogue, self._within_limits_C(catalogue))
-            if self._join(claim, pod, version, alone_N[catalogue.rows_C], None if mask else alone_N):
+        for catalogue, allowed_C in allowed.items():
+            claim = Claim(catalogue, self.within_limits_C(catalogue))
+            if self._join(claim, attempt, allowed_C, allowed_N):
                 self._charge(claim)
                 return True
         return False
 
-    def _join(self, claim: Claim, pod: Pod, version: Pod, allowed_C: Any, feasible_N: Any) -> bool:
-        """Add a Pod to a claim if it fits. ``feasible_N`` is None for a plain version."""
-        trial, choices_C = self._trial, claim.holding(pod, allowed_C)
-        if choices_C is None:
+    def _join(self, claim: Claim, attempt: Attempt, allowed_C: Flags, allowed_N: Flags) -> bool:
+        """Add a Pod to a claim if it fits."""
+        choices_C, requirements = claim.holding(attempt.pod, allowed_C), claim.requirements
+        if choices_C is not None and self.topology is not None:
+            choices_C, requirements = self._in_domains(self.topology, claim, attempt, choices_C)
+        if choices_C is None or not claim.catalogue.has_min_values(choices_C):
             return False
-        if feasible_N is not None:
-            choices_C = narrowed(trial, claim.catalogue, version, choices_C)
-        if not claim.catalogue.has_min_values(choices_C):
+        if attempt.mask is None and claim.pods and not claim.passes(self.trial, attempt.filtered, choices_C, allowed_N):
             return False
-        if feasible_N is not None and claim.pods and not claim.passes(trial, version, choices_C, feasible_N):
-            return False
-        if pod.facts.features:
-            claim.show(trial, choices_C)
-        claim.add(trial, pod, choices_C)
-        if pod.facts.has_pod_terms:
-            occupy_domains(trial, claim, pod)
+        claim.add(self.trial, attempt.pod, choices_C, requirements)
+        if self.topology is not None:
+            self.topology.add_to_claim(attempt.pod, claim)
         return True
 
-    def _within_limits_C(self, catalogue: Catalogue) -> Any:
-        choices_C = catalogue.available_C
-        for name, left in self._left.get(catalogue.pool.name, {}).items():
+    def _in_domains(self, topology: Topology, claim: Claim, attempt: Attempt, choices_C: Flags) -> tuple[Flags | None, Requirements]:
+        """The choices in the domains that the Pod's constraints pick, or None; and what the claim requires with the Pod."""
+        catalogue, requirements = claim.catalogue, claim.requirements.plus(attempt.variant.node_term)
+        if attempt.pod.facts.has_claims:  # the zones of its volumes
+            zones = catalogue.values(ZONE, self._allowed_N(attempt)[catalogue.rows_C])
+            if len(zones) < len(catalogue.values(ZONE)):
+                requirements = requirements.plus([Requirement(ZONE, "In", tuple(zones))])
+        narrowed = topology.narrowed(claim, requirements, attempt.constraints)
+        refusal = narrowed if isinstance(narrowed, Constraint) else None
+        if not isinstance(narrowed, Constraint):
+            for constraint in attempt.constraints:
+                key = constraint.group.rule.key
+                if narrowed.get(key) != requirements.get(key):
+                    choices_C = choices_C & catalogue.among_C(key, tuple(narrowed.listed(key) or ()))
+                    refusal = refusal or (None if choices_C.any() else constraint)
+            if refusal is None:
+                return choices_C, narrowed
+        if refusal is not None and not claim.pods:
+            self.refusals[attempt.pod, catalogue] = refusal
+        return None, requirements
+
+    def within_limits_C(self, catalogue: Catalogue) -> Flags:
+        """The available choices that are no larger than what is left of the NodePool's limits."""
+        choices_C: Flags = catalogue.available_C
+        for name, left in self.supply.limits.get(catalogue.pool.name, {}).items():
             choices_C = choices_C & (catalogue.capacity[name] <= left)
         return choices_C
 
     def _charge(self, claim: Claim) -> None:
-        """A new claim counts against the limits with the largest of its choices."""
+        """A new claim counts against the limits with the largest of its choices. Upstream does not count it against ``nodes``."""
         self.claims.append(claim)
-        left = self._left.get(claim.catalogue.pool.name, {})
-        for name in left:
+        left = self.supply.limits.get(claim.catalogue.pool.name, {})
+        for name in left.keys() - {NODE_COUNT}:
             left[name] -= int(claim.catalogue.capacity[name][claim.choices_C].max())
-
-    def why_failed(self, pod: Pod) -> str:
-        """What speaks against a new node from each NodePool."""
-        version = list(self._relaxations.of(pod))[-1]
-        reasons = (f'NodePool "{each.pool.name}": {self._why_not(each, version)}' for each in self._catalogues)
-        return "; ".join(reasons) or "there is no valid NodePool"
-
-    def _why_not(self, catalogue: Catalogue, pod: Pod) -> str:
-        if catalogue.pool.is_static:
-            return "it is static, so Pods do not make it grow"
-        if not catalogue.choices:
-            return "no pool satisfies its requirements"
-        fits_C = self._trial.feasible_N(pod)[catalogue.rows_C]
-        if not fits_C.any():
-            return f"none of its {len(fits_C)} offerings fits: {summed(self._trial.rejections(pod, catalogue.rows_C.tolist()))}"
-        if not np.any(fits_C & catalogue.available_C):
-            return "all offerings that fit are sold out or at their pool's max"
-        if not np.any(fits_C & self._within_limits_C(catalogue)):
-            return "all available instance types exceed its limits"
-        return "too few instance types are left for its minValues"
-
-
-def _tolerates(pod: Pod, catalogue: Catalogue) -> bool:
-    return all(tolerated(taint, pod.facts.spec.get("tolerations") or ()) for taint in catalogue.soft_taints)

@@ -1,6 +1,6 @@
 """What a NodePool can launch. Each choice is in the view as a probe: a fresh node that the scheduler's filters can be asked about.
 
-Probes also make the pools' zones count as topology domains while they have no node. Dimension key: C choices, cheapest first.
+Dimension key: C choices, cheapest first.
 """
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -12,14 +12,18 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from kubesim.api.meta import annotations_of, labels_of
-from kubesim.api.node_labels import INSTANCE_TYPE, is_place
+from kubesim.api.node_labels import INSTANCE_TYPE, is_place, registered_labels
 from kubesim.api.node_template import NodeTemplate
 from kubesim.api.resources import amount_of
 from kubesim.autoscaler.cloud import Offering, capacity_of
-from kubesim.autoscaler.karpenter.node_pools import DEFAULT_NODE_POOL, NODE_POOL_LABEL, NodePool
-from kubesim.autoscaler.records import PROBE
+from kubesim.autoscaler.daemons import WithDaemons
+from kubesim.autoscaler.karpenter.node_pools import DEFAULT_NODE_POOL, NODE_COUNT, NODE_POOL_LABEL, NodePool, taints_of
+from kubesim.autoscaler.karpenter.requirements import OLD_KEYS, Requirements, of_labels
+from kubesim.autoscaler.options import REGISTRATION_NS_MAX
+from kubesim.autoscaler.records import PROBE, Pod
 from kubesim.autoscaler.view import View
 from kubesim.scheduler.state.node_selector import Requirement
+from kubesim.scheduler.state.toleration import PREFER_NO_SCHEDULE
 from kubesim.snapshot.model import some
 from kubesim.types import Object
 from kubesim.workload import instance_types
@@ -47,24 +51,42 @@ class Choice(NamedTuple):
     offering: Offering
     template: NodeTemplate
 
+    @property
+    def is_too_slow(self) -> bool:
+        """Whether Karpenter gives its nodes up before they register."""
+        return self.offering.provision_time_ns > REGISTRATION_NS_MAX
+
+
+class Selection(NamedTuple):
+    """What a NodePool makes of the cloud: its choices, each other offering with a label that excludes it, and all offerings' labels."""
+
+    choices: list[Choice]
+    excluded: dict[Offering, str]
+    labels: list[Mapping[str, str]]
+
 
 class Catalogue:
     """The choices of one NodePool, as arrays. ``index`` is its number in ``Columns.group_N``."""
 
-    def __init__(self, view: View, pool: NodePool, index: int, choices: Sequence[Choice], now_ns: int) -> None:
-        self.pool, self.index, self._view = pool, index, view
-        self.choices = sorted(choices, key=lambda each: (each.offering.price, each.offering.capacity_type != SPOT))
-        self._probes = [view.expect_node(each.template, f"probe/{pool.name}/{at}", now_ns, PROBE) for at, each in enumerate(self.choices)]
+    def __init__(self, view: View, pool: NodePool, index: int, selection: Selection, now_ns: int) -> None:
+        self.pool, self.index, self._view, self._selection = pool, index, view, selection
+        self.choices = sorted(selection.choices, key=lambda each: _launch_order(each.offering))
+        self.requirements = Requirements().plus([*pool.requirements, *of_labels({**pool.labels, NODE_POOL_LABEL: pool.name})])
+        self.taints, self.soft_taints = taints_of(pool.taints), taints_of(pool.taints, PREFER_NO_SCHEDULE)
+        self._templates = _with_daemons_of_type(view, self.choices)
+        self._probes = [view.expect_node(each, f"probe/{pool.name}/{at}", now_ns, PROBE) for at, each in enumerate(self._templates)]
         self.rows_C = np.array([probe.row for probe in self._probes], np.int64)
         self.price_C = np.array([each.offering.price for each in self.choices])
         self.is_spot_C = np.array([each.offering.capacity_type == SPOT for each in self.choices], bool)
         self.type_C = np.unique([each.offering.pool.name for each in self.choices], return_inverse=True)[1]
         self.available_C = np.ones(len(self.choices), bool)
-        capacities = [{**capacity_of(each.template.node), "nodes": 1} for each in self.choices]
+        capacities = [{**capacity_of(each.template.node), NODE_COUNT: 1} for each in self.choices]
         self.capacity = {name: np.array([each.get(name, 0) for each in capacities], np.int64) for name in pool.limits}
         self.pod_room_C = view.table.pod_count_max_N[self.rows_C] - view.table.pod_count_N[self.rows_C]
         self._room: dict[int, Any] = {}
         self._open_sized: dict[int, NodeTemplate] = {}
+        self._domains: dict[str, set[str]] = {}
+        self._among: dict[tuple[str, tuple[str, ...]], Any] = {}
 
     def close(self) -> None:
         """Take the probes out of the view."""
@@ -82,6 +104,25 @@ class Catalogue:
         """Each choice's value of a label, as a number; 0 where it has none."""
         return self._view.table.label_column(key).ids_N[self.rows_C]
 
+    def values(self, key: str, choices_C: Any = slice(None)) -> list[str]:
+        """The values that these choices have for a label."""
+        values = self._view.table.label_column(key).values
+        return sorted(filter(None, map(values.__getitem__, np.unique(self.domain_C(key)[choices_C]).tolist())))
+
+    def among_C(self, key: str, values: tuple[str, ...]) -> Any:
+        """The choices whose label has one of these values."""
+        if (key, values) not in self._among:
+            self._among[key, values] = np.array([labels_of(each.template.node).get(key) in values for each in self.choices], bool)
+        return self._among[key, values]
+
+    def domains(self, key: str) -> set[str]:
+        """The topology domains that the NodePool adds: the values that it lists or allows of any offering, even if it cannot launch it."""
+        if key not in self._domains:
+            offered = {labels[key] for labels in self._selection.labels if key in labels}
+            allowed = {value for value in offered if self.requirements.allows(key, value)}.union(self.requirements.listed(key) or ())
+            self._domains[key] = set() if self.pool.is_static or key == NODE_POOL_LABEL else allowed
+        return self._domains[key]
+
     def has_min_values(self, choices_C: Any) -> bool:
         """Whether these choices are as varied as the NodePool demands."""
         return all(np.count_nonzero(np.unique(self.domain_C(key)[choices_C])) >= count for key, count in self.pool.min_values.items())
@@ -89,7 +130,7 @@ class Catalogue:
     def open_sized(self, choice: int) -> NodeTemplate:
         """A choice with the largest amounts of all choices: the node of a claim, whose size is still open."""
         if choice not in self._open_sized:
-            template = self.choices[choice].template
+            template = self._templates[choice]
             self._open_sized[choice] = replace(template, node={**template.node, "status": {"allocatable": self._largest}})
         return self._open_sized[choice]
 
@@ -100,18 +141,34 @@ class Catalogue:
         return {name: max((size[name] for size in sizes if name in size), key=partial(amount_of, name)) for name in names}
 
     @cached_property
-    def soft_taints(self) -> list[tuple[str, str, str]]:
-        """The NodePool's PreferNoSchedule taints."""
-        return [(each["key"], each.get("value", ""), each["effect"]) for each in self.pool.taints if each["effect"] == "PreferNoSchedule"]
+    def excluded(self) -> list[tuple[Offering, str, dict[int, int]]]:
+        """The other offerings, cheapest first: each with a label that excludes it, and its room by column."""
+        table, found = self._view.table, []
+        for offering, key in sorted(self._selection.excluded.items(), key=lambda pair: pair[0].price):
+            free = self._view.daemons.free_on(offering.template)
+            found.append((offering, key, {table.columns.find(name): amount for name, amount in free.items()}))
+        return found
 
 
-def choices_of(
+def _launch_order(offering: Offering) -> tuple[float, bool, str]:
+    return offering.price, offering.capacity_type != SPOT, offering.pool.name
+
+
+def _with_daemons_of_type(view: View, choices: Sequence[Choice]) -> list[NodeTemplate]:
+    """Upstream keeps room for each DaemonSet that matches an instance type in any zone or as any capacity type."""
+    by_type: dict[str, dict[Pod, None]] = {}
+    for offering, template in choices:
+        by_type.setdefault(offering.pool.name, {}).update(dict.fromkeys(view.daemons.on(template)))
+    return [WithDaemons(**vars(template), daemons=list(by_type[offering.pool.name])) for offering, template in choices]
+
+
+def select(
     pool: NodePool,
     pools: Sequence[NodePool],
     offerings: Sequence[Offering],
     wanted: Mapping[str, Collection[str]],
     warn: Callable[[str, str], object],
-) -> list[Choice]:
+) -> Selection:
     """The offerings that satisfy a NodePool, one of ``pools``.
 
     A requirement on a custom label that no offering has gives the node that label: each value that it lists, or that Pods have ``wanted``.
@@ -119,27 +176,33 @@ def choices_of(
     nodes = [_bare_node(offering, pools) for offering in offerings]
     known = {key for node in nodes for key in labels_of(node)} | {NODE_POOL_LABEL, *pool.labels}
     custom = [each for each in pool.requirements if each.key not in known and not each.key.startswith(PROVIDER_LABELS)]
-    choices = []
+    choices, excluded = [], {}
     lacking: dict[str, dict[str, None]] = {}  # by a provider's label, the pools whose use depends on its missing value
-    for extra in islice(_label_sets(custom, wanted), LABEL_SETS_MAX):
-        for offering, node in zip(offerings, nodes):
-            labels = {**extra, **pool.labels, **labels_of(node), NODE_POOL_LABEL: pool.name}
-            missing = [each for each in pool.requirements if each.key not in labels and each.key.startswith(PROVIDER_LABELS)]
-            rest = (each for each in pool.requirements if each not in missing)
-            if not (all(each.matches(labels.get(each.key)) for each in rest) and pool.labels.items() <= labels.items()):
-                continue
-            doubtful = [each.key for each in missing if not (_is_optional(each.key, known) and each.matches(None))]
-            for key in doubtful:
-                lacking.setdefault(key, {})[offering.pool.name] = None
-            if not any(_is_optional(key, known) for key in doubtful):
-                metadata = {"labels": labels, "annotations": {**pool.annotations, **annotations_of(node)}}
-                named = {**node, "metadata": metadata, "spec": {"taints": [*node["spec"]["taints"], *pool.taints]}}
-                choices.append(Choice(offering, replace(offering.template, node=named)))
+    for extra, (offering, node) in product(islice(_label_sets(custom, wanted), LABEL_SETS_MAX), zip(offerings, nodes)):
+        labels = {**extra, **pool.labels, **labels_of(node), NODE_POOL_LABEL: pool.name}
+        missing = [each for each in pool.requirements if each.key not in labels and each.key.startswith(PROVIDER_LABELS)]
+        rest = (each for each in (*pool.requirements, *of_labels(pool.labels)) if each not in missing)
+        if unmet := next((each.key for each in rest if not each.matches(labels.get(each.key))), None):
+            excluded[offering] = unmet
+            continue
+        doubtful = [each.key for each in missing if not (_is_optional(each.key, known) and each.matches(None))]
+        for key in doubtful:
+            lacking.setdefault(key, {})[offering.pool.name] = None
+        if not any(_is_optional(key, known) for key in doubtful):
+            choices.append(Choice(offering, replace(offering.template, node=_node_of(pool, node, labels))))
     for key, names in sorted(lacking.items()):
         warn(f"{_effect_of_missing(key, names, known)}; give the pools that label", f"NodePool {pool.name}")
     if not choices:
         warn("no pool satisfies its requirements, so it can launch nothing", f"NodePool {pool.name}")
-    return choices
+    chosen = {each.offering for each in choices}
+    return Selection(choices, {each: key for each, key in excluded.items() if each not in chosen}, list(map(labels_of, nodes)))
+
+
+def _node_of(pool: NodePool, bare: Object, labels: Mapping[str, str]) -> Object:
+    """The node as it registers, with the old keys that the cloud sets too."""
+    registered = registered_labels(labels) | {old: labels[key] for key, old in OLD_KEYS.items() if key in labels}
+    metadata = {"labels": registered, "annotations": {**pool.annotations, **annotations_of(bare)}}
+    return {**bare, "metadata": metadata, "spec": {"taints": [*bare["spec"]["taints"], *pool.taints]}}
 
 
 def _is_optional(key: str, known: Collection[str]) -> bool:

@@ -15,6 +15,7 @@ from kubesim.autoscaler.drain_rules import Stay, disruption_blocker, node_blocke
 from kubesim.autoscaler.karpenter.batch import Batch
 from kubesim.autoscaler.karpenter.claims import Claim
 from kubesim.autoscaler.karpenter.node_pools import BALANCED, EMPTY, UNDERUTILIZED, WHEN_EMPTY
+from kubesim.autoscaler.karpenter.reasons import ruled_out, why_failed
 from kubesim.autoscaler.karpenter.screen import make_screen
 from kubesim.autoscaler.karpenter.state import State
 from kubesim.autoscaler.options import SPOT_TO_SPOT
@@ -107,6 +108,18 @@ class Consolidation:
                 budgets[pool] -= spends
                 yield node
 
+    def is_exhaustive(self, spends: bool) -> bool:
+        """Whether a search for underutilized nodes has candidates, and no budget keeps any from it. ``spends``: it tries them together."""
+        rows, budgets, has_candidates = self.candidate_rows(UNDERUTILIZED), self.budgets(UNDERUTILIZED), False
+        takes_all = not spends and all(budgets)
+        for node in self._unblocked(rows, UNDERUTILIZED, [1] * len(budgets), spends=False):
+            pool = self._columns.group_N.item(node.row)
+            if takes_all or not budgets[pool]:
+                return takes_all
+            budgets[pool] -= spends
+            has_candidates = True
+        return has_candidates
+
     # ---- methods -------------------------------------------------------------------------------------------------------------
 
     def emptiness(self) -> Command | None:
@@ -131,7 +144,7 @@ class Consolidation:
         return best
 
     def single_node(self) -> Command | None:
-        """The first candidate that can go or become a cheaper node, taking the NodePools in turn."""
+        """The first candidate that can go or become a cheaper node, taking the NodePools in turn, in a random order."""
         rows, budgets = self.candidate_rows(UNDERUTILIZED), self.budgets(UNDERUTILIZED)
         if not rows or not any(budgets):
             return None
@@ -139,6 +152,7 @@ class Consolidation:
             by_pool: list[list[int]] = [[] for _ in budgets]
             for row in rows:
                 by_pool[self._columns.group_N.item(row)].append(row)
+            self._state.draws().shuffle(by_pool)
             rows = [row for row in chain.from_iterable(zip_longest(*by_pool)) if row is not None]
         for node in self._unblocked(self._screened(rows), UNDERUTILIZED, budgets, spends=False):
             is_explained = self._explained is None or node.name in self._explained
@@ -167,9 +181,7 @@ class Consolidation:
         if isinstance(outcome, Stay) or (outcome.replacement is None) != (old is None):
             return None
         new = outcome.replacement
-        if old and new and (new.catalogue is not old.catalogue or not set(_types(old)) <= set(_types(new))):
-            return None
-        return command._replace(destinations=outcome.destinations)
+        return None if old and new and not _types(old) <= _types(new) else command
 
     # ---- the trial of a set --------------------------------------------------------------------------------------------------
 
@@ -183,55 +195,60 @@ class Consolidation:
         outcome = self._simulate(nodes, None if explains else gives_up)
         if isinstance(outcome, Stay):
             return outcome
-        problem = self._keep_cheaper(outcome.replacement, nodes) if outcome.replacement else ""
-        problem = problem or self._imbalance(outcome)
-        return Stay("Unconsolidatable", problem) if problem else outcome
+        claim = outcome.replacement
+        cheaper = ruled_out(claim, price) if claim and explains else None
+        stay = (claim and self._keep_cheaper(claim, nodes)) or self._imbalance(outcome)
+        if stay and cheaper and not stay.setting:
+            return stay._replace(setting=f"{cheaper.setting}, which rules out {cheaper.offering}")
+        return stay or outcome
 
     def _simulate(self, nodes: Sequence[Node], gives_up: Callable[[list[Claim]], bool] | None) -> Command | Stay:
         """Without ``gives_up``, all Pods are tried and a failure is explained in full."""
         state, leaving = self._state, {node.row for node in nodes}
         with Trial(self._view) as trial:
-            pods = state.displaced_pods(trial, nodes) + state.hopeful_pods()
+            batch = state.batch(trial, state.hopeful_pods(), nodes)
             settled, everywhere = self._searches()
             for row in leaving:
                 everywhere.set_open(row, False)
                 settled.set_open(row, False)
-            batch = state.batch(trial)
-            batch.solve(pods, lambda pod: settled if pod.node and pod.node.row in leaving else everywhere, gives_up)
+            batch.solve(lambda pod: settled if pod.node and pod.node.row in leaving else everywhere, gives_up)
             if problem := self._problem(batch, leaving, gives_up is None):
                 return Stay("Unconsolidatable", problem)
         return Command(UNDERUTILIZED, nodes, next(iter(batch.claims), None), sorted(set(batch.placed.values())))
 
     def _problem(self, batch: Batch, leaving: set[int], explains: bool) -> str:
         if stuck := next((pod for pod in batch.failed if pod.node is not None), None):
-            return f"Not all pods would schedule, {stuck.info.key}" + (f" => {batch.why_failed(stuck)}" if explains else "")
+            return f"Not all pods would schedule, {stuck.info.key}" + (f" => {why_failed(batch, stuck)}" if explains else "")
         for pod, row in batch.placed.items():
             if self._columns.phase_N[row] == UPCOMING and pod.node is not None and pod.node.row in leaving:
                 return f"Not all pods would schedule, {pod.info.key} => would schedule against uninitialized node/{self._view.at[row].name}"
         return f"Can't remove without creating {len(batch.claims)} candidates" if len(batch.claims) > 1 else ""
 
-    def _keep_cheaper(self, claim: Claim, nodes: Sequence[Node]) -> str:
+    def _keep_cheaper(self, claim: Claim, nodes: Sequence[Node]) -> Stay | None:
         """Cut a replacement to the types whose most expensive offering costs less than the nodes; say why if that cannot be."""
         catalogue, prices = claim.catalogue, self._columns.price_N[[node.row for node in nodes]].tolist()
         has_spot = bool(np.any(claim.choices_C & catalogue.is_spot_C))
         is_spot_to_spot = has_spot and all(node.offering and node.offering.capacity_type == SPOT for node in nodes)
         if is_spot_to_spot and SPOT_TO_SPOT not in self._state.options.feature_gates:
-            return f"{SPOT_TO_SPOT} is disabled, can't replace a spot node with a spot node"
+            message = f"{SPOT_TO_SPOT} is disabled, can't replace a spot node with a spot node"
+            return Stay("Unconsolidatable", message, setting="feature-gates")
         worst_C = _worst_price_C(claim)
         claim.choices_C = claim.choices_C & (worst_C < sum(prices) - 1e-12) & (catalogue.is_spot_C | (not is_spot_to_spot))
         if len(nodes) > 1:  # replacing several nodes by one of the same type is only a removal of the others
-            kept = {catalogue.choices[choice].offering.pool.name for choice in claim.choices_C.nonzero()[0].tolist()}
+            kept = _types(claim)
             same = (price for node, price in zip(nodes, prices) if node.offering and node.offering.pool.name in kept)
             claim.choices_C &= worst_C < min(same, default=np.inf)
         if np.any(claim.choices_C & catalogue.is_spot_C):
             claim.choices_C &= catalogue.is_spot_C
         if not claim.choices_C.any() or not catalogue.has_min_values(claim.choices_C):
-            return "Can't replace with a cheaper node"
-        if is_spot_to_spot and len(nodes) == 1 and (count := len(set(_types(claim)))) < SPOT_TYPES_MIN:
-            return f"{SPOT_TO_SPOT} requires {SPOT_TYPES_MIN} cheaper instance type options than the current candidate, got {count}"
-        return ""
+            setting = f"minValues of NodePool {catalogue.pool.name}" if claim.choices_C.any() else ""
+            return Stay("Unconsolidatable", "Can't replace with a cheaper node", setting=setting)
+        if is_spot_to_spot and len(nodes) == 1 and (count := len(_types(claim))) < SPOT_TYPES_MIN:
+            message = f"{SPOT_TO_SPOT} requires {SPOT_TYPES_MIN} cheaper instance type options than the current candidate, got {count}"
+            return Stay("Unconsolidatable", message)
+        return None
 
-    def _imbalance(self, command: Command) -> str:
+    def _imbalance(self, command: Command) -> Stay | None:
         """Under the Balanced policy, the share of a NodePool's cost that is saved must be half the share of its disruption cost."""
         columns, claim = self._columns, command.replacement
         for each in (each for each in self._state.catalogues if each.pool.policy == BALANCED):
@@ -241,13 +258,13 @@ class Consolidation:
                 saving = (price - (claim.catalogue.price_C[claim.choices_C].min() if claim else 0)) * columns.price_N[own].sum() / price
                 disruption = (1 + columns.cost_N[own]).sum() / (1 + columns.cost_N[of_pool_N]).sum()
                 if saving < BALANCE_MIN * disruption * columns.price_N[of_pool_N].sum():
-                    return "The saving is too small for the disruption under the Balanced policy"
-        return ""
+                    message = "The saving is too small for the disruption under the Balanced policy"
+                    return Stay("Unconsolidatable", message, setting=each.pool.setting("disruption.consolidationPolicy"))
+        return None
 
 
-def _types(claim: Claim) -> list[int]:
-    types: list[int] = claim.catalogue.type_C[claim.choices_C].tolist()
-    return types
+def _types(claim: Claim) -> set[str]:
+    return {claim.catalogue.choices[choice].offering.pool.name for choice in claim.choices_C.nonzero()[0].tolist()}
 
 
 def _worst_price_C(claim: Claim) -> Any:

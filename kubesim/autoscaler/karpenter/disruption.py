@@ -3,40 +3,44 @@
 Upstream: pkg/controllers/disruption/{controller,queue}.go, nodeclaim/expiration, node/termination.
 """
 
-from collections.abc import Callable
 from functools import partial
 from operator import attrgetter
+from typing import TYPE_CHECKING
 
 from kubesim.api.meta import labels_of
-from kubesim.autoscaler.base import Autoscaler
 from kubesim.autoscaler.drain import NEVER_NS, DrainPolicy
 from kubesim.autoscaler.drain_rules import DISRUPTED, Stay, do_not_disrupt
 from kubesim.autoscaler.environment import Alarm, next_period, whole_tick
-from kubesim.autoscaler.karpenter.claims import Claim
+from kubesim.autoscaler.karpenter.catalogue import Catalogue
 from kubesim.autoscaler.karpenter.consolidation import Command, Consolidation
 from kubesim.autoscaler.karpenter.node_pools import EMPTY, NODE_POOL_LABEL, UNDERUTILIZED, WHEN_EMPTY, NodePool
 from kubesim.autoscaler.karpenter.state import State
 from kubesim.autoscaler.records import READY, UNREADY, UPCOMING, Node, Pod
 from kubesim.kernel.loop import PRIORITY_STANDING
-from kubesim.kernel.time import SECOND, format_duration
+from kubesim.kernel.time import MINUTE, SECOND, format_duration
+
+if TYPE_CHECKING:
+    from kubesim.autoscaler.karpenter.autoscaler import Karpenter
 
 POLL_NS, VALIDATION_NS, NOMINATION_NS = 10 * SECOND, 15 * SECOND, 20 * SECOND
 METHODS = (Consolidation.emptiness, Consolidation.multi_node, Consolidation.single_node)
+EMPTINESS, MULTI_NODE = 0, 1  # in METHODS
+REST_NS = 5 * MINUTE
 
 
 class Disruption:
-    """The loop. ``launch`` starts a replacement, and ``provision`` opens a batch."""
+    """The loop."""
 
-    def __init__(
-        self, autoscaler: Autoscaler, state: State, launch: Callable[[Claim, str], Node | None], provision: Callable[[], object]
-    ) -> None:
-        self._autoscaler, self._state, self._launch, self._provision = autoscaler, state, launch, provision
+    def __init__(self, autoscaler: "Karpenter", state: State) -> None:
+        self._autoscaler, self._state = autoscaler, state
         self._view, self._fleet, self._kernel = autoscaler.view, autoscaler.fleet, autoscaler.kernel
         self._alarm = Alarm(self._kernel, self.loop)
         self._loop_ns = whole_tick(self._kernel.now_ns)
         self._is_awake = True
         self.proposed: Command | None = None  # while it waits for its check
         self._replacing: list[tuple[Command, Node]] = []
+        self._rests: dict[int, tuple[int, int]] = {}  # by method: the occupancy's version at its last fruitless pass, and the rest's end
+        self._fleet_version = -1
         self._expiries: dict[Node, int] = {}  # the handles of their timers
         self._unwatched: dict[Node, None] = {}  # those without a timer yet
         self._catalogues: object = None  # when they were last looked at
@@ -79,7 +83,7 @@ class Disruption:
         decisions, self._is_awake, self._autoscaler.is_awake = self._decisions(), False, False
         self._watch_expiry()
         for index in range(first_method, len(METHODS)) if self._autoscaler.may_act() else ():
-            if command := METHODS[index](decisions):
+            if command := self._try(index, decisions):
                 self.proposed, self._is_awake = command, True
                 self._kernel.after(VALIDATION_NS, self._validate, command, index)
                 return
@@ -89,16 +93,43 @@ class Disruption:
         for budget in (budget for each in self._state.catalogues for budget in each.pool.budgets):
             self._wake_at(budget.state(now_ns)[1], is_background=True)
 
+    def _try(self, method: int, decisions: Consolidation) -> Command | None:
+        """A method that has tried all its candidates in vain rests until Pods or nodes come or go, or the next 5 minutes are over."""
+        autoscaler = self._autoscaler
+        if self._fleet_version != self._fleet.version:
+            self._fleet_version = self._fleet.version
+            autoscaler.occupancy_changed(self._kernel.now_ns)
+        version, until_ns = self._rests.get(method, (-1, 0))
+        if version == autoscaler.occupancy_version and self._kernel.now_ns < until_ns:
+            self._wake_at(until_ns)
+            return None
+        command = METHODS[method](decisions)
+        if command is None and method != EMPTINESS and decisions.is_exhaustive(spends=method == MULTI_NODE):
+            until_ns = next_period(whole_tick(autoscaler.occupancy_ns), REST_NS, self._kernel.now_ns + 1)
+            self._rests[method] = (autoscaler.occupancy_version, until_ns)
+        return command
+
     def _validate(self, proposed: Command, method: int) -> None:
         command, self.proposed = self._decisions().validated(proposed), None
+        if command is not None and command.replacement is not None and self._is_over_limit(command.replacement.catalogue):
+            self._is_awake = self._autoscaler.is_awake = False
+            return
         if command is not None:
             self._execute(command)
         self.loop(0 if command else method + 1)
 
+    def _is_over_limit(self, catalogue: Catalogue) -> bool:
+        """Upstream refuses to launch then, and proposes the same command again for ever."""
+        exceeded = [name for name, left in self._state.left(catalogue).items() if left < 0]
+        for name in exceeded:
+            message = f"its nodes exceed spec.limits.{name}, so no replacement can be launched; consolidation stalls, as the real one does"
+            self._autoscaler.warn(message, f"NodePool {catalogue.pool.name}")
+        return bool(exceeded)
+
     def _execute(self, command: Command) -> None:
         replacement = None
         if command.replacement is not None:
-            replacement = self._launch(command.replacement, f"to replace {_names(command)}")
+            replacement = self._autoscaler.launch(command.replacement, f"to replace {_names(command)}")
             if replacement is None:
                 return
             self._replacing.append((command, replacement))
@@ -108,6 +139,10 @@ class Disruption:
             self._fleet.close(node, DISRUPTED)
             if replacement is None:
                 self._drain(node, "empty" if command.reason == EMPTY else "its Pods fit on other nodes")
+        if command.replacement is not None:
+            self._autoscaler.check_limits([command.replacement])
+        if command.reason != EMPTY:
+            self._autoscaler.wake(True)  # batches keep a place for the Pods of a tainted node until they are evicted
 
     def _finish_replacements(self) -> None:
         view = self._view
@@ -140,7 +175,7 @@ class Disruption:
         """Drain a node at once, outside the disruption budgets. Its Pods get nodes from the next batch."""
         self._fleet.close(node, DISRUPTED)
         self._drain(node, reason, is_chosen=False)
-        self._provision()
+        self._autoscaler.wake(True)
 
     def _node_came_or_went(self, node: Node, has_come: bool) -> None:
         if has_come:
@@ -178,20 +213,24 @@ class Disruption:
         if stay := decisions.blocker(node, reason):
             return stay
         if pool.is_static:
-            return Stay("Unconsolidatable", f'NodePool "{pool.name}" is static')
+            return Stay("Unconsolidatable", f'NodePool "{pool.name}" is static', setting=pool.setting("replicas"))
+        after = pool.setting("disruption.consolidateAfter")
         if pool.consolidate_after_ns == NEVER_NS:
-            return Stay("Unconsolidatable", f'NodePool "{pool.name}" has consolidation disabled')
+            return Stay("Unconsolidatable", f'NodePool "{pool.name}" has consolidation disabled', setting=after)
         if reason != EMPTY and pool.policy == WHEN_EMPTY:
-            return Stay("Unconsolidatable", f'NodePool "{pool.name}" has consolidation policy WhenEmpty, but node is not empty')
+            message = f'NodePool "{pool.name}" has consolidation policy WhenEmpty, but node is not empty'
+            return Stay("Unconsolidatable", message, setting=pool.setting("disruption.consolidationPolicy"))
         outcome = None if reason == EMPTY else decisions.consolidate([node], explains=True)
         if isinstance(outcome, Stay):
             return outcome
         if (settled_ns := self._view.columns.changed_ns_N.item(node.row) + pool.consolidate_after_ns) > now_ns:
-            return Stay("NotConsolidatableYet", f"consolidateAfter ends in {format_duration(round(settled_ns - now_ns, -9))}", settled_ns)
+            message = f"consolidateAfter ends in {format_duration(round(settled_ns - now_ns, -9))}"
+            return Stay("NotConsolidatableYet", message, settled_ns, after)
         if node.row not in decisions.candidate_rows(reason):
             return Stay("Nominated", "it was just planned for other Pods")
         if not decisions.budgets(reason)[self._view.columns.group_N[node.row]]:
-            return Stay("DisruptionBudget", f'the disruption budgets of NodePool "{pool.name}" allow no more {reason} nodes now')
+            message = f'the disruption budgets of NodePool "{pool.name}" allow no more {reason} nodes now'
+            return Stay("DisruptionBudget", message, setting=pool.setting("disruption.budgets"))
         return Stay(
             "Consolidatable", "it can be replaced by a cheaper node" if outcome and outcome.replacement else "it can go, and soon will"
         )

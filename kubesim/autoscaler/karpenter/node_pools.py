@@ -1,6 +1,6 @@
 """NodePools (``karpenter.sh/v1``): read one, and say how many of its nodes may be disrupted. Upstream: pkg/apis/v1/nodepool.go."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
@@ -13,12 +13,15 @@ from kubesim.api.problems import ManifestError, Problem
 from kubesim.api.resources import amounts_of
 from kubesim.api.zones import zone
 from kubesim.autoscaler.drain import NEVER_NS
+from kubesim.autoscaler.karpenter.requirements import current_key
 from kubesim.controllers.cronjob.schedule import next_time
 from kubesim.kernel.time import HOUR, SECOND, read_duration
 from kubesim.scheduler.state.node_selector import Requirement, as_int64
+from kubesim.scheduler.state.toleration import Taint
 from kubesim.types import Object
 
 NODE_POOLS, NODE_POOL_LABEL = "nodepools.karpenter.sh", "karpenter.sh/nodepool"
+NODE_COUNT = "nodes"  # in the limits, beside the resources
 INITIALIZED = "karpenter.sh/initialized"
 EMPTY, UNDERUTILIZED = "Empty", "Underutilized"
 WHEN_EMPTY, WHEN_UNDERUTILIZED, BALANCED = "WhenEmpty", "WhenEmptyOrUnderutilized", "Balanced"
@@ -69,6 +72,10 @@ class NodePool:
         active = (each for each in self.budgets if (not each.reasons or reason in each.reasons) and each.state(now_ns)[0])
         return min((budget.count(node_count) for budget in active), default=node_count)
 
+    def setting(self, path: str) -> str:
+        """The name of one of its fields under ``spec``, for a message."""
+        return f"spec.{path} of NodePool {self.name}"
+
     def startup_keys(self, node: Object) -> list[str]:
         """The keys of the startup taints on one of its nodes. A taint that came back after the node was initialised is not one."""
         labels, own = labels_of(node), [(each["key"], each["effect"]) for each in self.startup_taints]
@@ -78,6 +85,11 @@ class NodePool:
 
 
 DEFAULT_NODE_POOL = NodePool("default")
+
+
+def taints_of(objects: Iterable[Object] | None, effect: str = "") -> list[Taint]:
+    """Taints as the scheduler has them: all, or those with one effect."""
+    return [(each["key"], each.get("value", ""), each["effect"]) for each in objects or () if effect in ("", each["effect"])]
 
 
 def _duration_or_never(value: Any) -> int:
@@ -137,7 +149,8 @@ def read_node_pool(obj: Object, warnings: list[Problem]) -> NodePool:
     given = {path: value for path in FIELDS if (value := value_at(spec, path)) is not None}
     found = {path: checker.value(f"spec.{path}", value, FIELDS[path]) for path, value in given.items()}
     checker.finish()
-    requirements = [_requirement(each, checker) for each in found.get("template.spec.requirements", ())]
+    given_requirements = found.get("template.spec.requirements", ())
+    requirements = [_requirement(each, checker) for each in given_requirements]
     budgets = [Budget(**{"nodes": "10%", **each}) for each in found.get("disruption.budgets", [{}])]
     if any((budget.schedule is None) != (not budget.duration) for budget in budgets):
         checker.complain("spec.disruption.budgets", "a budget needs both a schedule and a duration, or neither")
@@ -151,7 +164,7 @@ def read_node_pool(obj: Object, warnings: list[Problem]) -> NodePool:
         name_of(obj),
         is_static=is_static,
         requirements=requirements,
-        min_values={each["key"]: each["minValues"] for each in found.get("template.spec.requirements", ()) if "minValues" in each},
+        min_values={current_key(each["key"]): each["minValues"] for each in given_requirements if "minValues" in each},
         limits=amounts_of({name: str(amount) for name, amount in found.get("limits", {}).items()}),
         budgets=budgets,
         **{attribute: found[path] for path, attribute in ATTRIBUTES.items() if path in found},
@@ -169,7 +182,7 @@ def wrong_values(obj: Object) -> list[tuple[str, str]]:
 
 
 def _requirement(given: Object, checker: Checker) -> Requirement:
-    key, operator, values = given["key"], given["operator"], tuple(given.get("values", ()))
+    key, operator, values = current_key(given["key"]), given["operator"], tuple(given.get("values", ()))
     if operator in ("Gt", "Lt", "Gte", "Lte"):
         bound = as_int64(values[0]) if len(values) == 1 else None
         if bound is None:

@@ -3,62 +3,108 @@
 Upstream: pkg/controllers/provisioning/scheduling/preferences.go.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Hashable, Iterator, Sequence
+from dataclasses import dataclass, replace
 
 from kubesim.api.memo import make_room
-from kubesim.api.node_labels import HOSTNAME
+from kubesim.autoscaler.karpenter.requirements import Requirements
 from kubesim.autoscaler.records import Pod
 from kubesim.autoscaler.view import View
-from kubesim.scheduler.state.node_rules import PREFERRED, REQUIRED
-from kubesim.scheduler.state.pod_facts import FACTS_MAX, PodFacts
+from kubesim.scheduler.state.node_rules import PREFERRED, REQUIRED, NodeRules, Required
+from kubesim.scheduler.state.node_selector import Term, compile_term
+from kubesim.scheduler.state.pod_facts import FACTS_MAX, POD_TERMS, SPREAD
 from kubesim.scheduler.state.spread_constraints import HARD, SOFT
+from kubesim.scheduler.state.toleration import PREFER_NO_SCHEDULE, Taint, tolerated
 from kubesim.types import Object
 
 SPREADS, POD_KINDS = "topologySpreadConstraints", ("podAffinity", "podAntiAffinity")
+TOPOLOGY = SPREAD | POD_TERMS  # the features of a Pod that Karpenter's own topology decides
+Tolerations = tuple[tuple[str, str, str, str], ...]  # key, operator, value, effect
+ALL_SOFT_TAINTS = ("", "Exists", "", PREFER_NO_SCHEDULE)
+
+
+@dataclass(frozen=True, eq=False)
+class Variant:
+    """What a Pod requires after some of its preferences were dropped.
+
+    Attributes:
+        node_term: Its node selector, its first required term and its heaviest preference.
+        strict: The same without the preference. Only the domains that these allow count for its spread.
+        node_filter: Its node selector and all remaining terms. Only the Pods on these nodes count for its spread.
+        topology: A spec with only its spread constraints and its Pod affinities, all as hard ones.
+        spec: Its spec for the scheduler's filters, with ``node_term`` and without topology; None if its own will do.
+    """
+
+    node_term: Term
+    strict: Requirements
+    node_filter: Required
+    tolerations: Tolerations
+    topology: Object | None = None
+    spec: Object | None = None
+
+    def tolerates(self, taints: Sequence[Taint]) -> bool:
+        """Whether it tolerates all of these."""
+        return tolerates_all(self.tolerations, taints)
+
+
+def tolerates_all(tolerations: Tolerations, taints: Sequence[Taint]) -> bool:
+    """Karpenter heeds every taint, also one with the effect PreferNoSchedule."""
+    objects = [dict(zip(("key", "operator", "value", "effect"), each)) for each in tolerations] if taints else ()
+    return all(tolerated(taint, objects) for taint in taints)
 
 
 class Relaxations:
-    """The versions of a Pod to try. The specs are cached per template."""
+    """The variants of Pods, cached by template. Only with ``has_soft_taints`` in a NodePool does a last one tolerate such taints."""
 
-    def __init__(self, view: View, respects_preferences: bool) -> None:
-        self._view, self._respects = view, respects_preferences
-        self._specs: dict[PodFacts, list[Object]] = {}
-        self._apart: dict[PodFacts, Object] = {}
+    def __init__(self, view: View, respects_preferences: bool, has_soft_taints: bool) -> None:
+        self._view, self._respects, self._has_soft_taints = view, respects_preferences, has_soft_taints
+        self._variants: dict[Hashable, list[Variant]] = {}
 
-    def of(self, pod: Pod) -> Iterable[Pod]:
-        """The Pod's versions, the strictest first."""
-        if pod.is_simple:
-            return (pod,)
-        if pod.facts not in self._specs:
-            make_room(self._specs, FACTS_MAX)
-            self._specs[pod.facts] = list(_specs(pod.elsewhere().obj["spec"], self._respects))
-        return (self._view.make_pod({**pod.obj, "spec": spec}) for spec in self._specs[pod.facts])
+    def of(self, pod: Pod) -> list[Variant]:
+        """The Pod's variants, the strictest first."""
+        rules = pod.facts.node_rules
+        has_choices = pod.facts.features & TOPOLOGY or rules.preferred or len(rules.required.terms or ()) > 1
+        key = pod.facts if has_choices else rules
+        if key not in self._variants:
+            make_room(self._variants, FACTS_MAX)
+            variants = list(_relaxed(pod.elsewhere().obj["spec"], rules, self._respects)) if has_choices else [_variant(rules)]
+            if self._has_soft_taints:
+                variants.append(replace(variants[-1], tolerations=(*rules.tolerations, ALL_SOFT_TAINTS)))
+            self._variants[key] = variants
+        return self._variants[key]
 
-    def apart(self, pod: Pod) -> Pod:
-        """A version without its need for certain Pods on its own host, which no fresh node can meet."""
-        affinity = pod.facts.spec.get("affinity") or {}
-        terms = (affinity.get("podAffinity") or {}).get(REQUIRED) or ()
-        if all(term["topologyKey"] != HOSTNAME for term in terms):
-            return pod
-        if pod.facts not in self._apart:
-            make_room(self._apart, FACTS_MAX)
-            kept = {REQUIRED: [term for term in terms if term["topologyKey"] != HOSTNAME]}
-            self._apart[pod.facts] = {**pod.obj["spec"], "affinity": {**affinity, "podAffinity": kept}}
-        return self._view.make_pod({**pod.obj, "spec": self._apart[pod.facts]})
+    def for_filters(self, pod: Pod, variant: Variant) -> Pod:
+        """The Pod as the scheduler's filters are asked about a variant."""
+        return pod if variant.spec is None else self._view.make_pod({**pod.obj, "spec": variant.spec})
 
 
-def _specs(spec: Object, respects_preferences: bool) -> Iterator[Object]:
+def _variant(rules: NodeRules, dropped_term_count: int = 0) -> Variant:
+    labels, terms = rules.required
+    terms = terms and terms[dropped_term_count:]
+    node_term = (*labels, *(terms[0] if terms else ()))
+    return Variant(node_term, Requirements().plus(node_term), Required(labels, terms), rules.tolerations)
+
+
+def _relaxed(spec: Object, rules: NodeRules, respects_preferences: bool) -> Iterator[Variant]:
     affinity = {kind: (spec.get("affinity") or {}).get(kind) or {} for kind in ("nodeAffinity", *POD_KINDS)}
     terms = list((affinity["nodeAffinity"].get(REQUIRED) or {}).get("nodeSelectorTerms") or ())
-    preferred = {kind: sorted(rules.get(PREFERRED) or (), key=lambda each: -each["weight"]) for kind, rules in affinity.items()}
+    preferred = {kind: sorted(given.get(PREFERRED) or (), key=lambda each: -each["weight"]) for kind, given in affinity.items()}
     hard = [each for each in spec.get(SPREADS) or () if each["whenUnsatisfiable"] == HARD]
     soft = [{**each, "whenUnsatisfiable": HARD} for each in spec.get(SPREADS) or () if each["whenUnsatisfiable"] == SOFT]
     droppable = [preferred["podAffinity"], preferred["podAntiAffinity"], preferred["nodeAffinity"], soft]
     for each in () if respects_preferences else droppable:
         each.clear()
+    bare = {field: value for field, value in spec.items() if field != SPREADS}
     while True:
-        strict = {kind: {REQUIRED: required} for kind in POD_KINDS if (required := _pod_terms(affinity[kind], preferred[kind]))}
-        yield {**spec, "affinity": strict | _node_affinity(terms, preferred["nodeAffinity"]), SPREADS: hard + soft}
+        variant = _variant(rules, len(rules.required.terms or ()) - len(terms))
+        preferences = [each["preference"] for each in preferred["nodeAffinity"][:1] if any(each["preference"].values())]
+        pod_terms = {kind: {REQUIRED: _pod_terms(affinity[kind], preferred[kind])} for kind in POD_KINDS}
+        yield replace(
+            variant,
+            node_term=sum(map(compile_term, preferences), variant.node_term),
+            topology={"affinity": pod_terms, SPREADS: hard + soft},
+            spec={**bare, "affinity": _node_affinity([*terms[:1], *preferences])},
+        )
         shortened = terms if len(terms) > 1 else next(filter(None, droppable), None)
         if shortened is None:
             return
@@ -69,8 +115,7 @@ def _pod_terms(rules: Object, preferred: list[Object]) -> list[Object]:
     return [*(rules.get(REQUIRED) or ()), *(each["podAffinityTerm"] for each in preferred)]
 
 
-def _node_affinity(terms: list[Object], preferred: list[Object]) -> Object:
-    """The first required term together with the heaviest preference."""
-    parts = [*terms[:1], *(each["preference"] for each in preferred[:1] if any(each["preference"].values()))]
+def _node_affinity(parts: list[Object]) -> Object:
+    """An affinity that requires all of these terms at once."""
     term = {key: [each for part in parts for each in part.get(key) or ()] for key in ("matchExpressions", "matchFields")}
     return {"nodeAffinity": {REQUIRED: {"nodeSelectorTerms": [term]}}} if parts else {}

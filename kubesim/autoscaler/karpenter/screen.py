@@ -5,7 +5,7 @@ from operator import attrgetter
 from kubesim._core.autoscaler.search import Search
 from kubesim._core.autoscaler.vacancy import Vacancy
 from kubesim.autoscaler.karpenter.state import State
-from kubesim.autoscaler.records import DELETING, Node
+from kubesim.autoscaler.records import Node
 
 
 def make_screen(state: State, settled: Search, everywhere: Search) -> Vacancy | None:
@@ -16,10 +16,9 @@ def make_screen(state: State, settled: Search, everywhere: Search) -> Vacancy | 
     view, others = state.view, state.hopeful_pods()
     if not view.filters.amounts_must_fit:
         return None
-    for row in view.rows(DELETING):
-        others += view.at[row].movable.values()
+    others += state.displaced_pods()
     has_carriers = bool(view.table.index_of_pods.carriers)
-    are_plain = all(pod.is_simple and (not has_carriers or view.filters.plain_mask(pod)) for pod in others)
+    are_plain = not state.soft_taints and all(pod.is_simple and (not has_carriers or view.filters.plain_mask(pod)) for pod in others)
 
     def is_plain(node: Node) -> bool:
         return all(map(view.filters.plain_mask, node.movable.values()))

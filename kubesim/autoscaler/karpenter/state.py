@@ -2,7 +2,6 @@
 
 from array import array
 from bisect import bisect_left
-from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 
 import numpy as np
@@ -13,14 +12,18 @@ from kubesim._core.autoscaler.vacancy import Choices
 from kubesim.api.meta import labels_of
 from kubesim.autoscaler.cloud import Offering, capacity_of
 from kubesim.autoscaler.drain import NEVER_NS
+from kubesim.autoscaler.drain_rules import is_pinned
 from kubesim.autoscaler.fleet import Fleet
-from kubesim.autoscaler.karpenter.batch import Batch
-from kubesim.autoscaler.karpenter.catalogue import Catalogue, choices_of, open_keys
-from kubesim.autoscaler.karpenter.node_pools import DEFAULT_NODE_POOL, NODE_POOL_LABEL, NodePool
-from kubesim.autoscaler.karpenter.preferences import Relaxations
+from kubesim.autoscaler.karpenter.batch import Batch, Supply
+from kubesim.autoscaler.karpenter.catalogue import Catalogue, open_keys, select
+from kubesim.autoscaler.karpenter.node_pools import DEFAULT_NODE_POOL, NODE_COUNT, NODE_POOL_LABEL, NodePool, taints_of
+from kubesim.autoscaler.karpenter.preferences import TOPOLOGY, Relaxations
+from kubesim.autoscaler.karpenter.topology import Topology
 from kubesim.autoscaler.options import SPOT_TO_SPOT, KarpenterOptions
 from kubesim.autoscaler.records import DELETING, PROBE, READY, UPCOMING, Node, Pod
 from kubesim.autoscaler.trial import Trial
+from kubesim.kernel.rng import Stream
+from kubesim.scheduler.state.toleration import PREFER_NO_SCHEDULE, Taint
 from kubesim.workload.node_pool import POOL_LABEL
 from kubesim.workload.pools import ON_DEMAND, SPOT
 
@@ -32,31 +35,40 @@ def _is_all_spot_too(catalogue: Catalogue) -> bool:
     return all((pool, zone, SPOT) in places for pool, zone, capacity_type in places if capacity_type == ON_DEMAND)
 
 
+def _add_capacity(left: dict[str, int], node: Node, sign: int) -> None:
+    capacity = {**capacity_of(node.obj), NODE_COUNT: 1}
+    for name in left:
+        left[name] += sign * capacity.get(name, 0)
+
+
 class State:
     """Call ``refresh`` before a decision.
 
     Attributes:
         catalogues: One for each NodePool: the heaviest first, then by name, descending.
         planned: The node that the last batch chose for each pending Pod, by uid.
-        hopeless: The uids of the Pods that it could not place.
+        hopeless: The uids of the Pods that it could not place, and that the removal of a node would not help.
+        soft_taints: The PreferNoSchedule taints of existing and upcoming nodes, by row.
         hidden_ns: Until when each sold-out offering is not tried.
     """
 
-    def __init__(self, fleet: Fleet, options: KarpenterOptions, warn: Callable[[str, str], object]) -> None:
-        self.view, self.options, self._fleet, self._warn = fleet.view, options, fleet, warn
+    def __init__(self, fleet: Fleet, options: KarpenterOptions, warn: Callable[[str, str], object], draws: Callable[[], Stream]) -> None:
+        self.view, self.options, self._fleet, self._warn, self.draws = fleet.view, options, fleet, warn, draws
         self.node_pools: dict[str, NodePool] = {}
         self.has_own_pools = False  # once there was a NodePool, the default one does not come back
         self.catalogues: list[Catalogue] = []
         self.planned: dict[str, Node] = {}
         self.hopeless: set[str] = set()
         self.hidden_ns: dict[Offering, int] = {}
-        self._relaxations = Relaxations(self.view, options.preference_policy == "Respect")
+        self.soft_taints: dict[int, list[Taint]] = {}
+        self._relaxations = Relaxations(self.view, False, False)  # until the first ``refresh``
         self._wanted: dict[str, dict[str, None]] = {}  # the values that Pods ask of open labels
         self._built_for: object = None
-        self._limits: dict[str, Counter[str]] = {}
-        self._names: list[str] = []  # of the fleet's nodes, sorted
+        self._limits: dict[str, dict[str, int]] = {}
+        self._names: list[str] = []  # by which the fleet's nodes are sorted
         self._rows = array("q")  # in that order
-        fleet.on_change.append(self._keep_order)
+        self._name_stream = fleet.kernel.rng("karpenter/names")
+        fleet.on_change.append(self._node_came_or_went)
         self._fleet_version = -1
         self._choices: Choices | None = None
         self._ranking, self._after_ns_G = Ranking(), np.zeros(0, np.int64)
@@ -93,7 +105,7 @@ class State:
         if self._fleet_version != self._fleet.version or self.hidden_ns:
             self._fleet_version = self._fleet.version
             self.hidden_ns = {offering: until_ns for offering, until_ns in self.hidden_ns.items() if until_ns > now_ns}
-            self._limits = {each.pool.name: self._left(each) for each in self.catalogues if each.pool.limits}
+            self._limits = {each.pool.name: self.left(each) for each in self.catalogues if each.pool.limits}
             self._update_available()
 
     def _update_available(self) -> None:
@@ -142,49 +154,74 @@ class State:
             self._warn("the nodes name NodePools, but none is given; a default one without limits or requirements stands in", "karpenter")
         offerings = self._fleet.cloud.offerings
         self.catalogues = [
-            Catalogue(self.view, pool, index, choices_of(pool, pools, offerings, self._wanted, self._warn), now_ns)
+            Catalogue(self.view, pool, index, select(pool, pools, offerings, self._wanted, self._warn), now_ns)
             for index, pool in enumerate(pools)
         ]
+        has_soft_taints = any(each.soft_taints for each in self.catalogues)
+        self._relaxations = Relaxations(self.view, self.options.preference_policy == "Respect", has_soft_taints)
         self._after_ns_G = np.array([pool.consolidate_after_ns for pool in pools], np.int64)
         for node in self.view.nodes.values():
             if self.view.phase(node) != PROBE:
                 self.view.columns.group_N[node.row] = self.group_of(node)
 
-    def _left(self, catalogue: Catalogue) -> Counter[str]:
-        """Nodes count until they are gone, so that a limit holds during a replacement too."""
-        left = Counter(catalogue.pool.limits)
-        for row in (self.view.columns.group_N == catalogue.index).nonzero()[0].tolist():
-            capacity = capacity_of(self.view.at[row].obj)
-            for name in left:
-                left[name] -= 1 if name == "nodes" else capacity.get(name, 0)
+    def left(self, catalogue: Catalogue, counts_deleting: bool = False) -> dict[str, int]:
+        """What is left of a NodePool's limits. As upstream, it does not count the nodes that are being removed."""
+        columns, left = self.view.columns, dict(catalogue.pool.limits)
+        rows = ((columns.group_N == catalogue.index) & ((columns.phase_N != DELETING) | counts_deleting)).nonzero()[0].tolist()
+        for node in map(self.view.at.__getitem__, rows) if left else ():
+            _add_capacity(left, node, -1)
         return left
+
+    def note_taints(self, node: Node) -> None:
+        """Follow a node's PreferNoSchedule taints."""
+        self.soft_taints.pop(node.row, None)
+        if taints := taints_of((node.obj.get("spec") or {}).get("taints"), PREFER_NO_SCHEDULE):
+            self.soft_taints[node.row] = taints
+
+    def _node_came_or_went(self, node: Node, has_come: bool) -> None:
+        """A launched node is sorted by the name of its NodeClaim: the NodePool's, with a random suffix."""
+        if not has_come:
+            index = self._rows.index(node.row)
+            del self._names[index], self._rows[index]
+            self.soft_taints.pop(node.row, None)
+            return
+        is_launched = self.view.phase(node) == UPCOMING
+        name = f"{labels_of(node.obj)[NODE_POOL_LABEL]}-{self._name_stream.suffix()}" if is_launched else node.name
+        index = bisect_left(self._names, name)
+        self._names.insert(index, name)
+        self._rows.insert(index, node.row)
+        self.note_taints(node)
 
     # ---- the inputs of a batch -----------------------------------------------------------------------------------------------
 
-    def batch(self, trial: Trial) -> Batch:
-        """An empty batch."""
-        return Batch(trial, self.catalogues, self._limits, self._relaxations)
+    def batch(self, trial: Trial, pending: Iterable[Pod], leaving: Sequence[Node] = ()) -> Batch:
+        """An unsolved batch of these Pods, and of those of the leaving nodes and of the nodes that are being removed."""
+        displaced = [pod for node in leaving for pod in node.movable.values()] + self.displaced_pods()
+        pods = [*pending, *displaced]
+        topology = self._topology(pods, leaving)
+        for pod in displaced:
+            if pod.node is not None and not pod.is_simple:  # its own volumes and devices must not keep it out
+                trial.lift([pod], pod.node.row)
+        limits = {name: dict(left) for name, left in self._limits.items()}
+        for node in leaving if limits else ():
+            _add_capacity(limits.get(self.catalogues[self.view.columns.group_N[node.row]].pool.name, {}), node, 1)
+        return Batch(trial, pods, Supply(self.catalogues, limits, self.soft_taints), self._relaxations, topology)
+
+    def _topology(self, pods: Sequence[Pod], leaving: Sequence[Node]) -> Topology | None:
+        if not self.view.table.index_of_pods.carriers and not any(pod.facts.features & TOPOLOGY for pod in pods if not pod.is_simple):
+            return None
+        topology = Topology(self.view, pods, self._relaxations, self.catalogues, (node.row for node in leaving), self.draws)
+        return None if topology.is_empty else topology
 
     def destinations(self) -> Search:
         """A search over the ready nodes by name, then the upcoming ones."""
         return self.view.search(READY, UPCOMING, order_K=self._rows)
 
-    def _keep_order(self, node: Node, has_come: bool) -> None:
-        index = bisect_left(self._names, node.name)
-        if has_come:
-            self._names.insert(index, node.name)
-            self._rows.insert(index, node.row)
-        else:
-            del self._names[index], self._rows[index]
-
-    def displaced_pods(self, trial: Trial, nodes: Iterable[Node] = ()) -> list[Pod]:
-        """Take these nodes, and those being removed, out of a trial; return the Pods that need another node."""
-        pods: list[Pod] = []
-        for node in (*nodes, *map(self.view.at.__getitem__, self.view.rows(DELETING))):
-            pods += node.movable.values()
-            trial.lift(node.movable.values(), node.row)
-            trial.hide(node.row)
-        return pods
+    def displaced_pods(self) -> list[Pod]:
+        """The Pods of the nodes that are being removed that need another node."""
+        view, now_ns = self.view, self._fleet.kernel.now_ns
+        pods = [pod for row in view.rows(DELETING) for pod in view.at[row].movable.values()]
+        return [pod for pod in pods if not is_pinned(view, pod, now_ns)] if view.undisruptable or view.budgets else pods
 
     def hopeful_pods(self) -> list[Pod]:
         """The pending Pods, without those that fit nowhere even with all nodes."""

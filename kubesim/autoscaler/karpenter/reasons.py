@@ -1,0 +1,106 @@
+"""Why a batch launches what it does, and why it launches nothing for a Pod. Dimension key: C choices of a catalogue."""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+import numpy as np
+
+from kubesim.autoscaler.cloud import Offering
+from kubesim.autoscaler.karpenter.batch import Attempt, Batch
+from kubesim.autoscaler.karpenter.catalogue import Catalogue
+from kubesim.autoscaler.karpenter.claims import Claim
+from kubesim.autoscaler.karpenter.topology import Constraint
+from kubesim.autoscaler.karpenter.topology_groups import DomainGroup, Kind
+from kubesim.autoscaler.records import Pod
+from kubesim.autoscaler.trial import summed
+from kubesim.report.units import counted, number
+
+DOMAINS_SHOWN_MAX = 10
+
+
+class Cheaper(NamedTuple):
+    """An offering that is large enough for a claim's Pods and costs less than its choices, and the setting that rules it out."""
+
+    offering: Offering
+    setting: str
+
+
+def ruled_out(claim: Claim, price: float) -> Cheaper | None:
+    """The cheapest offering below a price that the claim lacks although it is large enough."""
+    catalogue, found = claim.catalogue, []
+    lacking_C = claim.large_enough_C() & ~claim.choices_C & (catalogue.price_C < price)
+    if lacking_C.any():
+        choice = int(lacking_C.argmax())
+        if not catalogue.available_C[choice]:
+            setting = "a stock-out or its pool's max"
+        elif not claim.initial_C[choice]:
+            setting = catalogue.pool.setting("limits")
+        else:
+            setting = "the Pods' selectors, affinities, spread or volumes"
+        found.append(Cheaper(catalogue.choices[choice].offering, setting))
+    for offering, key, room in catalogue.excluded:
+        if offering.price < price and claim.fits_in(room):
+            found.append(Cheaper(offering, f"the requirement of NodePool {catalogue.pool.name} on {key}"))
+            break
+    return min(found, key=lambda each: each.offering.price, default=None)
+
+
+def why_chosen(claim: Claim, offering: Offering, catalogues: Sequence[Catalogue]) -> str:
+    """Why a claim became this offering."""
+    catalogue, count = claim.catalogue, int(np.count_nonzero(claim.choices_C))
+    best = "the only offering" if count == 1 else f"the cheapest of {count} offerings"
+    parts = [f"{offering} is {best} of NodePool {catalogue.pool.name} for {counted(len(claim.pods), 'Pod')}"]
+    if cheaper := ruled_out(claim, offering.price):
+        parts.append(f"{cheaper.offering} costs {number(cheaper.offering.price)}, but is ruled out by {cheaper.setting}")
+    if earlier := [each.pool.name for each in catalogues[: catalogue.index]]:
+        parts.append(f"NodePool {', '.join(earlier)} comes first, but cannot take Pod {claim.pods[0].info.key}")
+    if later := [each.pool.name for each in catalogues[catalogue.index + 1 :]]:
+        parts.append(f"by spec.weight and name it comes before {', '.join(later)}, whatever the prices")
+    return "; ".join(parts)
+
+
+def why_failed(batch: Batch, pod: Pod) -> str:
+    """What speaks against a new node from each NodePool."""
+    attempt = batch.last_attempt(pod)
+    reasons = (f'NodePool "{each.pool.name}": {_why_not(batch, each, attempt)}' for each in batch.supply.catalogues)
+    return "; ".join(reasons) or "there is no valid NodePool"
+
+
+def _why_not(batch: Batch, catalogue: Catalogue, attempt: Attempt) -> str:
+    if catalogue.pool.is_static:
+        return "it is static, so Pods do not make it grow"
+    if not catalogue.choices:
+        return "no pool satisfies its requirements"
+    fits_C = batch.trial.feasible_N(attempt.filtered)[catalogue.rows_C]
+    if not fits_C.any():
+        return f"none of its {len(fits_C)} offerings fits: {summed(batch.trial.rejections(attempt.filtered, catalogue.rows_C.tolist()))}"
+    if not np.any(fits_C & catalogue.available_C):
+        if all(catalogue.choices[choice].is_too_slow for choice in fits_C.nonzero()[0].tolist()):
+            return "the provision_time of all offerings that fit is too long"
+        return "all offerings that fit are sold out or at their pool's max"
+    if not np.any(fits_C & batch.within_limits_C(catalogue)):
+        return "all available instance types exceed its limits"
+    if constraint := batch.refusals.get((attempt.pod, catalogue)):
+        return _unsatisfiable(constraint)
+    return "too few instance types are left for its minValues"
+
+
+def _unsatisfiable(constraint: Constraint) -> str:
+    group, asker = constraint
+    text = f"unsatisfiable topology constraint for {group.rule.kind.value}, key={group.rule.key}"
+    if not isinstance(group, DomainGroup):
+        return text
+    counts = ", ".join(f"{domain}: {count}" for domain, count in sorted(group.counts.items())[:DOMAINS_SHOWN_MAX])
+    return f"{text} (counts = {counts}; allowed = {', '.join(group.allowed(asker)[:DOMAINS_SHOWN_MAX]) or 'none'})"
+
+
+def stall(batch: Batch) -> str:
+    """A warning about the first Pod whose spread needs a domain that Karpenter counts but cannot launch in; "" without one."""
+    failed = set(batch.failed)
+    for (pod, _), constraint in batch.refusals.items():
+        if pod in failed and constraint.group.rule.kind is Kind.SPREAD:
+            return (
+                f"Pod {pod.info.key} gets no node, as with the real Karpenter: {_unsatisfiable(constraint)}. Karpenter counts the "
+                "domains of all NodePools and nodes; give the Pod a node affinity for those where it can run"
+            )
+    return ""

@@ -1,0 +1,224 @@
+"""Karpenter's own account of spread and Pod affinity during one batch. It differs from the scheduler's, so it can stall or overbuy.
+
+Dimension key: N rows of the node table when the batch began. Upstream: provisioning/scheduling/topology.go.
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import cached_property
+from typing import NamedTuple
+
+import numpy as np
+
+from kubesim.api.node_labels import HOSTNAME
+from kubesim.autoscaler.karpenter.catalogue import Catalogue
+from kubesim.autoscaler.karpenter.claims import Claim
+from kubesim.autoscaler.karpenter.node_pools import taints_of
+from kubesim.autoscaler.karpenter.preferences import SPREADS, Relaxations, Tolerations, Variant, tolerates_all
+from kubesim.autoscaler.karpenter.requirements import Requirements, current_key
+from kubesim.autoscaler.karpenter.topology_groups import Asker, Counts, DomainGroup, Flags, Group, HostGroup, Kind, Rule
+from kubesim.autoscaler.records import READY, UNREADY, Pod
+from kubesim.autoscaler.view import View
+from kubesim.kernel.rng import Stream
+from kubesim.scheduler.state.affinity_terms import REQUIRED_ANTI, as_own, own_required
+from kubesim.scheduler.state.pod_index import AffinityTerm, GroupKey, PodSelector, Question, only
+from kubesim.scheduler.state.spread_constraints import HARD, compiled
+
+
+class Constraint(NamedTuple):
+    """A group that has a say about a Pod."""
+
+    group: Group
+    asker: Asker
+
+
+class Topology:
+    """The groups of a batch's Pods, and the inverse groups: those of the Pods whose anti-affinity repels others.
+
+    It must be made before the trial moves any Pod.
+
+    Args:
+        view: The autoscaler's view.
+        pods: The batch's Pods. Those that are bound do not count where they are.
+        catalogues: Their NodePools give the domains that have no node yet.
+        leaving: The rows of the nodes that would be removed, whose domains are then not known.
+        make_stream: Gives the stream that breaks ties between domains.
+
+    Attributes:
+        has_drawn: A tie was broken, so another batch may decide otherwise.
+    """
+
+    def __init__(
+        self,
+        view: View,
+        pods: Sequence[Pod],
+        relaxations: Relaxations,
+        catalogues: Sequence[Catalogue],
+        leaving: Iterable[int],
+        make_stream: Callable[[], Stream],
+    ) -> None:
+        self._view, self._catalogues, self._make_stream = view, catalogues, make_stream
+        self._row_count, self.has_drawn = view.table.row_count, False
+        phase_N = view.columns.phase_N[: self._row_count]
+        self._is_real_N = phase_N >= READY
+        self._is_active_N = (phase_N == READY) | (phase_N == UNREADY)
+        self._is_active_N[list(leaving)] = False
+        self._alike: dict[GroupKey, list[Pod]] = {}
+        for pod in pods:
+            self._alike.setdefault(pod.info.group_key(), []).append(pod)
+        self._counts: dict[PodSelector, Counts] = {}
+        self._groups: dict[Rule, Group] = {}
+        self._inverse = {term: self._inverse_group(term, owners) for term, owners in self._repelling_terms(pods).items()}
+        self._constraints: dict[tuple[Variant, GroupKey], list[Constraint]] = {}
+        self._selecting: dict[GroupKey, list[Group]] = {}
+        for pod in pods:
+            self.constraints(pod, relaxations.of(pod)[0])
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether no Pod of the batch has or meets any rule."""
+        return not (self._groups or self._inverse)
+
+    # ---- questions -----------------------------------------------------------------------------------------------------------
+
+    def constraints(self, pod: Pod, variant: Variant) -> list[Constraint]:
+        """The groups of a Pod's own rules, and the inverse groups that select it."""
+        key, namespace, labels = (variant, pod.info.group_key()), pod.info.namespace, pod.info.labels
+        if key not in self._constraints:
+            own = [self._group(rule, variant.tolerations) for rule in self._rules(pod, variant)]
+            repelling = [group for group in self._inverse.values() if group.rule.selector.matches(namespace, labels)]
+            askers = (Asker(group.rule.selector.matches(namespace, labels), variant.strict) for group in own + repelling)
+            self._constraints[key] = list(map(Constraint, own + repelling, askers))
+        return self._constraints[key]
+
+    def narrowed(self, claim: Claim, requirements: Requirements, constraints: Sequence[Constraint]) -> Requirements | Constraint:
+        """A claim's requirements with the domains that a Pod needs, or the constraint that refuses. Each group chooses on its own."""
+        narrowed = requirements
+        for constraint in constraints:
+            demands = constraint.group.demands(constraint.asker, claim, requirements, self._draw)
+            if demands is None:
+                return constraint
+            narrowed = narrowed.plus(demands) if demands else narrowed
+        return narrowed
+
+    def _draw(self, domains: Sequence[str]) -> str:
+        if len(domains) == 1:
+            return domains[0]
+        self.has_drawn = True
+        return self._stream.choice(domains)
+
+    @cached_property
+    def _stream(self) -> Stream:
+        return self._make_stream()
+
+    # ---- placements ----------------------------------------------------------------------------------------------------------
+
+    def add_to_row(self, pod: Pod, row: int) -> None:
+        """A Pod was placed on an existing or upcoming node."""
+        for group in self._counting(pod):
+            group.add_to_row(row)
+
+    def add_to_claim(self, pod: Pod, claim: Claim) -> None:
+        """A Pod has joined a claim."""
+        for group in self._counting(pod):
+            if _counts_on_claim(group.rule, claim):
+                group.add_to_claim(claim, claim.requirements)
+
+    def _counting(self, pod: Pod) -> list[Group]:
+        key, namespace = pod.info.group_key(), pod.info.namespace
+        if key not in self._selecting:
+            self._selecting[key] = [group for rule, group in self._groups.items() if rule.selector.matches(namespace, pod.info.labels)]
+        return self._selecting[key] + [self._inverse[term] for term in _anti_terms(pod)]
+
+    # ---- making groups -------------------------------------------------------------------------------------------------------
+
+    def _rules(self, pod: Pod, variant: Variant) -> Iterator[Rule]:
+        if variant.topology is None:
+            return
+        namespace = pod.info.namespace
+        for each in compiled(variant.topology[SPREADS], HARD, pod.info.labels):
+            selector = PodSelector(only(namespace), each.requirements)
+            filters = (variant.node_filter if each.honors_affinity else None, variant.tolerations if each.honors_taints else None)
+            yield Rule(Kind.SPREAD, current_key(each.key), selector, each.max_skew, each.domain_count_min, *filters)
+        for kind, field in ((Kind.AFFINITY, "podAffinity"), (Kind.ANTI_AFFINITY, "podAntiAffinity")):
+            for term in own_required(variant.topology, namespace, field, self._view.engine.objects):
+                yield Rule(kind, current_key(term.topology_key), term.selector)
+
+    def _group(self, rule: Rule, tolerations: Tolerations) -> Group:
+        """A rule that only a later variant has starts from the cluster's counts, without this batch's placements, as upstream's does."""
+        if rule not in self._groups:
+            is_counted_N = self._counted_N(rule)
+            count_N = self._count_N(rule.selector) * is_counted_N
+            for_domains = rule.tolerations if rule.kind is Kind.SPREAD else tolerations
+            self._groups[rule] = self._make_group(rule, count_N, is_counted_N, for_domains)
+            self._selecting = {}
+        return self._groups[rule]
+
+    def _make_group(
+        self, rule: Rule, count_N: Counts, is_counted_N: Flags, tolerations: Tolerations | None, knows_nodes: bool = True
+    ) -> Group:
+        """The domains are those of all NodePools that ``tolerations`` allow, and with ``knows_nodes`` those of the nodes."""
+        if rule.key == HOSTNAME:
+            return HostGroup(rule, count_N, is_counted_N)
+        column = self._view.table.label_column(rule.key)
+        catalogues = (each for each in self._catalogues if tolerations is None or tolerates_all(tolerations, each.taints))
+        domains = {domain for each in catalogues for domain in each.domains(rule.key)}
+        if knows_nodes:
+            ids = np.unique(column.ids_N[: self._row_count][self._is_active_N & is_counted_N]).tolist()
+            domains.update(filter(None, map(column.values.__getitem__, ids)))
+        return DomainGroup(rule, count_N, is_counted_N, column, domains)
+
+    def _counted_N(self, rule: Rule) -> Flags:
+        is_counted_N = np.ones(self._row_count, bool)
+        if rule.node_filter is not None:
+            is_counted_N &= rule.node_filter.match_rows(self._view.table, None)[: self._row_count]
+        if rule.tolerations is not None:
+            for row, node in self._view.at.items():
+                is_counted_N[row] &= tolerates_all(rule.tolerations, taints_of((node.obj.get("spec") or {}).get("taints")))
+        return is_counted_N
+
+    def _count_N(self, selector: PodSelector) -> Counts:
+        """The selected Pods of each node, without terminating ones and those of the batch."""
+        if selector not in self._counts:
+            question = Question((selector,), counts_terminating=False)
+            moving = (pod for key, pods in self._alike.items() if question.matches(key) for pod in pods)
+            self._counts[selector] = self._without(self._view.table.index_of_pods.counter(question).dense(self._row_count), moving)
+        return self._counts[selector]
+
+    def _without(self, count_N: Counts, moving: Iterable[Pod]) -> Counts:
+        left_N: Counts = (count_N * self._is_real_N).astype(np.int64)
+        for pod in moving:
+            if pod.node is not None:
+                left_N[pod.node.row] -= 1
+        return left_N
+
+    def _repelling_terms(self, pods: Sequence[Pod]) -> dict[AffinityTerm, list[Pod]]:
+        """The required anti-affinity terms that the batch's Pods have or meet, each with the batch's Pods that have it."""
+        index, objects = self._view.table.index_of_pods, self._view.engine.objects
+        terms: dict[AffinityTerm, list[Pod]] = {}
+        for namespace, labels, _ in self._alike if index.carriers else ():
+            carriers = index.meaning(namespace, dict(labels), objects.namespace_labels(namespace))
+            terms |= {each.term: [] for each in carriers if each.size and each.term.kind == REQUIRED_ANTI}
+        for pod in pods:
+            for term in _anti_terms(pod):
+                terms.setdefault(term, []).append(pod)
+        return terms
+
+    def _inverse_group(self, term: AffinityTerm, owners: list[Pod]) -> Group:
+        rule = Rule(Kind.ANTI_AFFINITY, current_key(term.topology_key), as_own(term, self._view.engine.objects).selector)
+        carrier = self._view.table.index_of_pods.carriers.get(term)
+        count_N = self._without(np.zeros(self._row_count, np.int64) if carrier is None else carrier.dense(self._row_count), owners)
+        tolerations = owners[0].facts.node_rules.tolerations if owners else None
+        return self._make_group(rule, count_N, np.ones(self._row_count, bool), tolerations, knows_nodes=False)
+
+
+def _anti_terms(pod: Pod) -> list[AffinityTerm]:
+    return [term for term in pod.facts.terms(pod.info.namespace) if term.kind == REQUIRED_ANTI]
+
+
+def _counts_on_claim(rule: Rule, claim: Claim) -> bool:
+    if rule.tolerations is not None and not tolerates_all(rule.tolerations, claim.catalogue.taints):
+        return False
+    if rule.node_filter is None:
+        return True
+    labels, terms = rule.node_filter
+    return any(all(map(claim.requirements.may_match, (*labels, *term))) for term in terms or [()])
