@@ -57,6 +57,7 @@ soak: $(STAMPS)/dev   ## the long tests, SOAK seconds each: fault schedules, pro
 	@$(BIN)/python -m tools.soak --seconds 60 --bugs
 	@$(BIN)/python -m kubesim.selftest.failover
 	@KUBESIM_EXPLORE_FULL=1 $(BIN)/pytest tests/testing tests/cli/test_explore.py
+	@KUBESIM_AUTOSCALERS_FULL=1 $(BIN)/pytest -s tests/fidelity/test_autoscaler_recordings.py
 	@$(BIN)/python -m tests.fuzz.parsers --seconds $(SOAK)
 	@$(BIN)/python -m tests.server.fuzz --seconds $(SOAK)
 	@$(BIN)/python -m tests.server.ha.kills --writes 5000

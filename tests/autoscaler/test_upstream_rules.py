@@ -117,7 +117,8 @@ def test_the_setting_that_rules_out_a_cheaper_offering_is_named():
 
 
 def test_a_provision_time_that_is_too_long_is_named():
-    results = kubesim.replay([{"arrival": 0, "duration": 60, "cpu": 1}], autoscaler=KARPENTER, pools=[pool("slow", 2, provision_time="20m")])
+    pools = [pool("slow", 2, provision_time="20m")]
+    results = kubesim.replay([{"arrival": 0, "duration": 60, "cpu": 1}], autoscaler=KARPENTER, pools=pools)
     assert "slow can never grow: its provision_time" in str(results.warnings)
 
 
