@@ -40,9 +40,11 @@ if TYPE_CHECKING:
     from kubesim.snapshot.model import SnapshotError as SnapshotError
     from kubesim.studies.compare.comparison import Comparison as Comparison
     from kubesim.studies.compare.run import compare as compare
-    from kubesim.studies.replay.batch.waiting import Job as Job
+    from kubesim.studies.replay.batch.jobs import Job as Job
+    from kubesim.studies.replay.batch.jobs import QueuedJobs as QueuedJobs
+    from kubesim.studies.replay.batch.options import BatchQueue as BatchQueue
     from kubesim.studies.replay.decisions import Decision as Decision
-    from kubesim.studies.replay.dispatch import BatchQueue as BatchQueue
+    from kubesim.studies.replay.decisions import JobDecision as JobDecision
     from kubesim.studies.replay.run import replay as replay
     from kubesim.studies.replay.stepping import SteppedReplay as SteppedReplay
     from kubesim.studies.sweep.run import load_sweep as load_sweep
@@ -75,9 +77,11 @@ _HOMES = {
     "Store": "kubesim.etcd.library.store",
     "Results": "kubesim.results",
     "Table": "kubesim.results",
-    "BatchQueue": "kubesim.studies.replay.dispatch",
+    "BatchQueue": "kubesim.studies.replay.batch.options",
     "Decision": "kubesim.studies.replay.decisions",
-    "Job": "kubesim.studies.replay.batch.waiting",
+    "Job": "kubesim.studies.replay.batch.jobs",
+    "JobDecision": "kubesim.studies.replay.decisions",
+    "QueuedJobs": "kubesim.studies.replay.batch.jobs",
     "SteppedReplay": "kubesim.studies.replay.stepping",
     "Comparison": "kubesim.studies.compare.comparison",
     "compare": "kubesim.studies.compare.run",
@@ -100,11 +104,13 @@ __all__ = [
     "ForkError",
     "Handle",
     "Job",
+    "JobDecision",
     "ManifestError",
     "NotConverged",
     "PluginError",
     "Process",
     "ProcessError",
+    "QueuedJobs",
     "Quorum",
     "Results",
     "ScenarioError",

@@ -66,7 +66,7 @@ def node_count(text: str) -> int:
 
 PLUGIN_HELP = "A custom scheduler plugin; repeatable."
 NODES_HELP = "N nodes of 8 CPUs and 32 GiB, or N of a trace's own.  [default: those of the trace or dump; 10 for manifests]"
-QUEUE_HELP = "A batch queue: kubernetes (none, the default), fifo, backfill, or an order as FILE.py:FUNCTION."
+QUEUE_HELP = "A batch queue: kubernetes (none, the default), fifo, sjf, backfill, conservative, srtf, las, or FILE.py:NAME."
 NODES_FILE_HELP = "Nodes from a YAML, JSON or CSV file: Node objects, groups, rows or node pools."
 json_option = click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 recursive_option = click.option("-R", "--recursive", is_flag=True, help="Also read the subfolders of a folder of manifests.")
@@ -132,6 +132,8 @@ trace_options = option_group(
     ),
     click.option("--machine", multiple=True, metavar="cpu=N,memory=SIZE", help="The machine that the trace's amounts are fractions of."),
     click.option("--window", metavar="FROM..TO", help="Use only the jobs that arrive in this time, such as 2d..3d."),
+    click.option("--warm-start", is_flag=True, help="Start the window with the jobs that ran or waited at its beginning."),
+    cluster_option("--overcommit", type=float, metavar="F", help="Multiply the nodes' cpu and memory by F."),
     click.option("--load", type=float, default=1, metavar="F", help="Divide the trace's arrival times by F."),
     cluster_option("--quotas", metavar="FILE", help="A nominal quota per owner; jobs above it wait."),
     cluster_option("--borrowing", is_flag=True, default=None, help="Let an owner exceed its quota by what the others leave idle."),

@@ -69,6 +69,7 @@ def replay(
         facts |= {"digest": run.digest, "wall_seconds": round(time.perf_counter() - started, 3)}
         series = _sample(results.series, JSON_SAMPLES)
         facts |= {"nodes": len(results.nodes), "metrics": results.metrics, "owners": list(results.owners)}
+        facts["accounting"] = list(results.accounting)
         print_json({**facts, "warnings": results.warnings, "series": list(series)})
     else:
         _print(results, f"Replayed in {run.mode} mode in {time.perf_counter() - started:.1f} s: {run.mode_reason}.")
@@ -107,6 +108,7 @@ def _print(results: "Results", how: str) -> None:
         Section("", ("resource", *RESOURCE_METRICS), usage),
         Section("", ("time", "on a node", "in the queue", *resources), over_time),
         Section("", ("Pods", "waited because of"), causes),
+        *(sections.accounting(results.accounting) if "left out" in results.accounting["part"] else ()),
     ]
     print_report(results.answer(), tables)
     print_text(f"\n{fill(how, 100)}")

@@ -11,7 +11,7 @@ import numpy as np
 
 from kubesim.api.resources import CPU
 from kubesim.observe.pod_outcome import PREEMPTED
-from kubesim.results.attempts import TIMED_OUT
+from kubesim.results.attempts import SUSPENDED, TIMED_OUT
 from kubesim.results.columns import Coded, in_units, seconds
 from kubesim.results.metrics import statistics, total
 from kubesim.results.pod_columns import PodColumns, trace_amounts
@@ -80,7 +80,7 @@ class Jobs:
         """The work of the attempts that were cut short and had to start again."""
         pods = self._pods
         is_preempted_A = pods.reason.where(PREEMPTED.__eq__)
-        is_cut_A = ~pods.finished_A if self._trace.gone_ns_P is None else is_preempted_A
+        is_cut_A = ~pods.finished_A & ~pods.reason.where(SUSPENDED.__eq__) if self._trace.gone_ns_P is None else is_preempted_A
         is_lost_A = is_cut_A & (pods.bound_ns_A != NEVER) & (pods.ended_ns_A != NEVER)
         lost_A = np.where(is_lost_A, pods.ended_ns_A - pods.bound_ns_A, 0) / 1e9
         columns = {"preemptions": self._summed(is_preempted_A).astype(np.int64), "lost_pod_seconds": self._summed(lost_A)}
@@ -88,6 +88,11 @@ class Jobs:
             if name in pods.amounts:
                 columns[f"lost_{name}_seconds"] = self._summed(lost_A * in_units(name, pods.amounts[name]))
         return columns
+
+    def _suspensions(self) -> Any:
+        """How often each job was suspended. The Pods of a gang count once, and independent Pods one by one."""
+        counts_J = self._summed(self._pods.reason.where(SUSPENDED.__eq__)).astype(np.int64)
+        return np.where(self._trace.gang_J[: self.count], counts_J // self._trace.size_J[: self.count], counts_J)
 
     def table(self) -> Table:
         """Return a row per job."""
@@ -114,6 +119,7 @@ class Jobs:
             "completion": completion_J,
             "slowdown": np.maximum(completion_J / np.maximum(np.fmin(duration_J, limit_J), SLOWDOWN_BOUND_SECONDS), 1),
             "attempts": np.bincount(self._job_A, minlength=self.count),
+            "suspensions": self._suspensions(),
         }
         amounts = trace_amounts(trace, slice(self.pod_count))
         return Table(columns | self._lost() | {name: in_units(name, self._per_job(np.add, each)) for name, each in amounts.items()})
@@ -144,6 +150,7 @@ def job_metrics(jobs: Table, rows: Any = slice(None)) -> dict[str, Any]:
         "jobs": len(state.codes),
         "jobs_unscheduled": int(state.where("Pending".__eq__).sum()),
         "jobs_timed_out": int(state.where("TimedOut".__eq__).sum()),
+        "suspensions": int(jobs.array("suspensions")[rows].sum()) if "suspensions" in jobs.names else 0,
         **statistics("job_wait_{}_seconds", jobs.array("wait")[rows]),
         **statistics("job_completion_{}_seconds", jobs.array("completion")[rows]),
         **statistics("job_slowdown_{}", jobs.array("slowdown")[rows]),
@@ -155,7 +162,7 @@ def by_owner(jobs: Table) -> Table:
     """Return the metrics of each owner's jobs, the owner with the most jobs first. The table is empty if no job has an owner."""
     if not len(jobs) or not (owner := jobs.coded("owner")).where(bool).any():
         return Table({})
-    needed = ("wait", "completion", "slowdown", *(name for name in jobs.names if name.startswith("lost_")))
+    needed = ("wait", "completion", "slowdown", *(name for name in jobs.names if name.startswith(("lost_", "suspensions"))))
     arrays = Table({"state": jobs.coded("state"), **{name: jobs.array(name) for name in needed}})
     order = np.argsort(owner.codes, kind="stable")
     groups = np.split(order, np.flatnonzero(np.diff(owner.codes[order])) + 1)

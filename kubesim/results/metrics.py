@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from kubesim.report.units import duration, nines, number, percent
+from kubesim.results.attempts import SUSPENDED
 from kubesim.results.table import Table
 
 LOWER, HIGHER, NEITHER = -1, 1, 0
@@ -30,6 +31,7 @@ JOB_METRICS = {
     "jobs": Metric("jobs", number, NEITHER),
     "jobs_unscheduled": Metric("unscheduled jobs", number, LOWER),
     "jobs_timed_out": Metric("timed-out jobs", number, LOWER),
+    "suspensions": Metric("suspensions", number, LOWER),
     **_spread("job_wait_{}_seconds", "job wait", duration),
     **_spread("job_completion_{}_seconds", "job completion time", duration),
     **_spread("job_slowdown_{}", "bounded slowdown", number),
@@ -89,6 +91,8 @@ def describe(name: str) -> Metric:
     if name in METRICS:
         return METRICS[name]
     resource, _, kind = name.rpartition("_")
+    if kind not in RESOURCE_METRICS:  # a user's own
+        return Metric(name, number, NEITHER)
     return RESOURCE_METRICS[kind]._replace(label=RESOURCE_METRICS[kind].label.format(resource))
 
 
@@ -130,7 +134,7 @@ def _counts(pods: Table) -> dict[str, int]:
         "pods_unscheduled": np.isnan(pods.array("bound")) & np.isnan(end),
         "pods_failed": ended & finished & pods.coded("phase").where("Failed".__eq__),
         "preemptions": ended & preempted,
-        "evictions": ended & ~(finished | preempted | pods.coded("reason").where("Deleted".__eq__)),
+        "evictions": ended & ~(finished | preempted | pods.coded("reason").where(("Deleted", SUSPENDED).__contains__)),
     }
     return {"pods": len(pods), **{name: int(np.count_nonzero(values)) for name, values in flags.items()}}
 

@@ -19,7 +19,7 @@ from kubesim.workload.traces.trace import NEVER, Trace
 TIMES = ("created_ns", "bound_ns", "ready_ns", "ended_ns")
 
 HELD = "held by a batch queue or a quota"
-HELD_NS_MIN = 10**9  # shorter waits come from the queue releasing one job at a time
+HELD_NS_MIN = 10**9  # a shorter wait gets no reason
 
 
 class Resizes(NamedTuple):
@@ -147,15 +147,18 @@ def from_attempts(trace: Trace, attempts: Attempts, node_names: Sequence[str]) -
 
 
 def since_arrival(pods: PodColumns, trace: Trace) -> PodColumns:
-    """Return the columns with each Pod's first attempt dated at its arrival, so that the time in a batch queue counts as waiting."""
+    """Date each attempt at its Pod's arrival, or at the end of the attempt before, so that the time in a batch queue counts as waiting."""
     pod_A = pods.trace_pod_A
-    is_late_A = (pod_A >= 0) & (pods.created_ns_A > trace.arrival_ns_P[pod_A])
+    if not (pods.created_ns_A > trace.arrival_ns_P[pod_A]).any():
+        return pods
+    order = np.argsort(pod_A, kind="stable")
+    is_again = np.diff(pod_A[order], prepend=-1) == 0
+    due_ns_A = trace.arrival_ns_P[pod_A]
+    due_ns_A[order[is_again]] = pods.ended_ns_A[np.roll(order, 1)[is_again]]
+    is_late_A = (pod_A >= 0) & (due_ns_A != NEVER) & (pods.created_ns_A > due_ns_A)
     if not is_late_A.any():
         return pods
-    first_P = np.full(trace.pod_count + 1, len(pod_A))
-    np.minimum.at(first_P, pod_A, np.arange(len(pod_A)))
-    is_late_A &= first_P[pod_A] == np.arange(len(pod_A))
-    created_ns_A = np.where(is_late_A, trace.arrival_ns_P[pod_A], pods.created_ns_A)
+    created_ns_A = np.where(is_late_A, due_ns_A, pods.created_ns_A)
     is_held_A = (pods.created_ns_A - created_ns_A >= HELD_NS_MIN) & pods.wait_reason.where(lambda text: not text)
     reasons = Coded(np.where(is_held_A, len(pods.wait_reason.values), pods.wait_reason.codes), [*pods.wait_reason.values, HELD])
     return pods._replace(created_ns_A=created_ns_A, wait_reason=reasons if is_held_A.any() else pods.wait_reason)

@@ -13,6 +13,7 @@ import orjson
 from kubesim.report import Report, Section
 from kubesim.results import archive, sections, service_sections
 from kubesim.results import folder as folders
+from kubesim.results.gantt import jobs_on_nodes
 from kubesim.results.jobs import by_owner
 from kubesim.results.table import Table
 
@@ -37,6 +38,7 @@ class Results:
         services: A row per Service and workload: availability, downtime, replica-hours and unserved demand.
         replicas: A row per change of a workload's replicas or a Service's endpoints.
         demand: A row per change of a demand, or of the capacity that serves it.
+        accounting: The rows, core-hours and GPU-hours of a trace that were read, left out (with the reason) and replayed.
     """
 
     pods: Table
@@ -51,6 +53,7 @@ class Results:
     services: Table = field(default_factory=lambda: Table({}))
     replicas: Table = field(default_factory=lambda: Table({}))
     demand: Table = field(default_factory=lambda: Table({}))
+    accounting: Table = field(default_factory=lambda: Table({}), compare=False)
 
     @cached_property
     def owners(self) -> Table:
@@ -60,7 +63,8 @@ class Results:
     @property
     def tables(self) -> dict[str, Table]:
         """The tables by name; those after the first four only where the run has them."""
-        optional = {name: table for name in ("jobs", "owners", "services", "replicas", "demand") if (table := getattr(self, name)).names}
+        names = ("jobs", "owners", "accounting", "services", "replicas", "demand")
+        optional = {name: table for name in names if (table := getattr(self, name)).names}
         return {"pods": self.pods, "nodes": self.nodes, "series": self.series, "faults": self.faults, **optional}
 
     def to_pandas(self) -> dict[str, Any]:
@@ -116,9 +120,11 @@ class Results:
             sections.over_time(self.series, self.faults),
             *sections.waits(self.pods),
             *sections.jobs(self.metrics, self.owners),
+            *jobs_on_nodes(self.pods, self.nodes, self.series),
             *sections.node_map(self.nodes, self.series),
             sections.causes(self.pods, self.series.array("time")[-1]),
             *last,
+            *sections.accounting(self.accounting),
             Section("All metrics", ("metric", "value"), sections.figures(self.metrics, self.metrics), collapsed=True),
         ]
 

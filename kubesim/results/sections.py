@@ -9,7 +9,7 @@ import numpy as np
 from kubesim.report import Chart, Section
 from kubesim.report.charts import Line, Span, bar_chart, thin, time_chart
 from kubesim.report.heat_map import heat_map
-from kubesim.report.units import counted, duration
+from kubesim.report.units import counted, duration, number
 from kubesim.results.columns import Coded
 from kubesim.results.metrics import SCALING_METRICS, STATISTICS, describe, resources_of, share
 from kubesim.results.table import Table
@@ -158,7 +158,7 @@ def jobs(metrics: Mapping[str, Any], owners: Table) -> list[Section]:
         return []
     rows = [(label, *_shown(metrics, map(name.format, STATISTICS))) for label, name in JOB_FIGURES.items()]
     lost = [name for name in metrics if name.startswith("work_lost") and metrics[name]]
-    troubles = [name for name in ("jobs_unscheduled", "jobs_timed_out") if metrics[name]]
+    troubles = [name for name in ("jobs_unscheduled", "jobs_timed_out", "suspensions") if metrics.get(name)]
     text = " ".join(f"{label[0].upper()}{label[1:]}: {value}." for label, value in figures(metrics, (*troubles, *lost)))
     found = [Section("Jobs", (counted(metrics["jobs"], "job"), *STATISTICS.values()), rows, text)]
     if len(owners):
@@ -166,6 +166,15 @@ def jobs(metrics: Mapping[str, Any], owners: Table) -> list[Section]:
         rows = [(owner["owner"] or "none", *_shown(owner, names)) for owner in owners]
         found.append(Section("Jobs by owner", ("owner", *names.values()), rows))
     return found
+
+
+def accounting(table: Table) -> list[Section]:
+    """Tabulate what was read of a trace, left out and replayed."""
+    rows = [
+        (": ".join(filter(None, (row["part"], row["reason"]))), f"{row['rows']:,}", number(row["core_hours"]), number(row["gpu_hours"]))
+        for row in table
+    ]
+    return [Section("Input", ("part of the trace", "rows", "core-hours", "GPU-hours"), rows)] if rows else []
 
 
 def _shown(metrics: Mapping[str, Any], names: Iterable[str]) -> list[str]:

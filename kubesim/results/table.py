@@ -13,6 +13,9 @@ from kubesim.results.columns import Coded, Column, as_array, as_list, csv_cell, 
 
 PREVIEW_ROWS = 20
 CSV_ROWS_AT_ONCE = 4096
+TEXT_COLUMNS = frozenset(
+    ("name", "namespace", "owner", "node", "job", "zone", "pool", "kind", "phase", "reason", "wait_reason", "labels", "state", "error")
+)
 
 
 def require(module: str, extra: str) -> Any:
@@ -132,7 +135,7 @@ class Table:
     def to_parquet(self, path: str | Path) -> None:
         """Write a Parquet file. Needs the ``tables`` extra."""
         arrow = require("pyarrow", "tables")
-        table = arrow.table({name: _arrow_array(arrow, values) for name, values in self._exported().items()})
+        table = arrow.table({name: _arrow_array(arrow, name, values) for name, values in self._exported().items()})
         with replacing(path) as file:
             require("pyarrow.parquet", "tables").write_table(table, file)
 
@@ -151,10 +154,12 @@ class Table:
         return render("table.html", columns=self.names, rows=self._preview(), row_count=len(self))
 
 
-def _arrow_array(arrow: Any, values: Any) -> Any:
-    """A column of several types, such as "auto" and 3, becomes text."""
+def _arrow_array(arrow: Any, name: str, values: Any) -> Any:
+    """A column of several types, such as "auto" and 3, becomes text. One without values gets the type that it has in other runs."""
     try:
-        return arrow.array(values, from_pandas=isinstance(values, np.ndarray))
+        array = arrow.array(values, from_pandas=isinstance(values, np.ndarray))
+        is_text = name in TEXT_COLUMNS or isinstance(values, np.ndarray)
+        return array.cast(arrow.string() if is_text else arrow.float64()) if array.type == arrow.null() else array
     except (arrow.ArrowException, OverflowError):
         return arrow.array([value if value is None or isinstance(value, str) else json.dumps(value, default=str) for value in values])
 

@@ -9,7 +9,8 @@ import numpy as np
 
 from kubesim.observe.pod_outcome import PREEMPTED
 from kubesim.observe.recorder import NodeState, Recorder
-from kubesim.results.attempts import Attempts
+from kubesim.results.accounting import accounting
+from kubesim.results.attempts import SUSPENDED, Attempts
 from kubesim.results.columns import in_units, seconds
 from kubesim.results.jobs import Jobs, job_metrics
 from kubesim.results.metrics import compute_metrics
@@ -89,7 +90,8 @@ def _results(pods: PodColumns, states: Nodes, end_ns: int, faults: Table, warnin
     table, job_table = Table(_pod_columns(pods) | jobs.pod_table_columns()), jobs.table()
     metrics = compute_metrics(table, series)
     notes += oversized(trace, job_table, objects)
-    return Results(table, nodes, series, faults, metrics | jobs.pod_counts(metrics) | job_metrics(job_table), notes, job_table)
+    metrics |= jobs.pod_counts(metrics) | job_metrics(job_table)
+    return Results(table, nodes, series, faults, metrics, notes, job_table, accounting=accounting(trace, jobs.count))
 
 
 def _pod_columns(pods: PodColumns) -> dict[str, Any]:
@@ -163,7 +165,7 @@ def _until(events_ns: Any, time_ns_T: Any) -> Any:
 
 
 def _stranded(pods: PodColumns, history: NodeHistory) -> list[Any]:
-    counts_A = ~pods.daemon_A & ~pods.reason.where(PREEMPTED.__eq__)  # a preempted Pod's replacement counts instead
+    counts_A = ~pods.daemon_A & ~pods.reason.where((PREEMPTED, SUSPENDED).__contains__)  # its replacement counts instead
     requests_RA = [amount_A if counts_A.all() else amount_A[counts_A] for amount_A in pods.amounts.values()]
     gpu = list(pods.amounts).index("gpu") if "gpu" in pods.amounts else None
     return stranded(history.allocatable_VR, history.version_E, history.allocated_RE, history.shared_GE, requests_RA, gpu)

@@ -1,128 +1,144 @@
-"""``SchedulingEnv``: a stepped replay as a Gymnasium environment.
-
-Dimension key: N nodes, R resources of the trace.
-"""
+"""``SchedulingEnv``: a stepped replay as a Gymnasium environment."""
 
 import warnings
 from collections.abc import Callable
-from typing import Any
+from typing import Any, Literal, Unpack
 
 import numpy as np
 
 from kubesim.kernel.time import HOUR, SECOND
 from kubesim.results.table import require
-from kubesim.studies.replay.decisions import Decision
-from kubesim.studies.replay.stepping import SteppedReplay
+from kubesim.scheduler.state.arrays import Bools
+from kubesim.studies.replay.observations import JobChoice, NodeChoice, Observation
+from kubesim.studies.replay.options import SteppingOptions
+from kubesim.studies.replay.stepping import JOB, NODE, SteppedReplay
+from kubesim.workload.node_sources import Nodes
+from kubesim.workload.traces.csv_rows import Source
+from kubesim.workload.traces.trace import Trace
 
 require("gymnasium", "gym")
 
 import gymnasium  # noqa: E402
 from gymnasium import spaces  # noqa: E402
 
-Observation = dict[str, Any]
 Reward = Callable[[SteppedReplay, float], float]
+SLOTS_MAX = 100_000
+DRAWS_MAX = 100  # of a slice that offers a decision
 
 
 def waiting_reward(replay: SteppedReplay, waited_seconds: float) -> float:
-    """Minus the hours waited by the Pods that were bound during the step. An episode's sum is minus their total wait."""
+    """Minus the hours waited during the step. An episode's sum is minus the total wait, also of the Pods that never start."""
     return -waited_seconds * SECOND / HOUR
 
 
 class SchedulingEnv(gymnasium.Env[Observation, Any]):
-    """One step places one Pod. Action ``n`` is the node of row ``n``, and action N leaves the choice to the scheduler.
+    """One step chooses the node of one Pod, or the job that starts next. docs/guides/policies.md lists actions and observations.
 
-    An observation has ``request`` (R,), ``free`` and ``allocatable`` (N, R), each as a share of the largest node, and ``action_mask``
-    (N + 1,). A masked action counts as N, and sets ``info["invalid_action"]``. The last ``info`` has the run's ``metrics``.
+    A masked action sets ``info["invalid_action"]``; the scheduler then chooses the node, or the first job that can start does. The last
+    ``info`` has the run's ``metrics``. An episode that ``until`` cuts off is truncated.
 
     Args:
         trace: As in ``replay``.
         nodes: As in ``replay``.
-        reward: Called after each step with the ``SteppedReplay``, and the seconds waited by the Pods that were bound during the step.
+        reward: Called after each step with the ``SteppedReplay``, and the seconds that all Pods waited during the step.
         seed: Of the episodes, until ``reset`` gets one.
         render_mode: None; nothing is drawn.
+        decisions: ``"node"`` or ``"job"``.
+        slots: With ``"job"``, how many waiting jobs an observation shows.
+        episode_jobs: Each episode runs so many consecutive jobs, from a random place in the trace. By default it runs all.
         options: Other arguments of ``SteppedReplay``.
 
     Attributes:
-        resources (tuple): The names of the R resources.
+        resources (tuple): The names of the resources.
         replay (SteppedReplay): The replay.
     """
 
     def __init__(
         self,
-        trace: Any,
-        nodes: Any = None,
+        trace: Trace | Source,
+        nodes: Nodes | None = None,
         *,
         reward: Reward = waiting_reward,
         seed: int | None = None,
         render_mode: None = None,
-        **options: Any,
+        decisions: Literal["node", "job"] = "node",
+        slots: int = 32,
+        episode_jobs: int | None = None,
+        **options: Unpack[SteppingOptions],
     ) -> None:
         if render_mode is not None:
             raise TypeError(f"render_mode is {render_mode!r}; expected None, because this environment draws nothing")
-        self._first_seed = seed
         if options.get("autoscaler") or options.get("faults"):
-            raise ValueError("an environment has a fixed set of actions, so its nodes cannot change; expected no autoscaler and no faults")
-        self.replay, self._reward = SteppedReplay(trace, nodes, **options), reward
+            raise ValueError("an environment has fixed spaces, so its nodes cannot change; expected no autoscaler and no faults")
+        if decisions not in (NODE, JOB):
+            raise ValueError(f'decisions is {decisions!r}; expected "node" or "job", since an environment has one action space')
+        self.replay = SteppedReplay(trace, nodes, decisions=decisions, **options)
+        _check_count("slots", slots, SLOTS_MAX)
+        if episode_jobs is not None:
+            _check_count("episode_jobs", episode_jobs, self.replay.whole_trace.job_count)
+        self._reward, self._first_seed, self._episode_jobs = reward, seed, episode_jobs
+        self._waited_seconds = 0.0  # that were charged to earlier steps
         self.resources = self.replay.trace.resources
-        first = self._first(None)
-        self._size_NR = allocatable_NR = np.column_stack([first.allocatable(name) for name in self.resources])
-        self._columns = np.array([self.replay.table.columns.find(name) for name in self.resources])
-        largest_R = np.maximum(allocatable_NR.max(axis=0), 1)
-        self._scale_R, self._largest_NR = 1 / largest_R, np.tile(largest_R.astype(np.float32), (len(allocatable_NR), 1))
-        self._allocatable_NR = allocatable_NR.astype(np.float32) / self._largest_NR
-        count, shape = len(allocatable_NR), allocatable_NR.shape
-        shares = {name: spaces.Box(0, 1, size) for name, size in (("request", shape[1:]), ("free", shape), ("allocatable", shape))}
-        self.observation_space = spaces.Dict({**shares, "action_mask": spaces.MultiBinary(count + 1)})
-        self.action_space = spaces.Discrete(count + 1)
+        self._choice = NodeChoice(self.replay) if decisions == NODE else JobChoice(self.replay, slots)
+        if episode_jobs is None:
+            self._begin(None)
+        boxes = {name: spaces.Box(0, largest, shape) for name, (largest, shape) in self._choice.bounds.items()}
+        self.observation_space = spaces.Dict({**boxes, "action_mask": spaces.MultiBinary(self._choice.action_count)})
+        self.action_space = spaces.Discrete(self._choice.action_count)
 
-    def _first(self, seed: int | None) -> Decision:
-        decision = self.replay.reset(seed)
-        if decision is None:
-            raise ValueError("the trace offers no decision: it has only gangs, or Pods that fit on no node")
-        return decision
+    def _begin(self, seed: int | None) -> slice | None:
+        """Run to the first decision of an episode, and return its jobs."""
+        count = self._episode_jobs
+        for _ in range(1 if count is None else DRAWS_MAX):
+            jobs = None
+            if count is not None:
+                first = int(self.np_random.integers(self.replay.whole_trace.job_count - count + 1))
+                jobs = slice(first, first + count)
+            if self.replay.reset(seed, jobs) is not None:
+                self._choice.reset()
+                self._waited_seconds = 0.0
+                return jobs
+        raise ValueError("the trace offers no decision: no job fits the nodes and the quotas, or none arrives before until")
 
     def reset(self, *, seed: int | None = None, options: dict[str, Any] | None = None) -> tuple[Observation, dict[str, Any]]:
-        """Start an episode. The seed decides the scheduler's ties, and the order of Pods with ``saturate``."""
+        """Start an episode. The seed decides its jobs (``info["jobs"]``), the scheduler's ties, and the order of Pods with ``saturate``."""
         if options:
             warnings.warn(f"the options of reset have no effect: {', '.join(options)}; pass them to SchedulingEnv", stacklevel=2)
         seed, self._first_seed = self._first_seed if seed is None else seed, None
         super().reset(seed=seed)
-        return self._observe(self._first(int(self.np_random.integers(2**31)) if seed is None else seed)), {}
+        jobs = self._begin(int(self.np_random.integers(2**31)) if seed is None else seed)
+        return self._observe(), {} if jobs is None else {"jobs": (jobs.start, jobs.stop)}
 
     def step(self, action: Any) -> tuple[Observation, float, bool, bool, dict[str, Any]]:
-        """Place the Pod, and run to the next decision."""
-        replay, count = self.replay, len(self._allocatable_NR)
-        row = action if type(action) is int or np.size(action) != 1 else np.asarray(action).item()
-        if isinstance(row, float) and row.is_integer():
-            row = int(row)
-        if not isinstance(row, int) or not 0 <= row <= count:
-            raise ValueError(f"the action is {action!r}; expected a whole number from 0 to {count}")
-        is_node = row < count and replay.decision is not None and bool(replay.decision.feasible[row])
-        waited = replay.wait_seconds
-        decision = replay.step(row if is_node else None)
-        info: dict[str, Any] = {"invalid_action": row < count and not is_node}
-        if decision is None:
+        """Carry out an action, and run to the next decision."""
+        replay, last = self.replay, self._choice.action_count - 1
+        number = action if type(action) is int or np.size(action) != 1 else np.asarray(action).item()
+        if isinstance(number, float) and number.is_integer():
+            number = int(number)
+        if not isinstance(number, int) or not 0 <= number <= last:
+            raise ValueError(f"the action is {action!r}; expected a whole number from 0 to {last}")
+        answer, is_valid = self._choice.answer(number)
+        is_over = replay.step(answer) is None
+        info: dict[str, Any] = {"invalid_action": not is_valid}
+        if is_over:
             info["metrics"] = replay.results().metrics
-        return self._observe(decision), float(self._reward(replay, replay.wait_seconds - waited)), decision is None, False, info
+        before, self._waited_seconds = self._waited_seconds, replay.total_wait_seconds
+        reward = float(self._reward(replay, self._waited_seconds - before))
+        return self._observe(), reward, is_over and not replay.truncated, replay.truncated, info
 
-    def action_masks(self) -> Any:
-        """Return which actions are allowed; bool (N + 1,). This is the method that sb3-contrib's MaskablePPO calls."""
-        mask = np.zeros(len(self._allocatable_NR) + 1, bool)
-        mask[-1] = True
-        if self.replay.decision is not None:
-            mask[:-1] = self.replay.decision.feasible
-        return mask
+    def action_masks(self) -> Bools:
+        """Return which actions are allowed. This is the method that sb3-contrib's MaskablePPO calls."""
+        return self._choice.mask()
 
-    def _observe(self, decision: Decision | None) -> Observation:
-        used_NR = self.replay.table.used_NR[: len(self._size_NR)].take(self._columns, axis=1)
-        free_NR = (self._size_NR - used_NR).astype(np.float32)
-        free_NR /= self._largest_NR
-        if decision is None:
-            request_R = np.zeros(len(self.resources), np.float32)
-        else:
-            request_R = (self.replay.trace.requests_PR[decision.index] * self._scale_R).astype(np.float32)
-        mask = self.action_masks().view(np.int8)
-        return {"request": request_R, "free": free_NR, "allocatable": self._allocatable_NR.copy(), "action_mask": mask}
+    def _observe(self) -> Observation:
+        observation = self._choice.observe()
+        observation["action_mask"] = self._choice.mask().view(np.int8)
+        return observation
+
+
+def _check_count(name: str, value: object, largest: int) -> None:
+    if isinstance(value, bool) or not isinstance(value, int | np.integer) or not 1 <= value <= largest:
+        raise ValueError(f"{name} is {value!r}; expected a whole number from 1 to {largest:,}")
 
 
 gymnasium.register("kubesim/Scheduling-v0", entry_point=f"{__name__}:SchedulingEnv")

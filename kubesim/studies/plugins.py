@@ -36,7 +36,7 @@ def load_queue(spec: str) -> Any:
         return spec
     found = getattr(_execute(Path(file).expanduser()), name, None)
     if found is None:
-        raise ValueError(f"{file} has no {name}; expected a function from a job to its sort key")
+        raise ValueError(f"{file} has no {name}; expected a function from a job to its sort key, or a BatchQueue")
     return found
 
 

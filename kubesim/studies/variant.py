@@ -2,12 +2,15 @@
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from fractions import Fraction
 from ipaddress import IPv4Network
+from numbers import Real
 from typing import Any
 
 from kubesim.api.gpus import GPU, SHARE_LABEL, SHARE_RESOURCE, WHOLE
 from kubesim.api.memo import IdentityMemo
-from kubesim.api.resources import PODS, amounts_of, node_amounts
+from kubesim.api.quantity import from_milli
+from kubesim.api.resources import CPU, MEMORY, PODS, amounts_of, node_amounts
 from kubesim.cluster.config import ClusterConfig
 from kubesim.kubelet.models.contract import Image
 from kubesim.kubelet.models.default import DefaultModel, Latencies
@@ -24,6 +27,7 @@ from kubesim.workload.traces.reading import Trace
 from kubesim.workload.traces.rows import IMAGE
 
 ADDRESSES_DEFAULT, NETWORK_BITS_MAX = 253, 17  # of a node's Pod network
+OVERCOMMIT_MAX = 100
 LARGE_NETWORKS = 11 << 24  # 11.0.0.0
 INSTANT = Latencies(sandbox_ns=(0, 0), start_ns=(0, 0), resolve_ns=(0, 0), stop_ns=(0, 0))  # a recorded duration includes these
 
@@ -45,14 +49,15 @@ def part_of(nodes: Sequence[Object], count: int | None) -> list[Object]:
     return [nodes[index] for index in sorted(by_size[(2 * step + 1) * len(nodes) // (2 * count)] for step in range(count))]
 
 
-def for_trace(config: ClusterConfig, trace: Trace | None = None) -> ClusterConfig:
-    """Return the configuration with containers that start at once, and with GPUs that can be shared."""
+def for_trace(config: ClusterConfig, trace: Trace | None = None, overcommit: object = 1) -> ClusterConfig:
+    """Return the configuration with containers that start at once, GPUs that can be shared, and overcommitted nodes."""
+    factors = _factors(overcommit)
     model = config.model or (config.kubelet.model if config.kubelet else None) or InstantModel()
     is_pod_per_core = trace is not None and trace.is_pod_per_core
 
     @IdentityMemo  # the nodes of one template share their status
     def prepared_status(status: Object) -> Any:
-        node = {"status": status}
+        node = {"status": _overcommitted(status, factors)}
         changed = with_share_resource(_with_pod_per_core(node) if is_pod_per_core else node)["status"]
         return status if changed == status else changed
 
@@ -69,6 +74,25 @@ def for_trace(config: ClusterConfig, trace: Trace | None = None) -> ClusterConfi
     if autoscaler is not None:
         autoscaler = replace(autoscaler, pools=tuple(map(prepared_pool, autoscaler.pools)), replaces_bare_pods=True)
     return replace(config, nodes=tuple(_with_addresses(map(prepared, config.nodes))), model=model, autoscaler=autoscaler)
+
+
+def _factors(overcommit: object) -> dict[str, Fraction]:
+    """By resource. Raises ValueError."""
+    given = dict(overcommit) if isinstance(overcommit, Mapping) else dict.fromkeys((CPU, MEMORY), overcommit)
+    for name, factor in given.items():
+        if name not in (CPU, MEMORY) or isinstance(factor, bool) or not isinstance(factor, Real) or not 0 < float(factor) <= OVERCOMMIT_MAX:
+            expected = f'a factor above 0 and up to {OVERCOMMIT_MAX}, such as 1.2, or one for each of "cpu" and "memory"'
+            raise ValueError(f"overcommit is {overcommit!r}; expected {expected}")
+    return {name: Fraction(str(factor)) for name, factor in given.items() if factor != 1}
+
+
+def _overcommitted(status: Object, factors: Mapping[str, Fraction]) -> Object:
+    changed = dict(status)
+    for field in [field for field in ("capacity", "allocatable") if factors and status.get(field)]:
+        amounts = amounts_of(status[field])
+        scaled = {name: int(amounts[name] * factor) for name, factor in factors.items() if name in amounts}
+        changed[field] = {**status[field], **{name: from_milli(each) if name == CPU else str(each) for name, each in scaled.items()}}
+    return changed
 
 
 def _with_pod_per_core(node: Object) -> Object:

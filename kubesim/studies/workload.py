@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from kubesim.api.meta import name_of
 from kubesim.cluster.config import DEFAULT_NODES, ClusterConfig, Duration, configure, duration_ns
+from kubesim.cluster.durations import unit_warning
 from kubesim.collector import POSTPONEMENT
 from kubesim.kernel.durations import Nanoseconds
 from kubesim.kubelet.config import KubeletConfig
@@ -15,9 +16,10 @@ from kubesim.results import Results
 from kubesim.studies import variant
 from kubesim.studies.contents import TIMEOUT, Contents
 from kubesim.studies.replay import dispatch
+from kubesim.studies.replay.batch.assembly import Surroundings
 from kubesim.studies.replay.decisions import Decisions, Policy
 from kubesim.studies.replay.direct.player import DirectPlayer
-from kubesim.studies.replay.dispatch import ReplayConfig
+from kubesim.studies.replay.dispatch import Queues, ReplayConfig
 from kubesim.studies.replay.modes import AUTO, CLUSTER, DIRECT, choose_mode, cluster_needs
 from kubesim.studies.replay.player import Player
 from kubesim.studies.replay.saturation import saturating
@@ -25,6 +27,7 @@ from kubesim.types import Object
 from kubesim.workload.node_pool import price_of
 from kubesim.workload.node_sources import make_nodes
 from kubesim.workload.traces.reading import Trace, read_trace
+from kubesim.workload.traces.tables.headers import without_columns
 
 if TYPE_CHECKING:  # clusters and dumps are half of all modules, and a direct replay imports none of them
     from kubesim.cluster.cluster import Cluster
@@ -41,6 +44,7 @@ class Run(NamedTuple):
     mode: str
     mode_reason: str
     policy: Policy | None = None
+    queues: Queues | None = None
 
     @property
     def digest(self) -> str:
@@ -71,7 +75,9 @@ class Run(NamedTuple):
         engine = self.player.engine if self.player else cast("Cluster", self.cluster).parts.scheduler.engine
         plugins = [plugin for framework in engine.frameworks.values() for plugin in framework.plugins]
         warnings = [*warnings, *dict.fromkeys(plugin.checks.warning for plugin in plugins if plugin.checks and plugin.checks.warning)]
-        return replace(results, warnings=[*self.warnings, *warnings, *results.warnings], mode=self.mode, mode_reason=self.mode_reason)
+        warnings += self.player.warnings(self.until_ns) if self.player else ()
+        earlier = without_columns(self.warnings, self.queues.columns.read) if self.queues else self.warnings
+        return replace(results, warnings=[*earlier, *warnings, *results.warnings], mode=self.mode, mode_reason=self.mode_reason)
 
     def _run(self, progress: Callable[[], object] | None) -> None:
         if self.player is not None:
@@ -120,8 +126,8 @@ class Workload(Contents):
             raise ValueError(f"expected arguments of Cluster: {error}") from error
         for node in config.all_nodes:
             price_of(node)
-        config = variant.for_trace(config, self.trace) if self.trace else config
-        return ReplayConfig.of(config, own) if own else config
+        config = variant.for_trace(config, self.trace, options.get("overcommit", 1)) if self.trace else config
+        return ReplayConfig.of(config, options) if own else config
 
     def _machines(self, nodes: Any, has_pools: bool) -> dict[str, Any]:
         """The arguments of ``Cluster`` that decide its nodes."""
@@ -159,8 +165,9 @@ class Workload(Contents):
         run = self._start(config, seed, reference_nodes, mode, need)
         if run.player is None or not isinstance(config, ReplayConfig):
             return run
-        nodes_change = self.faults is not None or self.manifest is not None or config.autoscaler is not None
-        return run._replace(warnings=[*run.warnings, *config.attach_queues(run.player, nodes_change)], policy=config.policy)
+        others = Surroundings(has_faults=self.faults is not None, has_other_pods=self.manifest is not None or bool(self.pods))
+        queues = config.attach_queues(run.player, others)
+        return run._replace(warnings=[*run.warnings, *(queues.warnings if queues else ())], policy=config.policy, queues=queues)
 
     def _start(self, config: ClusterConfig, seed: int, reference_nodes: Sequence[Object], mode: str, need: str) -> Run:
         mode, reason = choose_mode(mode or self.mode, need or self.cluster_need(config))
@@ -220,6 +227,8 @@ def read_workload(
         raise ValueError("demand applies to manifests or a dump; expected no trace beside it")
     demand_end_ns = workload.read_demand(demand)
     workload.until_ns = demand_end_ns if until is None else workload.until_ns
+    if until is not None and (problem := unit_warning("until", until)):
+        workload.warnings.append(str(problem))
     if trace is not None:
         target = nodes if nodes is None or isinstance(nodes, int) else cache(partial(make_nodes, nodes, lambda _: None))
         needs_times = saturate is None or reading.get("window") is not None

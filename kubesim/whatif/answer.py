@@ -35,6 +35,11 @@ class Answer(ABC):
     def sections(self) -> Sequence[Section]:
         """The details, as tables."""
 
+    @property
+    def summary(self) -> str:
+        """The answer in a sentence or two."""
+        return str(self)
+
     def as_dict(self) -> Object:
         """The answer as ``--json`` prints it."""
         fields = asdict(self)

@@ -1,4 +1,4 @@
-"""Batch queues against textbook definitions, quotas, and equal results in both modes."""
+"""Batch queues and quotas on worked examples. tests/property/test_batch_queues.py compares them with plain loops."""
 
 import json
 
@@ -7,10 +7,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 import kubesim
+from kubesim import BatchQueue
 from kubesim.cli.main import main
 from kubesim.scheduler import ScalarPlugin
-from kubesim.studies.replay.batch import backfill
-from tests.studies.modes import assert_equal_results
 
 PROCESSORS = 6
 NODES = [{"count": PROCESSORS // 2, "cpu": 2, "memory": "8Gi"}]
@@ -25,34 +24,9 @@ def starts(jobs, nodes=NODES, **options):
     return [None if wait is None else round(row["arrival"] + wait) for row, wait in zip(jobs, table["wait"], strict=True)]
 
 
-def textbook(jobs, backfills, key=lambda row: 0):
-    """The start of each job on a pool of equal processors."""
-    started, running, waiting = {}, [], []
-    times = {row["arrival"] for row in jobs}
-    while times:
-        times.remove(now := min(times))
-        running = [each for each in running if each["end"] > now]
-        waiting += [{**row, "index": index} for index, row in enumerate(jobs) if row["arrival"] == now]
-        waiting.sort(key=lambda row: (key(row), row["index"]))
-        for row in list(waiting):
-            free = PROCESSORS - sum(each["instances"] for each in running)
-            may_start = row["instances"] <= free
-            if row is not waiting[0]:
-                ends = sorted({each["expected"] for each in running})
-                spare = {end: free + sum(e["instances"] for e in running if e["expected"] <= end) - waiting[0]["instances"] for end in ends}
-                shadow = next(end for end in ends if spare[end] >= 0)
-                may_start &= backfills and (now + row["time_limit"] <= shadow or row["instances"] <= spare[shadow])
-            if may_start:
-                waiting.remove(row)
-                started[row["index"]] = now
-                times.add(now + row["duration"])
-                running.append({**row, "end": now + row["duration"], "expected": now + row["time_limit"]})
-    return [started[index] for index in range(len(jobs))]
-
-
 @st.composite
 def traces(draw):
-    """No two ends or arrivals coincide, so that the milliseconds of a replay cannot change an order."""
+    """No two ends or arrivals coincide, so that the milliseconds of a replay without a batch queue cannot change an order."""
     rows, now = [], 0
     for index in range(draw(st.integers(3, 6))):
         now += 64 * draw(st.integers(1, 2))
@@ -61,22 +35,13 @@ def traces(draw):
     return rows
 
 
-@settings(max_examples=60, deadline=None, derandomize=True)
-@given(traces(), st.booleans(), st.booleans())
-def test_queues_start_jobs_as_their_definitions_say(jobs, backfills, shortest_first):
-    queue = kubesim.BatchQueue((lambda each: each.duration) if shortest_first else None, backfills)
-    assert starts(jobs, queue=queue) == textbook(jobs, backfills, lambda row: row["duration"] * shortest_first)
-
-
 def test_backfill_starts_only_what_cannot_delay_the_first_job():
     jobs = [job(0, 100, 4), job(1, 100, 5), job(2, 500, 2), job(3, 50, 1), job(4, 500, 1)]
     assert starts(jobs, queue="fifo") == [0, 100, 200, 200, 200]
     assert starts(jobs, queue="backfill") == [0, 100, 200, 3, 4]
 
 
-@pytest.mark.parametrize("block_cells", [1, 2**15])
-def test_backfill_tells_jobs_of_one_shape_apart_by_time_and_others_by_selector(block_cells, monkeypatch):
-    monkeypatch.setattr(backfill, "BLOCK_CELLS", block_cells)
+def test_backfill_tells_jobs_of_one_shape_apart_by_time_and_others_by_selector():
     nodes = [{"cpu": 4, "memory": "8Gi", "labels": "disk=ssd"}, {"cpu": 2, "memory": "8Gi"}]
     running = [job(0, 100, 4, node_selector="disk=ssd"), job(0, 10, 2)]
     waiting = [job(1, 100, 6), job(2, 5, node_selector="disk=ssd"), job(3, 500), job(4, 50), job(5, 500), job(6, 20, 2)]
@@ -160,6 +125,19 @@ def test_what_quotas_leave_out_is_named():
     [
         ({"queue": "lifo"}, "expected kubernetes, fifo, backfill"),
         ({"queue": lambda each: each.time_limit}, "cannot be sorted"),
+        ({"queue": lambda jobs, now: now}, r"BatchQueue\(rank="),
+        ({"queue": BatchQueue(backfill="no")}, "backfill is 'no'"),
+        ({"queue": BatchQueue(rank="lifo")}, "rank is 'lifo'"),
+        ({"queue": BatchQueue(len, rank="sjf")}, "both order and rank"),
+        ({"queue": BatchQueue(rank=lambda jobs, now: 1)}, "a key for each of 1 jobs"),
+        ({"queue": BatchQueue(rank=lambda jobs, now: jobs.duration * float("nan"))}, "<rows>:1 is NaN"),
+        ({"queue": BatchQueue(rank=lambda jobs, now: jobs["size"])}, "no other column 'size'"),
+        ({"queue": BatchQueue(rank=lambda jobs, now: jobs.request("cores"))}, "no resource 'cores'"),
+        ({"queue": BatchQueue(suspend=True, backfill=True)}, "suspend and backfill"),
+        ({"queue": BatchQueue(resume_cost="1s")}, "needs suspend"),
+        ({"queue": BatchQueue(interval="0s")}, "interval is"),
+        ({"overcommit": {"gpu": 2}}, "overcommit is"),
+        ({"warm_start": True}, "with a window"),
         ({"borrowing": True}, "quotas to borrow from"),
         ({"quotas": {"a": {"cpu": "many"}}}, "a.cpu"),
     ],
@@ -169,22 +147,112 @@ def test_bad_options_are_named(options, message):
         kubesim.replay(OWNED, NODES, **options)
 
 
-ROWS = st.builds(
-    job,
-    st.integers(0, 30),
-    st.integers(1, 40),
-    st.integers(1, 7),
-    gang=st.booleans(),
-    owner=st.sampled_from("ab"),
-    priority=st.sampled_from([0, 0, 0, 9]),
-)
+def single(arrival, duration, cpu, **more):
+    return {"arrival": arrival, "duration": duration, "cpu": cpu, **more}
 
 
-@settings(max_examples=15, deadline=None, derandomize=True)
-@given(st.lists(ROWS, min_size=3, max_size=7), st.sampled_from(["kubernetes", "fifo", "backfill"]), st.booleans())
-def test_both_modes_agree(jobs, queue, has_quotas):
-    options = {"queue": queue, **({"quotas": {"*": {"cpu": 4}}, "borrowing": True} if has_quotas else {})}
-    assert_equal_results(*(kubesim.replay(jobs, NODES, mode=mode, **options) for mode in ("direct", "cluster")))
+def machines(count, cpu, **more):
+    return [{"count": count, "cpu": cpu, "memory": "64Gi", **more}]
+
+
+def test_a_huge_quota_holds_nothing_back():
+    assert starts(OWNED, machines(1, 8), quotas={"*": {"cpu": 9e15}}, borrowing=True) == [0, 1, 2, 3]
+
+
+def test_backfilling_keeps_a_long_job_off_the_reserved_node():
+    """The scheduler would prefer the emptier node, which the job of 8 cores is waiting for."""
+    jobs = [single(0, 1000, 6), single(0, 100, 4), single(1, 100, 8), single(2, 500, 2)]
+    assert starts(jobs, machines(2, 8), queue="backfill") == [0, 0, 100, 2]
+
+
+def test_backfilling_counts_the_shares_of_each_gpu():
+    running = [single(0, 100, 1, gpu=0.6), single(0, 500, 1, gpu=0.7)]
+    waiting = [single(1, 100, 1, gpu=0.9), single(2, 500, 1, gpu=0.4), single(3, 500, 1, gpu=0.3), single(4, 10, 1, gpu=0.4)]
+    assert starts(running + waiting, machines(1, 8, gpu=2), queue="backfill") == [0, 0, 100, 200, 3, 4]
+
+
+class Apart(ScalarPlugin):
+    name = "Apart"
+
+    def filter_node(self, pod, node):
+        is_alone = pod["metadata"]["labels"].get("alone")
+        return "taken" if is_alone and any(other["metadata"]["labels"].get("alone") for other in node.pods) else None
+
+
+def test_a_reservation_follows_a_custom_filter():
+    """By amounts the second job fits at once, and the third would not delay it."""
+    jobs = [single(0, 100, 1, labels="alone=1"), single(1, 10, 6, labels="alone=1"), single(2, 500, 3), single(3, 50, 7)]
+    assert starts(jobs, machines(1, 8), queue="backfill", scheduler_plugins=[Apart]) == [0, 100, 110, 3]
+
+
+def test_a_gang_of_unequal_pods_waits_until_all_fit():
+    jobs = [single(0, 100, 2), single(0, 100, 2), single(1, 10, 5, split_over_nodes=2), single(2, 10, 1)]
+    results = kubesim.replay(jobs, machines(2, 4), queue="backfill")
+    assert (results.jobs["started"], results.metrics["attempts"]) == ([0, 0, 100, 2], 5)
+
+
+def test_priorities_keep_their_order_while_a_job_of_lower_priority_runs():
+    jobs = [single(0, 100, 3, priority=9), single(0, 500, 1), single(1, 100, 4, priority=1), single(2, 100, 3, priority=5)]
+    assert starts(jobs, machines(1, 4), queue="fifo") == [0, 0, 200, 100]
+
+
+def test_a_victim_waits_behind_jobs_of_higher_priority():
+    jobs = [single(0, 100, 4), single(1, 10, 4, priority=9), single(2, 10, 4, priority=5)]
+    results = kubesim.replay(jobs, machines(1, 4), queue="fifo")
+    assert (results.jobs["ended"], results.pods["wait"]) == ([121, 11, 21], [0, 0, 9, 20])
+
+
+def test_a_rank_reads_the_other_columns_and_sorts_by_several_keys():
+    jobs = [single(0, 10, 4, guess=guess, tier=tier, note="x") for guess, tier in ((5, "b"), (9, "a"), (1, "b"), (7, "a"))]
+    results = kubesim.replay(jobs, machines(1, 4), queue=BatchQueue(rank=lambda jobs, now: (jobs["tier"], jobs["guess"])))
+    assert (results.jobs["started"], results.warnings) == ([30, 10, 20, 0], ["<rows>:0: ignoring unknown columns: 'note'"])
+
+
+def test_a_rank_is_called_once_for_all_events_of_an_instant():
+    calls = []
+
+    def rank(jobs, now):
+        calls.append((now, jobs.index.tolist()))
+        return jobs.arrival
+
+    kubesim.replay([single(0, 10, 2), single(0, 10, 2), single(5, 10, 4), single(10, 1, 1)], machines(1, 4), queue=BatchQueue(rank=rank))
+    assert calls == [(0, [0, 1]), (5, [2]), (10, [2, 3]), (20, [3])]
+
+
+def test_a_suspension_is_counted_and_is_no_lost_work():
+    queue = BatchQueue(rank="srtf", suspend=True, resume_cost="5s")
+    results = kubesim.replay([job(0, 100, 6), job(10, 20, 3)], NODES, queue=queue)
+    assert (results.jobs["ended"], results.jobs["suspensions"]) == ([125, 30], [1, 0])
+    assert [results.metrics[name] for name in ("suspensions", "evictions", "preemptions", "work_lost_cpu_seconds")] == [1, 0, 0, 0]
+
+
+def test_a_time_limit_counts_only_the_time_run():
+    results = kubesim.replay([job(0, 100, 6, time_limit=50), job(10, 20, 3)], NODES, queue="srtf")
+    assert (results.jobs["ended"], results.jobs["state"]) == ([70, 30], ["TimedOut", "Completed"])
+
+
+def test_only_the_job_on_the_node_that_is_needed_is_suspended():
+    jobs = [single(0, 900, 8), single(0, 500, 4), single(0, 100, 4), single(10, 20, 8)]
+    assert kubesim.replay(jobs, machines(3, 8), queue="srtf", tie_break="first").jobs["suspensions"] == [1, 0, 0, 0]
+
+
+def test_a_queue_that_lets_no_job_progress_is_named():
+    queue = BatchQueue(rank=lambda jobs, now: jobs.running, suspend=True, interval="1s", resume_cost="2s")
+    with pytest.raises(ValueError, match="interval above resume_cost"):
+        kubesim.replay([single(0, 100, 4)] * 2, machines(1, 4), queue=queue)
+
+
+def test_a_queue_starts_a_job_when_a_node_returns(tmp_path):
+    fault = {"apiVersion": "kubesim.dev/v1alpha1", "kind": "FaultScenario"}
+    fault["faults"] = [{"fault": "fail-node", "node": "n", "at": "1s", "duration": "200s"}]
+    (tmp_path / "faults.json").write_text(json.dumps(fault))
+    results = kubesim.replay([single(100, 10, 4)], [{"name": "n", "cpu": 4, "memory": "8Gi"}], queue="sjf", faults=tmp_path / "faults.json")
+    assert 200 < results.jobs["started"][0] < 220
+
+
+def test_a_run_that_reaches_the_end_of_time_says_so():
+    results = kubesim.replay([single(0, 3e8, 4)] * 12, machines(1, 4), queue="fifo")
+    assert results.warnings == ["the run stopped at its limit of 100 years, and 2 jobs had not ended"]
 
 
 def test_the_command_compares_queues(tmp_path, monkeypatch, capsys):

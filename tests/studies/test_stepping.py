@@ -74,7 +74,8 @@ def test_the_rewards_add_up_to_the_wait_and_can_be_replaced():
             observation, reward, done, _, info = environment.step(observation["action_mask"].argmax())
             assert observation in environment.observation_space and not info["invalid_action"]
             total += reward
-        assert total * scale == pytest.approx(np.nansum(environment.replay.results().pods.array("wait"))) and total
+        series = environment.replay.results().series
+        assert total * scale == pytest.approx(np.diff(series.array("time")) @ series.array("pending_pods")[:-1]) and total
 
 
 def test_the_environment_takes_a_seed_and_refuses_a_fraction_as_action():

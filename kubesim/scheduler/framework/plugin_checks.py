@@ -96,7 +96,13 @@ class PluginChecks:
         return np.full(count, values_K)
 
     def _codes(self, method: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
-        return lambda state, rows: self._array("filter", method(state, rows), rows, "iubf", "reason codes, 0 where the Pod fits")
+        def checked(state: Any, rows: Any) -> Any:
+            codes_K = self._array("filter", method(state, rows), rows, "iubf", "reason codes, 0 where the Pod fits")
+            if codes_K.dtype.kind == "f" and (is_broken_K := ~np.isfinite(codes_K) | (codes_K != np.floor(codes_K))).any():
+                raise self._error("filter", str(codes_K[is_broken_K][0]), "whole reason codes or flags, 0 where the Pod fits")
+            return codes_K
+
+        return checked
 
     def _no_rejection(self, state: Any, code: int) -> Rejection:
         raise self._error(

@@ -9,9 +9,11 @@ from kubesim.results import Table
 from kubesim.results.metrics import describe
 from kubesim.studies.compare import report as comparison_report
 from kubesim.studies.compare.intervals import mean_interval
+from kubesim.studies.compare.own_metrics import DIRECTIONS
 from kubesim.studies.sweep.run import load_sweep
 
-SAME_FRACTION, SAME_SECONDS = 0.0005, 0.0005
+SAME_FRACTION = 0.0005
+SAME_SECONDS = 0.0025  # a Pod takes 2 ms longer to start without a batch queue
 BySeed = dict[int, float]
 
 
@@ -28,7 +30,9 @@ class Comparison:
 
     def __init__(self, runs: Table) -> None:
         self.variants: list[str] = list(dict.fromkeys(runs["variant"]))
-        self.runs = Table({name: values for name, values in runs.columns.items() if name not in ("details", "warnings", "owners")})
+        hidden = ("details", "warnings", "owners", DIRECTIONS)
+        self.runs = Table({name: values for name, values in runs.columns.items() if name not in hidden})
+        self._directions = {name: better for each in runs.columns.get(DIRECTIONS, ()) for name, better in (each or {}).items()}
         metrics = [name for name in self.runs.columns if name not in ("variant", "seed", "error", "mode", "mode_reason")]
         self.table = Table.from_rows(row for metric in metrics for row in self._rows(self.runs, metric))
         self.owners = Table.from_rows(
@@ -56,7 +60,8 @@ class Comparison:
             if value is not None:
                 values[variant][seed] = value
         baseline = values[self.variants[0]]
-        rows = [{"metric": metric, "variant": variant, **_against(metric, own, baseline)} for variant, own in values.items()]
+        better = self._directions.get(metric, describe(metric).better)
+        rows = [{"metric": metric, "variant": variant, **_against(metric, own, baseline, better)} for variant, own in values.items()]
         return rows if any(values.values()) else []
 
     def answer(self) -> str:
@@ -87,12 +92,12 @@ def _by_owner(runs: Table) -> dict[str, Table]:
     return {owner: Table.from_rows(own) for owner, own in rows.items()}
 
 
-def _against(metric: str, own: BySeed, baseline: BySeed) -> dict[str, Any]:
+def _against(metric: str, own: BySeed, baseline: BySeed, better: int) -> dict[str, Any]:
     pairs = [] if own is baseline else [(value, baseline[seed]) for seed, value in own.items() if seed in baseline]
     differences = [value - base for value, base in pairs]
     difference, low, high = mean_interval(differences)
     is_same = bool(pairs) and all(_is_same(metric, *pair) for pair in pairs)
-    verdict = "baseline" if own is baseline else "same" if is_same else _verdict(low, high, describe(metric).better)
+    verdict = "baseline" if own is baseline else "same" if is_same else _verdict(low, high, better)
     mean = mean_interval(list(own.values()))[0]
     return {"mean": mean, "difference": difference, "low": low, "high": high, "pairs": len(pairs), "verdict": verdict}
 

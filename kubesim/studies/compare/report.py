@@ -10,14 +10,17 @@ from kubesim.report.charts import thin, time_chart
 from kubesim.report.heat_map import heat_map
 from kubesim.report.units import counted, duration
 from kubesim.results import Results, Table, sections, service_sections
-from kubesim.results.metrics import JOB_METRICS, SERVICE_METRICS, describe
+from kubesim.results.metrics import JOB_METRICS, METRICS, SERVICE_METRICS, describe
 
 Row = Mapping[str, Any]
 MAPS_MAX, CAUSES_MAX = 4, 8
 NOT_SHOWN = ("pods", "attempts", "duration_seconds", "wait_p90_seconds", "nodes_removed", "autoscaler_evictions")
 JOBS_SHOWN = ("job_completion_mean_seconds", "job_completion_p99_seconds", "job_slowdown_mean", "job_slowdown_p99")
 LIKE_PODS = {"jobs_unscheduled": "pods_unscheduled", **{f"job_wait_{each}_seconds": f"wait_{each}_seconds" for each in ("mean", "p99")}}
-ZERO_NOT_SHOWN = ("pods_failed", "evictions", "launches_failed", "jobs_timed_out", "work_lost_cpu_seconds", "work_lost_gpu_seconds")
+ZERO_NOT_SHOWN = (
+    *("pods_failed", "evictions", "launches_failed", "jobs_timed_out", "suspensions"),
+    *("work_lost_cpu_seconds", "work_lost_gpu_seconds"),
+)
 OWNERS_SHOWN = ("job_wait_mean_seconds", "job_slowdown_mean")
 FIRST_IN_ANSWER = (
     *("unserved_demand", "availability", "replica_hours"),
@@ -71,7 +74,7 @@ def answer(table: Table, variants: Sequence[str]) -> str:
 
 
 def _finding(name: str, baseline: str, pairs: list[tuple[Row, Row]]) -> str:
-    decided = sorted((pair for pair in pairs if pair[0]["verdict"] in COLOURS), key=_importance)
+    decided = sorted((pair for pair in pairs if _is_decided(pair[0])), key=_importance)
     parts = []
     for verdict in dict.fromkeys(row["verdict"] for row, _ in decided):
         (row, base), *rest = (pair for pair in decided if pair[0]["verdict"] == verdict)
@@ -87,11 +90,15 @@ def _finding(name: str, baseline: str, pairs: list[tuple[Row, Row]]) -> str:
     return f"There are too few runs to tell {name} from {baseline}."
 
 
+def _is_decided(row: Row) -> bool:
+    return row["verdict"] in COLOURS or (row["verdict"] in ("higher", "lower") and row["metric"] not in METRICS)
+
+
 def _importance(pair: tuple[Row, Row]) -> tuple[int, float]:
     row, base = pair
     rank = FIRST_IN_ANSWER.index(row["metric"]) if row["metric"] in FIRST_IN_ANSWER else len(FIRST_IN_ANSWER)
     is_share = describe(row["metric"]).format(0).endswith("%")
-    return rank, -abs(row["difference"]) / (1 if is_share else max(row["mean"], base["mean"]))
+    return rank, -abs(row["difference"]) / (1 if is_share else max(abs(row["mean"]), abs(base["mean"])) or 1)
 
 
 def metrics_section(table: Table, variants: Sequence[str], seed_count: int) -> Section:

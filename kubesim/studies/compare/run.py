@@ -4,12 +4,14 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, Unpack
 
 from kubesim.cluster.config import ClusterConfig, Duration
 from kubesim.results import folder as folders
 from kubesim.studies.compare.comparison import Comparison
+from kubesim.studies.compare.own_metrics import OwnMetric, OwnMetrics, measure, read_metrics
 from kubesim.studies.compare.report import details_of
+from kubesim.studies.replay.options import VariantOptions
 from kubesim.studies.sweep.executors import ExecutorSpec
 from kubesim.studies.sweep.grid import Seeds, seed_list
 from kubesim.studies.sweep.run import OnProgress, run_sweep
@@ -34,6 +36,7 @@ def compare(
     columns: Pairs = (),
     machine: Pairs = (),
     window: str | Sequence[Any] | None = None,
+    warm_start: bool = False,
     load: float = 1,
     limit: int | None = None,
     saturate: float | None = None,
@@ -43,18 +46,19 @@ def compare(
     recursive: bool = False,
     create_namespaces: bool = False,
     mode: str = "auto",
+    metrics: Mapping[str, OwnMetric] | None = None,
     seeds: Seeds = 5,
     executor: ExecutorSpec = None,
     output: str | Path | None = None,
     table_format: str = "csv",
     progress: bool | OnProgress = True,
-    **options: Any,
+    **options: Unpack[VariantOptions],
 ) -> Comparison:
     """Run a workload on each variant with each seed, and compare the others with the first variant.
 
     Args:
         variants: Name to arguments of ``Cluster``, usually ``scheduler_config``, ``scheduler_plugins`` or ``nodes``; with a trace also
-            ``queue``, ``quotas``, ``borrowing`` and ``policy``, as in ``replay``.
+            ``queue``, ``quotas``, ``borrowing``, ``policy`` and ``overcommit``, as in ``replay``.
         trace: A trace, as in ``replay``.
         manifests: What ``Cluster.apply`` takes.
         snapshot: A dump, as ``Cluster.from_snapshot`` takes it. A variant's nodes are added to its own.
@@ -64,6 +68,7 @@ def compare(
         columns: As in ``replay``.
         machine: As in ``replay``; by default the size of the first variant's nodes.
         window: As in ``replay``.
+        warm_start: As in ``replay``.
         load: As in ``replay``.
         limit: As in ``replay``.
         saturate: As in ``replay``.
@@ -73,6 +78,8 @@ def compare(
         recursive: Also read the subfolders of a folder of manifests.
         create_namespaces: Create the namespaces that the manifests use but do not define.
         mode: As in ``replay``; the columns ``mode`` and ``mode_reason`` of ``runs`` say which ran.
+        metrics: More metrics by name, each a function from a run's ``Results`` to a number or None. Pair it with the direction that is
+            better, as in ``(function, "lower")``, to get the verdicts "better" and "worse".
         seeds: As in ``sweep``.
         executor: As in ``sweep``.
         output: As in ``sweep``; it also gets the tables ``runs`` and ``comparison``.
@@ -91,10 +98,12 @@ def compare(
     seeds = seed_list(seeds)
     inputs: dict[str, Any] = {"pods": pods, "limit": limit, "saturate": saturate, "faults": faults, "demand": demand, "until": until}
     reading: dict[str, Any] = {"trace_format": trace_format, "columns": columns, "machine": machine, "window": window, "load": load}
+    reading["warm_start"] = warm_start
+    own_metrics = read_metrics(metrics)
     inputs |= {"recursive": recursive, "create_namespaces": create_namespaces, "mode": mode, "nodes": _target(variants, options)}
     workload = read_workload(trace, manifests, snapshot, reschedule, **inputs, **reading)
     configs = _checked(workload, variants, options, seeds[0])
-    function = partial(_run, workload, next(iter(configs.values())).all_nodes, seeds[0])
+    function = partial(_run, workload, next(iter(configs.values())).all_nodes, seeds[0], own_metrics)
     comparison = Comparison(run_sweep(function, {"variant": configs}, seeds, executor, output, progress))
     if output is not None:
         saved = Comparison.load(output)  # with the seeds of earlier calls too
@@ -135,8 +144,11 @@ def _with_equal_sampling(configs: dict[str, Any], configured: Sequence[str]) -> 
     }
 
 
-def _run(workload: Workload, reference_nodes: Sequence[Object], first_seed: int, variant: ClusterConfig, seed: int) -> dict[str, Any]:
+def _run(
+    workload: Workload, reference_nodes: Sequence[Object], first_seed: int, own_metrics: OwnMetrics, variant: ClusterConfig, seed: int
+) -> dict[str, Any]:
     results = workload.start(variant, seed, reference_nodes).finish()
     modes = {"mode": results.mode, "mode_reason": results.mode_reason}
     extras = {"warnings": results.warnings, "details": details_of(results) if seed == first_seed else None}
-    return {**results.metrics, **modes, **extras, **({"owners": results.owners[:OWNERS_MAX]} if len(results.owners) else {})}
+    owners = {"owners": results.owners[:OWNERS_MAX]} if len(results.owners) else {}
+    return {**results.metrics, **measure(own_metrics, results), **modes, **extras, **owners}

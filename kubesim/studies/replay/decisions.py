@@ -1,20 +1,24 @@
 """The scheduling decisions of a replay, offered one by one to a caller.
 
-Dimension key: N rows of the node table, R resources.
+Dimension key: N rows of the node table, R resources, Q waiting jobs.
 """
 
 from collections.abc import Callable
 from functools import cached_property
-from typing import Any
+from typing import Any, Final
 
 import numpy as np
 
+from kubesim._core.batch.dispatcher import Dispatcher
 from kubesim.api.gpus import share_of
 from kubesim.errors import PluginError
 from kubesim.kernel.time import SECOND
 from kubesim.scheduler.state.arrays import Ints
+from kubesim.studies.replay.batch.jobs import JobColumns, QueuedJobs
 from kubesim.studies.replay.player import Player
 from kubesim.types import Object
+
+WAIT: Final = "wait"
 
 
 class Decision:
@@ -82,6 +86,10 @@ class Decision:
         trace = self._player.trace
         return share_of(trace.templates[trace.template_J[trace.job_P[self.index]]].labels)
 
+    def pods_on(self, row: int) -> list[int]:
+        """Return the places in the trace of the Pods on a node, in the order in which they came."""
+        return [pod for pod, _ in self._player.infos_on(row)][::-1]
+
     def _column(self, resource: str) -> int:
         column = self._table.columns.find(resource)
         if column < 0:
@@ -92,36 +100,92 @@ class Decision:
 Policy = Callable[[Decision], int | None]
 
 
+class JobDecision:
+    """A decision of a batch queue at which at least one waiting job can start.
+
+    Attributes:
+        jobs (QueuedJobs): The waiting jobs, in the queue's order.
+        feasible (ndarray): Whether each of them fits the free room and its quota; bool (Q,).
+        can_wait (bool): Whether a job is still to arrive or to end. Otherwise waiting would never end.
+    """
+
+    def __init__(self, player: Player, columns: JobColumns, dispatcher: Dispatcher) -> None:
+        self._player = player
+        jobs_Q, feasible_Q = dispatcher.choices()
+        self.jobs = QueuedJobs(columns, _read_only(jobs_Q), player.now_ns)
+        self.feasible = _read_only(feasible_Q)
+        self.can_wait = player.arrived_count < player.trace.job_count or columns.states.ending_count > 0
+
+    def __repr__(self) -> str:
+        return f"<JobDecision at {self.time:g} s: {self.feasible.sum()} of {len(self.jobs)} waiting jobs can start>"
+
+    @property
+    def time(self) -> float:
+        """Seconds on the trace's clock."""
+        return self._player.now_ns / SECOND
+
+
 class Decisions:
-    """Runs a player from one decision to the next. A Pod that fits nowhere is left to the scheduler, which may preempt for it."""
+    """Runs a player from one decision to the next. A Pod that fits nowhere is left to the scheduler, which may preempt for it.
 
-    def __init__(self, player: Player, until_ns: int | None = None) -> None:
+    Args:
+        player: The replay.
+        until_ns: When it ends.
+        asks_nodes: Whether to offer a ``Decision`` for each Pod.
+        queue: A batch queue, to offer its decisions as ``JobDecision``s.
+    """
+
+    def __init__(
+        self, player: Player, until_ns: int | None = None, asks_nodes: bool = True, queue: tuple[JobColumns, Dispatcher] | None = None
+    ) -> None:
         self._player, self._until_ns = player, until_ns
-        self.current: Decision | None = None
+        self._offers = player.offers
+        self._asks_nodes, self._queue = asks_nodes, queue
+        self.current: Decision | JobDecision | None = None
+        if asks_nodes:
+            self._offers.start_asking()
+        if queue is not None:
+            queue[1].pauses = True
 
-    def advance(self) -> Decision | None:
+    def advance(self) -> Decision | JobDecision | None:
         """Run to the next decision; None at the end."""
         player, self.current = self._player, None
-        while self.current is None and (pod := player.next_decision(self._until_ns)) is not None:
-            if b"\1" in (feasible := player.feasible()).tobytes():  # several times as fast as any()
-                self.current = Decision(player, pod, feasible)
-            else:
-                player.decide()
+        while self.current is None:
+            if self._asks_nodes and (offer := self._offers.next_offer()) is not None:
+                self.current = Decision(player, *offer)
+            elif self._queue is not None and self._queue[1].is_paused:
+                self.current = JobDecision(player, *self._queue)
+            elif not player.run_to_stop(self._until_ns):
+                break
         return self.current
 
-    def decide(self, row: Any) -> None:
-        """Bind the current Pod to a feasible row, or with None leave it to the scheduler. Raises ValueError for anything else."""
-        if self.current is None:
+    def decide(self, choice: Any) -> None:
+        """Answer the open decision, or with None leave it to the scheduler or the queue. Raises ValueError for a bad answer."""
+        current = self.current
+        if current is None:
             raise RuntimeError("the replay has ended, or has not begun; call reset()")
-        feasible = self.current.feasible
-        is_index = isinstance(row, int | np.integer) and not isinstance(row, bool) and 0 <= row < len(feasible)
-        if row is not None and not (is_index and feasible[row]):
-            raise ValueError(f"{row!r} is no feasible row for {self.current}; expected an index at which feasible is true, or None")
-        self._player.decide(None if row is None else int(row), feasible)
+        if isinstance(current, JobDecision):
+            self._decide_job(current, choice)
+        elif choice is None or _is_feasible(choice, current.feasible):
+            self._offers.choose(None if choice is None else int(choice))
+        else:
+            raise ValueError(f"{choice!r} is no feasible row for {current}; expected an index at which feasible is true, or None")
+
+    def _decide_job(self, current: JobDecision, choice: Any) -> None:
+        assert self._queue is not None
+        dispatcher = self._queue[1]
+        if isinstance(choice, str) and choice == WAIT:
+            if not current.can_wait:
+                raise ValueError(f"no job is still to arrive or to end after {current}; expected an index or None, since can_wait is false")
+            dispatcher.skip()
+        elif choice is None or _is_feasible(choice, current.feasible):
+            dispatcher.resume(-1 if choice is None else int(current.jobs.index[choice]))
+        else:
+            raise ValueError(f'{choice!r} is no feasible job for {current}; expected an index at which feasible is true, "wait" or None')
 
     def follow(self, policy: Policy, progress: Callable[[], object] | None = None) -> None:
-        """Let a policy make all decisions. Raises ValueError, naming it, for a bad answer."""
-        while (decision := self.advance()) is not None:
+        """Let a policy choose all nodes. Raises ValueError, naming it, for a bad answer."""
+        while isinstance(decision := self.advance(), Decision):
             row = policy(decision)
             try:
                 self.decide(row)
@@ -129,6 +193,11 @@ class Decisions:
                 raise PluginError(f"the policy {getattr(policy, '__name__', policy)}: {error}") from None
             if progress is not None:
                 progress()
+
+
+def _is_feasible(choice: Any, feasible: Any) -> bool:
+    is_index = isinstance(choice, int | np.integer) and not isinstance(choice, bool) and 0 <= choice < len(feasible)
+    return is_index and bool(feasible[choice])
 
 
 def _read_only(array: Any) -> Any:

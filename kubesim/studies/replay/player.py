@@ -1,17 +1,18 @@
 """``Player``: what a replay offers in both modes, to batch queues, autoscalers and callers that step through it."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from functools import cached_property
 from typing import Any
 
-import numpy as np
-
 from kubesim._core.replay.feed import Feed
+from kubesim.report.units import counted
 from kubesim.results import Results
 from kubesim.results.attempts import State
 from kubesim.scheduler import SchedulingEngine
-from kubesim.scheduler.framework.contract import CycleError
 from kubesim.scheduler.loop.scheduling_loop import SchedulingLoop
+from kubesim.scheduler.state.arrays import Ints
 from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.studies.replay.offers import Offers
 from kubesim.studies.replay.trace_pods import TracePods
 from kubesim.types import Object
 from kubesim.workload.traces.reading import SPAN_NS_MAX, Trace
@@ -26,7 +27,8 @@ class Player(Feed):
 
     Attributes:
         kernel (Kernel): The event loop. The trace's time 0 is at its ``origin_ns``.
-        gate (Callable | None): Gets each arriving job in place of its creation, and calls ``submit`` then or later.
+        gate (Callable | None): Gets each arriving job in place of its creation, and calls ``submit`` or ``release`` then or later.
+        requeue (Callable | None): Gets each interrupted Pod, or the first Pod of a gang, in place of its creation, and calls ``release``.
         on_bind (list): Called with a Pod and its node. Like the next, it runs inside a scheduling cycle: act from a timer.
         on_unschedulable (list): Called with a Pod and its nominated node or "", when its failure or its nomination changes.
         on_end (list): Called with a Pod and the ``State`` in which an attempt ended.
@@ -45,6 +47,16 @@ class Player(Feed):
     def engine(self) -> SchedulingEngine:
         """The scheduler's engine; its ``table`` has the node columns."""
         return self.scheduler.engine
+
+    @cached_property
+    def on_nodes_change(self) -> list[Callable[[], object]]:
+        """Called when a node comes, goes or changes, or a Pod that is not the trace's does."""
+        return []
+
+    @cached_property
+    def offers(self) -> Offers:
+        """The Pods that the scheduler holds for a caller or a batch queue."""
+        return Offers(self.scheduler, self._pod_of, self.unit_pods)
 
     @property
     def now_ns(self) -> int:
@@ -69,6 +81,29 @@ class Player(Feed):
         """End a Pod now; it is created again. Nothing happens if it does not exist."""
         self.interrupt(pod, State.EVICTED)
 
+    def unit_pods(self, pod: int) -> range:
+        """Return the Pods that start together with a Pod: its gang, or it alone."""
+        trace = self.trace
+        job = trace.job_P[pod]
+        return range(first := trace.first_pod_J[job], first + trace.size_J[job]) if trace.gang_J[job] else range(pod, pod + 1)
+
+    def confine(self, pod: int, limit_N: Ints) -> None:
+        """Limit how many Pods of a Pod's unit each row of the node table may take, when the scheduler next tries it."""
+        self.offers.confine(pod, limit_N)
+
+    def suspend(self, pod: int, done_ns: int) -> None:
+        """End a Pod now, with its gang. The next attempt is shorter than the job by ``done_ns``."""
+        pods = self.unit_pods(pod)
+        self.pods.resume_after(pods, done_ns)
+        for each in pods:
+            self.interrupt(each, State.SUSPENDED)
+
+    def infos_on(self, row: int) -> Iterator[tuple[int, PodInfo]]:
+        """Yield the trace's Pods that the scheduler counts on a row of the node table, with their records; the latest first."""
+        for info in reversed(self.engine.table.pods[row].values()):
+            if (pod := self._pod_of(info)) is not None:
+                yield pod, info
+
     def set_node(self, node: Object) -> None:
         """Add a node, or replace the labels, taints and ``unschedulable`` of the one with its name."""
         raise NotImplementedError
@@ -87,6 +122,15 @@ class Player(Feed):
         """Return the run so far."""
         raise NotImplementedError
 
+    def warnings(self, until_ns: int | None) -> Iterator[str]:
+        """Yield what a reader of the results must know about the way in which the run went."""
+        is_late = max(self.kernel.next_time() - self.origin_ns, self.now_ns) >= TIMEOUT_NS
+        if until_ns is None and is_late and not self.done and not self.kernel.quiet:
+            yield f"the run stopped at its limit of 100 years, and {counted(self.trace.job_count - self.ended_count, 'job')} had not ended"
+        if self.offers.dead_ends:
+            times = counted(self.offers.dead_ends, "time")
+            yield f"the nodes chosen for the first Pods of a gang left no room for the others, so the scheduler placed it ({times})"
+
     def pods_of_node(self, node_name: str) -> list[int]:
         """Return the Pods on a node, or for "" those without one."""
         raise NotImplementedError
@@ -97,54 +141,25 @@ class Player(Feed):
     def _pod_of(self, info: PodInfo) -> int | None:
         raise NotImplementedError
 
+    def _nodes_changed(self) -> None:
+        for callback in self.on_nodes_change:
+            callback()
+
     # ---- stepping ------------------------------------------------------------------------------------------------------------
 
-    def next_decision(self, until_ns: int | None = None) -> int | None:
-        """Run until the scheduler has taken a Pod from its queue, and return it; None at the end or at a time. Gangs are not offered."""
-        scheduler, end_ns = self.scheduler, self.origin_ns + (TIMEOUT_NS if until_ns is None else until_ns)
-        scheduler.pauses, self.stops_when_done = True, True
-        while True:
-            if scheduler.held is not None:
-                if not scheduler.held.info.facts.group and (pod := self._pod_of(scheduler.held.info)) is not None:
-                    return pod
-                self.decide()
-            elif self.done or self._is_over(end_ns):
-                return None
-            else:
-                self.kernel.drain(end_ns, until_quiet=True)
-                self.kernel.stopped()
-
-    def _is_over(self, end_ns: int) -> bool:
-        next_ns = self.kernel.next_time()
-        return (self.kernel.quiet and next_ns != self.kernel.now_ns) or (next_ns or 0) > end_ns
-
-    def feasible(self) -> Any:
-        """Return whether each row of the node table can take the Pod of ``next_decision``: a bool array."""
-        info = self._held()
-        try:
-            return self.engine.placers[info.facts.scheduler_name].feasible(info)
-        except CycleError:
-            return np.zeros(self.engine.table.row_count, bool)
-
-    def decide(self, row: int | None = None, feasible: Any = None) -> None:
-        """Bind the Pod of ``next_decision`` to a feasible row, or leave it to the scheduler. Raises ValueError for another row.
-
-        ``feasible`` is the answer of ``feasible()``, if the caller has it.
-        """
-        info, scheduler = self._held(), self.scheduler
-        table = scheduler.engine.table
-        if row is not None and not (0 <= row < table.row_count and (self.feasible() if feasible is None else feasible)[row]):
-            raise ValueError(f"row {row} cannot take the Pod {info.key}; expected a row for which feasible() is true, or None")
-        scheduler.resume(None if row is None else [str(table.names[row])])
-        self.kernel.stopped()
-
-    def _held(self) -> PodInfo:
-        if self.scheduler.held is None:
-            raise RuntimeError("no Pod awaits a decision; call next_decision first")
-        return self.scheduler.held.info
+    def run_to_stop(self, until_ns: int | None) -> bool:
+        """Run until something stops the kernel, and return True; or return False at the end of the replay, or at a time."""
+        kernel, end_ns = self.kernel, self.origin_ns + (TIMEOUT_NS if until_ns is None else until_ns)
+        self.stops_when_done = True
+        next_ns = kernel.next_time()
+        if self.done or (kernel.quiet and next_ns != kernel.now_ns) or next_ns > end_ns:
+            return False
+        kernel.stopped()
+        kernel.drain(end_ns, until_quiet=True)
+        kernel.stopped()
+        return True
 
     def _prepare_run(self, until_ns: int | None) -> None:
-        """Give all further decisions back to the scheduler."""
-        self.scheduler.pauses, self.stops_when_done = False, until_ns is None
-        if self.scheduler.held is not None:
-            self.decide()
+        self.stops_when_done = until_ns is None
+        self.offers.stop_asking()
+        self.kernel.stopped()

@@ -3,15 +3,16 @@
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Unpack
 
 from kubesim.cluster.config import Duration
+from kubesim.cluster.options import ClusterSettings
 from kubesim.collector import POSTPONEMENT
 from kubesim.results import Results
+from kubesim.studies.replay.batch.options import QueueSource
 from kubesim.studies.replay.batch.quotas import QuotaSource
-from kubesim.studies.replay.batch.waiting import Order
 from kubesim.studies.replay.decisions import Policy
-from kubesim.studies.replay.dispatch import BatchQueue
+from kubesim.studies.replay.options import Overcommit
 from kubesim.studies.workload import read_workload
 from kubesim.workload.traces.csv_rows import Source
 from kubesim.workload.traces.options import Pairs
@@ -33,18 +34,20 @@ def replay(
     columns: Pairs = (),
     machine: Pairs = (),
     window: str | Sequence[Any] | None = None,
+    warm_start: bool = False,
     load: float = 1,
     limit: int | None = None,
     saturate: float | None = None,
     faults: str | Path | None = None,
     until: Duration | None = None,
     mode: str = "auto",
-    queue: str | Order | BatchQueue = "kubernetes",
+    queue: QueueSource = "kubernetes",
     quotas: QuotaSource | None = None,
     borrowing: bool = False,
     policy: Policy | None = None,
+    overcommit: Overcommit = 1,
     progress: Callable[[Cluster], object] | None = None,
-    **options: Any,
+    **options: Unpack[ClusterSettings],
 ) -> Results:
     """Submit each Pod at its arrival, and run it for its duration once it has a node.
 
@@ -56,18 +59,20 @@ def replay(
         columns: For any other table, the header and unit of each field: ``{"arrival": "submitted:ms", "ignore": ["gpus_used"]}``.
         machine: For amounts that are fractions of a machine, its size: ``{"cpu": 64, "memory": "256Gi"}``. By default the nodes' size.
         window: Replay only the jobs that arrive from one time until before another: ``"2d..3d"``, or a pair. Its start becomes time 0.
+        warm_start: The window starts with the jobs that ran or waited at its start, for the rest of their duration.
         load: Divide arrival times by this.
         limit: Replay only the jobs that hold the first so many Pods.
         saturate: Ignore the trace's times, and submit its Pods in random order until they request this percentage of the cluster.
         faults: A FaultScenario file.
-        until: Stop after this virtual time instead of when nothing more happens.
+        until: Stop after this virtual time instead of when nothing more happens. Give it a unit, as in ``"30s"``.
         mode: ``"direct"`` runs only the scheduler, its queue and a clock, and ``"cluster"`` a whole cluster, with equal results.
             ``"auto"`` is direct unless something needs a cluster. ``Results.mode`` and ``mode_reason`` say which ran, and why.
-        queue: ``"kubernetes"`` gives each job to the scheduler on arrival. ``"fifo"`` and ``"backfill"`` hold jobs in a batch queue; so
-            does a function from a ``Job`` to its sort key, or a ``BatchQueue``.
+        queue: ``"kubernetes"`` gives each job to the scheduler on arrival. ``"fifo"``, ``"sjf"``, ``"backfill"``, ``"conservative"``,
+            ``"srtf"`` and ``"las"`` hold jobs in a batch queue; so does a function from a ``Job`` to its sort key, or a ``BatchQueue``.
         quotas: A file or dict from owner to nominal quota: ``{"team-a": {"cpu": 64, "gpu": 8}}``. ``"*"`` is each other owner.
         borrowing: Let an owner exceed its quota by what the others leave idle.
         policy: A function from a ``Decision`` to the row of a feasible node, or None to leave that Pod to the scheduler.
+        overcommit: Multiply the nodes' cpu and memory by this, or each by its own factor: ``{"cpu": 1.5}``.
         progress: Called with the cluster from time to time, so it needs one.
         options: Other arguments of ``Cluster``, such as ``scheduler_config``, ``scheduler_plugins`` and ``tie_break``.
 
@@ -80,7 +85,8 @@ def replay(
         120
     """
     reading: dict[str, Any] = {"trace_format": trace_format, "columns": columns, "machine": machine, "window": window, "load": load}
+    reading["warm_start"] = warm_start
     workload = read_workload(trace, limit=limit, saturate=saturate, faults=faults, until=until, mode=mode, nodes=nodes, **reading)
-    options |= {"queue": queue, "quotas": quotas, "borrowing": borrowing, "policy": policy}
-    run = workload.start(workload.configure({"nodes": nodes, **options}), seed, need="progress=" if progress else "")
+    own = {"nodes": nodes, "queue": queue, "quotas": quotas, "borrowing": borrowing, "policy": policy, "overcommit": overcommit}
+    run = workload.start(workload.configure({**own, **options}), seed, need="progress=" if progress else "")
     return run.finish(None if progress is None or run.cluster is None else partial(progress, run.cluster))

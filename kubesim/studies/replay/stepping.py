@@ -1,32 +1,38 @@
 """``SteppedReplay``: a replay that stops at each scheduling decision."""
 
-import inspect
-from typing import Any
+from dataclasses import replace
+from typing import Any, Literal, Unpack
 
 from kubesim.drive.branching import Branching
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import SECOND
 from kubesim.results import Results
-from kubesim.results.attempts import State
 from kubesim.scheduler import NodeTable
-from kubesim.studies.replay.decisions import Decision, Decisions
+from kubesim.studies.replay.decisions import Decision, Decisions, JobDecision
+from kubesim.studies.replay.dispatch import ReplayConfig
+from kubesim.studies.replay.options import SteppingOptions, WorkloadOptions
+from kubesim.studies.replay.waiting import Waiting
 from kubesim.studies.workload import read_workload
+from kubesim.workload.node_sources import Nodes
 from kubesim.workload.traces.csv_rows import Source
 from kubesim.workload.traces.reading import Trace
 
-READING = frozenset(inspect.signature(read_workload).parameters) - {"nodes"}
+READING = frozenset((*WorkloadOptions.__annotations__, "manifests", "pods", "recursive", "create_namespaces", "snapshot", "reschedule"))
+NODE, JOB, BOTH = KINDS = ("node", "job", "both")
 
 
 class SteppedReplay(Branching):
-    """A replay in which the caller chooses the nodes. Gangs, and Pods that fit nowhere, are left to the scheduler.
+    """A replay in which the caller chooses the node of each Pod, or the job that starts next.
+
+    A ``Decision`` asks for a node; a gang is asked about Pod by Pod, and a Pod that fits nowhere is left to the scheduler. A
+    ``JobDecision`` asks which job of the batch queue starts now, whenever one can.
 
     Args:
         trace: As in ``replay``. It is read once.
         nodes: As in ``replay``.
+        seed: As in ``replay``.
+        decisions: ``"node"``, ``"job"`` or ``"both"``. For jobs, ``queue`` is ``"fifo"`` by default, and gives their order.
         options: Other arguments of ``replay``, but for ``policy`` and ``progress``.
-
-    Attributes:
-        wait_seconds (float): The sum of the waits of the Pods that were bound since ``reset``.
 
     Examples:
         >>> stepped = SteppedReplay([{"arrival": 0, "duration": 60, "cpu": 1}] * 2, nodes=3)
@@ -37,40 +43,69 @@ class SteppedReplay(Branching):
         ['node-2', 'node-2']
     """
 
-    def __init__(self, trace: Trace | Source, nodes: Any = None, seed: int = 0, **options: Any) -> None:
+    def __init__(
+        self,
+        trace: Trace | Source,
+        nodes: Nodes | None = None,
+        seed: int = 0,
+        *,
+        decisions: Literal["node", "job", "both"] = "node",
+        **options: Unpack[SteppingOptions],
+    ) -> None:
         if "policy" in options:
             raise ValueError("a stepped replay takes no policy; call it in your loop, or pass it to replay")
-        reading = {name: options.pop(name) for name in READING & options.keys()}
+        if decisions not in KINDS:
+            raise ValueError(f"decisions is {decisions!r}; expected one of {', '.join(KINDS)}")
+        settings: dict[str, Any] = {**({} if decisions == NODE else {"queue": "fifo"}), "nodes": nodes, **options}
+        reading = {name: settings.pop(name) for name in READING & settings.keys()}
         self._workload = read_workload(trace, nodes=nodes, **reading)
-        self._config, self._seed = self._workload.configure({"nodes": nodes, **options}), seed
-        self._start(seed)
+        self._config = self._workload.configure(settings)
+        self._kind, self._seed = decisions, seed
+        queue = self._config.queue if isinstance(self._config, ReplayConfig) else None
+        if decisions != NODE and (queue is None or queue.suspend):
+            raise ValueError(f'decisions="{decisions}" needs a batch queue without suspend; expected a queue such as "fifo"')
+        self._start(None)
 
     def __repr__(self) -> str:
         return f"<SteppedReplay of {self.trace.pod_count:,} Pods at {self.time:g} s>"
 
-    def _start(self, seed: int) -> None:
-        self._run = self._workload.start(self._config, seed)
+    def _start(self, jobs: slice | None) -> None:
+        workload = self._workload if jobs is None else replace(self._workload, trace=self.whole_trace.excerpt(jobs))
+        self._run = workload.start(self._config, self._seed)
         assert self._run.player is not None
-        self._player, self.wait_seconds = self._run.player, 0.0
-        self._arrival_ns_P = memoryview(self.trace.arrival_ns_P)  # its items are plain integers
-        self._requeued_ns: dict[int, int] = {}
-        self._decisions = Decisions(self._player, self._run.until_ns)
-        self._player.on_bind.append(self._bound)
-        self._player.on_end.append(self._ended)
+        self._player, queues = self._run.player, self._run.queues
+        self._waiting = Waiting(self._player, counts_gangs_once=self._kind == JOB)
+        queue = (queues.columns, queues.dispatcher) if self._kind != NODE and queues and queues.dispatcher else None
+        self._decisions = Decisions(self._player, self._run.until_ns, self._kind != JOB, queue)
+        self._is_truncated = False
 
     def _branch_kernel(self) -> Kernel:
         return self._player.kernel
 
-    def _bound(self, pod: int, node_name: str) -> None:
-        self.wait_seconds += (self._player.now_ns - self._requeued_ns.pop(pod, self._arrival_ns_P[pod])) / SECOND
+    @property
+    def whole_trace(self) -> Trace:
+        """The trace as it was read."""
+        assert self._workload.trace is not None
+        return self._workload.trace
 
-    def _ended(self, pod: int, state: int) -> None:
-        if state != State.COMPLETED:
-            self._requeued_ns[pod] = self._player.now_ns
+    @property
+    def wait_seconds(self) -> float:
+        """The sum of the waits of the Pods that were bound since ``reset``."""
+        return self._waiting.bound_seconds
+
+    @property
+    def total_wait_seconds(self) -> float:
+        """The same, with the Pods that still wait. With ``decisions="job"``, a gang counts as one Pod."""
+        return self._waiting.total_seconds
+
+    @property
+    def truncated(self) -> bool:
+        """Whether ``until`` has ended the replay while more was to happen."""
+        return self._is_truncated
 
     @property
     def trace(self) -> Trace:
-        """The trace."""
+        """The trace of this run."""
         return self._player.trace
 
     @property
@@ -84,25 +119,41 @@ class SteppedReplay(Branching):
         return self._player.now_ns / SECOND
 
     @property
-    def decision(self) -> Decision | None:
+    def decision(self) -> Decision | JobDecision | None:
         """The open decision; None before ``reset`` and at the end."""
         return self._decisions.current
 
-    def reset(self, seed: int | None = None) -> Decision | None:
-        """Start again, with another seed if given, and return the first decision. This costs time per node, not per Pod."""
-        self._seed = self._seed if seed is None else seed
-        self._start(self._seed)
-        return self._decisions.advance()
+    def reset(self, seed: int | None = None, jobs: slice | None = None) -> Decision | JobDecision | None:
+        """Start again, and return the first decision.
 
-    def step(self, row: int | None = None) -> Decision | None:
-        """Bind the Pod to a feasible row, or with None leave it to the scheduler. Returns the next decision, or None at the end.
+        Args:
+            seed: Another seed.
+            jobs: Run only this slice of the trace's jobs, such as ``slice(1000, 1256)``. The first of them arrives at time 0.
+        """
+        self._seed = self._seed if seed is None else seed
+        self._start(jobs)
+        return self._advance()
+
+    def step(self, row: int | Literal["wait"] | None = None) -> Decision | JobDecision | None:
+        """Answer the open decision, and return the next one, or None at the end.
+
+        Args:
+            row: An index at which ``feasible`` is true: the Pod's node, or the job that starts. None leaves the decision to the scheduler
+                or the queue. For a ``JobDecision``, ``"wait"`` starts nothing until the next arrival or end.
 
         Raises:
-            ValueError: The row is not feasible. The decision stays open.
+            ValueError: The answer is not feasible. The decision stays open.
             RuntimeError: No decision is open.
         """
         self._decisions.decide(row)
-        return self._decisions.advance()
+        return self._advance()
+
+    def _advance(self) -> Decision | JobDecision | None:
+        decision = self._decisions.advance()
+        if decision is None and self._run.until_ns is not None:
+            self._is_truncated = not self._player.done and not self._player.kernel.quiet
+            self._player.run(self._run.until_ns)
+        return decision
 
     def results(self) -> Results:
         """Return the run so far."""

@@ -139,6 +139,8 @@ class ClusterPlayer(Player):
             self.settle(pod, ENDS.get(outcome.reason, State.COMPLETED if outcome.finished else State.EVICTED))
 
     def _written(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
+        if self.on_nodes_change and (request.resource == "nodes" or (request.resource == "pods" and self._is_foreign(request, obj))):
+            self._nodes_changed()
         if request.resource == "resourcequotas" and self._refused:
             self._retry.set()
         elif request.resource == "pods" and request.user == "kube-scheduler" and (pod := self._existing.get(_key(obj))) is not None:
@@ -148,6 +150,9 @@ class ClusterPlayer(Player):
             elif request.subresource == "status" and not obj["spec"].get("nodeName") and not self._is_assumed(obj):
                 for callback in self.on_unschedulable:
                     callback(pod, obj["status"].get("nominatedNodeName", ""))
+
+    def _is_foreign(self, request: Request, pod: Object) -> bool:
+        return request.user != "trace" and _key(pod) not in self._existing
 
     def _is_assumed(self, pod: Object) -> bool:
         return self.engine.cache.is_assumed(pod["metadata"]["uid"])

@@ -3,31 +3,27 @@
 Dimension key: J rows, first in the order of the file and then those that are kept in order of arrival; P Pods.
 """
 
-from typing import Any, NamedTuple
+from collections.abc import Collection
+from dataclasses import replace
+from typing import Any
 
 import numpy as np
 
 from kubesim.api.gpus import GPU, SHARE_LABEL, SHARE_RESOURCE, WHOLE
-from kubesim.kernel.time import DAY, MILLISECOND, SECOND, format_duration
+from kubesim.kernel.time import MILLISECOND, SECOND
 from kubesim.workload.traces import cells as trace_cells
 from kubesim.workload.traces import rows as trace_rows
+from kubesim.workload.traces.accounting import Tally, Work, added
 from kubesim.workload.traces.csv_rows import Warn
 from kubesim.workload.traces.options import MACHINE, Reading
+from kubesim.workload.traces.selection import SPAN_NS_MAX, Selection, Times, select
 from kubesim.workload.traces.tables import values
-from kubesim.workload.traces.tables.frame import Frame, combinations
+from kubesim.workload.traces.tables.frame import Frame, Skipped, combinations
 from kubesim.workload.traces.tables.values import MISSING, TIME_NS_MAX
 from kubesim.workload.traces.trace import NEVER, PODS_MAX, Template, Trace
 
-SPAN_NS_MAX = 10 * 365 * DAY  # of the arrivals, and of one Pod; a later first arrival is a date
 DAY_NUMBERS = (40_000, 50_000)  # how a spreadsheet stores the dates from 2009 to 2036
 QUANTA = {"cpu": 1000, "memory": 2**20}  # a total is split in whole cores and mebibytes where it can be
-
-
-class Selection(NamedTuple):
-    """Which jobs to keep. It applies before jobs become Pods, so that a part of any trace can be read."""
-
-    window: tuple[int | None, int | None] | None = None
-    limit: int | None = None  # of Pods
 
 
 def build(frame: Frame, reading: Reading, selection: Selection, with_share_resource: bool = True) -> Trace:
@@ -42,32 +38,40 @@ def build(frame: Frame, reading: Reading, selection: Selection, with_share_resou
     owner_J, owners = frame.cells["owner"].coded if "owner" in frame else (np.zeros(len(frame), np.int64), [""])
     distinct_owners = {owner: number for number, owner in enumerate(dict.fromkeys(owners))}
     columns = {
-        "duration_ns_J": duration_J,
-        "time_limit_ns_J": _time_limits(frame),
         "size_J": size_J,
         "gang_J": gang_J,
         "template_J": template_J,
         "owner_J": np.array([distinct_owners[owner] for owner in owners])[owner_J],
         "line_J": frame.lines,
+        "row_J": np.arange(len(frame)) if frame.origins is None else frame.origins,
         "name_J": _names(frame, size_J, [template.namespace for template in templates], template_J),
     }
-    jobs, start_ns = _selected(frame, arrival_J, origin_ns, size_J, selection)
+    times = Times(arrival_J, _recorded_waits(frame, written_J, selection.warm_start), duration_J, _time_limits(frame))
+    work = _work(frame, amounts["cpu"], amounts.get(GPU, 0) * WHOLE + share_J, size_J, duration_J)
+    kept = select(selection, times, size_J, work, origin_ns, frame.source)
+    if (count := int(size_J[kept.jobs].sum())) > PODS_MAX:
+        raise ValueError(f"{frame.source}: there are {count:,} Pods; expected at most {PODS_MAX:,} (use --window or --limit)")
+    jobs = slice(None) if np.array_equal(kept.jobs, np.arange(len(frame))) else kept.jobs
     requests_RP = [_per_pod(name, each[jobs], size_J[jobs], "nodes" in frame) for name, each in amounts.items()]
+    skipped = [_skipped_tally(each, reading) for each in frame.skipped]
     return Trace.from_columns(
         **{name: column[jobs] for name, column in columns.items()},
-        arrival_ns_J=arrival_J[jobs] - start_ns,
+        **kept.times._asdict(),
         nodes=[],
         source=frame.source,
         templates=templates,
         owners=list(distinct_owners),
         resources=tuple(amounts),
         requests_PR=np.stack(requests_RP, axis=1),
+        others=frame.others,
+        read=added("", [work.tally(""), *skipped]),
+        left_out=(*skipped, *kept.left_out),
     )
 
 
-def _resolve_units(frame: Frame, reading: Reading) -> None:
+def _resolve_units(frame: Frame, reading: Reading, fields: Collection[str] = ("cpu", "memory", "gpu")) -> None:
     for field, unit in (("cpu", "m"), ("memory", "b"), ("gpu", "")):
-        if field in frame and frame.headers[field][1] == MACHINE:
+        if field in fields and field in frame and frame.headers[field][1] == MACHINE:
             fractions = frame.numbers(field)
             frame.require(field, ~(fractions < 0), "0 or more")
             what = f"{frame.headers[field][0]} is a fraction of a machine"
@@ -158,6 +162,7 @@ def _names(frame: Frame, size_J: Any, namespaces: list[str], template_J: Any) ->
     names = values.names(frame, "name")
     has_suffixes = size_J.max() > 1 and "." in "".join(names)
     if has_suffixes or len(set(names)) < len(names):
+        _tell_apart(frame, names)
         rows: dict[tuple[str, str], int] = {}
         keys = [(namespaces[template], name) for template, name in zip(template_J.tolist(), names)]
         for row, key in enumerate(keys):
@@ -170,27 +175,47 @@ def _names(frame: Frame, size_J: Any, namespaces: list[str], template_J: Any) ->
     return np.array(names, bytes)
 
 
-def window_bounds(window: tuple[int | None, int | None], arrival_J: Any, origin_ns: int, source: str) -> tuple[int, int]:
-    """Return a window on the trace's clock. Raises ValueError if no job arrives in it."""
-    from_ns, to_ns = (end if end is None or end <= SPAN_NS_MAX else min(end, TIME_NS_MAX) - origin_ns for end in window)
-    from_ns, to_ns = max(from_ns or 0, 0), TIME_NS_MAX if to_ns is None else to_ns
-    if not ((arrival_J >= from_ns) & (arrival_J < to_ns)).any():
-        first, last = (format_duration(int(each) // SECOND * SECOND) for each in (arrival_J.min(), arrival_J.max()))
-        raise ValueError(f"{source}: no job arrives in the window; expected one that overlaps {first}..{last}")
-    return from_ns, to_ns
+def _tell_apart(frame: Frame, names: list[str]) -> None:
+    """Different names in another script can leave the same digits or Latin letters; the later ones get their row's number."""
+    written: dict[str, str] = {}
+    for row, (name, text) in enumerate(zip(names, frame.cells["name"].texts())):
+        first = written.setdefault(name, text)
+        if first != text and not (first.isascii() and text.isascii()):
+            names[row] = f"{name:.50}-{row + 1}"
 
 
-def _selected(frame: Frame, arrival_J: Any, origin_ns: int, size_J: Any, selection: Selection) -> tuple[Any, int]:
-    """The rows to keep, in order of arrival, and the time that becomes 0."""
-    jobs, from_ns = np.argsort(arrival_J, kind="stable"), 0
-    if selection.window is not None:
-        from_ns, to_ns = window_bounds(selection.window, arrival_J, origin_ns, frame.source)
-        jobs = jobs[(arrival_J[jobs] >= from_ns) & (arrival_J[jobs] < to_ns)]
-    if selection.limit is not None:
-        jobs = jobs[size_J[jobs].cumsum() - size_J[jobs] < selection.limit]
-    if (count := int(size_J[jobs].sum())) > PODS_MAX:
-        raise ValueError(f"{frame.source}: there are {count:,} Pods; expected at most {PODS_MAX:,} (use --window or --limit)")
-    return slice(None) if np.array_equal(jobs, np.arange(len(frame))) else jobs, from_ns
+def _recorded_waits(frame: Frame, arrival_J: Any, is_needed: bool) -> Any:
+    """How long each job waited in the real cluster; 0 if the table does not tell. A bad cell matters only if they are needed."""
+    try:
+        if "recorded_wait" in frame or "start" not in frame:
+            return np.clip(values.times_ns(frame, "recorded_wait"), 0, SPAN_NS_MAX)
+        return np.minimum(np.maximum(values.times_ns(frame, "start"), arrival_J) - arrival_J, SPAN_NS_MAX)
+    except ValueError:
+        if is_needed:
+            raise
+        return np.zeros(len(frame), np.int64)
+
+
+def _work(frame: Frame, millicores_J: Any, gpu_milli_J: Any, size_J: Any, duration_J: Any) -> Work:
+    count_J = 1.0 if "nodes" in frame else size_J.astype(float)
+    return Work(millicores_J * count_J, gpu_milli_J * count_J, duration_J)
+
+
+def _skipped_tally(skipped: Skipped, reading: Reading) -> Tally:
+    """A format has left these rows out, often for a missing cell. Their hours are those that the other cells tell."""
+    frame = skipped.frame
+    if frame is None:
+        return Tally(skipped.reason, skipped.rows, 0.0, 0.0)
+    try:
+        _resolve_units(frame, replace(reading, warn=lambda _: None), ("cpu", "gpu"))
+        seconds = values.seconds(frame, "duration")
+        if "duration" not in frame:
+            seconds = values.seconds(frame, "end") - values.seconds(frame, "start" if "start" in frame else "arrival")
+        size_J = np.nan_to_num(np.maximum(frame.numbers("instances"), 0)) if "instances" in frame else np.ones(len(frame))
+        gpu_milli_J = np.nan_to_num(frame.numbers("gpu")) * WHOLE
+        return _work(frame, values.amounts(frame, "cpu"), gpu_milli_J, size_J, np.nan_to_num(seconds) * SECOND).tally(skipped.reason)
+    except ValueError:
+        return Tally(skipped.reason, skipped.rows, None, None)
 
 
 def _per_pod(resource: str, amount_J: Any, size_J: Any, is_total: bool) -> Any:

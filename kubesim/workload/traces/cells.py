@@ -19,12 +19,13 @@ _CLOCK = re.compile(r"(?:(\d{1,5})(?: days?,? |-))?(\d{1,6}):([0-5]\d):([0-5]\d(
 
 
 def name(row: Row, field: str, default: str) -> str:
-    """Return a cell as an object name: lower case, with a dash for any other character. ``default`` stands in for an absent column."""
+    """Return a cell as an object name: lower case, with a dash for any other character. ``default`` stands in if nothing is left of it."""
     if field not in row.headers:
         return default
     text = unicodedata.normalize("NFKD", row.cells.get(field, "")).encode("ascii", "ignore").decode().lower()
     if names.check_dns_subdomain(text) or field == "namespace":
         text = re.sub(r"[^a-z0-9]+", "-", text).strip("-")
+    text = text or default
     if not 0 < len(text) <= 63:
         raise row.error(field, "a name of 1 to 63 ASCII letters, digits and dashes")
     return text

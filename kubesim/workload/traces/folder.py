@@ -6,7 +6,7 @@ from pathlib import Path
 
 from kubesim import compression
 from kubesim.workload.traces.formats import FORMATS, plain
-from kubesim.workload.traces.tables.content import parts
+from kubesim.workload.traces.tables.content import parquet_files, parts
 
 PACKED = r"(\.(gz|bz2|xz|zst|zip|tar|tgz))*"
 _TABLE = re.compile(rf"(?i).*\.(csv|tsv|swf|sacct|parquet|sqlite|sqlite3|db){PACKED}")
@@ -30,7 +30,7 @@ def is_trace(source: object) -> bool:
         entries = _entries(path)
         has_manifests = any(each.suffix in (".yaml", ".yml", ".json") and not _is_trace_file(each) for each in entries)
         has_jobs = any(_stem(each) in POD_FILES and _TABLE.fullmatch(each.name) for each in entries)
-        return has_jobs or (not has_manifests and bool(_candidates(path)))
+        return has_jobs or bool(parquet_files(path)) or (not has_manifests and bool(_candidates(path)))
     except (OSError, ValueError, RuntimeError):
         return False
 
@@ -64,7 +64,7 @@ def find(folder: Path, stems: Sequence[str]) -> Path | None:
     """Return the file with the first of these names that the folder has. A folder of that name stands for its parts or only file."""
     entries = [each for each in _entries(folder) if each.suffix != ".json" or _is_trace_file(each)]
     found = next((each for stem in stems for each in entries if _stem(each) == stem), None)
-    if found is None or not found.is_dir() or len(parts(found)) > 1:
+    if found is None or not found.is_dir() or len(parts(found)) > 1 or parquet_files(found):
         return found
     if len(files := _entries(found)) != 1:
         raise ValueError(f"{found}: there are {len(files):,} files; expected one, or parts such as part-00000-of-00500.csv.gz")
@@ -73,6 +73,8 @@ def find(folder: Path, stems: Sequence[str]) -> Path | None:
 
 def pod_file(folder: Path) -> Path:
     """Return the jobs of a folder: the file with a known name, or else its parts or only table. Raises ValueError."""
+    if parquet_files(folder):
+        return folder
     if found := find(folder, POD_FILES):
         return found
     if len(parts(folder)) > 1:

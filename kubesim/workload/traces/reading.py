@@ -15,12 +15,13 @@ from kubesim.kernel.time import SECOND
 from kubesim.types import Object
 from kubesim.workload.traces import folder as trace_folder
 from kubesim.workload.traces import rows as trace_rows
-from kubesim.workload.traces.builder import SPAN_NS_MAX, Selection, build, window_bounds
+from kubesim.workload.traces.builder import build
 from kubesim.workload.traces.csv_rows import Source, Warn
 from kubesim.workload.traces.folder import is_trace
 from kubesim.workload.traces.formats import ALIASES, FORMATS, alibaba_spot_2026, philly, plain
 from kubesim.workload.traces.nodes import frame_nodes
 from kubesim.workload.traces.options import Pairs, Reading, Target, check_load, read_machine, read_mapping, read_window
+from kubesim.workload.traces.selection import SPAN_NS_MAX, Selection, Times, select
 from kubesim.workload.traces.tables import values
 from kubesim.workload.traces.tables.content import Content
 from kubesim.workload.traces.tables.headers import refuse_sums, to_frame
@@ -53,6 +54,7 @@ def read_trace(
     columns: Pairs = (),
     machine: Pairs = (),
     window: str | Sequence[Any] | None = None,
+    warm_start: bool = False,
     load: float = 1,
     limit: int | None = None,
     target: Target = None,
@@ -68,6 +70,7 @@ def read_trace(
         columns: The header and unit of each field, as in ``{"arrival": "submitted:ms", "ignore": ["gpus_used"]}``.
         machine: For amounts that are fractions of a machine, its size, as in ``{"cpu": 64, "memory": "256Gi"}``.
         window: Only the jobs that arrive from one time until before another, as "2d..3d" or a pair. Its start becomes time 0.
+        warm_start: The window starts with the jobs that ran or waited at its start, for the rest of their duration.
         load: Arrival times are divided by this.
         limit: Only the jobs that hold the first so many Pods.
         target: The nodes that the trace is to run on, which stand in for ``machine``: a number, or a function that returns them.
@@ -81,7 +84,9 @@ def read_trace(
         <Trace: 1 jobs, 3 Pods, 0 nodes>
     """
     check_load(load)
-    selection = Selection(None if window is None else read_window(window), limit)
+    if warm_start not in (False, True) or (warm_start and window is None):
+        raise ValueError(f"warm_start is {warm_start!r}; expected False, or True with a window")
+    selection = Selection(None if window is None else read_window(window), limit, warm_start)
     given = None if nodes is None else read_node_csv(nodes, warn)
     if isinstance(pods, Trace):
         if trace_format or columns or machine:
@@ -98,9 +103,14 @@ def read_trace(
 
 
 def _part(trace: Trace, selection: Selection) -> Trace:
-    if selection.window is not None:
-        trace = trace.window(*window_bounds(selection.window, trace.arrival_ns_J, 0, trace.source))
-    return trace.head(selection.limit)
+    if selection == Selection() or not trace.job_count:
+        return trace
+    if selection.warm_start and trace.objects is not None:
+        raise ValueError("warm_start needs a trace that was read from a table, and this one has Pod objects")
+    work = trace.work()
+    kept = select(selection, Times(*(getattr(trace, name) for name in Times._fields)), trace.size_J, work, 0, trace.source)
+    accounts = {"read": trace.read or work.tally(""), "left_out": (*trace.left_out, *kept.left_out)}
+    return trace.take(kept.jobs).with_times(**kept.times._asdict(), **accounts)
 
 
 def _read(source: Source, name: str | None, reading: Reading, selection: Selection, gang: bool | None) -> Trace:
@@ -151,6 +161,7 @@ def read_openb(nodes: str | Path, pods: str | Path, limit: int | None = None) ->
     trace = build(frame, Reading(lambda _: None), Selection(), with_share_resource=False)
     order = np.argsort(come_ns, kind="stable")
     trace.arrival_ns_J, trace.gone_ns_P = come_ns[order], np.where(gone_ns == values.MISSING, NEVER, gone_ns)[order]
+    trace.read = None  # its jobs have no durations
     return trace.with_nodes(read_node_csv(nodes))
 
 

@@ -11,9 +11,12 @@ from typing import Any, NamedTuple, Self
 import numpy as np
 
 from kubesim.api import quantity
+from kubesim.api.gpus import GPU, SHARE_RESOURCE, WHOLE
 from kubesim.api.resources import CPU, MEMORY, PODS, pod_requests
 from kubesim.kernel.time import format_duration, read_duration
 from kubesim.types import Object
+from kubesim.workload.traces.accounting import Tally, Work
+from kubesim.workload.traces.tables.frame import Frame
 
 NEVER = -1  # a time that does not come
 IMAGE = "trace:1"
@@ -73,19 +76,24 @@ class Trace:
     template_J: Any
     owner_J: Any
     line_J: Any
+    recorded_wait_ns_J: Any  # in the real cluster; 0 if it is not known
+    row_J: Any  # in ``others``
+    others: Frame | None  # the columns of the file that say nothing about the Pods
+    read: Tally | None  # all that the file holds; None if there was none
+    left_out: Sequence[Tally]
     name_J: Any  # strings, ASCII bytes, or the numbers of the default names
     objects: list[Object] | None  # the Pods as they were given to the constructor
     is_pod_per_core: bool  # as in SWF; a node must then take as many Pods as it has cores
     gone_ns_P: Any  # when each Pod is deleted, or None if all are left to finish
 
     def __init__(self, nodes: list[Object], stays: list[Stay]) -> None:
-        vars(self).update(_columns_of(sorted(stays, key=lambda stay: stay[0])), nodes=nodes, stays=stays)
+        vars(self).update(_defaults(len(stays)) | _columns_of(sorted(stays, key=lambda stay: stay[0])), nodes=nodes, stays=stays)
 
     @classmethod
     def from_columns(cls, **columns: Any) -> Self:
         """Return a trace with these fields, which must be in order of arrival."""
         trace = cls.__new__(cls)
-        vars(trace).update({"objects": None, "gone_ns_P": None, "is_pod_per_core": False, **columns})
+        vars(trace).update(_defaults(len(columns["size_J"])) | columns)
         return trace
 
     def _with(self, **changes: Any) -> Self:
@@ -131,6 +139,27 @@ class Trace:
 
     def _per_pod(self, values_J: Any) -> Any:
         return values_J if self.pod_count == self.job_count else np.repeat(values_J, self.size_J)
+
+    def work(self) -> Work:
+        """Return what each job requests in all, and for how long."""
+        amounts = dict(zip(self.resources, self.requests_PR.T))
+        gpu_milli_P = np.maximum(amounts.get(GPU, 0) * WHOLE, amounts.get(SHARE_RESOURCE, np.zeros(self.pod_count, np.int64)))
+        totals = (np.bincount(self.job_P, each_P, self.job_count) for each_P in (amounts[CPU], gpu_milli_P))
+        return Work(next(totals), next(totals), self.duration_ns_J)
+
+    @property
+    def other_columns(self) -> list[str]:
+        """The headers of the file's columns that say nothing about the Pods."""
+        return [] if self.others is None else list(self.others.cells)
+
+    def column(self, header: str) -> Any:
+        """Return one of the ``other_columns`` for each job: floats if it has only numbers, else strings. Raises KeyError."""
+        if self.others is None or header not in self.others:
+            raise KeyError(f"the trace has no other column {header!r}; it has {', '.join(map(repr, self.other_columns)) or 'none'}")
+        try:
+            return self.others.numbers(header)[self.row_J]
+        except ValueError:
+            return self.others.texts(header)[self.row_J]
 
     def place(self, job: int) -> str:
         """Return the file and line of a job."""
@@ -229,21 +258,30 @@ class Trace:
             return self
         return self.take(np.flatnonzero(self.first_pod_J < pod_count))
 
+    def excerpt(self, jobs: slice) -> Self:
+        """Return consecutive jobs, of which the first arrives at time 0. Raises ValueError if there are none."""
+        if not isinstance(jobs, slice) or jobs.step not in (None, 1) or not (rows := range(self.job_count)[jobs]):
+            raise ValueError(f"jobs is {jobs!r}; expected a slice of consecutive jobs among {self.job_count:,}, such as slice(0, 256)")
+        trace = self.take(np.arange(rows.start, rows.stop))
+        trace.read, trace.left_out = None, ()
+        return trace.with_times(arrival_ns_J=trace.arrival_ns_J - trace.arrival_ns_J[0])
+
     def window(self, from_ns: int, until_ns: int | None) -> Self:
         """Return the jobs that arrive from one time until before another. The first of these times becomes time 0."""
         is_inside = (self.arrival_ns_J >= from_ns) & (until_ns is None or self.arrival_ns_J < until_ns)
         trace = self.take(np.flatnonzero(is_inside))
-        return trace._moved(trace.arrival_ns_J - from_ns)
+        return trace.with_times(trace.arrival_ns_J - from_ns)
 
     def scaled(self, load: float) -> Self:
         """Return the trace with its arrival times divided by ``load``."""
-        return self._moved(np.rint(self.arrival_ns_J / load).astype(np.int64))
+        return self.with_times(np.rint(self.arrival_ns_J / load).astype(np.int64))
 
-    def _moved(self, arrival_ns_J: Any) -> Self:
+    def with_times(self, arrival_ns_J: Any, **others: Any) -> Self:
+        """Return the trace with other arrivals, and optionally other columns. A Pod's recorded deletion moves with its arrival."""
         gone_ns_P = self.gone_ns_P
         if gone_ns_P is not None:
             gone_ns_P = np.where(gone_ns_P == NEVER, NEVER, gone_ns_P + self._per_pod(arrival_ns_J - self.arrival_ns_J))
-        return self._with(arrival_ns_J=arrival_ns_J, gone_ns_P=gone_ns_P)
+        return self._with(arrival_ns_J=arrival_ns_J, gone_ns_P=gone_ns_P, **others)
 
     @cached_property
     def stays(self) -> list[Stay]:
@@ -262,6 +300,9 @@ class Trace:
         return self
 
     # A trace is also the named tuple (nodes, stays).
+
+    def __len__(self) -> int:
+        return 2
 
     def __iter__(self) -> Iterator[Any]:
         return iter((self.nodes, self.stays))
@@ -288,6 +329,12 @@ class Trace:
 def memory_text(amount_bytes: int) -> str:
     """Return a number of bytes as a quantity, with a binary suffix for whole mebibytes."""
     return quantity.from_value(amount_bytes, quantity.DECIMAL if amount_bytes % 2**20 else quantity.BINARY)
+
+
+def _defaults(job_count: int) -> dict[str, Any]:
+    zero_J = np.broadcast_to(np.int64(0), job_count)
+    absent = dict.fromkeys(("objects", "gone_ns_P", "others", "read"))
+    return {**absent, "is_pod_per_core": False, "left_out": (), "recorded_wait_ns_J": zero_J, "row_J": zero_J}
 
 
 def _restarting(template: Template, policy: str) -> Template:
@@ -320,7 +367,6 @@ def _columns_of(stays: Sequence[Stay]) -> dict[str, Any]:
         "line_J": np.arange(1, count + 1),
         "name_J": np.array([pod["metadata"].get("name", "") for pod in pods], object),
         "objects": pods,
-        "is_pod_per_core": False,
         "gone_ns_P": np.array(gone, np.int64) if gone.count(NEVER) < count else None,
     }
 

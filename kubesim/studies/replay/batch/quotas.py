@@ -2,26 +2,27 @@
 
 All owners with a quota form one cohort. Borrowed quota is not reclaimed by preemption; jobs that need not borrow go first.
 
-Dimension key: J jobs, O owners, Q some held jobs, R the trace's resources.
+Dimension key: J jobs, O owners, K resources that some quota limits.
 """
 
-from collections.abc import Callable, Collection, Mapping
-from itertools import chain
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 
+from kubesim._core.batch.quota import Quota
 from kubesim.api import files, quantity
 from kubesim.api.checker import check, mapping_of
-from kubesim.api.gpus import GPU, SHARE_RESOURCE, WHOLE
+from kubesim.api.gpus import GPU
 from kubesim.api.resources import CPU, PODS
 from kubesim.report.units import counted
-from kubesim.studies.replay.batch.waiting import Jobs, Waiting, equal_rows
-from kubesim.studies.replay.player import Player
+from kubesim.studies.replay.batch.jobs import JobColumns
+from kubesim.workload.traces.trace import Trace
 
 OTHERS = "*"
 UNLIMITED = -1
+AMOUNT_MAX = 2**62  # a larger quota, or sum of quotas, is as good as this one
 Quotas = dict[str, dict[str, int]]  # owner -> resource -> thousandths
 QuotaSource = Mapping[str, Mapping[str, Any]] | str | Path
 
@@ -49,104 +50,37 @@ def _thousandths(value: Any) -> int:
     return amount
 
 
-class QuotaGate:
-    """Passes jobs on to ``release``. In a strict queue, a job that does not fit holds back the later jobs of its owner.
+def compile_quotas(quotas: Quotas, borrowing: bool, columns: JobColumns) -> tuple[Quota, list[str]]:
+    """Return the quotas for the jobs of a trace, and warnings."""
+    trace = columns.trace
+    known = tuple(dict.fromkeys((*trace.resources, GPU, PODS)))
+    names = [name for name in known if any(name in each for each in quotas.values())] or [PODS]
+    limits = [_limits(quotas.get(owner, quotas.get(OTHERS, {})), names) for owner in trace.owners]
+    absent = [_limits(each, names) for owner, each in quotas.items() if owner != OTHERS and owner not in trace.owners]
+    total_K = np.array([min(sum(max(each, 0) for each in column), AMOUNT_MAX) for column in zip(*limits, *absent)], np.int64)
+    nominal_OK, owner_J = np.array(limits, np.int64), np.ascontiguousarray(trace.owner_J, np.int64)
+    demand_JK = np.column_stack([columns.gpu_milli_J if name == GPU else columns.request_J(name) for name in names]).astype(np.int64)
+    demand_JK[nominal_OK[owner_J] == UNLIMITED] = 0
+    nominal_OK = np.maximum(nominal_OK, 0)
+    warnings = _unused(quotas, known, trace)
+    is_too_large_J = (demand_JK > (total_K if borrowing else nominal_OK[owner_J])).any(axis=1)
+    if count := int(is_too_large_J.sum()):
+        first = trace.place(int(is_too_large_J.argmax()))
+        warnings.append(f"quotas: {counted(count, 'job')} can never run within the quota, the first at {first}")
+    return Quota(owner_J, demand_JK, nominal_OK, total_K, borrowing), warnings
 
-    Jobs wait in lanes, of which only the first job is examined. A strict queue has a lane for each owner; any other has one for each
-    owner and demand.
-    """
 
-    def __init__(
-        self, player: Player, jobs: Jobs, quotas: Quotas, borrowing: bool, is_strict: bool, release: Callable[[int], object]
-    ) -> None:
-        self._trace, self._jobs, self._release = player.trace, jobs, release
-        self._borrowing = borrowing
-        self._names = (*self._trace.resources, *({GPU} - set(self._trace.resources)), PODS)
-        self._demand_JR = self._demands()
-        self._nominal_OR = np.array([self._limits(quotas.get(owner, quotas.get(OTHERS, {}))) for owner in self._trace.owners], np.int64)
-        self._is_limited_OR = self._nominal_OR != UNLIMITED
-        absent = [self._limits(each) for owner, each in quotas.items() if owner != OTHERS and owner not in self._trace.owners]
-        self._idle_R = np.maximum(np.array([*self._nominal_OR, *absent]), 0).sum(axis=0)  # of the cohort
-        self._left_OR = self._nominal_OR.copy()  # negative while an owner borrows
-        owner_J = self._trace.owner_J
-        self._lane_J = owner_J if is_strict else equal_rows(owner_J, *(self._demand_JR * self._is_limited_OR[owner_J]).T)
-        self._lanes: dict[int, Waiting] = {}
-        self._firsts: dict[int, dict[int, int]] = {}  # owner -> lane -> its first job
-        self._is_too_large_J = ~self._fits(slice(None), self._trace.owner_J, borrowing)
-        self.warnings = self._warnings(quotas)
-        player.on_job_end.append(self._job_ended)
+def _limits(quota: Mapping[str, int], names: list[str]) -> list[int]:
+    """In the units of requests, and GPUs in thousandths."""
+    return [min(quota[name] // (1 if name in (CPU, GPU) else 1000), AMOUNT_MAX) if name in quota else UNLIMITED for name in names]
 
-    def _demands(self) -> Any:
-        """In the units of requests; GPUs in thousandths, with the shares."""
-        total = dict(zip(self._trace.resources, self._jobs.total_JR.T))
-        zero_J = np.zeros(self._trace.job_count, np.int64)
-        total |= {PODS: self._trace.size_J, GPU: np.maximum(total.get(GPU, zero_J) * WHOLE, total.get(SHARE_RESOURCE, zero_J))}
-        return np.column_stack([total[name] for name in self._names])
 
-    def _limits(self, quota: Mapping[str, int]) -> list[int]:
-        return [quota[name] // (1 if name in (CPU, GPU) else 1000) if name in quota else UNLIMITED for name in self._names]
-
-    def _warnings(self, quotas: Quotas) -> list[str]:
-        trace, found = self._trace, []
-        if unknown := sorted({name for each in quotas.values() for name in each} - set(self._names)):
-            found.append(f"quotas: no job requests {', '.join(unknown)}; the trace has {', '.join(self._names)}")
-        if absent := [owner for owner in quotas if owner != OTHERS and owner not in trace.owners]:
-            found.append(f"quotas: the trace has no jobs of {', '.join(absent)}")
-        if free := [owner or "(none)" for owner in trace.owners if owner not in quotas and OTHERS not in quotas]:
-            found.append(f'quotas: {counted(len(free), "owner")} without a quota, such as {free[0]}, run unlimited; "*" gives each one')
-        if count := int(self._is_too_large_J.sum()):
-            first = trace.place(int(self._is_too_large_J.argmax()))
-            found.append(f"quotas: {counted(count, 'job')} can never run within the quota, the first at {first}")
-        return found
-
-    def _fits(self, jobs: Any, owner: Any, may_borrow: bool) -> Any:
-        demand_QR = self._demand_JR[jobs]
-        fits_QR = (demand_QR <= self._idle_R) & (may_borrow | (demand_QR <= self._left_OR[owner]))
-        return (fits_QR | (demand_QR == 0) | ~self._is_limited_OR[owner]).all(axis=1)
-
-    def add(self, job: int) -> None:
-        """Queue a job, unless no quota can ever hold it."""
-        if not self._is_too_large_J[job]:
-            lane = int(self._lane_J[job])
-            waiting = self._lanes.setdefault(lane, Waiting())
-            waiting.add(job, self._jobs.key(job))
-            if waiting.jobs[0] == job:  # no other job can have come to fit
-                self._firsts.setdefault(int(self._trace.owner_J[job]), {})[lane] = job
-                self._admit(lambda: self._lanes[lane].jobs[:1] if lane in self._lanes else ())
-
-    def _job_ended(self, job: int) -> None:
-        self._charge(job, -1)
-        if self._borrowing:
-            self._admit(lambda: list(chain.from_iterable(map(dict.values, self._firsts.values()))))
-        else:
-            self._admit(self._firsts.get(int(self._trace.owner_J[job]), {}).values)
-
-    def _admit(self, candidates: Callable[[], Collection[int]]) -> None:
-        """Release the earliest of the candidates that fits, for as long as one does."""
-        for may_borrow in (False, True) if self._borrowing else (False,):
-            while jobs := candidates():
-                jobs_Q = np.fromiter(jobs, np.int64, len(jobs))
-                lanes = self._lane_J[jobs_Q[self._fits(jobs_Q, self._trace.owner_J[jobs_Q], may_borrow)]].tolist()
-                if not lanes:
-                    break
-                job = self._pop(min(lanes, key=lambda lane: self._lanes[lane].keys[0]))
-                self._charge(job, 1)
-                self._release(job)
-
-    def _pop(self, lane: int) -> int:
-        waiting = self._lanes[lane]
-        job = waiting.pop(0)
-        owner = int(self._trace.owner_J[job])
-        if waiting:
-            self._firsts[owner][lane] = waiting.jobs[0]
-        else:
-            del self._lanes[lane], self._firsts[owner][lane]
-            if not self._firsts[owner]:
-                del self._firsts[owner]
-        return job
-
-    def _charge(self, job: int, sign: int) -> None:
-        owner = self._trace.owner_J[job]
-        demand_R = sign * self._demand_JR[job] * self._is_limited_OR[owner]
-        self._left_OR[owner] -= demand_R
-        self._idle_R -= demand_R
+def _unused(quotas: Quotas, known: tuple[str, ...], trace: Trace) -> list[str]:
+    found = []
+    if unknown := sorted({name for each in quotas.values() for name in each} - set(known)):
+        found.append(f"quotas: no job requests {', '.join(unknown)}; the trace has {', '.join(known)}")
+    if absent := [owner for owner in quotas if owner != OTHERS and owner not in trace.owners]:
+        found.append(f"quotas: the trace has no jobs of {', '.join(absent)}")
+    if free := [owner or "(none)" for owner in trace.owners if owner not in quotas and OTHERS not in quotas]:
+        found.append(f'quotas: {counted(len(free), "owner")} without a quota, such as {free[0]}, run unlimited; "*" gives each one')
+    return found

@@ -123,7 +123,9 @@ class DirectPlayer(DirectPods, Player):
             is_same = traits(old) in (traits(new), traits({**node, "status": old["status"]}))  # then a cluster records no change
             states.append(NodeState(states.pop().time_ns if is_same else self.now_ns, new, True))
         self.kernel.after(self._latency_ns, self._scheduler.node_changed, old, new)
+        self._nodes_changed()
 
     def _remove_node(self, name: str) -> None:
         self.kernel.after(self._latency_ns, self._scheduler.node_changed, self._stored(name), None)
         self._nodes[name].append(NodeState(self.now_ns, None, False))
+        self._nodes_changed()

@@ -13,7 +13,7 @@ from kubesim.workload.traces.formats.common import Jobs, machines, set_labels
 from kubesim.workload.traces.options import MACHINE, Reading
 from kubesim.workload.traces.tables import values
 from kubesim.workload.traces.tables.content import Content
-from kubesim.workload.traces.tables.frame import Frame
+from kubesim.workload.traces.tables.frame import Frame, Skipped
 from kubesim.workload.traces.tables.headers import Layout, to_frame
 
 FILES, NODE_FILES = ("task_events",), ("machine_events",)
@@ -43,6 +43,7 @@ def read(content: Content, reading: Reading) -> Jobs:
     duration_J = _durations(is_first_E.cumsum() - 1, event[order], np.where(time_us[order] > AFTER_US, np.inf, seconds_E))
     has_requests_E = ~np.isnan(frame.numbers("cpu"))[order]
     frame.keep(order[np.maximum(np.maximum.reduceat(np.arange(len(order)) * has_requests_E, first_J), first_J)])  # its last requests
+    frame.skipped.append(Skipped("further events of tasks", len(order) - len(first_J), None))
     frame.set("arrival", seconds_E[first_J])
     frame.set("duration", np.where(np.isinf(duration_J), np.nan, duration_J))
     frame.skip(np.isnan(duration_J) | (time_us[order][first_J] > AFTER_US), "tasks that were never scheduled", reading.warn)

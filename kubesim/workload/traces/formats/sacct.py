@@ -1,8 +1,8 @@
 """Slurm's accounting, from ``sacct --parsable2``. A job is a gang with a Pod for each node."""
 
 import re
-from collections.abc import Iterator
-from itertools import islice, pairwise
+from collections.abc import Iterator, Sequence
+from itertools import combinations_with_replacement, islice, pairwise
 
 import numpy as np
 
@@ -25,12 +25,15 @@ FALLBACKS = {
     **named("duration", "Elapsed", "ElapsedRaw"),
     **named("time_limit", "Timelimit"),
     **named("time_limit", "TimelimitRaw", unit="m"),
-    **named("nodes", "NNodes", "AllocNodes", "ReqNodes"),
-    **named("cpu", "AllocCPUS", "NCPUS", "ReqCPUS"),
+    **named("nodes", "NNodes", "AllocNodes"),
+    **named("asked_nodes", "ReqNodes"),
+    **named("cpu", "AllocCPUS", "NCPUS"),
+    **named("asked_cpu", "ReqCPUS"),
     **named("slurm_memory", "ReqMem"),
     **named("allocated", "AllocTRES"),
     **named("requested", "ReqTRES"),
-    **named("gres", "AllocGRES", "ReqGRES"),
+    **named("gres", "AllocGRES"),
+    **named("asked_gres", "ReqGRES"),
     **named("owner", "Account", "User"),
     **named("partition", "Partition"),
     **named("qos", "QOS"),
@@ -38,10 +41,29 @@ FALLBACKS = {
     **named("node_list", "NodeList"),
 }
 OTHERS = ("JobName", "ExitCode", "NTasks", "MaxRSS", "TotalCPU", "CPUTime", "CPUTimeRAW", "Cluster", "Group", "UID", "GID")
-LAYOUT = Layout(skipped([*FALLBACKS, *OTHERS]), (("arrival",), ("duration", "end"), ("cpu", "allocated", "requested")), FALLBACKS)
-FREE_TEXT = ("jobname", "comment", "submitline", "constraints", "workdir")  # columns that may contain bars
+REQUIRED = (("arrival",), ("duration", "end"), ("cpu", "asked_cpu", "allocated", "requested"))
+LAYOUT = Layout(skipped([*FALLBACKS, *OTHERS]), REQUIRED, FALLBACKS)
+FREE_TEXT = (
+    "jobname",
+    "comment",
+    "submitline",
+    "constraints",
+    "workdir",
+    "admincomment",
+    "systemcomment",
+    "extra",
+)  # columns that may contain bars
 COMMAND = "sacct --parsable2 --format JobID,Account,Submit,Start,End,Elapsed,Timelimit,AllocTRES,State"
 NO_TIME = ("unknown", "unlimited", "partition_limit", "invalid")
+NO_DEMAND = ("billing", "energy", "vmem", "pages", "fs/", "ic/", "cpu", "mem", "node", "gres/gpu")  # or modelled
+READINGS_MAX = 1000  # of a row with surplus bars
+_CELL_PATTERNS = {
+    **dict.fromkeys(("arrival", "start", "end", "duration", "time_limit"), re.compile(r"(?i)[\d:T .+Z-]*|none|" + "|".join(NO_TIME))),
+    **dict.fromkeys(("name", "nodes", "asked_nodes", "cpu", "asked_cpu", "slurm_memory"), re.compile(r"(\d.*)?")),
+    **dict.fromkeys(("allocated", "requested"), re.compile(r"(\S+=\S+)?")),
+    "state": re.compile(r"[A-Z_+]*( by \d+)?"),
+}
+_FIELDS = {key(title): column.field for title, column in FALLBACKS.items() if column}
 _AMOUNT = re.compile(r"(\d+(?:\.\d+)?(?:[eE][+-]?\d\d?)?)([KMGTP]?)([cn?]?)")
 
 
@@ -59,15 +81,29 @@ def _is_fixed_width(content: Content) -> bool:
     return any("JobID" in line and re.fullmatch(r"(-+ +)+-* *", below) for line, below in pairwise(content.head))
 
 
-def _rows(text: str, skipped_lines: int) -> Iterator[tuple[int, list[str]]]:
-    """sacct quotes nothing, so surplus bars belong to a column of free text."""
+def _rows(content: Content, skipped_lines: int) -> Iterator[tuple[int, list[str]]]:
     header: list[str] = []
-    for number, line in islice(enumerate(text_lines(text), 1), skipped_lines, None):
+    for number, line in islice(enumerate(text_lines(content.text), 1), skipped_lines, None):
         cells = line.rstrip("\n").split("|")
         header = header or list(map(key, cells))
-        if (surplus := len(cells) - len(header)) > 0 and (free := [header.index(each) for each in FREE_TEXT if each in header]):
-            cells[free[0] : free[0] + surplus + 1] = ["|".join(cells[free[0] : free[0] + surplus + 1])]
-        yield number, cells
+        yield number, _rejoined(cells, header, f"{content.name}:{number}") if len(cells) > len(header) else cells
+
+
+def _rejoined(cells: list[str], header: Sequence[str], place: str) -> list[str]:
+    """sacct quotes nothing, so surplus bars belong to columns of free text. The other columns must tell to which."""
+    free = [index for index, title in enumerate(header) if title in FREE_TEXT]
+    fields = {index: _FIELDS[title] for index, title in enumerate(header) if title in _FIELDS}
+    choices = list(islice(combinations_with_replacement(free, len(cells) - len(header)), READINGS_MAX))
+    readings = {}
+    for owners in choices:
+        rest = iter(cells)
+        row = ["|".join(islice(rest, 1 + owners.count(index))) for index in range(len(header))]
+        if len(choices) == 1 or all(_CELL_PATTERNS[name].fullmatch(row[index]) for index, name in fields.items() if name in _CELL_PATTERNS):
+            readings[tuple(row[index] for index in fields)] = row
+    if len(readings) > 1 or len(choices) == READINGS_MAX:
+        advice = "export with --delimiter=';', or with one such column"
+        raise ValueError(f"{place}: the row has bars that may belong to several columns of free text; {advice}")
+    return next(iter(readings.values()), cells)
 
 
 def _grid(content: Content) -> Grid:
@@ -76,14 +112,14 @@ def _grid(content: Content) -> Grid:
     skipped_lines, separator = content.header_place(FALLBACKS)
     if separator != "|" or content.head[skipped_lines].startswith('"'):
         return content.grid(FALLBACKS)
-    return from_chunks(chunked(_rows(content.text, skipped_lines)), content.name, separator)
+    return from_chunks(chunked(_rows(content, skipped_lines)), content.name, separator)
 
 
 def read(content: Content, reading: Reading) -> Jobs:
     """Read the jobs that have started. Steps are parts of jobs, and are left out."""
     frame = to_frame(_grid(content), LAYOUT, reading.warn, reading.mapped)
     if "name" in frame and (is_step := np.array(["." in name for name in frame.cells["name"].texts()])).any():
-        frame.skip(is_step, "steps, whose JobID has a point", lambda _: None)
+        frame.skip(is_step, "steps, whose JobID has a point", lambda _: None, are_parts=True)
     has_start = "start" in frame
     for field in [each for each in ("start", "end", "duration", "time_limit") if each in frame]:
         frame.set(field, [_time_text(text) for text in frame.cells[field].texts()], frame.headers[field][1])
@@ -93,6 +129,7 @@ def read(content: Content, reading: Reading) -> Jobs:
     frame.skip(is_waiting | (has_start & (frame.texts("start") == "")), "jobs that never started", reading.warn)
     if "end" in frame and "duration" in frame:
         frame.note(frame.texts("end") == "", "the job was still running, and ends after its elapsed time", reading.warn)
+    _warn_of_other_resources(frame, reading)
     _set_amounts(frame)
     frame.skip(~(frame.numbers("cpu") > 0), "jobs that were given no CPU", reading.warn)
     if "time_limit" in frame:
@@ -108,26 +145,52 @@ def _time_text(text: str) -> str:
     return "" if text.lower() in NO_TIME else f"0:{text}" if text.count(":") == 1 and "-" not in text else text
 
 
+def _warn_of_other_resources(frame: Frame, reading: Reading) -> None:
+    def others(row: Row) -> set[str]:
+        names = (part.partition("=")[0] for part in row.cells.get("allocated", row.cells.get("requested", "")).split(","))
+        return {name.partition(":")[0] for name in names if name and not name.startswith(NO_DEMAND)}
+
+    codes, found = frame.distinct(("allocated", "requested"), others)
+    for name in sorted(set().union(*found)):
+        frame.note(np.array([name in each for each in found])[codes], f"requests of {name} are not modelled", reading.warn)
+
+
 def _set_amounts(frame: Frame) -> None:
-    fields = ("cpu", "nodes", "slurm_memory", "allocated", "requested", "gres")
+    fields = ("cpu", "nodes", "slurm_memory", "allocated", "requested", "gres", "asked_cpu", "asked_nodes", "asked_gres")
     for field, totals in zip(("nodes", "cpu", "gpu", "memory"), frame.convert(fields, _totals).T):
         if field in fields or field not in frame:  # else the user has mapped it
             frame.set(field, totals, "b" if field == "memory" else "")
 
 
 def _totals(row: Row) -> tuple[float, float, float, float]:
-    """A job's nodes, cores, GPUs and bytes."""
-    field = "allocated" if "allocated" in row.cells else "requested"
-    resources = dict(part.partition("=")[::2] for part in row.cells.get(field, "").split(","))
-    amounts = {name: _amount(row, field, text)[0] for name, text in resources.items() if name.startswith(("cpu", "node", "gres/gpu"))}
-    nodes = max(_amount(row, "nodes", row.cells.get("nodes", "0").partition("-")[0])[0] or amounts.get("node", 1), 1)
-    cores = _amount(row, "cpu", row.cells.get("cpu", "0"))[0] or amounts.get("cpu", 0)
-    gpus = amounts.get("gres/gpu", sum(amount for name, amount in amounts.items() if name.startswith("gres/gpu:")))
-    gpus = gpus or nodes * sum(map(int, re.findall(r"gpu(?::[^:,(]+)?:(\d+)", row.cells.get("gres", ""))))
+    """A job's nodes, cores, GPUs and bytes. What it was given counts before what it asked for."""
+    given, asked = _resources(row, "allocated"), _resources(row, "requested")
+    nodes = max(_count(row, "nodes") or given.get("node") or _count(row, "asked_nodes") or asked.get("node", 1), 1)
+    cores = _count(row, "cpu") or given.get("cpu") or _count(row, "asked_cpu") or asked.get("cpu", 0)
+    gpus = _gpus(given) or _gres_gpus(row, "gres") or (0 if given else _gpus(asked)) or nodes * _gres_gpus(row, "asked_gres")
     memory, per = _amount(row, "slurm_memory", row.cells.get("slurm_memory", "0"), "M")
-    asked = memory * {"c": cores, "n": nodes}.get(per, 1)
-    given = _amount(row, field, resources.get("mem", "0"), "M")[0]
-    return nodes, cores, gpus, min(given or asked, trace_cells.AMOUNT_MAX + 1)
+    memory_bytes = (given or asked).get("mem") or memory * {"c": cores, "n": nodes}.get(per, 1)
+    return nodes, cores, gpus, min(memory_bytes, trace_cells.AMOUNT_MAX + 1)
+
+
+def _resources(row: Row, field: str) -> dict[str, float]:
+    """The modelled amounts of a list such as cpu=8,mem=160G."""
+    pairs = (part.partition("=")[::2] for part in row.cells.get(field, "").split(","))
+    modelled = ((name, text) for name, text in pairs if name in ("cpu", "node", "mem", "gres/gpu") or name.startswith("gres/gpu:"))
+    return {name: _amount(row, field, text, "M" if name == "mem" else "")[0] for name, text in modelled}
+
+
+def _count(row: Row, field: str) -> float:
+    return _amount(row, field, row.cells.get(field, "0").partition("-")[0])[0]
+
+
+def _gpus(amounts: dict[str, float]) -> float:
+    return amounts.get("gres/gpu", sum(amount for name, amount in amounts.items() if name.startswith("gres/gpu:")))
+
+
+def _gres_gpus(row: Row, field: str) -> int:
+    """The GPUs in a list such as gpu:v100:2. AllocGRES has a job's total, and ReqGRES what it asks of each node."""
+    return sum(map(int, re.findall(r"gpu(?::[^:,(]+)?:(\d+)", row.cells.get(field, ""))))
 
 
 def _amount(row: Row, field: str, text: str, unit: str = "") -> tuple[float, str]:

@@ -9,7 +9,8 @@ import numpy as np
 from kubesim.types import Object
 from kubesim.workload.traces.csv_rows import Column, Warn
 from kubesim.workload.traces.formats.common import Jobs, Size, extend_limits, make_nodes, number_repeats, set_labels
-from kubesim.workload.traces.options import Reading
+from kubesim.workload.traces.options import MACHINE, Reading
+from kubesim.workload.traces.tables import values
 from kubesim.workload.traces.tables.content import Content
 from kubesim.workload.traces.tables.frame import Frame
 from kubesim.workload.traces.tables.grid import chunked, from_chunks, text_lines
@@ -19,7 +20,7 @@ FILES = ()
 FIELDS = {
     "job number": "name",
     "submit time": "arrival",
-    "wait time": None,
+    "wait time": "recorded_wait",
     "run time": "duration",
     "allocated processors": "instances",
     "average CPU time": None,
@@ -37,7 +38,8 @@ FIELDS = {
     "think time": None,
 }
 LAYOUT = Layout({title: field and Column(field) for title, field in FIELDS.items()})  # type: ignore[misc]
-PARTIAL_RUNS = (2, 3, 4)  # statuses of the lines that repeat a part of a checkpointed job
+PARTIAL_RUNS = (2, 3, 4)  # statuses of the lines with a part of a job that was preempted
+COMPLETED, CANCELLED = 1, 5
 SINGLE_CORE_NODES_MAX, CORES_PER_NODE = 4096, 64
 
 
@@ -63,19 +65,37 @@ def read(content: Content, reading: Reading) -> Jobs:
     """Read the log, and its machine from the header."""
     grid = from_chunks(chunked(_rows(content, reading.warn)), content.name, " ", list(FIELDS))
     frame = to_frame(grid, LAYOUT, reading.warn, reading.mapped)
-    given = frame.numbers("instances")
+    frame.set("cpu", 1)
+    _join_parts(frame, reading.warn)
+    given, status = frame.numbers("instances"), frame.numbers("status")
     frame.set("instances", np.where(given > 0, given, frame.numbers("asked")))
-    frame.skip(np.isin(frame.numbers("status"), PARTIAL_RUNS), "partial runs of jobs that have a line of their own", reading.warn)
+    never_started = (frame.numbers("duration") == 0) & ((status == CANCELLED) | (~(given > 0) & (status != COMPLETED)))
+    frame.skip(never_started, "jobs that never started", reading.warn)
     has_run = (frame.numbers("duration") >= 0) & (frame.numbers("instances") > 0) & (frame.numbers("arrival") >= 0)
     frame.skip(~has_run, "jobs without a submit time, a run time or processors", reading.warn)
     frame.note(frame.numbers("preceding") > 0, "the job's dependency on another is not modelled", reading.warn)
     extend_limits(frame, frame.numbers("duration"), frame.numbers("time_limit"), reading.warn)
     frame.set("memory", np.maximum(np.nan_to_num(frame.numbers("memory")), 0), frame.headers["memory"][1] or "kib")
-    frame.set("cpu", 1)
     frame.set("gang", 1)
     set_labels(frame, ("group", "queue", "partition"))
     number_repeats(frame)
     return Jobs(frame, _nodes(content.text, frame, reading) if reading.needs_nodes else (), is_pod_per_core=True)
+
+
+def _join_parts(frame: Frame, warn: Warn) -> None:
+    """Under "Preemption: Double", a job has a summary line beside its parts. Under "Yes" it has none, and its first part becomes one."""
+    is_part = np.isin(frame.numbers("status"), PARTIAL_RUNS)
+    if not is_part.any():
+        return
+    job = frame.cells["name"].coded[0]
+    frame.skip(is_part & np.isin(job, job[~is_part]), "partial runs of jobs that have a line of their own", warn, are_parts=True)
+    parts = np.flatnonzero(np.isin(frame.numbers("status"), PARTIAL_RUNS))
+    _, firsts, job = np.unique(frame.cells["name"].coded[0][parts], return_index=True, return_inverse=True)
+    duration = frame.numbers("duration").copy()
+    duration[parts[firsts]] = np.bincount(job, np.nan_to_num(duration[parts]))
+    frame.set("duration", duration, frame.headers["duration"][1])
+    is_later = np.isin(np.arange(len(frame)), np.delete(parts, firsts))
+    frame.skip(is_later, "further parts of preempted jobs, whose run time is added to the first part", warn, are_parts=True)
 
 
 def _nodes(text: str, frame: Frame, reading: Reading) -> list[Object]:
@@ -86,7 +106,7 @@ def _nodes(text: str, frame: Frame, reading: Reading) -> list[Object]:
         return []
     if not 0 < count <= cores or count > SINGLE_CORE_NODES_MAX:  # a job takes any processors, so their grouping changes no wait
         count = cores if cores <= SINGLE_CORE_NODES_MAX else -(-cores // CORES_PER_NODE)
-    bytes_per_core = int(np.ceil(frame.numbers("memory").max())) * 1024
+    bytes_per_core = 0 if frame.headers["memory"][1] == MACHINE else int(values.amounts(frame, "memory").max())
     if bytes_per_core and "memory" not in reading.machine:
         reading.warn(f"{frame.source}: the log does not tell the nodes' memory, so it is no limit (set it with --machine memory=SIZE)")
     each, rest = divmod(cores, count)

@@ -99,6 +99,8 @@ class _Index(dict[str, int]):
 def _text(value: Any) -> str:
     if isinstance(value, float):
         return str(int(value)) if value.is_integer() and abs(value) < 1e16 else str(value)
+    if isinstance(value, bytes):  # text from a Parquet file that does not mark it as such
+        return value.decode(errors="replace").replace(JOINER, " ")
     if isinstance(value, Mapping):
         return " ".join(f"{key}={item}" for key, item in value.items())
     return "" if value is None else str(value)

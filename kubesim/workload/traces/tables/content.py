@@ -26,6 +26,7 @@ SEPARATORS = ",;\t|"
 TITLE_LINES_MAX = 50
 ZIP, PARQUET, SQLITE = b"PK\x03\x04", b"PAR1", b"SQLite format 3\0"
 DAMAGED = "the compressed data is cut off or damaged"
+_PARQUET_PART = re.compile(r"(part[-._].*|[0-9a-f]{32}-\d+)\.parquet")
 _PART = re.compile(r"part-\d+-of-\d+\.csv")
 
 
@@ -41,10 +42,11 @@ class Content:
     def __init__(self, source: Source) -> None:
         is_file = isinstance(source, str | Path)
         self.name = source_name(source) if isinstance(source, str | Path) else "<rows>"
-        self.raw = _load(source, self.name) if isinstance(source, str | Path) else b""
+        files = parquet_files(Path(source).expanduser()) if isinstance(source, str | Path) and source != STDIN else []
+        self.raw = _load(source, self.name) if isinstance(source, str | Path) and not files else b""
         self.table: Grid | None = None if is_file else from_memory(source)
-        if self.raw.startswith(PARQUET):
-            self.table = _parquet(self.raw, self.name)
+        if files or self.raw.startswith(PARQUET):
+            self.table = _parquet(files or self.raw, self.name)
         self.is_text = self.table is None and not self.raw.startswith(SQLITE)
 
     @cached_property
@@ -113,6 +115,23 @@ class Content:
 def parts(folder: Path) -> list[Path]:
     """Return the files such as ``part-00003-of-00500.csv.gz`` in a folder, in order."""
     return sorted(each for each in folder.iterdir() if _PART.match(each.name))
+
+
+def parquet_files(folder: Path) -> list[Path]:
+    """Return the files of a Parquet data set, as Spark, Dask and pyarrow write it, in order; none for any other path."""
+    try:
+        entries = [each for each in folder.iterdir() if not each.name.startswith((".", "_"))]
+    except (OSError, ValueError):
+        return []
+    if folder.suffix != ".parquet" and not all(_PARQUET_PART.fullmatch(each.name) or _is_partition(each) for each in entries):
+        return []
+    files = (each for each in folder.rglob("*") if each.is_file())
+    visible = [each for each in files if not any(part.startswith((".", "_")) for part in each.relative_to(folder).parts)]
+    return sorted(visible, key=lambda each: re.sub(r"\d+", lambda digits: digits[0].zfill(20), str(each)))
+
+
+def _is_partition(path: Path) -> bool:
+    return "=" in path.name and path.is_dir() and any(path.rglob("*.parquet"))
 
 
 def _load(path: str | Path, name: str) -> bytes:
@@ -203,13 +222,19 @@ def _arrow(module: str, name: str) -> Any:
         raise ValueError(f'{name}: this file needs pyarrow; run pip install ".[tables]" in the kubesim checkout') from None
 
 
-def _parquet(raw: bytes, name: str) -> Grid:
+def _parquet(source: bytes | list[Path], name: str) -> Grid:
     arrow = _arrow("pyarrow", name)
     try:
-        file = _arrow("pyarrow.parquet", name).ParquetFile(arrow.BufferReader(raw))
-        if file.metadata.num_rows > ROWS_MAX:
-            raise ValueError(f"{name}: there are {file.metadata.num_rows:,} rows; expected 1 to {ROWS_MAX:,}")
-        table = file.read(use_threads=False)
+        if isinstance(source, bytes):
+            file = _arrow("pyarrow.parquet", name).ParquetFile(arrow.BufferReader(source))
+            count, read = file.metadata.num_rows, file.read
+        else:
+            folders = {"partitioning": "hive", "partition_base_dir": str(Path(name).expanduser())}
+            dataset = _arrow("pyarrow.dataset", name).dataset(list(map(str, source)), format="parquet", **folders)
+            count, read = dataset.count_rows(), dataset.to_table
+        if count > ROWS_MAX:
+            raise ValueError(f"{name}: there are {count:,} rows; expected 1 to {ROWS_MAX:,}")
+        table = read(use_threads=False)
     except (arrow.ArrowException, OSError) as error:
         raise ValueError(f"{name}: the Parquet file is cut off or damaged: {error}") from None
-    return from_memory(table.drop([each for each in table.column_names if each.startswith("__index_level_")]), name)
+    return from_memory(table.drop([each for each in table.column_names if each.startswith(("__index_level_", "__null_dask_index"))]), name)

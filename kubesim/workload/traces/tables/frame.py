@@ -1,8 +1,9 @@
 """``Frame``: the columns of a table by the field that each fills. Conversions work on whole columns, or once per distinct cell."""
 
+import dataclasses
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
-from typing import Any, TypeVar
+from dataclasses import dataclass, replace
+from typing import Any, NamedTuple, TypeVar
 
 import numpy as np
 
@@ -10,6 +11,15 @@ from kubesim.workload.traces.csv_rows import EMPTY, Row, Warn
 from kubesim.workload.traces.tables.cells import Cells
 
 T = TypeVar("T")
+WORK_FIELDS = ("arrival", "start", "end", "duration", "cpu", "gpu", "instances", "nodes")
+
+
+class Skipped(NamedTuple):
+    """Rows that a format has left out. ``frame`` has their ``WORK_FIELDS``; it is None if other rows count their work."""
+
+    reason: str
+    rows: int
+    frame: "Frame | None"
 
 
 @dataclass
@@ -22,6 +32,9 @@ class Frame:
     headers: dict[str, tuple[str, str]]
     decimal_mark: str = "."  # "" when the file does not show which it uses
     point_may_group: bool = False
+    others: "Frame | None" = None  # by header, with all rows of the file: the columns that say nothing about a job's Pods
+    origins: Any = None  # the row of ``others`` for each row; None while they are the same
+    skipped: list[Skipped] = dataclasses.field(default_factory=list)
 
     def __len__(self) -> int:
         return len(self.lines)
@@ -92,6 +105,7 @@ class Frame:
 
     def keep(self, rows: Any) -> None:
         """Keep only the rows with these indices."""
+        self.origins = rows if self.origins is None else self.origins[rows]
         self.lines, self.cells = self.lines[rows], {field: cells.take(rows) for field, cells in self.cells.items()}
 
     def note(self, is_found: Any, what: str, warn: Warn) -> None:
@@ -99,12 +113,16 @@ class Frame:
         if is_found.any():
             warn(f"{self.place(is_found.argmax())}: {what} ({is_found.sum():,} of {len(self):,} rows)")
 
-    def skip(self, is_skipped: Any, what: str, warn: Warn) -> None:
-        """Remove some rows with a warning. Raises ValueError if none is left."""
+    def skip(self, is_skipped: Any, what: str, warn: Warn, *, are_parts: bool = False) -> None:
+        """Remove some rows with a warning. ``are_parts``: other rows count their work. Raises ValueError if none is left."""
         if is_skipped.all():
             raise ValueError(f"{self.source}: there are only {what}; expected at least one job that ran")
         self.note(is_skipped, f"leaving out {what}", warn)
         if is_skipped.any():
+            rows = np.flatnonzero(is_skipped)
+            cells = {name: self.cells[name].take(rows) for name in WORK_FIELDS if name in self and not are_parts}
+            part = replace(self, lines=self.lines[rows], cells=cells, headers=dict(self.headers), others=None, skipped=[])
+            self.skipped.append(Skipped(what, len(rows), None if are_parts else part))
             self.keep(np.flatnonzero(~is_skipped))
 
 

@@ -1,7 +1,8 @@
 """From the headers of a table to fields: known names, a user's mapping, and columns that must not be ignored."""
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import replace
 from math import isclose
 from types import MappingProxyType
 from typing import Any, NamedTuple
@@ -15,6 +16,8 @@ from kubesim.workload.traces.tables.frame import Frame
 from kubesim.workload.traces.tables.grid import Grid
 
 Columns = Mapping[str, Column | None]  # by header; None is a column to skip without a warning
+MODELLED_FIELDS = frozenset(("name", "arrival", "duration", "time_limit", "cpu", "memory", "gpu", "instances", "nodes", "owner"))
+UNKNOWN_COLUMNS = "ignoring unknown columns: "
 _EXTENDED = re.compile(r"\S+\.\S+/\S+")
 _AMOUNT = "(?:n|nb|no|nr|num|number|of|count|cnt|req|requests?|requested|required|demand|plan|alloc|allocated|total|per|job|pod|task|size)"
 _DEMANDS = {
@@ -58,16 +61,32 @@ def to_frame(grid: Grid, layout: Layout, warn: Warn, mapped: Mapped = Mapped()) 
     if ignored := [index for index, title in enumerate(grid.header) if title and index not in used and key(title) not in silent]:
         for index in ignored:
             _refuse_demand(grid.header[index], grid.columns[index], found, layout, place)
-        warn(f"{place}: ignoring unknown columns: {', '.join(repr(grid.header[index]) for index in ignored)}")
+        warn(f"{place}: {UNKNOWN_COLUMNS}{', '.join(repr(grid.header[index]) for index in ignored)}")
     if unnamed := [index + 1 for index in range(1, len(grid.header)) if index not in used and _is_unnamed_data(grid, index)]:
         warn(f"{place}: ignoring columns without a header, at these positions: {', '.join(map(str, unnamed))}")
     cells = {field: grid.columns[index] for field, (index, _) in found.items()}
     headers = {field: (grid.header[index], column.unit) for field, (index, column) in found.items()}
     frame = Frame(grid.source, grid.lines, cells, headers, _decimal_mark(cells, grid.separator), grid.separator == ";")
+    modelled = {index for field, (index, _) in found.items() if field in MODELLED_FIELDS}
+    others = {title: grid.columns[index] for index, title in enumerate(grid.header) if title and index not in modelled}
+    frame.others = replace(frame, cells=others, headers={title: (title, "") for title in others}, skipped=[])
     for field, (_, column) in found.items():
         if column.factor != 1:
             frame.set(field, frame.numbers(field) * column.factor, column.unit)
     return frame
+
+
+def without_columns(warnings: Iterable[str], used: Collection[str]) -> list[str]:
+    """Return the warnings, with these columns no longer named as ignored."""
+    found = []
+    for warning in warnings:
+        place, mark, listed = warning.partition(UNKNOWN_COLUMNS)
+        rest = f"{listed}, "
+        for title in used:
+            rest = rest.replace(f"{title!r}, ", "")
+        if rest or not mark:
+            found.append(place + mark + rest.removesuffix(", "))
+    return found
 
 
 def _is_unnamed_data(grid: Grid, index: int) -> bool:

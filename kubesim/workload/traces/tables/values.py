@@ -109,6 +109,6 @@ def names(frame: Frame, field: str) -> list[str]:
         is_valid = text.isascii() and not text.encode().translate(None, _NAME_BYTES) and "--" not in text and max(map(len, cells)) <= 63
         if not is_valid:
             rows = enumerate(chunk.split(JOINER), len(found))
-            cells = [trace_cells.name(frame.row(row, {field: cell.strip()}), field, "") for row, cell in rows]
+            cells = [trace_cells.name(frame.row(row, {field: cell.strip()}), field, f"pod-{row + 1}") for row, cell in rows]
         found += cells
     return found

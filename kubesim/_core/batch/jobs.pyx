@@ -1,0 +1,126 @@
+"""The state and the progress of each job in a batch queue.
+
+A unit is what starts at once: a gang, or one Pod of a job of independent Pods. Its number is that of its first Pod.
+
+Dimension key: J jobs, P Pods, Q some jobs.
+"""
+
+cimport cython
+from libc.math cimport INFINITY
+from libc.stdint cimport int64_t, uint8_t
+
+import numpy as np
+
+ENDLESS_NS = ENDLESS
+
+
+@cython.final
+cdef class Jobs:
+    """Times are nanoseconds on the trace's clock. All arrays are contiguous; ``ends_J`` is bool, and the others are int64."""
+
+    def __init__(self, trace, priority_J, work_ns_J, estimate_ns_J, ends_J):
+        self.first_pod_J = np.ascontiguousarray(trace.first_pod_J, np.int64)
+        self.size_J = np.ascontiguousarray(trace.size_J, np.int64)
+        self.job_P = np.ascontiguousarray(trace.job_P, np.int64)
+        self.gang_J = np.ascontiguousarray(trace.gang_J, np.uint8)
+        self.priority_J = priority_J
+        self.work_ns_J = work_ns_J
+        self.estimate_ns_J = estimate_ns_J
+        self.ends_J = ends_J.view(np.uint8)
+        self.state_P = np.zeros(trace.pod_count, np.uint8)
+        self.bound_P = np.zeros(trace.pod_count, np.int32)
+        self.started_ns_P = np.zeros(trace.pod_count, np.int64)
+        self.left_ns_P = np.repeat(work_ns_J, trace.size_J)
+        self.saved_ns_P = np.zeros(trace.pod_count, np.int64)
+        self.queued_J = np.zeros(trace.job_count, np.int32)
+        self.active_J = np.zeros(trace.job_count, np.int32)
+        self.cursor_J = np.array(trace.first_pod_J, np.int64)
+
+    cdef Py_ssize_t unit_of(self, Py_ssize_t pod) noexcept:
+        cdef Py_ssize_t job = self.job_P[pod]
+        return self.first_pod_J[job] if self.gang_J[job] else pod
+
+    cdef Py_ssize_t unit_size(self, Py_ssize_t job) noexcept:
+        """The number of Pods in each unit of a job."""
+        return self.size_J[job] if self.gang_J[job] else 1
+
+    cdef Py_ssize_t next_queued(self, Py_ssize_t job, Py_ssize_t start) noexcept:
+        """The job's first queued unit from the Pod ``start`` on, or -1."""
+        cdef Py_ssize_t unit = max(start, self.cursor_J[job])
+        cdef Py_ssize_t end = self.first_pod_J[job] + self.size_J[job]
+        while self.queued_J[job] and unit < end:
+            if is_queued(self.state_P[unit]):
+                return unit
+            if unit == self.cursor_J[job]:
+                self.cursor_J[job] += 1
+            unit += 1
+        return -1
+
+    cdef void set_state(self, Py_ssize_t unit, int state) noexcept:
+        cdef Py_ssize_t job = self.job_P[unit]
+        cdef int before = self.state_P[unit]
+        cdef int queued = <int> is_queued(state) - <int> is_queued(before)
+        self.state_P[unit] = state
+        self.queued_J[job] += queued
+        self.queued_count += queued
+        self.active_J[job] += <int> is_active(state) - <int> is_active(before)
+        if self.ends_J[job]:
+            self.ending_count += <int> (state == RUNNING) - <int> (before == RUNNING)
+        if is_queued(state):
+            self.cursor_J[job] = min(self.cursor_J[job], unit)
+
+    # ---- progress ------------------------------------------------------------------------------------------------------------
+
+    cdef int64_t remaining_ns(self, Py_ssize_t unit, int64_t now_ns) noexcept:
+        if self.state_P[unit] != RUNNING:
+            return self.left_ns_P[unit]
+        return max(self.left_ns_P[unit] - (now_ns - self.started_ns_P[unit]), 0)
+
+    cdef int64_t progress_ns(self, Py_ssize_t unit, int64_t now_ns) noexcept:
+        """The work done. It stands still while a unit pays the cost of resuming."""
+        return max(self.saved_ns_P[unit], self.work_ns_J[self.job_P[unit]] - self.remaining_ns(unit, now_ns))
+
+    cdef bint save_progress(self, Py_ssize_t unit, int64_t now_ns, int64_t cost_ns) noexcept:
+        """Prepare a running unit for its suspension. Returns whether it has made progress since its last one."""
+        cdef int64_t before_ns = self.saved_ns_P[unit]
+        self.saved_ns_P[unit] = self.progress_ns(unit, now_ns)
+        self.left_ns_P[unit] = self.remaining_ns(unit, now_ns) + cost_ns
+        return self.saved_ns_P[unit] > before_ns
+
+    # ---- columns for a rank function -----------------------------------------------------------------------------------------
+
+    def remaining(self, const int64_t[::1] jobs_Q not None, int64_t now_ns):
+        """The seconds that each job still has to run; infinite if it never ends."""
+        return mean_seconds(self, jobs_Q, now_ns, False)
+
+    def elapsed(self, const int64_t[::1] jobs_Q not None, int64_t now_ns):
+        """The seconds of work that each job has done."""
+        return mean_seconds(self, jobs_Q, now_ns, True)
+
+    def running(self, const int64_t[::1] jobs_Q not None):
+        """Whether the scheduler has Pods of each job."""
+        return np.asarray(self.active_J).take(jobs_Q) > 0
+
+
+cdef inline bint is_queued(int state) noexcept:
+    return state == WAITING or state == SUBMITTED
+
+
+cdef inline bint is_active(int state) noexcept:
+    return state == SUBMITTED or state == RUNNING
+
+
+cdef mean_seconds(Jobs jobs, const int64_t[::1] jobs_Q, int64_t now_ns, bint is_progress):
+    """The progress or the remaining time of each job, as the mean of its units."""
+    seconds_Q = np.empty(jobs_Q.shape[0])
+    cdef double[::1] out_Q = seconds_Q
+    cdef Py_ssize_t place, job, unit, count
+    cdef double total_ns
+    for place in range(jobs_Q.shape[0]):
+        job = jobs_Q[place]
+        count = 1 if jobs.gang_J[job] else jobs.size_J[job]
+        total_ns = 0
+        for unit in range(jobs.first_pod_J[job], jobs.first_pod_J[job] + count):
+            total_ns += jobs.progress_ns(unit, now_ns) if is_progress else jobs.remaining_ns(unit, now_ns)
+        out_Q[place] = total_ns / count / 1e9 if is_progress or jobs.work_ns_J[job] != ENDLESS else INFINITY
+    return seconds_Q

@@ -1,0 +1,17 @@
+from collections.abc import Callable
+
+import numpy as np
+from numpy.typing import NDArray
+
+from kubesim._core.batch.quota import Quota
+
+class Sieve:
+    def __init__(self, size_JX: NDArray[np.int64], quota: Quota | None) -> None: ...
+
+class Order: ...
+
+class Index(Order):
+    def __init__(self, sieve: Sieve, rank_J: NDArray[np.int64], leaves_J: NDArray[np.int64]) -> None: ...
+
+class Ranking(Order):
+    def __init__(self, sieve: Sieve, keys: Callable[[NDArray[np.int64], int], NDArray[np.float64]]) -> None: ...

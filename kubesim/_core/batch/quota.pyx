@@ -1,0 +1,65 @@
+"""What each owner has left of its quota. All owners form one cohort, whose idle quota can be borrowed.
+
+Dimension key: J jobs, O owners, K limited resources.
+"""
+
+cimport cython
+from libc.stdint cimport int64_t
+
+import numpy as np
+
+
+@cython.final
+cdef class Quota:
+    """A job is charged with the requests of all its Pods. All arrays are contiguous int64."""
+
+    def __init__(self, owner_J, demand_JK, nominal_OK, total_K, bint borrowing):
+        self.owner_J = owner_J
+        self.demand_JK = demand_JK
+        self.nominal_OK = nominal_OK
+        self.total_K = total_K
+        self.borrowing = borrowing
+        self.width = len(total_K)
+        self.left_OK = nominal_OK.copy()
+        self.idle_K = total_K.copy()
+        self.charged_J = np.zeros(len(owner_J), np.int64)
+        self.round = 1
+
+    cdef bint covers(self, const int64_t *demand, Py_ssize_t owner, bint may_borrow) noexcept:
+        """Whether a demand fits now. With an owner of -1, only the cohort's quota is checked."""
+        cdef Py_ssize_t column
+        for column in range(self.width):
+            if demand[column] > self.idle_K[column]:
+                return False
+            if demand[column] and owner >= 0 and not may_borrow and demand[column] > self.left_OK[owner, column]:
+                return False
+        return True
+
+    cpdef bint admits(self, Py_ssize_t job, bint may_borrow) noexcept:
+        """Whether a job is charged already, or can be."""
+        return self.is_charged(job) or self.covers(&self.demand_JK[job, 0], self.owner_J[job], may_borrow)
+
+    cdef bint is_possible(self, Py_ssize_t job) noexcept:
+        """Whether a job is admitted when no other is charged."""
+        cdef Py_ssize_t column
+        for column in range(self.width):
+            if self.demand_JK[job, column] > (self.total_K[column] if self.borrowing else self.nominal_OK[self.owner_J[job], column]):
+                return False
+        return True
+
+    cdef bint is_charged(self, Py_ssize_t job) noexcept:
+        return self.charged_J[job] == self.round
+
+    cdef void set_charged(self, Py_ssize_t job, bint is_charged) noexcept:
+        cdef int64_t sign = <int> is_charged - <int> self.is_charged(job)
+        cdef Py_ssize_t column
+        self.charged_J[job] = self.round if is_charged else 0
+        for column in range(self.width):
+            self.left_OK[self.owner_J[job], column] -= sign * self.demand_JK[job, column]
+            self.idle_K[column] -= sign * self.demand_JK[job, column]
+
+    cdef void reset(self) noexcept:
+        """Take back every charge."""
+        self.round += 1
+        self.left_OK[:, :] = self.nominal_OK
+        self.idle_K[:] = self.total_K

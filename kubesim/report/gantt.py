@@ -1,0 +1,42 @@
+"""A Gantt chart: a band for each node, and in it a box for each job, as high as its share of the node."""
+
+from collections.abc import Sequence
+from math import ceil
+from typing import NamedTuple
+
+from kubesim.report.charts import Chart, label
+from kubesim.report.units import time_unit
+
+COLOURS = ("#5b9bdc", "#f2a65a", "#6fbf8b", "#d9778a", "#9b8bd4", "#c9b458", "#58b7c4", "#b08968", "#8aa1b8", "#d98fc9", "#97bd5c")
+LABELS_MAX = 16
+
+
+class Box(NamedTuple):
+    """Times are seconds. Node ``n`` spans the heights from ``n`` to ``n + 1``."""
+
+    job: str
+    start: float
+    end: float
+    low: float
+    high: float
+
+
+def gantt_chart(title: str, node_names: Sequence[str], boxes: Sequence[Box]) -> Chart:
+    """Draw one or more boxes. Those of one job have the same colour."""
+    unit, length = time_unit(max(box.end for box in boxes))
+    numbers = {job: number for number, job in enumerate(dict.fromkeys(box.job for box in boxes))}
+    marker = {"color": [COLOURS[numbers[box.job] % len(COLOURS)] for box in boxes], "line": {"width": 0.4, "color": "#fff"}}
+    trace = {
+        "type": "bar", "orientation": "h", "marker": marker, "hoverinfo": "text", "hovertext": [label(box.job) for box in boxes],
+        "base": [round(box.start / length, 6) for box in boxes], "x": [round((box.end - box.start) / length, 6) for box in boxes],
+        "y": [round((box.low + box.high) / 2, 4) for box in boxes], "width": [round(box.high - box.low, 4) for box in boxes],
+    }  # fmt: skip
+    rows = range(0, len(node_names), ceil(len(node_names) / LABELS_MAX))
+    ticks = {"tickvals": [row + 0.5 for row in rows], "ticktext": [label(node_names[row]) for row in rows]}
+    span = [min(box.start for box in boxes) / length, max(box.end for box in boxes) / length]
+    layout = {
+        "xaxis": {"ticksuffix": f" {unit}", "range": span},
+        "yaxis": {**ticks, "range": [len(node_names), 0], "showgrid": False, "zeroline": False},
+        "barmode": "overlay", "hovermode": "closest", "showlegend": False, "height": 460,
+    }  # fmt: skip
+    return Chart(title, [trace], layout, wide=True)

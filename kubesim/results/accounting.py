@@ -1,0 +1,24 @@
+"""The table of what a replay has read, replayed and left out."""
+
+from kubesim.results.table import Table
+from kubesim.workload.traces.trace import Trace
+
+READ, LEFT_OUT, REPLAYED = "read", "left out", "replayed"
+DIGITS = 6
+
+
+def accounting(trace: Trace, arrived_count: int) -> Table:
+    """Return a row for the whole input, one for each reason to leave some of it out, and one for the jobs that have arrived."""
+    work = trace.work()
+    late = work.tally("jobs that arrive after the end of the run", slice(arrived_count, None))
+    parts = [(READ, trace.read or work.tally(""))]
+    parts += [(LEFT_OUT, each) for each in (*trace.left_out, late) if each.rows or each.core_hours or each.gpu_hours]
+    parts.append((REPLAYED, work.tally("", slice(arrived_count))))
+    return Table.from_rows(
+        {"part": part, "reason": reason, "rows": rows, "core_hours": _rounded(cores), "gpu_hours": _rounded(gpus)}
+        for part, (reason, rows, cores, gpus) in parts
+    )
+
+
+def _rounded(hours: float | None) -> float | None:
+    return None if hours is None else round(hours, DIGITS)

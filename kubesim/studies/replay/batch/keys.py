@@ -1,0 +1,94 @@
+"""The keys of a queue's jobs: from its order or rank function, or built in.
+
+Dimension key: J jobs of the trace, Q the jobs of one decision.
+"""
+
+from collections.abc import Sequence
+from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
+
+from kubesim.errors import PluginError
+from kubesim.kernel.time import SECOND
+from kubesim.scheduler.state.arrays import Floats, Ints
+from kubesim.studies.replay.batch.jobs import JobColumns, Order, QueuedJobs
+from kubesim.studies.replay.batch.options import BatchQueue
+
+PROGRESS_COLUMNS = {"srtf": "remaining", "las": "elapsed"}
+
+
+class Keys:
+    """Called with the jobs of a decision, it returns their keys.
+
+    Attributes:
+        rank_J: Each job's place in the order if that never changes, else None.
+    """
+
+    def __init__(self, queue: BatchQueue, columns: JobColumns) -> None:
+        self._columns, self._rank = columns, queue.rank
+        self._has_priorities = bool(columns.priority_J.any())
+        self.rank_J: Ints | None = None
+        if queue.order is not None:
+            self.rank_J = _ordered(queue.order, columns)
+        elif queue.rank in (None, "fifo"):
+            self.rank_J = _places([-columns.priority_J])
+        elif queue.rank == "sjf":
+            self.rank_J = _places([-columns.priority_J, columns.seconds_J["duration"]])
+
+    def __call__(self, jobs_Q: Ints, now_ns: int) -> Floats:
+        """Return a float for each job. Raises PluginError if a rank function fails."""
+        if self.rank_J is not None:
+            return self.rank_J[jobs_Q].astype(float)
+        jobs = QueuedJobs(self._columns, jobs_Q, now_ns)
+        if not callable(self._rank):
+            key_Q: Floats = getattr(jobs, PROGRESS_COLUMNS[str(self._rank)])
+            return _places([-jobs.priority, key_Q]).astype(float) if self._has_priorities else key_Q
+        try:
+            return self._as_floats(self._rank(jobs, now_ns / SECOND), jobs_Q)
+        except Exception as error:
+            name = getattr(self._rank, "__name__", "function")
+            raise PluginError(f"the queue's rank {name} fails at {now_ns / SECOND:g} s: {error!r}") from error
+
+    def _as_floats(self, keys: object, jobs_Q: Ints) -> Floats:
+        if isinstance(keys, tuple) and keys and np.ndim(keys[0]):
+            return _places([self._checked(each, jobs_Q) for each in keys]).astype(float)
+        key_Q = self._checked(keys, jobs_Q)
+        return np.ascontiguousarray(key_Q if key_Q.dtype.kind == "f" else _places([key_Q]), float)
+
+    def _checked(self, keys: object, jobs_Q: Ints) -> NDArray[Any]:
+        key_Q = np.asarray(keys)
+        if key_Q.shape != jobs_Q.shape:
+            raise ValueError(f"it returned {keys!r:.60}, of shape {key_Q.shape}; expected a key for each of {len(jobs_Q)} jobs")
+        if np.count_nonzero(is_nan_Q := key_Q != key_Q):  # noqa: PLR0124
+            raise ValueError(f"the key of the job at {self._columns.trace.place(jobs_Q[is_nan_Q.argmax()])} is NaN")
+        return key_Q
+
+
+def _places(keys: Sequence[NDArray[Any]]) -> Ints:
+    """The place of each row when sorted by the first column, then by the second, and last by position."""
+    return _inverse(np.lexsort(keys[::-1]))
+
+
+def _inverse(order: Sequence[int] | NDArray[np.intp]) -> Ints:
+    places = np.empty(len(order), np.int64)
+    places[order] = np.arange(len(order))
+    return places
+
+
+def _ordered(order: Order, columns: JobColumns) -> Ints:
+    name = getattr(order, "__name__", "function")
+    keys = []
+    for job in range(columns.trace.job_count):
+        try:
+            key = order(columns.job(job))
+            if key is None or not key <= key:  # noqa: PLR0124 (NaN)
+                raise TypeError(f"{key!r} cannot be sorted")
+        except Exception as error:
+            hint = "; a function of (jobs, now) goes into BatchQueue(rank=...)" * ("positional argument" in str(error))
+            raise PluginError(f"the queue's order {name} fails for the job at {columns.trace.place(job)}: {error!r}{hint}") from error
+        keys.append(key)
+    try:
+        return _inverse(sorted(range(len(keys)), key=keys.__getitem__))
+    except TypeError as error:
+        raise PluginError(f"the keys of the queue's order {name} cannot be sorted: {error}") from error

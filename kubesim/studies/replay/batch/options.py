@@ -1,0 +1,98 @@
+"""``BatchQueue``: the options of a queue in front of the scheduler, and the queues that have a name."""
+
+from typing import Literal, NamedTuple
+
+from kubesim.callables import check_plain
+from kubesim.kernel.durations import Duration, Nanoseconds, duration_ns
+from kubesim.studies.replay.batch.jobs import Order, Rank
+from kubesim.workload.traces.reading import SPAN_NS_MAX
+
+KUBERNETES, CONSERVATIVE = "kubernetes", "conservative"
+RANKS = ("fifo", "sjf", "srtf", "las")
+
+
+class BatchQueue(NamedTuple):
+    """A queue in front of the scheduler. The smallest key goes first, and equal keys go by arrival.
+
+    Attributes:
+        order: Returns a ``Job``'s key. It is called once for each job.
+        backfill: True (EASY): a later job starts if it does not delay the first. ``"conservative"``: if it delays no earlier job.
+        rank: In place of ``order``: ``rank(jobs, now)`` gets ``QueuedJobs`` and the time in seconds at each decision, and returns an
+            array of keys, or a tuple of arrays to sort by one after the other. Or the name of a built-in key, which follows the
+            priority: ``"fifo"`` (the default), ``"sjf"`` (duration), ``"srtf"`` (remaining time), ``"las"`` (time run so far).
+        blocking: Whether a job that does not fit holds back the later ones. It has no effect beside ``backfill``.
+        interval: Decide only at multiples of this time, such as ``"60s"``. By default the queue decides at each arrival and end.
+        suspend: Rank the running jobs too. One that loses its room is suspended, and keeps its progress.
+        resume_cost: The time that each suspension adds to a job, such as ``"40s"``.
+
+    Examples:
+        >>> wfp3 = BatchQueue(rank=lambda jobs, now: -jobs.request("cpu") * ((now - jobs.arrival) / jobs.duration) ** 3, backfill=True)
+        >>> srtf = BatchQueue(rank="srtf", blocking=False, suspend=True, resume_cost="40s")
+    """
+
+    order: Order | None = None
+    backfill: bool | Literal["conservative"] = False
+    rank: Rank | str | None = None
+    blocking: bool = True
+    interval: Duration | None = None
+    suspend: bool = False
+    resume_cost: Duration = 0
+
+
+QUEUES = {
+    "fifo": BatchQueue(),
+    "backfill": BatchQueue(backfill=True),
+    CONSERVATIVE: BatchQueue(backfill="conservative"),
+    "sjf": BatchQueue(rank="sjf"),
+    "srtf": BatchQueue(rank="srtf", blocking=False, suspend=True),
+    "las": BatchQueue(rank="las", blocking=False, suspend=True),
+}
+QueueSource = str | Order | BatchQueue
+
+
+def read_queue(value: QueueSource) -> BatchQueue | None:
+    """Return the queue that ``queue=`` means, with its durations in nanoseconds; None for "kubernetes". Raises ValueError."""
+    if isinstance(value, BatchQueue):
+        return _checked(value)
+    if callable(value):
+        return _checked(BatchQueue(value))
+    if not isinstance(value, str) or value not in (KUBERNETES, *QUEUES):
+        names = ", ".join((KUBERNETES, *QUEUES))
+        raise ValueError(f"queue is {value!r}; expected {names}, a function that gives a job's sort key, or a BatchQueue")
+    return None if value == KUBERNETES else _checked(QUEUES[value])
+
+
+def _checked(queue: BatchQueue) -> BatchQueue:
+    _check_keys(queue)
+    if queue.backfill not in (False, True, CONSERVATIVE):
+        raise ValueError(f'backfill is {queue.backfill!r}; expected False, True (EASY) or "conservative"')
+    for name, value in (("blocking", queue.blocking), ("suspend", queue.suspend)):
+        if value not in (False, True):
+            raise ValueError(f"{name} is {value!r}; expected True or False")
+    if queue.suspend and queue.backfill:
+        raise ValueError("suspend and backfill cannot be combined: a queue that suspends needs no reservations; use blocking=False")
+    cost_ns = _span_ns("resume_cost", queue.resume_cost)
+    if cost_ns and not queue.suspend:
+        raise ValueError("resume_cost needs suspend=True")
+    interval_ns = None if queue.interval is None else _span_ns("interval", queue.interval)
+    if interval_ns == 0:
+        raise ValueError(f"interval is {queue.interval!r}; expected a time above 0, or None to decide at each arrival and end")
+    return queue._replace(interval=interval_ns, resume_cost=cost_ns)
+
+
+def _check_keys(queue: BatchQueue) -> None:
+    if queue.order is not None and queue.rank is not None:
+        raise ValueError("a queue has both order and rank; expected one of them")
+    if queue.order is not None:
+        check_plain("the queue's order", queue.order)
+    if callable(queue.rank):
+        check_plain("the queue's rank", queue.rank)
+    elif queue.rank is not None and not (isinstance(queue.rank, str) and queue.rank in RANKS):
+        raise ValueError(f"rank is {queue.rank!r}; expected a function of (jobs, now), or one of {', '.join(RANKS)}")
+
+
+def _span_ns(name: str, value: Duration) -> Nanoseconds:
+    span_ns = duration_ns(name, value)
+    if span_ns > SPAN_NS_MAX:
+        raise ValueError(f"{name} is {value!r}; expected at most 10 years")
+    return Nanoseconds(span_ns)

@@ -1,0 +1,51 @@
+"""Types for the ``**options`` of ``replay``, ``compare`` and ``SteppedReplay``. ``replay`` documents each option."""
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import TypedDict
+
+from kubesim.cluster.options import ClusterSettings
+from kubesim.kernel.durations import Duration
+from kubesim.studies.replay.batch.options import QueueSource
+from kubesim.studies.replay.batch.quotas import QuotaSource
+from kubesim.studies.replay.decisions import Policy
+from kubesim.workload.node_sources import Nodes
+from kubesim.workload.traces.options import Pairs
+
+Overcommit = float | Mapping[str, float]
+
+
+class WorkloadOptions(TypedDict, total=False):
+    """How a trace is read and run."""
+
+    trace_format: str | None
+    columns: Pairs
+    machine: Pairs
+    window: str | Sequence[object] | None
+    warm_start: bool
+    load: float
+    limit: int | None
+    saturate: float | None
+    faults: str | Path | None
+    until: Duration | None
+    mode: str
+
+
+class QueueSettings(ClusterSettings, total=False):
+    """The options of a cluster, and of what a replay puts in front of its scheduler."""
+
+    queue: QueueSource
+    quotas: QuotaSource | None
+    borrowing: bool
+    overcommit: Overcommit
+
+
+class VariantOptions(QueueSettings, total=False):
+    """What can differ between the variants of ``compare``."""
+
+    nodes: Nodes | None
+    policy: Policy | None
+
+
+class SteppingOptions(WorkloadOptions, QueueSettings, total=False):
+    """The options of ``replay`` that a stepped replay takes."""
