@@ -14,7 +14,7 @@ CORE := $(wildcard kubesim/_core/*/*.pyx kubesim/_core/*/*.pxd kubesim/_core/*/*
 PIP := pip install -qq --disable-pip-version-check
 LINK := KUBESIM_BUILT=1 $(BIN)/$(PIP) --no-build-isolation -e
 
-.PHONY: docs package lower-bounds run test soak check bench debug clean data help
+.PHONY: docs diagrams package lower-bounds run test soak check bench debug clean data help
 
 help:                   ## this list
 	@grep -E '^[a-z-]+:.*##' Makefile | sed 's/:.*## /\t/'
@@ -75,6 +75,9 @@ bench: $(STAMPS)/dev  ## print the table of docs/performance.md; BENCH="NAME... 
 
 docs: $(STAMPS)/dev     ## build the manual into site/
 	@$(BIN)/mkdocs build --strict
+
+diagrams:               ## draw docs/diagrams/*.svg again from their sources; needs Graphviz
+	@for source in docs/diagrams/*.dot; do dot -Tsvg $$source -o $${source%.dot}.svg; done
 
 package: $(STAMPS)/dev  ## build sdist and wheel into dist/, and try the wheel outside the checkout
 	@tools/check_package.sh $(BIN)/python

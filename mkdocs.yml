@@ -1,11 +1,17 @@
 site_name: kubesim
 site_description: The Kubernetes control plane as a deterministic Python library, in virtual time
-theme: {name: readthedocs, highlightjs: false}
+theme:
+  name: material
+  font: false  # the manual loads nothing from other hosts
+  features: [navigation.sections, navigation.footer, content.code.copy, search.highlight]
+extra_css: [extra.css]
+use_directory_urls: false  # so that site/index.html works without a server
+exclude_docs: "*.dot"
 strict: true
 validation: {omitted_files: warn, anchors: warn}
 markdown_extensions:
 - mkdocs-click
-- pymdownx.highlight: {noclasses: true}
+- pymdownx.highlight
 - pymdownx.superfences
 - toc: {permalink: true}
 plugins:
@@ -27,8 +33,11 @@ plugins:
 nav:
 - index.md
 - install.md
-- tutorial.md
 - alternatives.md
+- Tutorials:
+  - tutorials/scheduling.md
+  - tutorials/testing.md
+  - tutorials/cluster.md
 - Guides:
   - guides/manifests.md
   - guides/devices.md

@@ -1,21 +1,16 @@
 """The HTML report in headless Chromium."""
 
 import json
-import os
-import shutil
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from selenium import webdriver
 from selenium.webdriver.support.wait import WebDriverWait
 
 from kubesim import Cluster, Table, compare
 from kubesim.workload.generators import deployment
+from tests.browser import chromium
 
-CHROMIUM, DRIVER = shutil.which("chromium") or shutil.which("chromium-browser"), shutil.which("chromedriver")
-FLAGS = ["--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-sync"]
-FLAGS += ["--disable-component-update", "--host-resolver-rules=MAP * ~NOTFOUND", "--window-size=1200,900"]
 MARKUP = "</script><img src=x><a href='x'>a</a> &amp; <b>b</b>"
 TRACE = Path(__file__).resolve().parents[2] / "examples" / "trace"
 DRAWN = "return [...document.querySelectorAll('.chart')].map(chart => chart.querySelectorAll('.js-line, .bars .point, .hm image').length)"
@@ -23,14 +18,7 @@ DRAWN = "return [...document.querySelectorAll('.chart')].map(chart => chart.quer
 
 @pytest.fixture(scope="module")
 def browser(tmp_path_factory):
-    if not (CHROMIUM and DRIVER):
-        pytest.skip("chromium and chromedriver are not on PATH")
-    options = webdriver.ChromeOptions()
-    options.binary_location = CHROMIUM
-    for flag in (*FLAGS, f"--user-data-dir={tmp_path_factory.mktemp('profile')}", *(["--no-sandbox"] if os.geteuid() == 0 else [])):
-        options.add_argument(flag)
-    options.set_capability("goog:loggingPrefs", {"browser": "ALL", "performance": "ALL"})
-    with webdriver.Chrome(options, webdriver.ChromeService(DRIVER)) as driver:
+    with chromium(tmp_path_factory.mktemp("profile")) as driver:
         driver.get("about:blank")
         driver.get_log("performance"), driver.get_log("browser")  # drop those of the start page
         yield driver

@@ -1,0 +1,35 @@
+"""The built manual in headless Chromium: no page is wider than a laptop's or a phone's window, and every picture loads."""
+
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.browser import chromium
+
+ROOT = Path(__file__).resolve().parents[2]
+TOO_WIDE = """
+const width = document.documentElement.clientWidth;
+const boxes = [...document.querySelectorAll('article table, article img')].filter(each => each.getBoundingClientRect().right > width);
+const broken = [...document.images].filter(image => !image.naturalWidth);
+return [document.documentElement.scrollWidth > width, ...[...boxes, ...broken].map(each => each.outerHTML.slice(0, 120))].filter(Boolean);
+"""
+
+
+def test_no_page_is_wider_than_its_window(tmp_path):
+    pytest.importorskip("material", reason="the extra `docs` is not installed")
+    with chromium(tmp_path / "profile") as browser:
+        subprocess.run([sys.executable, "-m", "mkdocs", "build", "--quiet", "--site-dir", tmp_path / "site"], cwd=ROOT, check=True)
+        pages = sorted(page for page in (tmp_path / "site").rglob("*.html") if page.name != "404.html")
+        assert len(pages) == len(list(ROOT.glob("docs/**/*.md")))
+        problems = {}
+        for page in pages:
+            browser.get(page.as_uri())
+            for width in (1280, 400):
+                screen = {"width": width, "height": 800, "deviceScaleFactor": 1, "mobile": False}
+                browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", screen)
+                assert browser.execute_script("return innerWidth") == width
+                if found := browser.execute_script(TOO_WIDE):
+                    problems[page.name, width] = found
+    assert problems == {}
