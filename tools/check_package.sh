@@ -7,6 +7,11 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 rm -rf dist
 "$1" -m build >"$work/build.log" 2>&1 || { tail -50 "$work/build.log"; exit 1; }
+if [ "$(uname)" = Linux ]; then  # tag the wheel with the oldest glibc that it runs on
+  PATH="$(dirname "$1"):$PATH" "$1" -m auditwheel repair --wheel-dir dist dist/*-linux_*.whl >"$work/repair.log" 2>&1 || { cat "$work/repair.log"; exit 1; }
+  rm dist/*-linux_*.whl
+fi
+ls dist
 "$1" -m venv "$work/venv"
 cd "$work"
 venv/bin/pip install -qq --disable-pip-version-check --no-compile "$root"/dist/*.whl

@@ -2,6 +2,7 @@
 # Install the Debian packages that some tests compare with. Where that is impossible it says why, and those tests skip with a reason.
 set -u
 packages=(etcd-server etcd-client haproxy chromium chromium-driver)
+[ "$(uname -m)" = x86_64 ] && packages+=(gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user)
 missing=()
 for package in "${packages[@]}"; do
   dpkg-query -W -f='${Status}' "$package" 2>/dev/null | grep -q 'install ok installed' || missing+=("$package")
