@@ -47,9 +47,10 @@ def stranded(
     pods_RV = np.zeros(size_VR.T.shape)
     for group in groups:
         pods_RV[np.flatnonzero(group.least_R)] += _fitting(group, cell_V, size_VR.T)
-    lost_RE = [np.empty(len(size_E), np.int64) for _ in allocated_RE]
-    for start in range(0, len(size_E), STATES_AT_ONCE):
-        part = slice(start, start + STATES_AT_ONCE)
+    lost_RE = [np.zeros(len(size_E), np.int64) for _ in allocated_RE]
+    occupied = np.flatnonzero(np.logical_or.reduce([used_E != 0 for used_E in allocated_RE]))
+    for start in range(0, len(occupied), STATES_AT_ONCE):
+        part = occupied[start : start + STATES_AT_ONCE]
         free_RE = [np.maximum(size_V[size_E[part]] - used_E[part], 0) for size_V, used_E in zip(size_VR.T, allocated_RE)]
         rests_GE = [np.where(shared_E[part] > 0, WHOLE - shared_E[part], 0) for shared_E in shared_GE]
         usable_RE = _usable(groups, _cell(edges, free_RE), free_RE, rests_GE, gpu)
@@ -61,10 +62,12 @@ def stranded(
 def _usable(groups: Sequence[_Group], cell_E: Any, free_RE: Sequence[Any], rests_GE: Sequence[Any], gpu: int | None) -> Any:
     """What is free and of use to a Pod, summed over the Pods."""
     usable_RE = np.zeros((len(free_RE), len(cell_E)))
+    rests_GE = [rest_E.astype(np.int16) for rest_E in rests_GE]
     for group in groups:
         left_RE = list(free_RE)
         if gpu is not None and group.least_R[gpu]:
-            left_RE[gpu] = free_RE[gpu] - sum(rest_E * (rest_E < group.least_R[gpu]) for rest_E in rests_GE)
+            least = min(group.least_R[gpu], WHOLE)
+            left_RE[gpu] = free_RE[gpu] - np.sum([rest_E * (rest_E < least) for rest_E in rests_GE], axis=0, dtype=np.int32)
         fitting_E = _fitting(group, cell_E, left_RE)
         for column in np.flatnonzero(group.least_R):
             usable_RE[column] += fitting_E * left_RE[column]

@@ -4,7 +4,8 @@ A node is described by a Node object: its labels, its taints and ``status.capaci
 of the object (addresses, conditions, node info) is the kubelet's to report.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
 from typing import Any
 
 from kubesim.api import schema
@@ -49,6 +50,11 @@ def from_count(count: int, template: Mapping[str, Any] | None = None, prefix: st
 def from_template(template: Mapping[str, Any], name: str) -> Object:
     """One node called ``name``; ``CAPACITY`` fills in what the template leaves out, the labels every node has are added."""
     return _named(template, _status(template), name)
+
+
+def named_like(template: Mapping[str, Any]) -> Callable[[str], Object]:
+    """Return ``from_template`` for one template. Its nodes share their status, as those of ``from_count`` do."""
+    return partial(_named, template, _status(template))
 
 
 def _status(template: Mapping[str, Any]) -> Object:

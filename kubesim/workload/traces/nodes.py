@@ -1,7 +1,7 @@
 """The Nodes of a table with the fields of ``trace_rows.NODES``."""
 
 from kubesim.types import Object
-from kubesim.workload.nodes import NODES_MAX, from_count, from_template
+from kubesim.workload.nodes import NODES_MAX, from_count, named_like
 from kubesim.workload.traces import cells as trace_cells
 from kubesim.workload.traces import rows as trace_rows
 from kubesim.workload.traces.tables import values
@@ -15,6 +15,7 @@ def frame_nodes(frame: Frame) -> list[Object]:
     names = values.names(frame, "name") if "name" in frame else [f"node-{number}" for number in range(1, len(frame) + 1)]
     codes, templates = frame.distinct([field for field in frame.cells if field not in ("name", "count")], trace_rows.node_template)
     counts = values.integers(frame, "count", 0, NODES_MAX, default=1).tolist()
+    makers = [named_like(template) for template in templates]
     nodes: list[Object] = []
     rows: dict[str, int] = {}
     for row, (name, code, count) in enumerate(zip(names, codes.tolist(), counts)):
@@ -22,5 +23,5 @@ def frame_nodes(frame: Frame) -> list[Object]:
             raise frame.row(row).error("name", f"a name that differs from the one at {frame.place(rows[name])}")
         if len(nodes) + count > NODES_MAX:
             trace_cells.integer(frame.row(row), "count", 0, NODES_MAX - len(nodes), default=1)
-        nodes += [from_template(templates[code], name)] if count == 1 else from_count(count, templates[code], f"{name}-")
+        nodes += [makers[code](name)] if count == 1 else from_count(count, templates[code], f"{name}-")
     return nodes

@@ -87,7 +87,10 @@ class Cells:
 
     def take(self, rows: Any) -> "Cells":
         """Return the cells with these indices."""
-        return Cells(array=self.array[rows]) if self.array is not None else Cells.of(np.array(list(self.texts()), object)[rows])
+        if self.array is not None:
+            return Cells(array=self.array[rows])
+        texts = np.fromiter(self.texts(), object)[rows].tolist()
+        return Cells([JOINER.join(texts[start : start + CHUNK_ROWS]) for start in range(0, len(texts), CHUNK_ROWS)])
 
 
 class _Index(dict[str, int]):
