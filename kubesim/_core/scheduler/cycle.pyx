@@ -11,11 +11,13 @@ from libc.stdint cimport int64_t, uint32_t
 from kubesim._core.kernel.random cimport Stream
 from kubesim._core.scheduler.failure cimport Failure
 from kubesim._core.scheduler.fits cimport AMOUNTS_MAX, CANDIDATE_BIT, CLOSED_BIT, TOO_SMALL_BIT, NodeFits, reasons_on
+from kubesim._core.scheduler.gpus cimport GpuColumns
+from kubesim._core.scheduler.kernels cimport BLOCK_ROWS
 from kubesim._core.scheduler.placement cimport Demand, Rows
 from kubesim._core.scheduler.pods cimport PodInfo
 from kubesim._core.scheduler.reprieve cimport Evictable, Lineup, Reprieve
 from kubesim._core.scheduler.room cimport PREEMPTED_PLANE, Room, Rooms
-from kubesim._core.scheduler.scan cimport NO_ROW, UNDECIDED, Scan
+from kubesim._core.scheduler.scan cimport NO_ROW, UNDECIDED, Scan, Step
 from kubesim._core.scheduler.verdicts cimport Mask
 from kubesim._core.scheduler.wording cimport Wording
 
@@ -24,6 +26,28 @@ from numpy import bool_ as BOOL, empty
 cdef enum:
     RULE_SETS_MAX = 1024
     RECENT_FITS = 127
+
+
+@cython.final
+cdef class GpuFilter(Step):
+    """Closes the rows on which no GPU has room for ``need``."""
+
+    cdef GpuColumns gpus
+    cdef int64_t need
+
+    cdef int apply(self, Scan scan) except -1:
+        self.prepare_blocks(scan)
+        scan.kernels.keep_between(scan.totals.values, &self.gpus.largest_N[0], self.need, INFINITY, scan.size)
+        return 0
+
+    cdef bint prepare_blocks(self, Scan scan) except -1:
+        self.gpus.sync()
+        scan.expect_rows(self.gpus.largest_N.shape[0])
+        return True
+
+    cdef int apply_to_block(self, Scan scan, Py_ssize_t start) except -1:
+        scan.kernels.keep_between(scan.totals.values + start, &self.gpus.largest_N[start], self.need, INFINITY, BLOCK_ROWS)
+        return 0
 
 
 @cython.final
@@ -108,13 +132,11 @@ cdef class CompiledCycle:
         cdef FixedPlan plan = None if rules is None else plan_of(self, rules, info)
         if plan is None:
             return UNDECIDED
-        cdef bint needs_fits = len(self.rooms.nominator) or gpu_need(self, info)
-        cdef NodeFits fits = fits_of(self, rules, info, needs_fits)
-        if fits is None:
-            return UNDECIDED if needs_fits else plan.scan.choose(info.facts.demand, plan.filters, plan.later)
-        if not fits.feasible_count and not plan.samples:
+        cdef NodeFits fits = fits_of(self, rules, info, len(self.rooms.nominator) > 0)
+        if fits is not None and not fits.feasible_count and not plan.samples:
             return NO_ROW
-        return plan.scan.choose(info.facts.demand, (fits,) if needs_fits else plan.filters, plan.later)
+        cdef tuple filters = filters_of(self, plan, fits, info)
+        return UNDECIDED if filters is None else plan.scan.choose(info.facts.demand, filters, plan.later)
 
     cpdef int fits(self, PodInfo info, Py_ssize_t row) except -3:
         """Return whether one row takes the Pod, beside the Pods that are nominated to it, or UNDECIDED."""
@@ -247,19 +269,27 @@ cdef NodeFits fits_of(CompiledCycle cycle, RuleSet rules, PodInfo info, bint is_
     return fits
 
 
+cdef tuple filters_of(CompiledCycle cycle, FixedPlan plan, NodeFits fits, PodInfo info):
+    """The steps that close a Pod's infeasible rows, beside the resource pass; None if nominated Pods need ``fits``, which is None."""
+    if len(cycle.rooms.nominator):
+        return None if fits is None else (fits,)
+    cdef int64_t need = gpu_need(cycle, info)
+    if not need:
+        return plan.filters
+    cdef GpuFilter step = GpuFilter.__new__(GpuFilter)
+    step.gpus, step.need = cycle.gpus, need
+    return plan.filters + (step,)
+
+
 cdef Scan filtered_scan(CompiledCycle cycle, PodInfo info):
     """The scan, with the Pod's infeasible rows closed; None if it has no fixed plan."""
     cdef RuleSet rules = rule_set(cycle, info)
     cdef FixedPlan plan = None if rules is None else plan_of(cycle, rules, info)
     if plan is None:
         return None
-    cdef tuple filters = plan.filters
-    if len(cycle.rooms.nominator) or gpu_need(cycle, info):
-        fits = fits_of(cycle, rules, info, True)
-        if fits is None:
-            return None
-        filters = (fits,)
-    if not plan.scan.start(info.facts.demand, info.facts.demand):
+    cdef NodeFits fits = fits_of(cycle, rules, info, True) if len(cycle.rooms.nominator) else None
+    cdef tuple filters = filters_of(cycle, plan, fits, info)
+    if filters is None or not plan.scan.start(info.facts.demand, info.facts.demand):
         return None
     plan.scan.apply(filters)
     return plan.scan

@@ -150,7 +150,8 @@ cdef class GpuColumns:
             info.gpus = tuple(unused[:whole_count]), <int> WHOLE
         else:
             info.gpus = (fullest_with_room(free, count, need),), need
-        self.rows.touch(info.row)
+        if self.changes.amounts_position == self.rows.position:  # the columns were read after the Pod was assumed
+            self.rows.touch(info.row)
         return True
 
 

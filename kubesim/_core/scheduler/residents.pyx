@@ -53,12 +53,16 @@ cdef class Residents:
         cdef PodGroup group = self.group_of(info.counted_as)
         priority = info.facts.priority
         self.rows.take(info.row, <Demand?> info.facts.demand, sign)
-        if group is None or info.facts.has_pod_terms or (sign < 0 and group.size == 1):  # the index may gain or lose an entry
+        if info.facts.has_pod_terms or ((group is None or (sign < 0 and group.size == 1)) and self.index.has_questions):
             self.index.add(info.row, info.counted_as, info.facts.terms(info.namespace), sign)
         else:
+            if group is None:
+                group = self.groups[info.counted_as] = PodGroup()
             group.add(info.row, sign)
             for counter in group.counters:
                 (<Counts> counter).add(info.row, sign)
+            if not group.size:
+                del self.groups[info.counted_as]
         self.priorities[priority] = remaining = self.priorities.get(priority, 0) + sign
         if not remaining:
             del self.priorities[priority]

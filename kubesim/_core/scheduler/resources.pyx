@@ -25,7 +25,6 @@ cdef enum:
     FIXED_COLUMNS = 3      # and ephemeral storage: scored also for a Pod that does not request them
     RECENT_MAX = 128
     RECURRING = 2          # requests that came again so often while they were recent get a column
-    CHANGED_SHARE = 16     # with more changes than one per this many rows, a full pass is cheaper
     SEARCH_ROWS_MIN = 512  # with fewer, a full pass is about as cheap as a search
     LINE_BYTES = 64
 
@@ -86,6 +85,8 @@ cdef class ResourceScores:
         self.allocated, self.balanced, self.resources = [(column, float(weight)) for column, weight in allocated], list(balanced), []
         self.slots, self.scratch = Column(self.capacity, -INFINITY), Column(self.capacity, -INFINITY)
         self.recent, self.bases, self.percents_5N = {}, {}, None
+        self.block_changed_at = np.zeros(self.capacity // BLOCK_ROWS, np.int64)
+        self.group_changed_at = np.zeros(self.capacity // LANES_MAX, np.int64)
         self.query.slots = self.slots.values
         self.query.strategy = strategy
         self.query.allocation_weight, self.query.balance_weight = allocation_weight, balance_weight
@@ -119,6 +120,7 @@ cdef class ResourceScores:
         cdef Rows rows = self.rows
         cdef Resource resource
         cdef Py_ssize_t column
+        self.block_changed_at[row // BLOCK_ROWS] = self.group_changed_at[row // LANES_MAX] = rows.position
         if not rows.alive_N[row]:
             self.slots.values[row] = -INFINITY
             self.copy_percents(row)
@@ -172,6 +174,18 @@ cdef class ResourceScores:
 
     cdef void score(self) noexcept:
         compute(self, self.current, self.kernels.resources)
+
+    cdef const double *block_maxima(self) except NULL:
+        """The highest total in each block of ``current``, after ``score``. Only the blocks that changed are read."""
+        cdef Column column = self.current
+        cdef Py_ssize_t block
+        if column.maxima is None:
+            column.maxima = Column(self.capacity // BLOCK_ROWS, -INFINITY)
+        for block in range(self.size // BLOCK_ROWS):
+            if self.block_changed_at[block] > column.maxima.position:
+                self.kernels.block_maxima(column.values + block * BLOCK_ROWS, column.maxima.values + block, BLOCK_ROWS)
+        column.maxima.position = column.position
+        return column.maxima.values
 
     cdef int set_query(self, Demand demand, Demand fitted, Column once) except -1:
         """``prepare`` up to the pass itself."""
@@ -272,12 +286,25 @@ cdef class ResourceScores:
 
 cdef void compute(ResourceScores scores, Column column, Pass run) noexcept:
     """Run a pass over the rows that changed since the column was computed, or over all."""
-    cdef Rows rows = scores.rows
-    cdef int64_t index, start
-    if column.position < 0 or rows.position - column.position > min(RING_SIZE, scores.size // CHANGED_SHARE):
+    cdef Py_ssize_t block
+    if column.position < 0:
         run(&scores.query, column.values, 0, scores.size)
-    else:
-        for index in range(column.position, rows.position):
-            start = rows.ring[index % RING_SIZE] // LANES_MAX * LANES_MAX
-            run(&scores.query, column.values, start, start + LANES_MAX)
-    column.position = rows.position
+        if column.maxima is not None:
+            column.maxima.position = -1
+    elif column.position != scores.rows.position:
+        for block in range(scores.size // BLOCK_ROWS):
+            if scores.block_changed_at[block] > column.position:
+                compute_block(scores, column, run, block * BLOCK_ROWS)
+    column.position = scores.rows.position
+
+
+cdef inline void compute_block(ResourceScores scores, Column column, Pass run, Py_ssize_t first_row) noexcept:
+    """Run a pass over each stretch of changed rows in a block."""
+    cdef Py_ssize_t start, row = first_row, end = first_row + BLOCK_ROWS
+    while row < end:
+        start = row
+        while row < end and scores.group_changed_at[row // LANES_MAX] > column.position:
+            row += LANES_MAX
+        if row > start:
+            run(&scores.query, column.values, start, row)
+        row += LANES_MAX

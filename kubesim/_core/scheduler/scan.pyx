@@ -30,6 +30,14 @@ cdef class Step:
         """A mask of the rows that the step closes, if it does nothing else and they are known before it runs; else NULL."""
         return NULL
 
+    cdef bint prepare_blocks(self, Scan scan) except -1:
+        """Whether the step is a filter that ``apply_to_block`` can apply in this cycle."""
+        return self.rejected(scan) != NULL
+
+    cdef int apply_to_block(self, Scan scan, Py_ssize_t start) except -1:
+        scan.kernels.reject(scan.totals.values + start, self.rejected(scan) + start, BLOCK_ROWS)
+        return 0
+
 
 cdef class Scan:
     """The scratch space of one profile's cycles. ``stream`` breaks ties; without it the first row wins."""
@@ -99,10 +107,43 @@ cdef class Scan:
             memset(&self.ties[0], 0, self.ties.shape[0] * sizeof(int32_t))
             return self.draw()
         resources.score()
+        if not later and resources.current is not self.totals and prepare_blocks(self, filters):
+            self.search_blocks(filters)
+            return self.draw()
         self.take_totals()
         self.apply(filters)
         self.apply(later)
         return self.select()
+
+    cdef int search_blocks(self, tuple filters) except -1:
+        """Filter only those blocks of the requests' own column that may hold a best row, and leave their maxima for ``draw``."""
+        cdef const double *bounds = self.resources.block_maxima()
+        cdef double *maxima = self.maxima.values
+        cdef Py_ssize_t block, top = 0, block_count = self.resources.size // BLOCK_ROWS
+        self.size = self.resources.size
+        for block in range(block_count):
+            top = block if bounds[block] > bounds[top] else top
+        cdef double top_total = self.filter_block(filters, top) if block_count else -INFINITY
+        cdef double least = top_total
+        for block in range(block_count):
+            self.ties[block], maxima[block] = 0, -INFINITY
+            if bounds[block] >= least and bounds[block] > -INFINITY:
+                maxima[block] = top_total if block == top else self.filter_block(filters, block)
+            if maxima[block] >= least:
+                least = maxima[block] + (self.stream is None)  # totals are integers, and without a stream a later tie loses
+        return 0
+
+    cdef double filter_block(self, tuple filters, Py_ssize_t block) except? -1:
+        """Set the totals of one block, and return the highest."""
+        cdef Py_ssize_t start = block * BLOCK_ROWS
+        cdef double highest
+        memcpy(self.totals.values + start, self.resources.current.values + start, BLOCK_ROWS * sizeof(double))
+        if not filters:
+            return self.resources.current.maxima.values[block]
+        for step in filters:
+            (<Step> step).apply_to_block(self, start)
+        self.kernels.block_maxima(self.totals.values + start, &highest, BLOCK_ROWS)
+        return highest
 
     cdef bint set_masks(self, tuple filters) except -1:
         """Give the filters to the search; false unless they are a few masks."""
@@ -182,6 +223,13 @@ cdef class Scan:
 
     cdef double *zeroed_raw(self) noexcept:
         return <double *> memset(self.raw.values, 0, self.size * sizeof(double))
+
+
+cdef bint prepare_blocks(Scan scan, tuple filters) except -1:
+    for step in filters:
+        if not (<Step?> step).prepare_blocks(scan):
+            return False
+    return True
 
 
 cdef bint update_row(Scan scan, Py_ssize_t row, Demand demand, Demand fitted, bint is_normalized) except -1:

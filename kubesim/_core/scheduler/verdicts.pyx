@@ -16,7 +16,7 @@ cdef class Mask:
         self.bind(allowed_N)
 
     def bind(self, allowed_N):
-        """Look at this bool array from now on."""
+        """Use this bool array from now on."""
         self.allowed_N = allowed_N.view(np.uint8)
 
 

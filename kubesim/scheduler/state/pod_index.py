@@ -83,6 +83,7 @@ class PodIndex:
     def __init__(self) -> None:
         self.term_epoch = 0  # moves when ``carriers`` changes
         self.generation = 0  # moves when counters and carriers were dropped: a cache must look its own up again
+        self.has_questions = False  # until the first counter, a group is only an entry of ``groups``, which ``Residents`` then keeps
         self._sweep_at = SWEEP_MIN
         self.carriers: dict[AffinityTerm, Carrier] = {}
         self.groups: dict[GroupKey, PodGroup] = {}
@@ -152,6 +153,7 @@ class PodIndex:
         counter = self._counters.get(question)
         if counter is None:
             counter = self._counters[question] = Counter(question)
+            self.has_questions = True
             namespaces, requirements = question.selectors[0]
             selector = selector_of(requirements)
             self._asking.set(counter, selector, namespaces)
