@@ -1,1 +1,1 @@
-"""A whole cluster in one object: configuration, assembly, and what a user does with it."""
+"""``Cluster``: its configuration, the assembly of its components, and its methods."""

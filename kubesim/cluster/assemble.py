@@ -182,7 +182,7 @@ def assemble(config: ClusterConfig, audit: Sequence[Audit] = ()) -> ControlPlane
 
 
 def add_storage(config: ClusterConfig, kernel: Kernel, apiserver: ApiServer) -> None:
-    """Give the cluster the storage class that claims without one get, and its driver, as an administrator would."""
+    """Create the default storage class and its driver."""
     link = link_of(config, kernel, apiserver, "cluster-admin")
     for request in storage_requests():
         link.send(request)
@@ -202,7 +202,7 @@ def storage_requests() -> list[Request]:
 def link_of(
     config: ClusterConfig, kernel: Kernel, apiserver: ApiServer, user: str, links: list[DirectLink] | None = None
 ) -> DirectLink:
-    """A component's way to the apiserver, noted in ``links``."""
+    """Create a component's API client, and add it to ``links``."""
     link = DirectLink(kernel, apiserver, user, config.watch_latency_ns)
     if links is not None:
         links.append(link)
@@ -216,7 +216,7 @@ def start_controllers(
     chosen: Callable[[str], bool] | None = None,
     links: list[DirectLink] | None = None,
 ) -> ControllerManager:
-    """Start the controllers whose names are ``chosen``; those of a cluster without clients outside by default."""
+    """Start the ``chosen`` controllers. By default, leave out those whose writes only external clients read."""
     controllers = [each for each in all_controllers(chosen is not None, for_cloud=True) if chosen is None or chosen(each.name)]
     if config.snapshot:
         controllers = restore.adapt_controllers(config.snapshot, controllers)

@@ -1,7 +1,7 @@
-"""A Kubernetes cluster in one process and in virtual time: what a user does with it.
+"""``Cluster``: a Kubernetes cluster in one process and in virtual time.
 
 Objects go in and come out as plain dicts. Arguments are copied and results belong to the caller; only ``objects`` shares
-the store's. Nothing moves between calls: time passes in ``run_for``, ``run_until`` and ``run_until_converged`` only.
+the store's. Time passes only in the ``run_*`` methods, in ``drain``, and in requests to a multi-host control plane.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -207,7 +207,7 @@ class Cluster(Operations, Copies, Hosting, Failing, Load):
         self._is_served = parts is not None
         self.journal = Journal(self.kernel)
         self.callbacks = Callbacks(self.kernel, self.apiserver.audit, self if self._is_served else None)
-        if parts is not None:  # those of a cluster that runs already, behind a server: from now on it is looked at
+        if parts is not None:  # a server runs this control plane already; observe it from now on
             self.apiserver.audit.extend(audit)
             self.journal.abandon("a server runs it")
         elif self.config.snapshot is None:
@@ -233,7 +233,7 @@ class Cluster(Operations, Copies, Hosting, Failing, Load):
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
-        """Close: what is there can still be read, but time has ended. Added controllers and operators stop."""
+        """Close the cluster: it can still be read, but not run. Added controllers and operators stop."""
         self._closed = True
         self.supervisor.close()
 
@@ -486,7 +486,7 @@ class Cluster(Operations, Copies, Hosting, Failing, Load):
         place = namespace if resource.namespaced else ""
         return lambda cluster: judge(state, cluster.apiserver.peek(resource.name, place, name))
 
-    # -- what can be seen --
+    # -- inspection --
 
     def explain(self, name: str, namespace: str = "default") -> Object:
         """Filter and score every node for a Pod, in the current state. A bound Pod is treated as if it were scheduled again.

@@ -18,7 +18,7 @@ class Condition(NamedTuple):
 
 
 def parse_condition(text: str) -> Condition:
-    """The condition that ``text`` means. Raises ValueError with what was expected."""
+    """Parse a condition. Raises ValueError with what was expected."""
     words = text.split()
     if len(words) != 3:
         raise ValueError(f"the condition {text!r} has {len(words)} words; {EXPECTED}")

@@ -32,7 +32,7 @@ class Failing:
 
     @cached_property
     def _links(self) -> NodeLinks:
-        """Apart from ``network``, which a fault cannot start: that takes requests."""
+        """The links between nodes. They exist without ``network``, which needs requests to start, and so cannot start in an event."""
         return NodeLinks()
 
     @cached_property

@@ -70,11 +70,11 @@ class ClusterTarget:
         return list(self._supervisor.controllers)
 
     def crash(self, component: str, host: str) -> End:
-        """Kill a component; the end starts it anew."""
+        """Kill a component; return the function that restarts it."""
         return self._parts.crash(component, host) if component in CONTROL_PLANE else self._supervisor.crash(component)
 
     def pause(self, component: str, host: str) -> End:
-        """Freeze a component; the end resumes it."""
+        """Freeze a component; return the function that resumes it."""
         return self._parts.pause(component, host) if component in CONTROL_PLANE else self._supervisor.controllers[component].pause()
 
     def delete_pod(self, namespace: str, name: str) -> None:

@@ -1,7 +1,7 @@
 """A highly available control plane: hosts on the kernel's network, with etcd members, apiservers, and managers elected by Lease.
 
 Every component reaches the apiservers through a virtual address that two load balancers share; an apiserver reaches the etcd member on its
-own host (stacked), or all members (external). Kubelets are on one host of the network that never fails, each node for itself does.
+own host (stacked), or all members (external). All kubelets share one address that never fails; node faults act on each kubelet.
 
 Upstream: kubeadm's two topologies of highly available clusters; its load balancer is haproxy with keepalived.
 """
@@ -50,7 +50,7 @@ LINK_NUMBERS = 1 << 40  # more than a link ever gives to its connections, reques
 
 
 class Place:
-    """A place in the network where components come and go."""
+    """A network address that outlives the restarts of its component."""
 
     def __init__(self, network: Network, name: str) -> None:
         self.name = name
@@ -59,13 +59,13 @@ class Place:
         network.add_host(name, self.receive)
 
     def receive(self, source: str, message: Any) -> None:
-        """Pass on to whoever is here now."""
+        """Deliver a message to the current receiver, if there is one."""
         if self.receiver is not None:
             self.receiver(source, message)
 
 
 class Candidate:
-    """A scheduler or controller manager on a master: it runs while it holds the Lease, and begins anew when it has lost it."""
+    """A scheduler or controller manager on one host. It works while it holds the Lease, and restarts when it loses it."""
 
     def __init__(self, plane: "HAControlPlane", master: str, name: str, make: Callable[[NetworkLink], Any]) -> None:
         self.name = name
@@ -82,7 +82,7 @@ class Candidate:
 
     @property
     def is_leader(self) -> bool:
-        """Whether it works."""
+        """Whether it holds the Lease."""
         return self.part is not None
 
     def start(self) -> None:
@@ -130,7 +130,7 @@ class Candidate:
         self._plane.elected(self)
 
     def _lost(self) -> None:
-        """The process ends, as upstream's does, and is started again."""
+        """Exit after losing the Lease, as upstream does, and restart."""
         self.stop()
         self._again = self._plane.kernel.after(RESTART_NS, self.start)
 
@@ -146,7 +146,7 @@ class HAControlPlane:
         self.audit = audit
         self.observers: list[Any] = []
         self.outside = Callables(self.kernel)
-        self.hops: Hops = ()  # of the request that is being worked on
+        self.hops: Hops = ()  # of the request being handled
         self.address = VirtualAddress(self.kernel, BALANCERS[0][0])
         self.hosts = Hosts(self.network, self.link_profile)
         self.links: list[NetworkLink] = []
@@ -236,7 +236,7 @@ class HAControlPlane:
         return manager
 
     def new_link(self, place: Place, user: str) -> NetworkLink:
-        """Open a link at a place; who was there before gets nothing any more."""
+        """Open an API client at an address. An earlier client there receives nothing more."""
         number = place.link_count * LINK_NUMBERS
         link = NetworkLink(self.kernel, self.network, place.name, user, lambda: self.address.holder, number=number)
         place.link_count += 1
@@ -245,14 +245,14 @@ class HAControlPlane:
         return link
 
     def link(self, user: str) -> NetworkLink:
-        """A link for somebody outside of the masters; its place in the network is called like its user."""
+        """Open an API client outside the control plane's hosts. Its address is its user name."""
         return self.new_link(Place(self.network, user), user)
 
     def _told(self, hops: Hops) -> None:
         self.hops = hops
 
     def elected(self, candidate: Candidate) -> None:
-        """A candidate leads."""
+        """Record the component that a new leader runs."""
         self._last[candidate.name] = candidate.part
 
     # -- components
@@ -264,11 +264,11 @@ class HAControlPlane:
 
     @property
     def store(self) -> RevisionStore:
-        """The store of the member that has come furthest."""
+        """The store of the most current etcd member."""
         return self._store()
 
     def _registry(self) -> Registry | None:
-        """What the first running apiserver serves."""
+        """The resources that the first running apiserver serves."""
         return next((process.server.registry for process in self.apiservers.values() if process.server is not None), None)
 
     def _store(self) -> RevisionStore:
@@ -334,7 +334,7 @@ class HAControlPlane:
 
     @property
     def is_settled(self) -> bool:
-        """Whether nothing more happens by itself: somebody leads etcd and each Lease, no request is under way, every watch is heard."""
+        """Whether the cluster is idle: etcd and each Lease have a leader, no request is in flight, and every watch is current."""
         if not self.kernel.quiet or self.etcd_cluster.leader is None:
             return False
         if any(link.is_waiting or not self._is_heard(link) for link in self.links if not link.is_closed):
@@ -343,7 +343,7 @@ class HAControlPlane:
         return len(leading) == len({candidate.name for candidate in self.candidates})
 
     def _is_heard(self, link: NetworkLink) -> bool:
-        """Whether the connection of a link's watches is alive and up to date. If not, the link will yet learn what it has missed."""
+        """Whether a client's watch connection is alive and current. If not, the client still has events to receive."""
         if link.watching is None:
             return True
         balancer = next(each for each in self.balancers if each.host == self.address.holder)
@@ -358,7 +358,7 @@ class HAControlPlane:
         return process.revision >= store.revision or all(each.key.startswith(LEASE_KEYS) for each in store.changes(process.revision))
 
     def via(self) -> str:
-        """The way of the request that is being worked on, for a flow."""
+        """The network hops of the request being handled, for a flow."""
         leader = self.etcd_cluster.leader
         hops = [hop.removesuffix("/kube-apiserver") for hop in self.hops[1:]]
         return " → ".join([*hops, "etcd" if leader is None else f"etcd {leader.name.removesuffix('/etcd')}"])

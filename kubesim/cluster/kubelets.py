@@ -1,4 +1,4 @@
-"""The kubelets of a cluster, with the CSI door that serves their volumes."""
+"""The kubelets of a cluster, with the CSI interface that serves their volumes."""
 
 from dataclasses import replace
 

@@ -1,6 +1,6 @@
-"""The API ``metrics.k8s.io`` as the simulated Pods of a metrics server answer it: what Pods use, as autoscalers read it.
+"""The backend of ``metrics.k8s.io``, for ``kubectl top``. It reports the usage that the HPA reads.
 
-``kubectl top`` asks it. There is nothing to ask as long as no APIService leads to such Pods.
+It is reachable only while an APIService points to the ready Pods of a metrics server.
 
 Upstream: kubernetes-sigs/metrics-server (pkg/api).
 """
@@ -24,7 +24,7 @@ KINDS = {"nodes": "NodeMetrics", "pods": "PodMetrics"}
 
 
 class Objects(Protocol):
-    """What is read of a cluster."""
+    """The part of an apiserver that the backend reads."""
 
     kernel: Kernel
 

@@ -1,4 +1,4 @@
-"""What a person calls a kind: the resource behind ``Deployment``, ``deployments``, ``deploy`` or ``deployments.apps``."""
+"""Resolve the name of a kind: find the resource behind ``Deployment``, ``deployments``, ``deploy`` or ``deployments.apps``."""
 
 from collections.abc import Mapping
 from difflib import get_close_matches

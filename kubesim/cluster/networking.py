@@ -1,7 +1,7 @@
-"""What a connection inside a cluster meets, hop by hop: DNS, kube-proxy on the way, NetworkPolicies, the links, and whoever listens.
+"""Trace a connection through a cluster: DNS, kube-proxy, NetworkPolicies, the links between nodes, and the listening container.
 
-Nothing is sent. A packet's way is a function of what the rooms know now: the tables of the nodes' kube-proxies, the policies, the
-kubelets' containers. Built when it is first asked for; a cluster that nobody asks has no watches for it.
+No packet is sent. The path is computed from the current kube-proxy rules, policies and containers. The network is built on first use,
+so a cluster that never needs it has no watches for it.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -44,7 +44,7 @@ class Connection:
     hops: tuple[str, ...]
     ip: str = ""
     port: int = 0
-    pod: str = ""  # "namespace/name" of the Pod that answered; empty for what is no Pod
+    pod: str = ""  # "namespace/name" of the Pod that answered; empty for any other endpoint
     latency_ns: int = 0
 
     def __bool__(self) -> bool:
@@ -84,7 +84,7 @@ class Networking:
         return Zone(self._services.objects, self._slices.objects.values()).resolve(name, namespace)
 
     def can_connect(self, source: str, destination: str, port: int, protocol: str = "TCP") -> Verdict:
-        """Whether a packet of one Pod reaches another's address: links, nodes and policies; not whether anybody listens there.
+        """Whether a packet of one Pod reaches another's address: links, nodes and policies; not whether a container listens there.
 
         Pods are ``namespace/name`` (or a name in ``default``). Raises ApiError 404, and ValueError for a Pod without an address.
         """
@@ -108,7 +108,7 @@ class Networking:
         except _End as end:
             return Connection(end.outcome, (*hops, end.hop))
 
-    # -- the way --
+    # -- the path --
 
     def _address(self, host: str, peer: Peer, hops: list[str]) -> str:
         if all(part.isdigit() for part in host.split(".")):
@@ -155,7 +155,7 @@ class Networking:
         return found.backend.ip, found.backend.port
 
     def _entry_node(self, ip: str, protocol: str, port: int) -> str:
-        """Where traffic from outside comes in: the node with the address, or any ready one (with local endpoints) for a load balancer's."""
+        """The entry node of external traffic: the one with the address; for a load balancer, a ready one (with local endpoints)."""
         node = self._node_of_address(ip)
         if node:
             return node
@@ -173,7 +173,7 @@ class Networking:
         return rule is not None and bool(rule.usable.local)
 
     def _obstacles(self, one: Peer, other: Peer, port: int, protocol: str) -> Iterator[_End]:
-        """What stops a packet on its way, first things first."""
+        """Yield what stops a packet, in the order of its path."""
         if one.node and not self._is_up(one.node):
             yield _End(TIMED_OUT, f"node {one.node} is down")
         if other.node and not self._is_up(other.node):
@@ -199,7 +199,7 @@ class Networking:
                 return f"{ip} is the address of Service {key}, which has no port {port}"
         return f"no Pod, Service or node has the address {ip}"
 
-    # -- who is where --
+    # -- addresses --
 
     def _pod_peer(self, source: str) -> Peer:
         key = source if "/" in source else f"default/{source}"
@@ -212,7 +212,7 @@ class Networking:
         return Peer(ip, None if pod["spec"].get("hostNetwork") else pod, pod["spec"]["nodeName"])
 
     def _listener(self, ip: str, port: int, protocol: str) -> Peer:
-        """Who has an address; of several Pods on a node's own, the one with the port."""
+        """The owner of an address. Of several hostNetwork Pods on a node's address, it is the one with the port."""
         pods = [pod for pod in self._pods.indexed("address", ip).values() if pod["status"].get("phase") == "Running"]
         for pod in pods:
             if not pod["spec"].get("hostNetwork") or (port, protocol) in _declared(pod):
@@ -263,7 +263,7 @@ def _declared(pod: Mapping[str, Any]) -> set[tuple[int, str]]:
 
 
 def _check_listens(destination: Peer, port: int, protocol: str) -> None:
-    """A container listens on the ports it declares; one that declares none listens on all, for nobody knows."""
+    """A container listens on the ports it declares; one that declares none is assumed to listen on all."""
     if destination.pod is None:
         raise _End(REFUSED, f"nothing on {destination.node} listens on {destination.ip}:{port}")
     declared = _declared(destination.pod)

@@ -1,4 +1,4 @@
-"""Kinds that a cluster serves as soon as somebody applies one: their definitions, and what is checked beyond the schemas.
+"""Bundled CustomResourceDefinitions, which are installed when an object of their kind is first applied, and their extra checks.
 
 A cluster that does not use them has no CustomResourceDefinition of them. Other clients apply the definitions first: they are what
 ``kubesim definitions`` prints.
@@ -26,7 +26,7 @@ NODE_POOLS = "nodepools.karpenter.sh"
 
 
 class Offer(NamedTuple):
-    """A definition, and a function that tells what is wrong with an object: (path, sentence)."""
+    """A definition, and a function that yields an object's problems as (path, message)."""
 
     definition: Object
     check: Callable[[Object], Iterable[tuple[str, str]]]
@@ -84,6 +84,6 @@ def await_served(apiserver: ApiClient, name: str, before: Resource | None) -> No
 
 
 def wrong_values(resource: str, obj: Object) -> Iterable[tuple[str, str]]:
-    """What is wrong with an object that only a simulator can tell: it says how something behaves, and means nothing."""
+    """The problems that a schema cannot express, such as a Behavior's setting that does not parse."""
     check = CHECKS.get(resource)
     return () if check is None else check(obj)

@@ -1,1 +1,3 @@
-"""What can go wrong, by name: each fault has a time, a duration and a seed (``kinds/``), and a scenario is a file of them."""
+"""Fault injection. ``scenario`` reads faults, ``injector`` begins and ends them, ``kinds/`` has their effects, and ``holds`` lets them
+overlap.
+"""

@@ -15,7 +15,7 @@ from kubesim.kernel.time import SECOND, format_duration
 WRITES = ("create", "update", "patch", "delete", "deletecollection")
 READS = ("get", "list")
 REQUESTS = (*WRITES, *READS, "watch")
-# What can happen, and the verbs that it can happen to.
+# Each kind, with the verbs that it applies to.
 CONFLICT, TOO_MANY, INTERNAL, UNAVAILABLE = "conflict", "too-many-requests", "internal-error", "unavailable"
 SLOW, LOST_REQUEST, LOST_ANSWER, STALE = "slow", "lost-request", "lost-answer", "stale-read"
 DROP_EVENT, DELAY_EVENT, CUT_WATCH, GONE = "drop-event", "delay-event", "cut-watch", "gone"
@@ -54,9 +54,9 @@ class Fault:
     namespaces: tuple[str, ...] = ()
     names: tuple[str, ...] = ()
     users: tuple[str, ...] = ()
-    agents: tuple[str, ...] = ()  # beginnings of User-Agent
+    agents: tuple[str, ...] = ()  # prefixes of User-Agent
     probability: float = 1.0
-    times: int = 0  # 0: without end
+    times: int = 0  # 0: no limit
     after: int = 0
     delay_ns: int = SECOND
     retry_after_seconds: int = 1
@@ -69,7 +69,7 @@ class Fault:
     stream: Stream | None = None
 
     def matches(self, verb: str, resource: str, user: str, agent: str) -> bool:
-        """Whether a request can be hit, as far as can be said without its object."""
+        """Whether a request passes the filters that do not need its object."""
         if verb not in (self.verbs or KINDS[self.kind]):
             return False
         if self.resources and resource not in self.resources and resource.partition(".")[0] not in self.resources:
@@ -79,11 +79,11 @@ class Fault:
         return not self.agents or agent.startswith(self.agents)
 
     def concerns(self, namespace: str, name: str) -> bool:
-        """Whether it is about an object of this name."""
+        """Whether an object of this name passes the name filter."""
         return (not self.namespaces or namespace in self.namespaces) and (not self.names or name in self.names)
 
     def strikes(self) -> bool:
-        """Whether it hits this time; counts."""
+        """Count a match, and decide whether the fault hits it."""
         self.seen += 1
         if self.seen <= self.after or (self.times and self.hits >= self.times):
             return False
@@ -95,7 +95,7 @@ class Fault:
         return True
 
     def as_dict(self) -> dict[str, Any]:
-        """The fault as JSON, without what is not said."""
+        """The fault as JSON, without empty fields."""
         found: dict[str, Any] = {"id": self.id, "kind": self.kind}
         for name in LISTS:
             if getattr(self, name):

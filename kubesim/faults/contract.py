@@ -70,7 +70,7 @@ class Target(Protocol):
         """The injector."""
 
     def warn(self, problem: Problem) -> None:
-        """Report a doubt about the input."""
+        """Add a warning to the cluster's."""
 
     def provider(self) -> Provider | None:
         """The cloud, if the cluster has a node autoscaler."""
@@ -97,7 +97,7 @@ class Target(Protocol):
         """Freeze a component, and queue its messages; returns what resumes it."""
 
     def slow_disk(self, host: str, latency_ns: int) -> End:
-        """Make the disk of an etcd member on a host slow; returns what mends it."""
+        """Set the fsync latency of the etcd member on a host; returns what restores it."""
 
     def delete_pod(self, namespace: str, name: str) -> None:
         """Delete a Pod as a user does."""

@@ -39,7 +39,7 @@ class Injector:
         return f"<Faults that have begun: {self.counts()}>"
 
     def schedule(self, fault: Fault) -> int:
-        """Have a fault begin at its time from now on, and end after its duration; return its number."""
+        """Schedule a fault relative to now, and return its number."""
         self._count += 1
         kernel = self.target.kernel
         self._waiting[self._count] = fault
@@ -81,7 +81,7 @@ class Injector:
             self._note(fault, "ends", number)
 
     def end_all(self) -> None:
-        """End every fault that is under way, the last first."""
+        """End every active fault, the latest first."""
         for number in sorted(self._open, reverse=True):
             self.end(number)
 

@@ -12,7 +12,7 @@ PLACE = ("pool", "zone", "capacityType")
 
 
 def _nothing() -> None:
-    """There is nothing to take back."""
+    """The undo of a fault that only has to be logged as active."""
 
 
 def _stock_out(target: Target, parameters: Parameters, stream: Stream) -> End:
