@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable
 
 from kubesim.api import meta
 from kubesim.cluster.cluster import Cluster, NotConverged
+from kubesim.kernel.durations import Nanoseconds
 from kubesim.kernel.time import MINUTE, format_duration
 from kubesim.observe.waits import Wait
 from kubesim.observe.waits.workloads import FAILED_POD, NEXT_RUN, REFUSED_POD
@@ -20,7 +21,7 @@ def converge(cluster: Cluster, timeout_ns: int, progress: Callable[[], object]) 
     start_ns, stalled_at = cluster.kernel.now_ns, None
     for span_ns in (*(each for each in CHECKS_NS if each < timeout_ns), timeout_ns):
         try:
-            cluster.run_until_converged(start_ns + span_ns - cluster.kernel.now_ns, progress)
+            cluster.run_until_converged(Nanoseconds(start_ns + span_ns - cluster.kernel.now_ns), progress)
             return ""
         except NotConverged as error:
             if cluster.kernel.now_ns < start_ns + span_ns:

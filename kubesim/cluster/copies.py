@@ -81,7 +81,8 @@ class Copies(Branching):
         else:
             snapshot = read_snapshot(*sources, hold=hold, replace_pods=replace_pods, bytes_max=bytes_max, progress=progress)
         saved = {name: Nanoseconds(value) if name == "watch_latency" else value for name, value in snapshot.options.items()}
-        config = configure(**{"nodes": 0, "start_ns": snapshot.now_ns, **saved, **options}, snapshot=snapshot)
+        arguments: dict[str, Any] = {"nodes": 0, "start_ns": snapshot.now_ns, **saved, **options}
+        config = configure(**arguments, snapshot=snapshot)
         if progress is not None:
             progress(f"starting {len(snapshot.all('nodes')):,} nodes with {len(snapshot.all('pods')):,} Pods")
         with malformed_as_error(snapshot):

@@ -9,7 +9,7 @@ from kubesim.api.problems import Problem
 from kubesim.cluster.control_plane import ControlPlane
 from kubesim.cluster.journal import recorded
 from kubesim.cluster.names import resource_of
-from kubesim.controllers.horizontal_pod_autoscaler import RESOURCE as AUTOSCALERS
+from kubesim.controllers.horizontal_pod_autoscaler.evaluation import RESOURCE as AUTOSCALERS
 from kubesim.controllers.horizontal_pod_autoscaler.metric_errors import source_of
 from kubesim.observe.replicas import WORKLOADS, Key, Replicas
 from kubesim.workload.amounts import Amount, DemandSource, Function, Steps, read_amount

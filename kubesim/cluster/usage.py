@@ -87,11 +87,8 @@ class KubeletUsage(Usage):
         if demand is not None and is_measured:
             container = container_of(pod, demand.container)
             own = found.setdefault(container["name"], Sample(0))
-            if pod["metadata"]["uid"] in demand.pods and (worker is None or metric != MEMORY):
-                limit = limit_of(container, metric)
-                found[container["name"]] = Sample(own.base, demand.share, quantity.milli_value(limit) if limit else UNLIMITED)
-            elif pod["metadata"]["uid"] in demand.pods:  # the kubelet's curve has the share already
-                found[container["name"]] = Sample(own.base - 1000 * worker.added_bytes(container["name"]), demand.share)
+            if pod["metadata"]["uid"] in demand.pods:
+                found[container["name"]] = _with_share(own, demand, container, worker)
         return found
 
     def changes_later(self, pod: Object, now_ns: int) -> bool:
@@ -112,3 +109,11 @@ class KubeletUsage(Usage):
     def varies(self, namespace: str) -> bool:
         """See ``Usage``."""
         return any(demand.varies for (workload, _), demand in self.demands.items() if workload[0] == namespace)
+
+
+def _with_share(own: Sample, demand: Demand, container: Object, worker: PodWorker | None) -> Sample:
+    """CPU is throttled at the limit. The kubelet's curve of memory has an earlier share in it, which the current one replaces."""
+    if demand.metric == MEMORY:
+        return Sample(own.base - (0 if worker is None else 1000 * worker.added_bytes(container["name"])), demand.share)
+    limit = limit_of(container, demand.metric)
+    return Sample(own.base, demand.share, quantity.milli_value(limit) if limit else UNLIMITED)

@@ -6,7 +6,7 @@ that adding a fault changes nothing about the others.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from typing import Any, NamedTuple, Protocol, TypeVar
+from typing import Any, NamedTuple, Protocol
 
 from kubesim.api import checker
 from kubesim.api.problems import Problem
@@ -22,7 +22,6 @@ from kubesim.network.links import NodeLinks
 
 __all__ = ["CONTROL_PLANE", "End", "Fault", "Kind", "Parameter", "Parameters", "Provider", "Target"]
 
-T = TypeVar("T")
 Parameters = Mapping[str, Any]
 Begin = Callable[["Target", Parameters, Stream], End | None]
 SEED_MAX = 2**64 - 1
@@ -124,16 +123,6 @@ class Kind(NamedTuple):
     parameters: tuple[Parameter, ...] = ()
     lasting: bool = False
     check: Callable[[Target, Parameters], Iterable[tuple[str, str]]] = lambda target, parameters: ()
-
-
-def for_each(function: Callable[[T], object], items: Sequence[T]) -> End:
-    """An end that calls a function for each of these."""
-
-    def end() -> None:
-        for item in items:
-            function(item)
-
-    return end
 
 
 class Fault(NamedTuple):

@@ -9,6 +9,7 @@ Upstream: pkg/kubelet/kubelet.go (HandlePodAdditions and its siblings), kubelet_
 from collections.abc import Callable, Sequence
 from functools import partial
 
+from kubesim.api.conditions import is_true
 from kubesim.api.errors import ApiError
 from kubesim.api.memo import IdentityMemo
 from kubesim.api.resources import EPHEMERAL_STORAGE, amount_of
@@ -272,7 +273,7 @@ class NodeAgent:
     def _report(self) -> None:
         self.report_is_due = False
         if self.alive and self.connected:
-            if _is_given_up(self.node["status"].get("conditions") or ()) and self.shutdown is None:
+            if self._is_misreported() and self.shutdown is None:
                 self._write_status(self._ready_status())
             if not self.kubelets.config.report_images:
                 return
@@ -347,8 +348,15 @@ class NodeAgent:
                 self.link.send(Request("patch", "nodes", "", self.name, body, "status", {"patchType": "merge"}, self.user))
             if self.resizes:
                 look_again(self)
-            if not self.report_is_due and _is_given_up((node.get("status") or {}).get("conditions") or ()):
+            if not self.report_is_due and self._is_misreported():
                 self._report_at_next_mark(self.kernel.now_ns)
+
+    def _is_misreported(self) -> bool:
+        """Whether the Node says that the kubelet is silent, or lacks a change of pressure, as after a write that was lost."""
+        if _is_given_up((self.node.get("status") or {}).get("conditions") or ()):
+            return True
+        monitor = self.monitor
+        return monitor is not None and any(is_true(self.node, name) != (name in monitor.conditions) for name in monitor.ever_held)
 
     def _images_bytes_max(self) -> int:
         """Images that need more than this are a matter for the monitor: half of what fills the disk up to the lowest threshold."""
@@ -370,11 +378,19 @@ class NodeAgent:
                 request = get("nodes", "", self.name)
                 request.user = self.user
                 self.link.send(request, again)
+            else:
+                failed(outcome)
+
+        def failed(error: ApiError) -> None:
+            if error.reason != "NotFound" and not self.report_is_due:
+                self._report_at_next_mark(self.kernel.now_ns)
 
         def again(found: Object | ApiError) -> None:
             if not isinstance(found, ApiError):
                 self.observe_node(found)
                 self._write_status(status, tries - 1)
+            else:
+                failed(found)
 
         self.link.send(Request("update", "nodes", "", self.name, body, "status", user=self.user), done)
 

@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 
 from kubesim import ApiError, Cluster, ForkError
 from kubesim.apiserver.requests import create
+from kubesim.testing import builders
 from tests.snapshot.objects import deployment, dump, job, obj, placements, service, stateful_set
 
 CALLS = {
@@ -24,6 +25,8 @@ CALLS = {
     "drain": lambda c, n: c.drain(f"node-{n}", timeout="10s"),
     "crash": lambda c, n: c.inject("crash", component="kube-controller-manager", at=f"{n}s", duration="5s"),
     "partition": lambda c, n: c.partition(f"node-{n}"),
+    "rate": lambda c, n: c.inject("random-failures", mtbf=f"{n}m", mttr="20s", duration="5m"),
+    "demand": lambda c, n: (c.apply(builders.autoscaler("web", 4)), c.set_demand("Deployment", "web", cpu=lambda seconds: seconds % n)),
     "heal": lambda c, n: c.faults.end_all(),
     "connect": lambda c, n: c.connect(min(placements(c)), "http://web:80"),
     "at": lambda c, n: c.at(f"{n}s", lambda own: own.drain("node-1", timeout="5s")),

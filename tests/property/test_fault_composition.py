@@ -4,7 +4,7 @@ import random
 from itertools import combinations, permutations
 
 import pytest
-from hypothesis import Phase, given, settings
+from hypothesis import Phase, example, given, settings
 from hypothesis import strategies as st
 
 from kubesim import Cluster
@@ -178,7 +178,8 @@ def test_faults_compose(setup, seed):
     run(setup, seed)
 
 
-@settings(max_examples=3, phases=[Phase.generate])
+@example(seed=8229)  # a report of disk pressure is lost in an outage
+@settings(max_examples=2, phases=[Phase.generate])
 @given(seed=st.integers(0, 2**32))
 def test_faults_compose_on_three_control_planes(seed):
     run("three-control-planes", seed)

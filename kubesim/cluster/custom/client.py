@@ -1,6 +1,6 @@
 """The client that a reconcile function gets."""
 
-from typing import Any
+from typing import Any, Unpack
 
 from kubesim.api import meta, selectors
 from kubesim.api.errors import bad_request
@@ -8,6 +8,7 @@ from kubesim.api.plain import Interner, copy
 from kubesim.apiserver.requests import Request
 from kubesim.cluster.custom.connection import Connection
 from kubesim.cluster.names import resource_of
+from kubesim.cluster.options import DeleteOptions
 from kubesim.kernel.time import format_time
 from kubesim.types import Object
 
@@ -63,10 +64,10 @@ class Client:
         options = {"patchType": patch_type, **({"fieldManager": self._connection.user, "force": True} if patch_type == "apply" else {})}
         return copy(self._connection.call(Request("patch", *self._place(kind, namespace), name, self._intern(body), subresource, options)))
 
-    def delete(self, kind: str, name: str, namespace: str = "default", **options: Any) -> None:
+    def delete(self, kind: str, name: str, namespace: str = "default", **options: Unpack[DeleteOptions]) -> None:
         """Delete an object as ``Cluster.delete`` does; ``preconditions={"uid": ...}`` protects a successor of the same name."""
-        options = {"propagationPolicy": "Background", **options}
-        self._connection.call(Request("delete", *self._place(kind, namespace), name, options=options))
+        fields = {"propagationPolicy": "Background", **options}
+        self._connection.call(Request("delete", *self._place(kind, namespace), name, options=fields))
 
     def _place(self, kind: str, namespace: str) -> tuple[str, str]:
         resource = resource_of(self._apiserver, kind)

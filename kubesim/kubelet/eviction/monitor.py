@@ -36,6 +36,7 @@ class NodeMonitor:
         self.config = agent.kubelets.config
         self.usage = NodeUsage()
         self.conditions: tuple[str, ...] = ()  # that hold, as the node's status says
+        self.ever_held: set[str] = set()  # the conditions that this monitor has set at some time
         self._thresholds = agent.kubelets.thresholds
         self._since: dict[Threshold, int] = {}
         self._met: list[Threshold] = []  # whose grace period is over
@@ -174,6 +175,7 @@ class NodeMonitor:
         held = tuple(name for name in REPORTS if name in self._last_observed_ns)
         changed = [name for name in REPORTS if (name in held) != (name in self.conditions)]
         self.conditions = held
+        self.ever_held.update(held)
         if changed and self.agent.connected:
             for name in changed:
                 event = REPORTS[name][0 if name in held else 1][2]

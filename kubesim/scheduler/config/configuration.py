@@ -11,6 +11,7 @@ from typing import Any
 from kubesim.api.names import check_qualified_name
 from kubesim.api.plain import Interner, NotJson
 from kubesim.api.resources import is_extended
+from kubesim.errors import Error
 from kubesim.kernel.time import parse_duration
 from kubesim.scheduler.config.fields import CONFIGURATION, POINTS, argument_field_errors, field_errors
 from kubesim.scheduler.config.plugin_arguments import argument_errors
@@ -31,7 +32,7 @@ Known = Mapping[str, type[Plugin]]
 _PATH = re.compile(r'unknown field "([^"]+)"|^([\w.\[\]]+): ')
 
 
-class ConfigurationError(ValueError):
+class ConfigurationError(Error, ValueError):
     """What is wrong with a configuration, one sentence per line."""
 
     def at_lines(self, source: str, line_of: Callable[[str], int]) -> "ConfigurationError":

@@ -2,9 +2,10 @@
 
 import inspect
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Unpack
 
 from kubesim.cluster.config import Nodes, configure
+from kubesim.cluster.options import ClusterSettings
 from kubesim.testing.exploration.fields import Ignore
 from kubesim.testing.exploration.judge import Judge
 from kubesim.testing.exploration.plan import decode
@@ -38,7 +39,7 @@ def explore(
     max_writes: int = 1_000,
     nodes: Nodes = 3,
     progress: Callable[[int, int], object] | None = None,
-    **options: Any,
+    **options: Unpack[ClusterSettings],
 ) -> Coverage:
     """Run a scenario without faults, then with a fault at each request and watch event of its controllers, then with combinations.
 
