@@ -1,7 +1,8 @@
-"""What a component sees of the world outside its room: a link to the apiserver, and nothing else.
+"""The API client interface of a component. A component reaches the rest of the cluster only through its ``Link``.
 
-A link carries requests and watch events between one component and an apiserver. The direct link answers in place and delivers
-watch events after a fixed latency; links over the simulated network delay, lose and repeat. A component cannot tell.
+A link carries requests and watch events between one component and an apiserver. ``DirectLink`` responds synchronously and delivers watch
+events after a fixed latency. ``NetworkLink`` goes over the simulated network, where messages can be delayed, lost and retried. A component
+must work with either.
 """
 
 from collections.abc import Callable, Sequence
@@ -17,42 +18,42 @@ Done = Callable[[Any], None]  # called once with an Outcome
 
 
 class Subscriber(Protocol):
-    """Who receives a list and then watch events: an informer."""
+    """Receives a list and then watch events; usually an informer."""
 
     def on_list(self, items: Sequence[Object], revision: int) -> None:
-        """Replace everything known: the state at ``revision``."""
+        """Replace the cached objects with the state at ``revision``."""
 
     def on_events(self, events: Sequence[WatchEvent]) -> None:
         """Apply the changes, in order."""
 
 
 class Standing(Protocol):
-    """A request that repeats by itself until cancelled (a heartbeat)."""
+    """A Lease that counts as renewed periodically, without a request for each renewal."""
 
     def cancel(self) -> None:
-        """Stop; what was due until now has happened."""
+        """Stop renewing. The Lease keeps the time of the last renewal that was due."""
 
 
 class Link(Protocol):
-    """A component's way to the apiserver. ``user`` is the component's name in audit and trace."""
+    """A component's API client. ``user`` is the component's name in the audit hooks and the trace."""
 
     user: str
 
     @property
     def event_sink(self) -> EventSink | None:
-        """Where recorders put new Events; with None they send create requests."""
+        """Takes new Events in bulk. If it is None, recorders send a create request for each."""
 
     @property
     def now_ns(self) -> int:
         """The component's clock."""
 
     def send(self, request: Request, done: Done | None = None) -> None:
-        """Send a request; ``done`` gets the object or the ApiError, now or later."""
+        """Send a request. ``done`` gets the object or the ApiError, either before this returns or later."""
 
     def subscribe(
         self, resource: str, subscriber: Subscriber, *, namespace: str = "", label_selector: str = "", field_selector: str = ""
     ) -> None:
-        """List, then watch for ever: re-lists by itself when the watch breaks."""
+        """List and then watch, as a reflector does. A broken watch is resumed or listed again automatically."""
 
     def stand(self, request: Request, period_ns: int) -> Standing:
-        """Send a lease renewal now and every ``period_ns``, without a cost per repetition while nobody looks."""
+        """Write a Lease that counts as renewed every ``period_ns``. The renewals are computed only when the Lease is read."""

@@ -1,13 +1,18 @@
-"""Event recorders: what a component says about objects, correlated as upstream does before it reaches the apiserver.
+"""Event recorders. They aggregate and rate-limit Events as client-go does, before anything is sent to the apiserver.
 
-``EventRecorder`` (core/v1; kubelet, controllers): equal events are counted in one object; from the 10th different message of one
-(object, type, reason) within 600 s on, they fold into "(combined from similar events): ..."; one object may say 25 things at once,
-then one per 300 s. ``SeriesRecorder`` (events.k8s.io/v1; scheduler): equal events within 6 minutes are one series.
-A cache holds 4096 entries, least recently used out first (upstream has one cache for each of the three rules, here all that was said
-about an object goes at once). The rules are in ``_core/support/correlator.pyx``.
+``EventRecorder`` (core/v1, used by kubelets and controllers):
 
-Upstream: client-go/tools/record (event.go, events_cache.go), client-go/tools/events (event_recorder.go, event_broadcaster.go).
-Left out: the retries and the queue of 1000 between recorder and sink, the refresh of a running series every 30 minutes.
+- A repeated Event increments ``count`` on the existing object.
+- From the 10th distinct message for one object, type and reason within 600 s, messages become "(combined from similar events): ...".
+- Each object has a burst of 25 Events, then one per 300 s.
+
+``SeriesRecorder`` (events.k8s.io/v1, used by the scheduler): equal Events within 6 minutes form one series.
+
+The state is an LRU cache of 4096 objects. Upstream has a cache for each rule; here all state of an object is evicted together. The rules
+are implemented in ``_core/support/correlator.pyx``.
+
+Upstream: client-go/tools/record (event.go, events_cache.go), client-go/tools/events (event_recorder.go, event_broadcaster.go). Not
+modelled: retries, the queue of 1000 Events before the sink, and the refresh of a running series every 30 minutes.
 """
 
 from kubesim._core.support.correlator import Correlator, SeriesCorrelator
@@ -27,15 +32,15 @@ class EventRecorder(Correlator):
     __slots__ = ("_patches", "component")
 
     def __init__(self, link: Link, component: str, host: str = "", user: str = "") -> None:
-        blank = {
+        template = {
             "kind": "Event", "apiVersion": "v1", "metadata": None, "involvedObject": None, "reason": "", "message": "",
             "source": {"component": component, "host": host} if host else {"component": component},
             "firstTimestamp": "", "lastTimestamp": "", "count": 1, "type": "", "eventTime": None,
             "reportingComponent": component, "reportingInstance": host,
         }  # fmt: skip
-        super().__init__(link, user or link.user, f"{component}/{host}", blank, FIELDS)
+        super().__init__(link, user or link.user, f"{component}/{host}", template, FIELDS)
         self.component = component
-        self._patches: dict[str, list[Object]] = {}  # Event that is being patched -> what comes after that, in order
+        self._patches: dict[str, list[Object]] = {}  # name of an Event with a patch in flight -> its later versions, in order
 
     def create(self, event: Object) -> None:
         """Send a new Event."""
@@ -43,7 +48,7 @@ class EventRecorder(Correlator):
         self.link.send(Request("create", "events", metadata["namespace"], metadata["name"], event, "", NO_OPTIONS, self.user))
 
     def repeated(self, event: Object) -> None:
-        """Patch the known Event, after those patches of it that are under way: two at once would only refuse one another."""
+        """Patch an Event that has recurred. Patches of one Event are sent one at a time, because concurrent ones would conflict."""
         later = self._patches.get(event["metadata"]["name"])
         if later is None:
             self._patch(event, [])
@@ -51,7 +56,7 @@ class EventRecorder(Correlator):
             later.append(event)
 
     def _patch(self, event: Object, later: list[Object]) -> None:
-        """Patch the known Event; when it has expired meanwhile, create it again."""
+        """Patch an Event, or create it again if it has expired. Then send the next of ``later``."""
         metadata = event["metadata"]
         self._patches[metadata["name"]] = later
         body = {"count": event["count"], "lastTimestamp": event["lastTimestamp"], "message": event["message"]}
@@ -68,18 +73,18 @@ class EventRecorder(Correlator):
 
 
 class SeriesRecorder(SeriesCorrelator):
-    """Records Events of the new kind (``eventTime``, ``action``, ``series``), stored in core/v1 form. Every call is O(1)."""
+    """Records events.k8s.io Events (with ``eventTime``, ``action`` and ``series``), stored in their core/v1 form. Every call is O(1)."""
 
     __slots__ = ("component",)
 
     def __init__(self, link: Link, component: str, instance: str = "") -> None:
         instance = instance or component
-        blank: Object = {
+        template: Object = {
             "kind": "Event", "apiVersion": "v1", "metadata": None, "involvedObject": None, "reason": "", "message": "", "source": {},
             "firstTimestamp": None, "lastTimestamp": None, "type": "", "eventTime": "", "action": "",
             "reportingComponent": component, "reportingInstance": instance,
         }  # fmt: skip
-        super().__init__(link, link.user, f"{component}/{instance}", blank, SERIES_FIELDS)
+        super().__init__(link, link.user, f"{component}/{instance}", template, SERIES_FIELDS)
         self.component = component
 
     def series_began(self, namespace: str, name: str) -> None:

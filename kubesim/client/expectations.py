@@ -1,9 +1,12 @@
-"""Expectations: what was sent for a key and not yet seen in the caches; a controller that acts before it sees acts twice.
+"""Expectations keep a controller from reconciling a key until its caches show its own last writes. With a stale cache it would repeat them.
 
-One record joins upstream's two mechanisms: written revisions (KEP-5647: a cache must have reached the revision of the key's own
-last write to a resource) and expected deletions (an object that was sent to its death must be gone, dying or another one). Who waits for
-a deletion longer than five minutes stops waiting, as upstream's expectations do; who waits for his own writes does so only if he is not
-``patient``, which is how it was before v1.36.
+Two upstream mechanisms are combined:
+
+- Written revisions (KEP-5647): the cache of a resource must have reached the revision of the key's last write to it.
+- Expected deletions: a deleted object must be absent from the cache, be terminating, or have another uid.
+
+Expected deletions time out after five minutes, as upstream. Written revisions time out too if ``patient`` is false, which is the behaviour
+before v1.36.
 
 Upstream: pkg/controller/controller_utils.go (ControllerExpectations, UIDTrackingControllerExpectations), KEP-5647.
 """
@@ -18,18 +21,18 @@ SWEEP_SIZE_MIN = 64
 
 
 class _Expected:
-    """What one key waits for."""
+    """The unmet expectations of one key."""
 
     __slots__ = ("deletions", "revisions", "since_ns")
 
     def __init__(self) -> None:
         self.revisions: dict[str, int] = {}  # resource -> the cache must show at least this revision
-        self.deletions: dict[tuple[str, str], str] = {}  # (resource, object key) -> uid that must be dying or gone
+        self.deletions: dict[tuple[str, str], str] = {}  # (resource, object key) -> the uid that must be terminating or absent
         self.since_ns = 0
 
 
 class Expectations:
-    """Expectations of one controller, by its keys. ``informer_of`` gives the cache of a resource, None for one it does not watch.
+    """The expectations of one controller, by work queue key. ``informer_of`` returns the cache of a resource, or None if it is not watched.
 
     ``written`` and ``deleted`` are O(1); ``waits_for`` is O(resources and deletions of the key).
     """
@@ -38,7 +41,7 @@ class Expectations:
 
     def __init__(self, informer_of: Callable[[str], Informer | None], patient: bool = True) -> None:
         self._informer_of = informer_of
-        self._patient = patient  # wait for one's own writes for ever
+        self._patient = patient  # written revisions never time out
         self._expected: dict[str, _Expected] = {}
         self._sweep_size = SWEEP_SIZE_MIN
 
@@ -50,26 +53,26 @@ class Expectations:
         informer = self._informer_of(resource)
         if informer is None or informer.revision >= revision:
             return
-        expected = self._of(key, now_ns)
+        expected = self._refreshed(key, now_ns)
         if revision > expected.revisions.get(resource, 0):
             expected.revisions[resource] = revision
 
     def deleted(self, key: str, resource: str, object_key: str, uid: str, now_ns: int) -> None:
-        """Expect the object to be gone, dying or another one in the cache."""
+        """Expect the cache to show the object as absent, terminating, or replaced by one with another uid."""
         if self._informer_of(resource) is not None:
-            self._of(key, now_ns).deletions[resource, object_key] = uid
+            self._refreshed(key, now_ns).deletions[resource, object_key] = uid
 
     def waits_for(self, key: str, now_ns: int) -> str | None:
-        """The resource whose cache must still catch up before the key may be worked on, or None."""
+        """The resource whose cache must catch up before the key may be reconciled, or None. Met expectations are dropped."""
         expected = self._expected.get(key)
         if expected is None:
             return None
-        waits = now_ns - expected.since_ns <= EXPECTATIONS_TIMEOUT_NS
-        if waits or self._patient:
+        is_recent = now_ns - expected.since_ns <= EXPECTATIONS_TIMEOUT_NS
+        if is_recent or self._patient:
             for resource, revision in expected.revisions.items():
                 if self._revision_of(resource) < revision:
                     return resource
-        if waits:
+        if is_recent:
             for (resource, object_key), uid in expected.deletions.items():
                 if self._is_alive(resource, object_key, uid):
                     return resource
@@ -77,10 +80,10 @@ class Expectations:
         return None
 
     def forget(self, key: str) -> None:
-        """Drop what the key waits for: the object itself is gone."""
+        """Drop the expectations of a key whose object was deleted."""
         self._expected.pop(key, None)
 
-    def _of(self, key: str, now_ns: int) -> _Expected:
+    def _refreshed(self, key: str, now_ns: int) -> _Expected:
         expected = self._expected.get(key)
         if expected is None:
             if len(self._expected) >= self._sweep_size:

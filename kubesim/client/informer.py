@@ -1,11 +1,13 @@
-"""The informer: a component's cache of one resource, with indexes and handlers, fed by a link.
+"""The informer: a component's cache of one resource, with indexes and event handlers.
 
-Holds the objects themselves (read-only, shared with the store), never copies. Handlers get ``(old, new)``: an add is
-``(None, new)``, a delete ``(old, None)``, and ``old`` is always what this cache held, so whoever keeps sums by difference
-keeps them exact, also across a re-list, which is delivered as the synthetic differences between two states.
-Indexes are updated by difference; a bucket lists its objects in the order they were first seen. A handler, a mapper or an index
-function that reads a part of its objects only says which (``looks_at``), and is not asked about changes of anything else: unchanged
-parts of an object are the very same ones in its next version. No resync period: upstream's controllers of this project do not set one.
+The cached objects are shared with the store and must not be modified. A handler gets ``(old, new)``: ``(None, new)`` for an add and
+``(old, None)`` for a delete. ``old`` is always the object that this cache held, and a relist is delivered as the differences between the
+two states. So a handler can keep exact running totals by subtracting ``old`` and adding ``new``.
+
+A handler, mapper or index function can declare with ``looks_at`` which fields it reads, and is then skipped for other changes. That test is
+cheap, because a new version of an object shares its unchanged parts with the old one and they are compared by identity.
+
+There is no resync period: the upstream controllers that kubesim models set none.
 
 Upstream: client-go/tools/cache (shared_informer.go, delta_fifo.go, thread_safe_store.go).
 """
@@ -28,20 +30,21 @@ IndexFunction = Callable[[Object], Iterable[str]]
 SetUp = Callable[["Informer"], object]
 Function = TypeVar("Function", bound=Callable[..., Any])
 
-CHANGED, ADDED, GONE, FIRST_PART = 1, 2, 4, 8  # what ``Informer.changed`` says, see ``_core.delivery``
+CHANGED, ADDED, GONE, FIRST_PART = 1, 2, 4, 8  # the bits of ``Informer.changed``; see ``_core/support/delivery.pyx``
 EVERY_CHANGE = CHANGED | ADDED | GONE
-FIRST_SIGNAL = FIRST_PART << PARTS_MAX  # from here on bits are set by keyed handlers, to tell plain ones: see ``told_by``
+FIRST_SIGNAL = FIRST_PART << PARTS_MAX  # keyed handlers set the bits from here on, to trigger other handlers; see ``told_by``
 EMPTY: Mapping[str, Object] = {}
-# What the informers of a resource look at, all together: so the states of an object are compared once, whoever hears of the change.
+# The fields that any informer of a resource looks at. They are shared so that two versions of an object are compared only once.
 _parts: dict[str, Parts] = defaultdict(Parts)
 
 
 def looks_at(*parts: str) -> Callable[[Function], Function]:
-    """Declare that a function of objects reads these parts of them only ("spec", "metadata.labels"), and names.
+    """Declare that a function reads only these fields of an object, such as "spec" or "metadata.labels", besides its name and namespace.
 
-    "status.phase=Succeeded|Failed": of this part it only matters whether it is one of these; "status.conditions.Ready=True": of this
-    condition, whether its status is.
-    It is asked about every object that comes or goes, and about a change when one of the parts is not the very same object as before.
+    It is then called for each add and delete, but for an update only if one of the fields is no longer the identical Python object.
+
+    Two forms narrow this further. "status.phase=Succeeded|Failed" means that only membership in these values matters, and
+    "status.conditions.Ready=True" that only whether the condition has this status matters.
     """
 
     def declared(function: Function) -> Function:
@@ -52,7 +55,7 @@ def looks_at(*parts: str) -> Callable[[Function], Function]:
 
 
 def only_for(field: str) -> Callable[[Function], Function]:
-    """Declare that a function has business only with objects whose ``spec`` has this field; for an index it must never come or go."""
+    """Declare that a function ignores objects whose ``spec`` lacks this field. For an index, no update may add or remove the field."""
 
     def declared(function: Function) -> Function:
         function.only_for = field  # type: ignore[attr-defined]
@@ -62,7 +65,7 @@ def only_for(field: str) -> Callable[[Function], Function]:
 
 
 def only_while_any(resource: str) -> Callable[[Function], Function]:
-    """Declare that a mapper gives keys only while there are objects of a resource."""
+    """Declare that a mapper returns no keys while ``resource`` has no objects, so that it can be skipped then."""
 
     def declared(function: Function) -> Function:
         function.only_while_any = resource  # type: ignore[attr-defined]
@@ -72,7 +75,7 @@ def only_while_any(resource: str) -> Callable[[Function], Function]:
 
 
 def told_by(signal: int) -> Callable[[Function], Function]:
-    """Declare that a handler wants those changes only for which a keyed handler has set this bit of ``Informer.changed``."""
+    """Declare that a handler is called only for changes for which a keyed handler has set this bit of ``Informer.changed``."""
 
     def declared(function: Function) -> Function:
         function.told_by = signal  # type: ignore[attr-defined]
@@ -82,7 +85,7 @@ def told_by(signal: int) -> Callable[[Function], Function]:
 
 
 class _Index:
-    """One index: value -> keys. Every operation is O(number of values of the object)."""
+    """Maps each index value to the keys of its objects, in insertion order. An update is O(number of values of the object)."""
 
     __slots__ = ("buckets", "looks_at", "only_for", "values_of")
 
@@ -106,17 +109,20 @@ class _Index:
 
 
 class Informer(Cache):
-    """A cache of one resource (in one namespace, or selected by labels or fields), kept up to date by a subscription.
+    """A cache of one resource, optionally restricted by namespace and selectors. In tests ``link`` may be None; call ``on_list`` and
+    ``on_events`` directly then.
 
-    ``objects`` maps keys to objects in the order they were first seen; ``revision`` is the state it shows; ``synced`` is true
-    from the first list on; ``changed`` says what the change being delivered is and which ``parts`` it concerns. ``link`` may be None
-    in tests: then whoever holds it calls ``on_list`` and ``on_events``.
+    Attributes:
+        objects: The objects by key, in the order in which they were first seen.
+        revision: The revision that the cache has reached.
+        synced: Whether the first list has arrived.
+        changed: During a handler call, bits that give the type of the change and the fields that it affects.
     """
 
     def __init__(
         self, link: Link | None, resource: str, *, namespace: str = "", label_selector: str = "", field_selector: str = ""
     ) -> None:
-        # What the informers of a resource look at they look at together: each part is one bit.
+        # Each field that is looked at has one bit, the same in all informers of the resource.
         super().__init__(Parts() if link is None else _parts[resource])
         self.resource = resource
         self.synced = False
@@ -133,11 +139,11 @@ class Informer(Cache):
             self._link.subscribe(self.resource, self, **self._selection)
 
     def part(self, name: str) -> int:
-        """The bit of ``changed`` that says that a part ("spec", "metadata.labels") is another one."""
+        """The bit of ``changed`` that is set when a field, such as "spec" or "metadata.labels", has changed."""
         return self.parts.bit(name)
 
     def add_index(self, name: str, values_of: IndexFunction) -> None:
-        """Keep an index; ``values_of(obj)`` gives a few strings (a tuple or list, cheap to search). O(N) once, when added late.
+        """Add an index. ``values_of(obj)`` returns a short tuple or list of strings. Objects that are cached already are indexed in O(N).
 
         Adding the same function under the same name again does nothing. Raises ValueError for another function.
         """
@@ -150,7 +156,7 @@ class Informer(Cache):
         self.add_keyed_handler(index)
 
     def indexed(self, name: str, value: str) -> Mapping[str, Object]:
-        """The objects whose index ``name`` has ``value``, by key, oldest known first. O(result)."""
+        """The objects that have ``value`` in the index ``name``, by key, in insertion order. O(result)."""
         keys = self._indexes[name].buckets.get(value)
         return EMPTY if keys is None else {key: self.objects[key] for key in keys}
 
@@ -159,7 +165,7 @@ class Informer(Cache):
         return len(self._indexes[name].buckets.get(value, ()))
 
     def on_list(self, items: Sequence[Object], revision: int) -> None:
-        """Replace everything known; the handlers see the differences: deletes first, then adds and updates in list order."""
+        """Replace the cached objects. Handlers get the differences: first the deletes, then the adds and updates in list order."""
         self.revision = revision
         fresh = {key_of(obj): obj for obj in items}
         for key in [key for key in self.objects if key not in fresh]:
@@ -182,7 +188,7 @@ class Informer(Cache):
             index += 1
 
     def on_event(self, event: WatchEvent) -> None:
-        """Apply one change, whatever it follows on: the general case of what ``deliver`` does with many."""
+        """Apply any one event. This is the general path for the events that the compiled ``deliver`` does not handle."""
         self.revision = event.revision
         if event.type == "BOOKMARK":
             return
@@ -195,7 +201,7 @@ class Informer(Cache):
             self._replace(key, old, event.obj)
 
     def _replace(self, key: str, old: Object | None, new: Object) -> None:
-        """Put the listed object in the place of the known one; another uid is a delete and an add."""
+        """Store a new version of an object. If its uid differs, handlers see a delete and an add."""
         if old is not None and old["metadata"].get("uid") != new["metadata"].get("uid"):
             self._apply(key, None)
         self._apply(key, new)
@@ -209,19 +215,19 @@ class Informer(Cache):
 
 
 class InformerFactory:
-    """The informers of one component: everybody inside it who asks for the same selection gets the same informer.
+    """The shared informers of one component, one for each resource and selection.
 
-    After ``start()`` an informer that is asked for the first time starts at once. Most resources of a cluster stay empty, so an informer
-    that is only named in ``when_needed`` is not made before its first object, if the link can tell when that comes.
+    After ``start()``, a new informer starts at once. Most resources of a cluster stay empty, so an informer that was only requested through
+    ``when_needed`` is created at the resource's first object. That needs a ``DirectLink``; with other links it is created at the start.
     """
 
     def __init__(self, link: Link) -> None:
         self.link = link
         self.can_defer = isinstance(link, DirectLink)
         self._informers: dict[tuple[str, str, str, str], Informer] = {}
-        self._whole: dict[str, Informer] = {}  # those without a selection, by resource
-        self._set_ups: defaultdict[str, list[SetUp]] = defaultdict(list)  # of informers that are not made yet
-        self._deferred: set[str] = set()  # resources whose subscription the link has put off; for membership only
+        self._unfiltered: dict[str, Informer] = {}  # the informers without namespace or selector, by resource
+        self._set_ups: defaultdict[str, list[SetUp]] = defaultdict(list)  # for informers that do not exist yet
+        self._deferred: set[str] = set()  # resources whose watch the link has deferred; never iterated
         self._started = False
         self._when_synced: list[Callable[[], object]] = []
 
@@ -234,12 +240,12 @@ class InformerFactory:
                 self.link, resource, namespace=namespace, label_selector=label_selector, field_selector=field_selector
             )
             informer.on_synced = self._on_synced
-            is_whole = not (namespace or label_selector or field_selector)
-            if is_whole:
-                self._whole[resource] = informer
+            is_unfiltered = not (namespace or label_selector or field_selector)
+            if is_unfiltered:
+                self._unfiltered[resource] = informer
                 for set_up in self._set_ups.pop(resource, ()):
                     set_up(informer)
-            if is_whole and resource in self._deferred:
+            if is_unfiltered and resource in self._deferred:
                 informer._started = True
                 cast(DirectLink, self.link).subscribe_deferred(resource, informer)
             elif self._started:
@@ -247,11 +253,11 @@ class InformerFactory:
         return informer
 
     def when_needed(self, resources: Iterable[str], set_up: SetUp) -> None:
-        """Call ``set_up``, which adds handlers, with each resource's informer when that exists: perhaps now. Calls keep their order."""
-        whole, set_ups = self._whole, self._set_ups
+        """Call ``set_up(informer)`` for each resource, now or when its informer is created. The calls for one resource keep their order."""
+        unfiltered, set_ups = self._unfiltered, self._set_ups
         for resource in resources:
-            if resource in whole:
-                set_up(whole[resource])
+            if resource in unfiltered:
+                set_up(unfiltered[resource])
                 continue
             set_ups[resource].append(set_up)
             if self._started and resource not in self._deferred:
@@ -264,7 +270,7 @@ class InformerFactory:
             self.informer(resource)
 
     def start(self) -> None:
-        """Start every informer, in the order they were first asked for."""
+        """Start all informers, in the order in which they were requested."""
         while waiting := list(filterfalse(self._deferred.__contains__, self._set_ups)):
             self._defer(waiting)
         self._started = True
@@ -277,7 +283,7 @@ class InformerFactory:
         return all(informer.synced for informer in self._informers.values())
 
     def when_synced(self, function: Callable[[], object]) -> None:
-        """Call ``function()`` once, as soon as every informer has had its first list: perhaps now."""
+        """Call ``function()`` once all informers have synced, which may be now."""
         if self.synced:
             function()
         else:

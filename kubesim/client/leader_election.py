@@ -1,11 +1,11 @@
-"""Leader election by a Lease: who holds it does the work, the others wait until it has not been renewed for its whole duration.
+"""Leader election with a Lease, as client-go does it.
 
-A holder renews every ``retry_ns`` and steps down when it has not succeeded for ``renew_ns``; a candidate looks every ``retry_ns`` and
-takes a Lease that it has seen unchanged for ``duration_ns`` by its own clock. So two may believe to lead for a moment when clocks or
-processes stop; what they write then is told apart by resourceVersions, as upstream says.
+The leader renews the Lease every ``retry_ns``, and steps down when it has not succeeded for ``renew_ns``. A candidate reads the Lease every
+``retry_ns``, and acquires it once it has seen it unchanged for ``duration_ns`` on its own clock. As upstream, a paused process can
+therefore briefly act as a second leader; only resourceVersion conflicts guard against its writes.
 
-Upstream: client-go/tools/leaderelection, tools/leaderelection/resourcelock/leaselock.go. Differs: no jitter on the retries, so that a
-fail-over takes what is configured, to the millisecond.
+Upstream: client-go/tools/leaderelection and its resourcelock/leaselock.go. Retries have no jitter here, so a failover takes exactly the
+configured time.
 """
 
 from collections.abc import Callable
@@ -24,10 +24,10 @@ NAMESPACE = "kube-system"
 
 
 class Sender(Protocol):
-    """The way to an apiserver."""
+    """What an elector needs of an API client."""
 
     def ask(self, request: Request, done: Callable[[Any], object]) -> None:
-        """Send a request once: no answer is an error after a while."""
+        """Send a request without retries. ``done`` gets an error if no response arrives in time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,14 +39,14 @@ class ElectionSettings:
     retry_ns: int = 2 * SECOND
 
     def __post_init__(self) -> None:
-        """Raise ValueError when a holder could not step down before another takes over."""
+        """Raise ValueError unless a leader steps down before another candidate can take over."""
         if not 0 < self.retry_ns < self.renew_ns < self.duration_ns:
             times = f"retry {self.retry_ns}, renew {self.renew_ns}, duration {self.duration_ns} ns"
             raise ValueError(f"leader election has {times}; expected 0 < retry < renew < duration")
 
 
 class LeaderElector:
-    """One candidate. ``on_started()`` is called when it becomes the holder, ``on_stopped()`` when it is no longer."""
+    """One candidate. ``on_started()`` is called when it becomes the leader, and ``on_stopped()`` when it loses the leadership."""
 
     def __init__(
         self,
@@ -81,7 +81,7 @@ class LeaderElector:
         self._try()
 
     def stop(self) -> None:
-        """End without giving the Lease back, as a process that dies."""
+        """Stop without releasing the Lease, as a crashed process does."""
         self.is_running = self.is_leader = False
         self._round += 1
         self._retry.cancel()
@@ -89,7 +89,7 @@ class LeaderElector:
 
     @property
     def is_overdue(self) -> bool:
-        """Whether nobody is known to have held the Lease lately."""
+        """Whether this candidate has seen no renewal for two retry periods, so that a failover may be under way."""
         return not self.is_leader and self.kernel.now_ns - self._seen_ns > 2 * self.settings.retry_ns
 
     # -- skipping idle rounds
@@ -134,11 +134,11 @@ class LeaderElector:
     # -- a round
 
     def _try(self) -> None:
-        """One round: renew or acquire, and look again after ``retry_ns`` whatever comes of it."""
+        """Run one round of renewing or acquiring the Lease, and schedule the next after ``retry_ns``."""
         self._round += 1
         self._round_began_ns = self.kernel.now_ns
         self._has_succeeded = False
-        # A Lease that was not renewed when it was due will be taken: that is something to wait for.
+        # Rounds are background timers, except during a failover: convergence has to wait for that.
         priority = PRIORITY_NORMAL if self.is_overdue else PRIORITY_STANDING
         self._retry.start(self.settings.retry_ns, self._try, priority=priority)
         if self.is_leader and self._known is not None:
@@ -147,15 +147,15 @@ class LeaderElector:
             self._read(self._round)
 
     def _step_down(self) -> None:
-        """It has not renewed in time."""
+        """Give up the leadership, because the renew deadline has passed."""
         if self.is_leader:
             self.is_leader = False
             self._on_stopped()
 
     def _read(self, number: int) -> None:
-        self._link.ask(Request("get", LEASES, NAMESPACE, self.name), lambda outcome: self._found(number, outcome))
+        self._link.ask(Request("get", LEASES, NAMESPACE, self.name), lambda outcome: self._on_read(number, outcome))
 
-    def _found(self, number: int, outcome: Any) -> None:
+    def _on_read(self, number: int, outcome: Any) -> None:
         if number != self._round:
             return
         if isinstance(outcome, ApiError):
@@ -163,7 +163,7 @@ class LeaderElector:
                 self._write("create", self._lease({"name": self.name, "namespace": NAMESPACE}, None), number)
             return
         if self._known is None or self._known["spec"] != outcome["spec"]:
-            self._known, self._seen_ns = outcome, self.kernel.now_ns
+            self._seen_ns = self.kernel.now_ns
         self._known = outcome
         holder = (outcome.get("spec") or {}).get("holderIdentity")
         if holder and holder != self.identity and self._seen_ns + self.settings.duration_ns > self.kernel.now_ns:
@@ -176,14 +176,14 @@ class LeaderElector:
 
     def _write(self, verb: str, lease: Object, number: int) -> None:
         request = Request(verb, LEASES, NAMESPACE, self.name, lease)
-        self._link.ask(request, lambda outcome: self._written(number, outcome))
+        self._link.ask(request, lambda outcome: self._on_written(number, outcome))
 
-    def _written(self, number: int, outcome: Any) -> None:
+    def _on_written(self, number: int, outcome: Any) -> None:
         if number != self._round:
             return
         if isinstance(outcome, ApiError):
             if self.is_leader and outcome.reason == "Conflict":
-                self._read(number)  # somebody has written it, perhaps this one by a request whose answer was lost
+                self._read(number)  # the Lease has changed, perhaps by our own request whose response was lost
             return
         self._known, self._seen_ns = outcome, self.kernel.now_ns
         self._has_succeeded = True

@@ -1,8 +1,9 @@
-"""The direct link: a component in the apiserver's process. Requests answer in place; watch events take a fixed latency.
+"""The API client of a component in the apiserver's own process. Requests are synchronous, and watch events arrive after a fixed latency.
 
-The changes of one subscription travel in batches: the first one starts the journey, what is written until it arrives rides
-along, and a batch is one event in the agenda. A watch that breaks (410: compacted) is listed and watched again by itself.
-A standing lease is the heartbeat that costs nothing while nobody looks (ARCHITECTURE.md, Components).
+Watch events are batched. The first change schedules a delivery, and the changes written until then join it, so a batch costs one kernel
+event. A watch that fails with 410 Gone is listed again automatically.
+
+``StandingLease`` is a Lease whose renewals are computed when it is read, in place of being written periodically.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -25,11 +26,11 @@ class Watch(Protocol):
     """An open watch of the apiserver."""
 
     def take(self) -> Sequence[WatchEvent]:
-        """The changes since the last call. Raises ApiError 410 when they are compacted."""
+        """The events since the last call. Raises ApiError 410 if they were compacted."""
 
 
 class Sender(Protocol):
-    """What a standing lease needs of a link."""
+    """What ``StandingLease`` needs of a link."""
 
     kernel: Kernel
 
@@ -43,28 +44,28 @@ class Server(Protocol):
     event_sink: EventSink | None
 
     def call(self, request: Request) -> Object:
-        """Answer a request in place. Raises ApiError."""
+        """Handle a request synchronously. Raises ApiError."""
 
     def watch_list(
         self, resource: str, *, namespace: str = "", label_selector: str = "", field_selector: str = "", on_ready: Callable[[], object]
     ) -> tuple[Sequence[Object], int, Watch]:
-        """List, and open a watch from there."""
+        """List, and open a watch from the list's revision."""
 
     def defer_watches(self, resources: Iterable[str], on_needed: Callable[[str], object]) -> list[str]:
-        """Put off the watches of empty resources until ``on_needed(resource)``, and return those."""
+        """Defer the watches of the resources that are empty, and return those. ``on_needed(resource)`` is called at the first object."""
 
     def watch_deferred(self, resource: str, on_ready: Callable[[], object]) -> Watch:
-        """Begin a watch that was put off."""
+        """Open a watch that was deferred."""
 
 
-def _forgotten(outcome: Any) -> None:
-    """Nobody waits for the outcome."""
+def _ignore(outcome: Any) -> None:
+    """The callback of a request whose outcome is not needed."""
 
 
 class DirectLink(RequestSender):
-    """A component's way to an apiserver of the same process; ``user`` is its name in audit and trace.
+    """The API client of a component in the apiserver's process. ``user`` is its name in the audit hooks and the trace.
 
-    ``event_sink`` is the server's, and None while the link is paused or cut.
+    ``event_sink`` is the server's, or None while the link is paused or cut.
     """
 
     def __init__(self, kernel: Kernel, apiserver: Server, user: str, watch_latency_ns: int = MILLISECOND) -> None:
@@ -76,7 +77,7 @@ class DirectLink(RequestSender):
         self._apiserver = apiserver
         self.is_cut = False
         self.event_sink = apiserver.event_sink
-        self._held: list[Callable[[], None]] = []  # what happened during a pause, in order
+        self._held: list[Callable[[], None]] = []  # the sends and deliveries that wait for ``resume``, in order
 
     @property
     def now_ns(self) -> int:
@@ -84,31 +85,31 @@ class DirectLink(RequestSender):
         return self.kernel.now_ns
 
     def halted(self, request: Request, done: Done | None) -> None:
-        """Send it when something passes again."""
+        """Queue a request that was made while the link is paused. ``RequestSender.send`` calls this."""
         self._hold(lambda: self.send(request, done))
 
     def unanswered(self, error: Exception, done: Done | None) -> None:
-        """Wait for an answer that takes its time; tell of a refusal."""
+        """Handle an exception of the apiserver: wait for a suspended request, and pass an ApiError to ``done``."""
         if isinstance(error, Suspended):
-            error.then(done or _forgotten)
+            error.then(done or _ignore)
         elif not isinstance(error, ApiError):
             raise error
         elif done is not None:
-            done(error.with_traceback(None))  # what it came through holds it: a cycle for each refusal
+            done(error.with_traceback(None))  # its frames refer to the error, which would make a reference cycle
 
     def cut(self) -> None:
-        """The component is dead: it hears nothing any more, and what it sends goes nowhere."""
+        """Disconnect for good, as when the component crashes: requests and watch events are dropped."""
         self.is_cut = self.is_halted = True
         self.event_sink = None
         self._held.clear()
 
     def pause(self) -> None:
-        """Nothing passes until ``resume``: requests and events wait."""
+        """Hold back requests and watch events until ``resume``."""
         self.is_halted = True
         self.event_sink = None
 
     def resume(self) -> None:
-        """Let everything that waited pass, in order."""
+        """Deliver what was held back, in order."""
         if not self.is_cut:
             self.is_halted = False
             self.event_sink = self._apiserver.event_sink
@@ -123,12 +124,12 @@ class DirectLink(RequestSender):
     def subscribe(
         self, resource: str, subscriber: Subscriber, *, namespace: str = "", label_selector: str = "", field_selector: str = ""
     ) -> None:
-        """List now (``on_list`` is called before this returns), then watch for ever."""
+        """List, calling ``on_list`` before this returns, and then watch."""
         selection = {"namespace": namespace, "label_selector": label_selector, "field_selector": field_selector}
         _Subscription(self, resource, selection, subscriber).list()
 
     def defer(self, resources: Iterable[str], on_needed: Callable[[str], object]) -> list[str]:
-        """Put off subscribing to the resources that are empty, and return those. ``on_needed`` must call ``subscribe_deferred``."""
+        """Defer subscribing to the resources that are empty, and return those. ``on_needed`` must call ``subscribe_deferred``."""
         return self._apiserver.defer_watches(resources, on_needed)
 
     def subscribe_deferred(self, resource: str, subscriber: Subscriber) -> None:
@@ -136,10 +137,10 @@ class DirectLink(RequestSender):
         _Subscription(self, resource, {}, subscriber).resume()
 
     def stand(self, request: Request, period_ns: int) -> "StandingLease":
-        """Write a lease now and let it count as renewed every ``period_ns`` until it is cancelled.
+        """Write a Lease now, and let it count as renewed every ``period_ns`` until it is cancelled.
 
-        ``request`` creates or updates the Lease, its ``renewTime`` being now. A Lease that exists already, or no longer, is
-        written the other way round, as upstream's lease controller does.
+        ``request`` creates or updates the Lease, with the present time as ``renewTime``. As in upstream's lease controller, a create falls
+        back to an update if the Lease exists, and an update to a create if it does not.
         """
         return StandingLease(self, request, period_ns)
 
@@ -173,7 +174,7 @@ class _Subscription:
             return
         try:
             events = self._watch.take()
-        except ApiError:  # 410: what the watch had not yet sent is compacted
+        except ApiError:  # 410: the pending events were compacted
             self.list()
             return
         if events:
@@ -181,7 +182,7 @@ class _Subscription:
 
 
 class StandingLease:
-    """A lease that renews itself; ``cancel`` leaves the last renewal that was due as an ordinary write."""
+    """A Lease with an annotation that gives its renewal period, from which readers compute the current ``renewTime``."""
 
     def __init__(self, link: Sender, request: Request, period_ns: int) -> None:
         if period_ns <= 0:
@@ -190,26 +191,26 @@ class StandingLease:
         self._request = request
         self._period_ns = period_ns
         self._start_ns = link.kernel.now_ns
-        self._standing = True
+        self._is_active = True
         metadata = request.obj["metadata"]
         annotations = {**metadata.get("annotations", {}), STANDING_ANNOTATION: format_duration(period_ns)}
         request.obj = {**request.obj, "metadata": {**metadata, "annotations": annotations}}
-        link.send(request, self._written)
+        link.send(request, self._on_response)
 
     def cancel(self) -> None:
-        """Stop; what was due until now has happened. A second call does nothing."""
-        if not self._standing:
+        """Stop renewing, and write the time of the last renewal that was due. A second call does nothing."""
+        if not self._is_active:
             return
-        self._standing = False
+        self._is_active = False
         elapsed_ns = self._link.kernel.now_ns - self._start_ns
         renew_ns = self._start_ns + elapsed_ns // self._period_ns * self._period_ns
-        self._link.send(self._reading(), lambda lease: self._settle(lease, renew_ns))
+        self._link.send(self._get_request(), lambda lease: self._write_last_renewal(lease, renew_ns))
 
-    def _reading(self) -> Request:
+    def _get_request(self) -> Request:
         return get(self._request.resource, self._request.namespace, self._request.name)
 
-    def _settle(self, lease: Object | ApiError, renew_ns: int) -> None:
-        """Write the lease as it would stand without the annotation; a lease that is gone needs nothing."""
+    def _write_last_renewal(self, lease: Object | ApiError, renew_ns: int) -> None:
+        """Remove the annotation and set ``renewTime``, unless the Lease was deleted."""
         if isinstance(lease, ApiError):
             return
         metadata = lease["metadata"]
@@ -220,12 +221,12 @@ class StandingLease:
         spec = {**lease["spec"], "renewTime": format_micro_time(renew_ns)}
         self._link.send(update(self._request.resource, {**lease, "metadata": metadata, "spec": spec}))
 
-    def _written(self, outcome: Object | ApiError) -> None:
+    def _on_response(self, outcome: Object | ApiError) -> None:
         if not isinstance(outcome, ApiError):
             return
         request, lease = self._request, self._request.obj
         if request.verb == "create" and outcome.reason == "AlreadyExists":
-            self._link.send(self._reading(), self._overwrite)
+            self._link.send(self._get_request(), self._overwrite)
         elif request.verb == "update" and outcome.reason == "NotFound":
             metadata = {k: v for k, v in lease["metadata"].items() if k not in ("resourceVersion", "uid")}
             self._link.send(Request("create", request.resource, request.namespace, request.name, {**lease, "metadata": metadata}))

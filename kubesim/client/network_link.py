@@ -1,15 +1,22 @@
-"""The link of a component over the simulated network: requests and watches on one connection to whoever ``resolve()`` names.
+"""A component's API client over the simulated network. All its requests and watches share one connection to the host that ``resolve()``
+returns.
 
-Like an HTTP/2 connection: many requests at once, those that arrive together in one message; it ends when it is closed, refused or silent,
-and is opened anew with back-off. A watch goes on after the last revision that it has, at whichever apiserver it then reaches, and is listed
-anew when that is compacted there. What was asked on a connection that broke may have happened: ``send`` asks again until there is an answer
-(components bear the 409 that this may bring); ``ask`` asks once and answers 503 when it is certain, 504 when it is not.
+The connection behaves like HTTP/2. It multiplexes requests, ends when it is closed, refused or silent, and is reopened with back-off. A
+watch resumes from its last revision on whichever apiserver it then reaches, and lists again if that revision is compacted there.
 
-Messages: ``("c", connection, ("open" | "more", parts))``, answered by ``("s", connection, parts)``, ``("closed", connection)`` or
-``("refused", connection)``; parts are ``("request", number, Request)``, ``("watch", number, resource, selection, revision)``,
-``("ping", count)`` and ``("answer", number, outcome)``, ``("list", number, items, revision)``,
-``("events", number, count, events, revision)``, ``("watch_failed", number, error)``, ``("pong", has_all, count)``. A ping and its answer
-say how many messages were sent on the connection up to them; when one was lost, the connection is over.
+A request on a broken connection may or may not have been executed. ``send`` retries until it gets a response, so callers must tolerate a
+409 caused by their own first attempt. ``ask`` does not retry a write: it fails with 503 if the write was certainly not executed, and with
+504 if that is unknown.
+
+Messages are tuples, each with a list of parts:
+
+- To the server: ``("c", connection, ("open" | "more", parts))``. The parts are ``("request", number, Request)``, ``("watch", number,
+  resource, selection, revision)`` and ``("ping", count)``.
+- From the server: ``("s", connection, parts)``, ``("closed", connection)`` or ``("refused", connection)``. The parts are ``("answer",
+  number, outcome)``, ``("list", number, items, revision)``, ``("events", number, count, events, revision)``, ``("watch_failed", number,
+  error)`` and ``("pong", has_all, count)``.
+
+A ping and its pong carry the number of messages sent so far. A mismatch means that one was lost, which ends the connection.
 
 Upstream: client-go/rest, tools/cache/reflector.go, golang.org/x/net/http2 (ReadIdleTimeout, PingTimeout).
 """
@@ -37,14 +44,14 @@ UNAVAILABLE = (429, 503, 504)
 
 @dataclass(frozen=True, slots=True)
 class LinkSettings:
-    """Times of a connection; pings stand for the retransmissions that find a dead one."""
+    """The timeouts of a connection. Pings take the place of the TCP retransmissions that would detect a dead peer."""
 
     backoff_ns_min: int = 50 * MILLISECOND
     backoff_ns_max: int = 1 * SECOND
-    busy_ping_ns: int = 1 * SECOND  # while something is unanswered
+    busy_ping_ns: int = 1 * SECOND  # the ping interval while a request is in flight
     idle_ping_ns: int = 30 * SECOND
-    silence_ns_max: int = 10 * SECOND  # of a connection that was pinged
-    ask_ns_max: int = 5 * SECOND  # until ``ask`` gives up
+    silence_ns_max: int = 10 * SECOND  # a pinged connection that stays silent for so long is lost
+    ask_ns_max: int = 5 * SECOND  # the timeout of ``ask``
 
 
 @dataclass(slots=True)
@@ -52,12 +59,12 @@ class _Call:
     request: Request
     done: Done | None
     is_once: bool
-    connection: int = 0  # on which it was sent; 0: not yet
+    connection: int = 0  # the connection on which it was sent; 0 if it was not sent yet
     attempt_count: int = 0
 
 
 class _Subscription:
-    """One watch; ``revision`` is what its subscriber has, None: nothing."""
+    """One watch. ``revision`` is the state that its subscriber has, or None before the first list."""
 
     __slots__ = ("count", "resource", "revision", "selection", "subscriber")
 
@@ -66,13 +73,14 @@ class _Subscription:
         self.selection = selection
         self.subscriber = subscriber
         self.revision: int | None = None
-        self.count = 0  # messages of this stream
+        self.count = 0  # the batches of events received since the watch was opened; a gap shows a lost message
 
 
 class NetworkLink:
-    """A component's way to the apiservers. ``host`` is its place in the network, whose messages go to ``receive``.
+    """A component's API client. ``host`` is its network address, and the messages for that address must be passed to ``receive``.
 
-    Its connections count on from ``number``: beyond those of whoever was at the place before, whose answers may still come.
+    Connections, requests and watches are numbered from ``number`` on. A restarted component starts above its predecessor's numbers, so that
+    late responses to the predecessor are ignored.
     """
 
     def __init__(
@@ -100,12 +108,12 @@ class NetworkLink:
         self._parts: list[tuple[Any, ...]] = []
         self._flush = Wakeup(kernel, self._send_parts)
         self.event_sink = BatchingSink(kernel, self._send_events)
-        self._failure_count = 0  # connections in a row that brought nothing
+        self._failure_count = 0  # consecutive connections without any response, for the back-off
         self._reopening = 0  # the handle of the next attempt
         self._heard_ns = self._pinged_ns = 0
         self._sent_count = self._received_count = 0  # messages on this connection
         self._timer = Timer(kernel)  # until the next ping
-        self._ping_delay_ns = 0  # with which that timer was started; 0: it is not running
+        self._ping_delay_ns = 0  # the delay with which that timer was started; 0 if it is not running
         self._paused: list[tuple[str, tuple[Any, ...]]] | None = None
 
     @property
@@ -115,19 +123,19 @@ class NetworkLink:
 
     @property
     def is_waiting(self) -> bool:
-        """Whether a request is unanswered, or the list that a watch begins with. O(subscriptions)."""
+        """Whether a request, or the initial list of a watch, has no response yet. O(subscriptions)."""
         return bool(self._calls) or any(each.revision is None for each in self._subscriptions.values())
 
     @property
     def watching(self) -> tuple[str, int] | None:
-        """The connection that brings its watches, as a balancer knows it; None without a watch."""
+        """The load balancer's key of the connection that carries its watches; None if it has no watch."""
         return (self.host, self._connection) if self._subscriptions else None
 
     # -- skipping idle pings
 
     @property
     def connection(self) -> tuple[str, int] | None:
-        """Its connection as a balancer knows it, or None."""
+        """The load balancer's key of its connection; None if it has none."""
         return (self.host, self._connection) if self._connection else None
 
     @property
@@ -163,14 +171,15 @@ class NetworkLink:
         self._heard_ns += skipped_ns
         self._pinged_ns += skipped_ns
 
-    # -- the contract
+    # -- the Link interface
 
     def send(self, request: Request, done: Done | None = None) -> None:
-        """Send a request, again and again until it is answered; ``done`` gets the object or the ApiError later."""
+        """Send a request, and retry it until there is a response. ``done`` gets the object or the ApiError."""
         self._call(_Call(request, done, False))
 
     def ask(self, request: Request, done: Callable[[Any], object]) -> None:
-        """Send a request once; ``done`` gets the object or the ApiError, 504 when nobody has answered in time."""
+        """Send a request without retrying a write. ``done`` gets the object or the ApiError, which is 504 if no response arrives in time.
+        """
         number = self._call(_Call(request, done, True))
         error = ApiError(504, "Timeout", "the request was not answered in time")
         self.kernel.after(self.settings.ask_ns_max, self._give_up, number, error, priority=PRIORITY_STANDING)
@@ -181,17 +190,17 @@ class NetworkLink:
         self._number += 1
         self.sent_count += 1
         self._calls[self._number] = call
-        self._say(("request", self._number, call.request))
+        self._queue_part(("request", self._number, call.request))
         return self._number
 
     def _send_events(self) -> None:
-        """Send the Events that are recorded from now on, up to the next message, as one request."""
+        """Queue one request for the batch of Events that are recorded between now and the next message."""
         self._call(_Call(Request("createbatch", EVENTS, obj=self.event_sink.batch), None, False))
 
     def subscribe(
         self, resource: str, subscriber: Subscriber, *, namespace: str = "", label_selector: str = "", field_selector: str = ""
     ) -> None:
-        """List, then watch for ever: ``on_list`` is called when the list has come."""
+        """List and then watch. ``on_list`` is called when the list arrives."""
         self._number += 1
         selection = {"namespace": namespace, "label_selector": label_selector, "field_selector": field_selector}
         self._subscriptions[self._number] = _Subscription(resource, selection, subscriber)
@@ -201,10 +210,10 @@ class NetworkLink:
         """Write a lease that counts as renewed every ``period_ns`` until it is cancelled: see ``DirectLink.stand``."""
         return StandingLease(self, request, period_ns)
 
-    # -- the component's life
+    # -- crashes and pauses
 
     def close(self) -> None:
-        """The component has died: nothing is sent or delivered any more."""
+        """Stop sending and receiving for good, as when the component crashes."""
         self._network.announce_fault()
         if self._connection:
             self._network.send(self.host, self._resolve(), ("close", self._connection))
@@ -215,13 +224,13 @@ class NetworkLink:
         self.kernel.cancel(self._reopening)
 
     def pause(self) -> None:
-        """The component is stopped: what comes and what goes waits."""
+        """Hold back incoming and outgoing messages until ``resume``."""
         self._network.announce_fault()
         if self._paused is None:
             self._paused = []
 
     def resume(self) -> None:
-        """Let it go on."""
+        """Deliver and send what was held back."""
         held, self._paused = self._paused or [], None
         for source, message in held:
             self.receive(source, message)
@@ -232,10 +241,10 @@ class NetworkLink:
     def _queue_watch(self, number: int) -> None:
         subscription = self._subscriptions[number]
         subscription.count = 0
-        self._say(("watch", number, subscription.resource, subscription.selection, subscription.revision))
+        self._queue_part(("watch", number, subscription.resource, subscription.selection, subscription.revision))
 
-    def _say(self, part: tuple[Any, ...]) -> None:
-        """Send a part with all others that arrive in the same instant."""
+    def _queue_part(self, part: tuple[Any, ...]) -> None:
+        """Add a part to the next message. Parts that would arrive in the same instant travel together."""
         self._parts.append(part)
         flush = self._flush
         if not flush.is_set:
@@ -258,23 +267,23 @@ class NetworkLink:
             if part[0] == "request":
                 call = self._calls.get(part[1])
                 if call is None:
-                    continue  # given up meanwhile
+                    continue  # it has timed out meanwhile
                 call.connection = self._connection
             parts.append(part)
         self._parts = []
         self.event_sink.close()
         self._network.send(self.host, self._resolve(), ("c", self._connection, (kind, parts)))
-        self._watch_connection()
+        self._ensure_ping()
 
-    def _watch_connection(self) -> None:
-        """Keep a timer: soon while something is unanswered, else once in a while."""
+    def _ensure_ping(self) -> None:
+        """Have a ping scheduled: after the short interval while a request is in flight, and otherwise after the long one."""
         delay_ns = self.settings.busy_ping_ns if self._calls else self.settings.idle_ping_ns
         if not self._ping_delay_ns or delay_ns < self._ping_delay_ns:
             self._schedule_ping(delay_ns)
 
     def _schedule_ping(self, delay_ns: int) -> None:
-        # It stands although it runs on for a while after the answer: two candidates that ask for their Leases in turn would else keep a
-        # cluster busy for ever. That somebody waits is ``is_waiting``.
+        # This is a background timer, because it outlives the response: otherwise two leader election candidates that take turns would keep
+        # a cluster from ever converging. ``is_waiting`` tells convergence about requests in flight.
         self._ping_delay_ns = delay_ns
         self._timer.start(delay_ns, self._ping)
 
@@ -284,20 +293,20 @@ class NetworkLink:
             return
         now_ns = self.kernel.now_ns
         if self._pinged_ns > self._heard_ns and now_ns - self._heard_ns >= self.settings.silence_ns_max:
-            self._lost(is_certain=False)
+            self._on_connection_lost(was_refused=False)
             return
         if now_ns - self._heard_ns >= self.settings.busy_ping_ns or now_ns - self._pinged_ns >= self.settings.idle_ping_ns:
             self._pinged_ns = now_ns
-            self._say(("ping", self._sent_count + 1))
-        if self._pinged_ns > self._heard_ns and not self._calls:  # soon again: an answer is due
+            self._queue_part(("ping", self._sent_count + 1))
+        if self._pinged_ns > self._heard_ns and not self._calls:  # a pong is outstanding
             self._schedule_ping(self.settings.busy_ping_ns)
         else:
-            self._watch_connection()
+            self._ensure_ping()
 
     # -- receiving
 
     def receive(self, source: str, message: tuple[Any, ...]) -> None:
-        """Take a message from the network."""
+        """Handle a message from the network."""
         if self.is_closed or message[1] != self._connection:
             return
         if self._paused is not None:
@@ -305,21 +314,21 @@ class NetworkLink:
             return
         self._heard_ns = self.kernel.now_ns
         if message[0] in ("closed", "refused"):
-            self._lost(is_certain=message[0] == "refused")
+            self._on_connection_lost(was_refused=message[0] == "refused")
             return
         self._failure_count = 0
         self._received_count += 1
         for part in message[2]:
             if part[0] == "answer":
-                self._answered(part[1], part[2])
+                self._on_response(part[1], part[2])
             elif part[0] == "pong":
                 if part[1:] != (True, self._received_count):
-                    self._lost(is_certain=False)
+                    self._on_connection_lost(was_refused=False)
                     return
             elif part[1] in self._subscriptions:
-                self._told(part[0], part[1], part)
+                self._on_watch_part(part[0], part[1], part)
 
-    def _answered(self, number: int, outcome: Any) -> None:
+    def _on_response(self, number: int, outcome: Any) -> None:
         call = self._calls.get(number)
         if call is None:
             return
@@ -335,14 +344,14 @@ class NetworkLink:
     def _repeat(self, number: int, attempt_count: int) -> None:
         call = self._calls.get(number)
         if call is not None and call.attempt_count == attempt_count:
-            self._say(("request", number, call.request))
+            self._queue_part(("request", number, call.request))
 
     def _give_up(self, number: int, error: ApiError) -> None:
         call = self._calls.pop(number, None)
         if call is not None and call.done is not None and not self.is_closed:
             call.done(error)
 
-    def _told(self, kind: str, number: int, part: tuple[Any, ...]) -> None:
+    def _on_watch_part(self, kind: str, number: int, part: tuple[Any, ...]) -> None:
         subscription = self._subscriptions[number]
         if kind == "list":
             subscription.revision, subscription.count = part[3], 0
@@ -350,13 +359,13 @@ class NetworkLink:
         elif kind == "events":
             events: Sequence[WatchEvent] = part[3]
             if part[2] != subscription.count + 1:
-                self._queue_watch(number)  # a message was lost: from the last revision on
+                self._queue_watch(number)  # a message was lost, so resume from the last revision
                 return
             subscription.count += 1
             subscription.revision = max(part[4], subscription.revision or 0)
             if events:
                 subscription.subscriber.on_events(events)
-        else:  # the watch has failed: compacted, or the server is behind
+        else:  # watch_failed: its revision is compacted, or ahead of that apiserver
             if part[2].code == 410:
                 subscription.revision = None
             self.kernel.after(self.settings.backoff_ns_min, self._watch_again, number)
@@ -365,10 +374,10 @@ class NetworkLink:
         if number in self._subscriptions:
             self._queue_watch(number)
 
-    # -- when it breaks
+    # -- reconnecting
 
-    def _lost(self, is_certain: bool) -> None:
-        """The connection is gone; ``is_certain``: nothing that was sent on it has happened."""
+    def _on_connection_lost(self, was_refused: bool) -> None:
+        """Queue the open requests and watches for a new connection. If the old one ``was_refused``, none of its requests was executed."""
         connection, self._connection = self._connection, 0
         self._network.send(self.host, self._resolve(), ("close", connection))
         self._timer.cancel()
@@ -377,7 +386,7 @@ class NetworkLink:
         for number, call in list(self._calls.items()):
             was_sent = call.connection == connection
             if was_sent and call.is_once and call.request.verb not in READS:
-                code, reason = (503, "ServiceUnavailable") if is_certain else (504, "Timeout")
+                code, reason = (503, "ServiceUnavailable") if was_refused else (504, "Timeout")
                 self._give_up(number, ApiError(code, reason, "the connection to the apiserver was lost"))
             else:
                 self.retried_count += was_sent

@@ -1,6 +1,6 @@
-"""Owner references: who controls an object, who may adopt it, who must let it go.
+"""Owner references: finding an object's controller, and deciding which objects a controller adopts or releases.
 
-Decisions and requests as data; nothing is sent here.
+The functions return decisions and requests; they send nothing.
 
 Upstream: apimachinery/pkg/apis/meta/v1/controller_ref.go, pkg/controller/controller_ref_manager.go.
 """
@@ -14,7 +14,7 @@ from kubesim.types import Object
 
 
 class Claim(NamedTuple):
-    """What a controller has (``owned``), and what it should take (``adopt``) and give away (``release``)."""
+    """The objects that a controller keeps (``owned``), should adopt, and should release."""
 
     owned: list[Object]
     adopt: list[Object]
@@ -30,40 +30,40 @@ def controller_uid_of(obj: Object) -> str:
 
 
 def claim(owner: Object, objects: Iterable[Object], matches: Callable[[dict[str, str]], bool]) -> Claim:
-    """Decide about objects of the owner's namespace; ``matches`` is the owner's selector on labels. O(N).
+    """Classify the objects of the owner's namespace. ``matches`` applies the owner's label selector. O(N).
 
-    Owned and matching stays; owned and not matching is released; an orphan that matches is adopted unless it, or the owner, is
-    being deleted. Others' objects are ignored.
+    An owned object is kept if it matches, and released if not. A matching orphan is adopted, unless it is terminating. A terminating owner
+    neither adopts nor releases. Objects of other controllers are ignored.
     """
     uid = owner["metadata"]["uid"]
-    dying = bool(owner["metadata"].get("deletionTimestamp"))
+    is_terminating = bool(owner["metadata"].get("deletionTimestamp"))
     result = Claim([], [], [])
     for obj in objects:
         metadata = obj["metadata"]
-        holder = controller_uid_of(obj)
-        if holder and holder != uid:
+        controller_uid = controller_uid_of(obj)
+        if controller_uid and controller_uid != uid:
             continue
-        fits = matches(metadata.get("labels") or {})
-        if holder:
-            if fits:
+        is_selected = matches(metadata.get("labels") or {})
+        if controller_uid:
+            if is_selected:
                 result.owned.append(obj)
-            elif not dying:
+            elif not is_terminating:
                 result.release.append(obj)
-        elif fits and not dying and not metadata.get("deletionTimestamp"):
+        elif is_selected and not is_terminating and not metadata.get("deletionTimestamp"):
             result.adopt.append(obj)
     return result
 
 
 def adopt_request(owner: Object, resource: str, obj: Object) -> Request:
-    """Make ``owner`` the controller of ``obj``: a strategic merge patch that fails when the object is another one by now."""
+    """The patch that makes ``owner`` the controller of ``obj``. It names the uid, so it fails if the object was recreated meanwhile."""
     metadata = obj["metadata"]
     body = {"metadata": {"ownerReferences": [controller_reference(owner)], "uid": metadata["uid"]}}
     return patch(resource, metadata.get("namespace", ""), metadata["name"], body, "strategic")
 
 
 def release_request(owner: Object, resource: str, obj: Object) -> Request:
-    """Take the owner's reference off ``obj``."""
+    """The patch that removes the owner's reference from ``obj``."""
     metadata = obj["metadata"]
-    gone = {"$patch": "delete", "uid": owner["metadata"]["uid"]}
-    body = {"metadata": {"ownerReferences": [gone], "uid": metadata["uid"]}}
+    removal = {"$patch": "delete", "uid": owner["metadata"]["uid"]}
+    body = {"metadata": {"ownerReferences": [removal], "uid": metadata["uid"]}}
     return patch(resource, metadata.get("namespace", ""), metadata["name"], body, "strategic")

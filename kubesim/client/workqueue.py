@@ -1,8 +1,11 @@
-"""The work queue of a controller: a key is never worked on twice at once, and never lost.
+"""A controller's work queue, with the guarantees of client-go's: a key is never processed twice at once, and never lost.
 
-A key added while it waits is there once; added while it is worked on, it is queued again when that work is done. With
-delayed adds (the earliest wins) and a rate limiter per key (5 ms doubled per failure, up to 1000 s). The order is the order of the
-adds; a queue has no worker: ``on_ready`` is called when the queue turns from empty to filled. Compiled: ``kubesim/_core/workqueue.pyx``.
+- Keys are processed in the order in which they were added. Adding a queued key again does nothing.
+- A key that is added while it is being processed is queued again when that ends.
+- Of several delayed adds of a key, the earliest wins.
+- Retries back off per key, from 5 ms doubling up to 1000 s.
+
+The queue has no workers of its own: it calls ``on_ready`` when it stops being empty. It is compiled, in ``_core/support/workqueue.pyx``.
 
 Upstream: client-go/util/workqueue (queue.go, delaying_queue.go, rate_limiting_queue.go, default_rate_limiters.go).
 """
