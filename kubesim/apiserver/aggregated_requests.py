@@ -1,6 +1,6 @@
-"""Requests in process for resources that another server serves: a ``Request`` becomes a URL, the reply an object or an ApiError.
+"""Forwards in-process requests to an aggregated API. A ``Request`` becomes an HTTP request, and the reply an object or an ApiError.
 
-Upstream: what client-go makes of a request, and of an answer that is an error (rest/request.go).
+Upstream: client-go/rest/request.go.
 """
 
 from collections.abc import Generator
@@ -30,7 +30,7 @@ UNAVAILABLE = "the server is currently unable to handle the request"
 
 
 def handle(services: "ApiServices", request: Request) -> Generator[Any, Any, Any]:
-    """Hand a request on to whoever serves its resource: a generator that asks the outside. Raises ApiError, 404 when nobody does."""
+    """The handler that forwards a request to the backend of its resource. Raises ApiError; 404 if no backend serves it."""
     plural, _, group = request.resource.partition(".")
     found = services.find(group, plural)
     if found is None:
@@ -38,13 +38,13 @@ def handle(services: "ApiServices", request: Request) -> Generator[Any, Any, Any
     version, backend = found
     if not backend.is_available:
         raise ApiError(503, "ServiceUnavailable", UNAVAILABLE, {})
-    reply = yield ("ask", _question(backend, f"/apis/{group}/{version}", plural, request))
+    reply = yield ("ask", _http_request(backend, f"/apis/{group}/{version}", plural, request))
     if reply.failure:
         raise ApiError(503, "ServiceUnavailable", UNAVAILABLE, {"causes": [{"message": reply.failure}]})
     return _outcome(reply.status, reply.body)
 
 
-def _question(backend: "Backend", prefix: str, plural: str, request: Request) -> Any:
+def _http_request(backend: "Backend", prefix: str, plural: str, request: Request) -> Any:
     name = "" if request.verb == "create" and not request.subresource else request.name
     parts = ["namespaces", request.namespace] if request.namespace else []
     parts += [part for part in (plural, name, request.subresource) if part]

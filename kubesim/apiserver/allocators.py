@@ -1,9 +1,12 @@
-"""Service addresses and node ports: each given out once, kept in etcd, given back on delete.
+"""Allocates Service IP addresses and node ports. Allocations are stored in etcd, so two apiservers never hand out the same one.
 
-An address is an IPAddress object whose name is the address, as upstream has it since 1.33 (pkg/registry/core/service/ipallocator):
-taking one is creating its object, so two servers cannot both get it. The node ports are one record, like upstream's RangeAllocation
-(portallocator), changed by compare-and-put. Both choose at random from a seeded stream, outside the low band that upstream leaves
-to Services that name their address or port, and fall back to a scan when they keep hitting taken ones.
+An address is allocated by creating an IPAddress object with that name, as upstream does since 1.33. The node ports are one record, like
+upstream's RangeAllocation, updated by compare-and-put.
+
+Both allocators draw at random from a seeded stream. They avoid the low band that upstream reserves for Services that request a specific
+address or port, and fall back to a scan after repeated collisions.
+
+Upstream: pkg/registry/core/service/{ipallocator,portallocator}.
 """
 
 import ipaddress
@@ -24,7 +27,7 @@ WRITES_MAX = 16
 
 
 class Taken(Exception):
-    """What was asked for cannot be had; the text is upstream's reason."""
+    """An address or port cannot be allocated. The message is upstream's."""
 
 
 def address_key(address: str) -> bytes:
@@ -46,7 +49,7 @@ class AddressAllocator:
         self._static_size = min(max(16, size // 16), 256)
 
     def take(self, address: str, obj: Object) -> Generator[Any, Any, None]:
-        """Take ``address`` by storing ``obj`` for it. Raises Taken."""
+        """Allocate ``address`` by creating ``obj``, its IPAddress. Raises Taken."""
         try:
             inside = ipaddress.IPv4Address(address) in self._network
         except ValueError:
@@ -59,7 +62,7 @@ class AddressAllocator:
         stamp(obj, revision)
 
     def draw(self) -> Generator[Any, Any, str]:
-        """A free address, not yet taken. Raises Taken when there is none."""
+        """Find a free address, without allocating it. Raises Taken if the range is full."""
         first = int(self._network.network_address) + 1
         for _ in range(DRAWS_MAX):
             address = str(ipaddress.IPv4Address(first + self._static_size + self._stream.below(self._size - self._static_size)))
@@ -72,14 +75,14 @@ class AddressAllocator:
         raise Taken("range is full")
 
     def release(self, address: str) -> Generator[Any, Any, None]:
-        """Give an address back."""
+        """Free an address."""
         found = yield ("get", address_key(address))
         if found is not None:
             yield ("delete_if", address_key(address), found.mod_revision)
 
 
 class PortAllocator:
-    """Node ports; the record is ``{"ports": {port: owner}}``."""
+    """Allocates node ports. The etcd record is ``{"ports": {port: owner}}``."""
 
     def __init__(self, stream: Stream) -> None:
         self._stream = stream
@@ -87,7 +90,7 @@ class PortAllocator:
         self._static_size = min(max(16, size // 32), 128)
 
     def take(self, ports: Iterable[int], count: int, owner: str, dry_run: bool) -> Generator[Any, Any, list[int]]:
-        """Take the given ports, and ``count`` free ones, which are returned. Raises Taken with the port in front."""
+        """Allocate the given ports and ``count`` random ones, and return the latter. Raises Taken, with the message "PORT:reason"."""
         wanted = list(ports)
         if not wanted and not count:
             return []
@@ -120,14 +123,14 @@ class PortAllocator:
         return chosen
 
     def release(self, ports: Iterable[int]) -> Generator[Any, Any, None]:
-        """Give ports back."""
-        gone = set(ports)
-        if not gone:
+        """Free ports."""
+        freed = set(ports)
+        if not freed:
             return
         for _ in range(WRITES_MAX):
             found = yield ("get", PORTS_KEY)
             if found is None:
                 return
-            left = {port: owner for port, owner in found.value["ports"].items() if port not in gone}
+            left = {port: owner for port, owner in found.value["ports"].items() if port not in freed}
             if (yield ("put_if", PORTS_KEY, {"ports": left}, found.mod_revision)):
                 return

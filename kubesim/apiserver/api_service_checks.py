@@ -1,4 +1,4 @@
-"""What keeps the backend of an APIService from being available, in upstream's words. Pure.
+"""The checks behind an APIService's Available condition, as pure functions with upstream's reasons and messages.
 
 Upstream: kube-aggregator/pkg/controllers/status/remote/remote_available_controller.go, apiserver/pkg/util/proxy (ResolveCluster).
 """
@@ -18,7 +18,10 @@ ROUTED_TYPES = ("ClusterIP", "NodePort", "LoadBalancer")
 
 
 def obstacle(place: tuple[str, str, int], service: Object | None, slices: Iterable[Object]) -> tuple[str, str] | None:
-    """Reason and message when the objects alone say that nobody can answer; ``slices`` are those of the namespace."""
+    """The reason and message if the backend's Service or endpoints are missing; otherwise None.
+
+    ``place`` is the Service's namespace, name and port. ``slices`` are the EndpointSlices of that namespace.
+    """
     namespace, name, number = place
     what = f'service/{name} in "{namespace}"'
     if service is None:
@@ -32,18 +35,18 @@ def obstacle(place: tuple[str, str, int], service: Object | None, slices: Iterab
     if not own:
         return "EndpointsNotFound", f"cannot find endpointslices for {what}"
     port_name = port.get("name") or ""
-    if not any(_answers(each, port_name) for each in own):
+    if not any(_has_ready_endpoint(each, port_name) for each in own):
         return "MissingEndpoints", f'endpointslices for {what} have no addresses with port name "{port_name}"'
     return None
 
 
-def _answers(piece: Object, port_name: str) -> bool:
-    ready = any((each.get("conditions") or {}).get("ready") is not False for each in piece.get("endpoints") or ())
-    return ready and any((each.get("name") or "") == port_name and each.get("port") for each in piece.get("ports") or ())
+def _has_ready_endpoint(endpoint_slice: Object, port_name: str) -> bool:
+    ready = any((each.get("conditions") or {}).get("ready") is not False for each in endpoint_slice.get("endpoints") or ())
+    return ready and any((each.get("name") or "") == port_name and each.get("port") for each in endpoint_slice.get("ports") or ())
 
 
 def routed(service: Object, number: int) -> tuple[str, str]:
-    """``host:port`` at which the server reaches a Service, and an empty problem; or why it cannot."""
+    """Resolve a Service to ``("host:port", "")``, or return ``("", error)``."""
     spec: Mapping[str, Any] = service["spec"]
     type_ = spec.get("type", "")
     if type_ == "ExternalName":
@@ -58,7 +61,7 @@ def routed(service: Object, number: int) -> tuple[str, str]:
 
 
 def failure(url: str, reply: Reply) -> str:
-    """What was wrong with the answer to the request for the discovery document, or ""."""
+    """The error message for a failed discovery request; empty if it has succeeded."""
     if reply.failure == DEADLINE:
         return f'Get "{url}": {DEADLINE} (Client.Timeout exceeded while awaiting headers)'
     if reply.failure:
@@ -67,7 +70,7 @@ def failure(url: str, reply: Reply) -> str:
 
 
 def resources_of(reply: Reply) -> list[Object] | None:
-    """The entries of an APIResourceList, or None for an answer that is none."""
+    """The entries of the APIResourceList in a reply; None if the body is not a valid one."""
     try:
         found = orjson.loads(reply.body)
     except orjson.JSONDecodeError:

@@ -1,10 +1,10 @@
-"""Aggregated APIs: group versions that another server serves behind a Service, as an APIService says.
+"""The aggregation layer: API group versions that an APIService delegates to a backend behind a Service.
 
-The apiserver follows APIServices like anybody else. It asks each backend for its discovery document, which is also the check whether it is
-available; the condition ``Available`` says what came of it, and only a backend that has it gets requests. It is asked again when the
-APIService, its Service or the endpoints change, and every 30 seconds. ``observers`` are told when something else is served than before.
+The apiserver watches APIServices and fetches each backend's discovery document. That request is also the availability check: its result
+becomes the ``Available`` condition, and only available backends get requests. The check is repeated every 30 seconds, and when the
+APIService, its Service or its endpoints change.
 
-Requests in process are handed on by ``aggregated_requests``, those over HTTP by the door (``server/apiserver/forwarding.py``).
+``aggregated_requests`` forwards in-process requests, and ``server/apiserver/outbound/forwarding.py`` those over HTTP.
 
 Upstream: kube-aggregator/pkg/controllers/status/{local,remote}.
 """
@@ -33,25 +33,25 @@ SERVICES, SLICES = "services", "endpointslices.discovery.k8s.io"
 USER = "system:apiserver"
 CHECKER = {"username": "system:kube-aggregator", "groups": ["system:masters"]}
 CHECK_NS_MAX = 5 * SECOND
-AGAIN_NS, AGAIN_NS_MAX = 5 * MILLISECOND, 30 * SECOND  # between two checks of a backend that fails: doubled each time
+RETRY_NS_MIN, RETRY_NS_MAX = 5 * MILLISECOND, 30 * SECOND  # the back-off between failing checks, which doubles
 RESYNC_NS = 30 * SECOND
 
 
 class Backend:
-    """Who serves one group version. ``resources`` are the entries of its discovery document, None as long as it has not told them."""
+    """The server behind one APIService. ``resources`` are the entries of its discovery document, or None until that was fetched."""
 
-    __slots__ = ("failure_count", "is_asked", "is_due", "resources", "service")
+    __slots__ = ("failure_count", "is_checking", "needs_recheck", "resources", "service")
 
     def __init__(self, service: Object) -> None:
         self.service = service  # the APIService
         self.resources: list[Object] | None = None
         self.failure_count = 0
-        self.is_asked = False
-        self.is_due = False  # something has changed since it was asked
+        self.is_checking = False
+        self.needs_recheck = False  # something has changed during the check in flight
 
     @property
     def is_available(self) -> bool:
-        """Whether it gets requests."""
+        """Whether the APIService is Available, so that requests are forwarded."""
         return conditions.is_true(self.service, "Available")
 
     @property
@@ -61,62 +61,67 @@ class Backend:
         return reference["namespace"], reference["name"], reference.get("port", 443)
 
     def question(self, url: str, user: Mapping[str, Any], method: str, body: Any = None, **rest: Any) -> Question:
-        """A request to its Service."""
+        """Build an HTTP request to its Service."""
         spec = self.service["spec"]
         authority, is_insecure = b64decode(spec.get("caBundle") or ""), bool(spec.get("insecureSkipTLSVerify"))
         return Question(url, body, self.place, authority, user=user, method=method, is_insecure=is_insecure, **rest)
 
 
 class ApiServices:
-    """The APIServices of one apiserver. ``backends`` are those that somebody else serves, by group and version."""
+    """The APIServices of one apiserver.
+
+    Attributes:
+        backends: Those that name a Service, by group and version.
+        observers: Called when the aggregated resources may have changed.
+    """
 
     def __init__(self, server: Loopback) -> None:
         self._server = server
-        self._followers = (
-            Reflector(server, RESOURCE, self._take, self._forget),
-            Reflector(server, SERVICES, self._moved, self._moved),
-            Reflector(server, SLICES, self._moved, self._moved),
+        self._reflectors = (
+            Reflector(server, RESOURCE, self._on_api_service, self._on_api_service_deleted),
+            Reflector(server, SERVICES, self._on_service_changed, self._on_service_changed),
+            Reflector(server, SLICES, self._on_service_changed, self._on_service_changed),
         )
-        self.known: Mapping[str, Object] = self._followers[0].objects
+        self.known: Mapping[str, Object] = self._reflectors[0].objects
         self.backends: dict[tuple[str, str], Backend] = {}
         self.observers: list[Callable[[], object]] = []
-        self._is_following = False  # Services and their endpoints
+        self._watches_services = False  # Services and EndpointSlices are watched from the first backend on
         self._is_stopped = False
 
     def start(self) -> None:
-        """Take in what is there and go on from there."""
-        self._followers[0].start()
+        """List and watch the APIServices."""
+        self._reflectors[0].start()
 
     def stop(self) -> None:
-        """Check nothing any more."""
+        """Stop the availability checks."""
         self._is_stopped = True
 
-    # -- what is registered --
+    # -- registration --
 
-    def _take(self, service: Object) -> None:
+    def _on_api_service(self, service: Object) -> None:
         spec = service["spec"]
         key = spec.get("group") or "", spec["version"]
         if key[0] == OWN_GROUP:
-            return  # whoever registers somebody else for it could not take that back
+            return  # delegating this group would make it impossible to delete the APIService again
         if spec.get("service") is None:
             self.backends.pop(key, None)
-            self._conclude(service, LOCAL)
+            self._set_condition(service, LOCAL)
         else:
             old = self.backends.get(key)
             if old is not None and old.service["spec"] == spec:
                 old.service = service
             else:
                 self.backends[key] = Backend(service)
-                self._follow()
+                self._watch_services()
                 self._server.kernel.soon(self._check, key)
-        self._tell()
+        self._publish()
 
-    def _forget(self, service: Object) -> None:
+    def _on_api_service_deleted(self, service: Object) -> None:
         spec = service["spec"]
         self.backends.pop((spec.get("group") or "", spec["version"]), None)
-        self._tell()
+        self._publish()
 
-    def _tell(self) -> None:
+    def _publish(self) -> None:
         found = {}
         for (group, version), backend in sorted(self.backends.items()):
             for entry in backend.resources or ():
@@ -130,13 +135,13 @@ class ApiServices:
         for observer in self.observers:
             observer()
 
-    # -- whether a backend is available --
+    # -- availability --
 
-    def _follow(self) -> None:
-        if not self._is_following:
-            self._is_following = True
-            for follower in self._followers[1:]:
-                follower.start()
+    def _watch_services(self) -> None:
+        if not self._watches_services:
+            self._watches_services = True
+            for reflector in self._reflectors[1:]:
+                reflector.start()
             self._server.kernel.after(RESYNC_NS, self._resync, priority=PRIORITY_STANDING)
 
     def _resync(self) -> None:
@@ -145,8 +150,8 @@ class ApiServices:
                 self._check(key)
             self._server.kernel.after(RESYNC_NS, self._resync, priority=PRIORITY_STANDING)
 
-    def _moved(self, obj: Object) -> None:
-        """A Service or a slice of endpoints has changed."""
+    def _on_service_changed(self, obj: Object) -> None:
+        """Check the backends of a Service again, because it or one of its EndpointSlices has changed."""
         name = (obj["metadata"].get("labels") or {}).get(SERVICE_LABEL) if obj["kind"] == "EndpointSlice" else obj["metadata"]["name"]
         for key, backend in self.backends.items():
             if backend.place[:2] == (obj["metadata"]["namespace"], name):
@@ -156,14 +161,14 @@ class ApiServices:
         backend = self.backends.get(key)
         if backend is None or self._is_stopped:
             return
-        if backend.is_asked:
-            backend.is_due = True
+        if backend.is_checking:
+            backend.needs_recheck = True
             return
         namespace, name, port = backend.place
         service = self._server.storage.peek(SERVICES, namespace, name)
         found = obstacle(backend.place, service, self._server.storage.peek_all(SLICES, namespace))
         if found is not None:
-            self._conclude(backend.service, {"type": "Available", "status": "False", "reason": found[0], "message": found[1]})
+            self._set_condition(backend.service, {"type": "Available", "status": "False", "reason": found[0], "message": found[1]})
             return
         assert service is not None
         where, problem = routed(service, port)
@@ -171,12 +176,12 @@ class ApiServices:
             self._failed(key, backend, problem)
             return
         url = f"https://{where}/apis/{key[0]}/{key[1]}"
-        backend.is_asked = True
+        backend.is_checking = True
         question = backend.question(url, CHECKER, "GET", timeout_ns=CHECK_NS_MAX)
-        self._server.outside.ask_later(question, partial(self._checked, key, backend, question))
+        self._server.outside.ask_later(question, partial(self._on_checked, key, backend, question))
 
-    def _checked(self, key: tuple[str, str], backend: Backend, question: Question, reply: Reply) -> None:
-        backend.is_asked = False
+    def _on_checked(self, key: tuple[str, str], backend: Backend, question: Question, reply: Reply) -> None:
+        backend.is_checking = False
         if self.backends.get(key) is not backend or self._is_stopped:
             return
         problem = failure(question.url, reply)
@@ -187,36 +192,37 @@ class ApiServices:
             listed = resources_of(reply)
             if listed != backend.resources:
                 backend.resources = listed
-                self._tell()
-            self._conclude(backend.service, {"type": "Available", "status": "True", "reason": "Passed", "message": "all checks passed"})
-        if backend.is_due:
-            backend.is_due = False
+                self._publish()
+            passed = {"type": "Available", "status": "True", "reason": "Passed", "message": "all checks passed"}
+            self._set_condition(backend.service, passed)
+        if backend.needs_recheck:
+            backend.needs_recheck = False
             self._check(key)
 
     def _failed(self, key: tuple[str, str], backend: Backend, why: str) -> None:
-        self._conclude(backend.service, {"type": "Available", "status": "False", "reason": "FailedDiscoveryCheck", "message": why})
-        wait_ns = min(AGAIN_NS << backend.failure_count, AGAIN_NS_MAX)
-        if wait_ns < AGAIN_NS_MAX:  # else the next round comes as soon
+        self._set_condition(backend.service, {"type": "Available", "status": "False", "reason": "FailedDiscoveryCheck", "message": why})
+        wait_ns = min(RETRY_NS_MIN << backend.failure_count, RETRY_NS_MAX)
+        if wait_ns < RETRY_NS_MAX:  # otherwise the periodic check comes first
             backend.failure_count += 1
             self._server.kernel.after(wait_ns, self._check, key, priority=PRIORITY_STANDING)
 
-    def _conclude(self, service: Object, condition: Object) -> None:
-        """Write the condition if it says something else than before. Who was faster (404, 409) is heard of by the watch."""
+    def _set_condition(self, service: Object, condition: Object) -> None:
+        """Write the condition if it has changed. A 404 or 409 is ignored, because the watch will deliver the newer state."""
         status = service.get("status") or {}
         old = status.get("conditions") or []
         found = conditions.set_condition(old, condition, self._server.storage.now_text())
         if found is not old:
-            wish = {**service, "status": {**status, "conditions": found}}
-            request = Request("update", RESOURCE, "", service["metadata"]["name"], obj=wish, subresource="status", user=USER)
+            updated = {**service, "status": {**status, "conditions": found}}
+            request = Request("update", RESOURCE, "", service["metadata"]["name"], obj=updated, subresource="status", user=USER)
             self._server.submit(request, lambda outcome: None)
 
     def backend_at(self, path: str) -> Backend | None:
-        """Who serves a path below /apis, if it is somebody else. O(1)."""
+        """The backend that serves a path below /apis; None if this server does. O(1)."""
         parts = path.split("/", 4)
         return self.backends.get((parts[2], parts[3])) if len(parts) > 3 and parts[1] == "apis" else None
 
     def find(self, group: str, plural: str) -> tuple[str, Backend] | None:
-        """The version in which somebody else serves a resource, the preferred one of several, and who does."""
+        """The preferred version in which a backend serves a resource, and that backend; None if there is none."""
         found = [
             (-backend.service["spec"]["versionPriority"], version_rank(version), version)
             for (name, version), backend in self.backends.items()

@@ -1,4 +1,4 @@
-"""What a cluster has from the start: namespaces, the two system priority classes, the service of the apiserver itself.
+"""The objects that every cluster starts with: the system namespaces, two PriorityClasses, and the ``kubernetes`` Service.
 
 Upstream: pkg/controlplane/controller/{systemnamespaces,kubernetesservice} and pkg/registry/scheduling/rest.
 """
@@ -27,7 +27,7 @@ PRIORITY_CLASSES = (
 
 
 def bootstrap_requests(service_cidr: str = SERVICE_CIDR) -> Iterator[Request]:
-    """The creates, in order."""
+    """The create requests for these objects, in order."""
     for name in NAMESPACES:
         yield _create("namespaces", "", {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}})
     for name, value, description in PRIORITY_CLASSES:

@@ -1,8 +1,9 @@
-"""Compaction: every five minutes etcd forgets what was old five minutes ago.
+"""Compacts etcd every five minutes, to the revision that it had at the previous round.
 
-Upstream: storage/etcd3/compact.go. Each round compacts to the revision of the round before, so a list page or a watch has between
-five and ten minutes. Upstream's rounds also agree on a key of their own (``compact_rev_key``); here a round without a write in
-between does nothing at all, so an idle cluster is idle.
+A list continuation or a watch can therefore resume for five to ten minutes. Upstream coordinates rounds by writing ``compact_rev_key``.
+Here the timer stops when nothing was written, so that an idle cluster has no events.
+
+Upstream: apiserver/pkg/storage/etcd3/compact.go.
 """
 
 from typing import Any
@@ -15,7 +16,7 @@ INTERVAL_NS = 5 * MINUTE
 
 
 class Compactor:
-    """Compacts an etcd in rounds, from the first write until there is nothing left to forget."""
+    """Runs compaction rounds from the first write until all history is compacted."""
 
     __slots__ = ("_etcd", "_previous_revision", "interval_ns", "is_armed", "timer")
 
@@ -23,11 +24,11 @@ class Compactor:
         self.interval_ns = interval_ns
         self.timer = Timer(kernel)
         self._etcd = etcd
-        self.is_armed = False  # a round is to come, so that ``written`` has nothing to do
+        self.is_armed = False  # a round is scheduled
         self._previous_revision = 0
 
     def written(self) -> None:
-        """Note that there was a write; O(1)."""
+        """Schedule a round after a write, unless one is scheduled. O(1)."""
         if not self.is_armed:
             self.is_armed = True
             self.timer.start(self.interval_ns, self._round)

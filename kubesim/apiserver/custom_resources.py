@@ -1,7 +1,7 @@
-"""Custom resources: what the apiserver does about CustomResourceDefinitions beside storing them.
+"""The apiserver's controllers for CustomResourceDefinitions.
 
-It watches them like anybody else: accepts their names or says which is taken, serves the kinds whose names it has accepted, and when a
-definition is deleted deletes its objects first. ``observers`` are told after every change of what is served (a door adds its paths).
+They accept a CRD's names or report a conflict, serve the kind once it is Established, and delete its custom resources before the CRD itself
+is removed.
 
 Upstream: apiextensions-apiserver/pkg/controller (status/naming_controller.go, establish, finalizer/crd_finalizer.go) and
 pkg/apiserver/customresource_handler.go.
@@ -25,61 +25,66 @@ from kubesim.types import Object
 
 RESOURCE = "customresourcedefinitions.apiextensions.k8s.io"
 USER = "system:apiserver"
-AGAIN_NS = SECOND  # after an answer that never came
+RETRY_NS = SECOND  # after a request has timed out
 TERMINATING_REFUSAL = "create not allowed while custom resource definition is terminating"
 _NAMES = (("plural", "Plural"), ("singular", "Singular"), ("shortNames", "ShortNames"), ("kind", "Kind"), ("listKind", "ListKind"))
 
 
 class CustomResources:
-    """The custom resources of one apiserver. ``served`` are the definitions whose kinds are served, by name."""
+    """The CRDs of one apiserver.
+
+    Attributes:
+        served: The established CRDs, by name.
+        observers: Called when the served kinds change. The HTTP server updates its routes then.
+    """
 
     def __init__(self, server: Loopback) -> None:
         self._server = server
         self._uids = server.kernel.rng(f"{server.storage.name}/conversion-review")
-        self._definitions = Reflector(server, RESOURCE, self._take, self._forget)
+        self._definitions = Reflector(server, RESOURCE, self._on_definition, self._on_definition_deleted)
         self.known = self._definitions.objects
         self.served: dict[str, Object] = {}
         self.observers: list[Callable[[], object]] = []
-        self._emptying: dict[str, str] = {}  # resource -> definition whose objects are being deleted
+        self._terminating: dict[str, str] = {}  # resource -> the name of its CRD, while its objects are being deleted
 
     def start(self) -> None:
-        """Take in the definitions that are there and watch for more; nothing to do for a server without the kind."""
+        """List and watch the CRDs, if this server has that kind."""
         self._definitions.start()
 
     def _on_write(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
-        """An object of a definition that is going was written: perhaps it was the last one."""
-        if request.resource in self._emptying:
-            self._server.kernel.soon(self._empty_again, request.resource)
+        """After a write to an object of a terminating CRD, check whether any objects remain."""
+        if request.resource in self._terminating:
+            self._server.kernel.soon(self._finalize_again, request.resource)
 
-    def _empty_again(self, resource: str) -> None:
-        definition = self.known.get(self._emptying.get(resource, ""))
+    def _finalize_again(self, resource: str) -> None:
+        definition = self.known.get(self._terminating.get(resource, ""))
         if definition is not None:
             self._finalize(definition)
 
-    # -- what is served --
+    # -- serving --
 
-    def _take(self, definition: Object) -> None:
+    def _on_definition(self, definition: Object) -> None:
         name = definition["metadata"]["name"]
-        status = self._named(definition)
+        status = self._status_with_names(definition)
         if status != definition.get("status"):
             self._write(definition, {**definition, "status": status}, "status")
-            return  # the watch brings it again
+            return  # the watch will deliver the updated CRD
         if conditions.is_true(definition, "Established"):
             kind = kind_of(definition)
             if "deletionTimestamp" in definition["metadata"]:
                 kind = replace(kind, refuses_create=TERMINATING_REFUSAL)
             self._server.storage.registry.define(kind)
             self.served[name] = definition
-            self._tell()
+            self._notify()
         if FINALIZER in (definition["metadata"].get("finalizers") or ()) and "deletionTimestamp" in definition["metadata"]:
             self._finalize(definition)
 
-    def _forget(self, definition: Object) -> None:
+    def _on_definition_deleted(self, definition: Object) -> None:
         if self.served.pop(definition["metadata"]["name"], None) is not None:
             self._server.storage.registry.forget(_resource_of(definition))
-            self._tell()
+            self._notify()
         for other in list(self.known.values()):  # a name may be free now
-            self._take(other)
+            self._on_definition(other)
 
     def versions_of(self, resource: str) -> list[str]:
         """The versions in which a custom resource is served."""
@@ -88,7 +93,7 @@ class CustomResources:
         return [] if definition is None else [version["name"] for version in served_versions(definition)]
 
     def convert(self, definition: Object, objects: Sequence[Object], api_version: str) -> Generator[Any, Any, list[Object]]:
-        """Objects in another version, by the definition's webhook: a generator that asks the outside. Raises ApiError 500."""
+        """A handler that converts objects to another version through the CRD's webhook. Raises ApiError 500."""
         client = conversion.client_of(definition)
         assert client is not None, "versions that differ in their names only need no webhook"
         kind = f"{objects[0]['apiVersion']}, Kind={definition['spec']['names']['kind']}" if objects else ""
@@ -102,18 +107,18 @@ class CustomResources:
         except (conversion.ConversionFailed, CallFailed) as failure:
             raise ApiError(500, "", f"conversion webhook for {kind} failed: {failure}") from None
 
-    def _tell(self) -> None:
+    def _notify(self) -> None:
         for observer in self.observers:
             observer()
 
     # -- names --
 
-    def _named(self, definition: Object) -> Object:
-        """The status with the names that are accepted, and the two conditions that say so."""
+    def _status_with_names(self, definition: Object) -> Object:
+        """The CRD's status with ``acceptedNames``, and the conditions NamesAccepted and Established."""
         status, now = definition.get("status") or {}, self._server.storage.now_text()
         wanted, accepted = definition["spec"]["names"], dict(status.get("acceptedNames") or {})
         problem: tuple[str, str] | None = None
-        taken, kinds = self._taken(definition)
+        taken, kinds = self._names_in_use(definition)
         for field, word in _NAMES:
             used = kinds if word.endswith("Kind") else taken
             values = wanted.get(field) or ([] if field == "shortNames" else "")
@@ -139,8 +144,8 @@ class CustomResources:
             found = conditions.set_condition(found, established, now)
         return {**status, "conditions": found, "acceptedNames": accepted}
 
-    def _taken(self, definition: Object) -> tuple[set[str], set[str]]:
-        """The resource names and the kinds that the other definitions of the group have been given."""
+    def _names_in_use(self, definition: Object) -> tuple[set[str], set[str]]:
+        """The resource names and the kinds that were accepted for the other CRDs of the group."""
         taken: set[str] = set()
         kinds: set[str] = set()
         for name, other in self.known.items():
@@ -153,23 +158,23 @@ class CustomResources:
     # -- deletion --
 
     def _finalize(self, definition: Object) -> None:
-        """Delete the objects of a definition; when none is left, let the definition go."""
+        """Delete the objects of a terminating CRD, and remove its finalizer once none remains."""
         server, resource = self._server, _resource_of(definition)
         status = definition.get("status") or {}
-        left = server.storage.peek_all(resource) if definition["metadata"]["name"] in self.served else []
-        if left and resource not in self._emptying:
-            if not self._emptying:
-                server.audit.append(self._on_write)  # only as long as there is something to wait for
-            self._emptying[resource] = definition["metadata"]["name"]
+        remaining = server.storage.peek_all(resource) if definition["metadata"]["name"] in self.served else []
+        if remaining and resource not in self._terminating:
+            if not self._terminating:
+                server.audit.append(self._on_write)  # the hook costs time on every write, so it is removed afterwards
+            self._terminating[resource] = definition["metadata"]["name"]
             self._condition(definition, status, "True", "InstanceDeletionInProgress", "CustomResource deletion is in progress")
-            for obj in left:
+            for obj in remaining:
                 if "deletionTimestamp" not in obj["metadata"]:
                     metadata = obj["metadata"]
                     self._send(Request("delete", resource, metadata.get("namespace", ""), metadata["name"], user=USER))
             return
-        if left:
+        if remaining:
             return
-        if self._emptying.pop(resource, None) is not None and not self._emptying:
+        if self._terminating.pop(resource, None) is not None and not self._terminating:
             server.audit.remove(self._on_write)
         metadata = {**definition["metadata"], "finalizers": [each for each in definition["metadata"]["finalizers"] if each != FINALIZER]}
         self._write(definition, {**definition, "metadata": metadata}, "")
@@ -183,11 +188,11 @@ class CustomResources:
         self._send(Request("update", RESOURCE, "", old["metadata"]["name"], obj=new, subresource=subresource, user=USER))
 
     def _send(self, request: Request) -> None:
-        """Send a request; somebody who was faster (409, 404) is fine, for the watch tells of it. One that nobody answered is sent again."""
+        """Send a request, and retry it after a timeout. A 404 or 409 is ignored, because the watch will deliver the newer state."""
 
         def done(outcome: Any) -> None:
             if isinstance(outcome, ApiError) and outcome.code == 504:
-                self._server.kernel.after(AGAIN_NS, self._send, request)
+                self._server.kernel.after(RETRY_NS, self._send, request)
             elif isinstance(outcome, ApiError) and outcome.code not in (404, 409):
                 raise outcome
 

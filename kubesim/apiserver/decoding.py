@@ -1,7 +1,7 @@
-"""Bodies from bytes to objects, as upstream's decoders do it: syntax, type, unknown and duplicate fields, nulls.
+"""Decodes request bodies as upstream does: syntax, types, unknown and duplicate fields, and nulls.
 
-The verbs take decoded objects; whoever has bytes (the HTTP server) comes by here first. What is wrong but not refused is told to
-``warn``. With ``fieldValidation=Strict`` unknown and duplicate fields are an error, with Warn (the default) a warning each.
+Request handlers take decoded objects, so the HTTP server calls this first. With ``fieldValidation=Strict``, unknown and duplicate fields
+are an error. With ``Warn``, the default, each is passed to ``warn``.
 
 Upstream: apimachinery/pkg/runtime/serializer/json, sigs.k8s.io/json and apiserver/pkg/endpoints/handlers/{create,patch,rest}.go.
 """
@@ -27,7 +27,7 @@ Keep = Callable[[Object], object]
 DELETE_OPTIONS = "io.k8s.apimachinery.pkg.apis.meta.v1.DeleteOptions"
 OBJECT_META = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"
 JSON, YAML = "json", "yaml"
-CUSTOM = "custom."  # how the definitions of custom resources begin
+CUSTOM = "custom."  # the prefix of the schema names of custom resources
 STRICT, WARN, IGNORE = "Strict", "Warn", "Ignore"
 SUMMARY_BYTES_MAX = 30
 STRICT_ERRORS_MAX = 100
@@ -37,20 +37,23 @@ _NO_VERSION = "couldn't get version/kind; json parse error: "
 
 
 class Body:
-    """A body that was read: its value, and what a strict decoder has against its text (in the order of the text)."""
+    """A parsed body: its value, and what is needed to report unknown and duplicate fields."""
 
     __slots__ = ("_raw", "duplicates", "value")
 
     def __init__(self, value: Any, raw: bytes, duplicates: Sequence[str]) -> None:
         self.value = value
         self._raw = raw
-        self.duplicates = duplicates  # of YAML, by line
+        self.duplicates = duplicates  # duplicate fields that were found while parsing
 
     def strict_errors(self, schema_name: str) -> list[str]:
-        """Unknown and duplicate fields: those of JSON in the order of the text, of YAML the duplicates first, then the unknown by name."""
+        """Unknown and duplicate fields, in upstream's order.
+
+        For JSON that is the order of the text. For YAML the duplicates come first, then the unknown fields by name.
+        """
         if not self._raw:
             unknown = [problem.message for problem in schema.check(self.value, schema_name) if problem.kind == "unknown"]
-            is_custom = schema_name.startswith(CUSTOM)  # their metadata is looked at first
+            is_custom = schema_name.startswith(CUSTOM)  # upstream checks a custom resource's metadata first
             unknown.sort(key=lambda message: (is_custom and not message.startswith(_OF_METADATA), message))
             return [*self.duplicates, *unknown]
         found: list[str] = []
@@ -62,7 +65,7 @@ class Body:
 
 
 def read(raw: bytes, media: str) -> Body:
-    """Read the text of a body. Raises JsonError or TextError (its ``go_message`` is upstream's)."""
+    """Parse a JSON or YAML body. Raises JsonError, or TextError, whose ``go_message`` is upstream's message."""
     if media == JSON:
         return Body(_loads(raw), raw, ())
     document = next(iter(read_documents(raw.decode("utf-8", "replace"))), None)
@@ -71,7 +74,7 @@ def read(raw: bytes, media: str) -> Body:
     if is_too_deep(document.value):
         raise bad_request(TOO_DEEP)
     try:
-        value = Interner()(document.value)  # YAML can say more than JSON: NaN, integers beyond 64 bits
+        value = Interner()(document.value)  # YAML has values that JSON lacks: NaN, integers beyond 64 bits
     except NotJson as error:
         raise bad_request(f"error converting YAML to JSON: {error}") from None
     return Body(value, b"", [f'line {line}: key "{key}" already set in map' for line, key in document.duplicates])
@@ -87,11 +90,10 @@ def _loads(raw: bytes) -> Any:
 def decode_object(
     kind: Kind, raw: bytes, media: str = JSON, validation: str = "", warn: Warn | None = None, keep: Keep | None = None
 ) -> Object:
-    """Decode the body of a create or update to an object of ``kind``. Raises ApiError 400.
+    """Decode the body of a create or update into an object of ``kind``. Raises ApiError 400.
 
-    ``keep`` is called with the object as Go has it, empty lists and maps included, when that is another one.
-
-    The object keeps the type it names when that is another one: the verb refuses it, with its own words.
+    If decoding drops anything, ``keep`` gets the object as Go would have it, with its empty lists and maps. A body of another kind is
+    returned as it is, because the handler rejects it with a message of its own.
     """
     try:
         body = read(raw, media)
@@ -124,7 +126,7 @@ def decode_object(
 
 
 def _with_metadata(kind: Kind, obj: Object) -> Object:
-    """A custom resource whose metadata is one, read by itself and so told of. Raises ApiError 400."""
+    """Check a custom resource's metadata, which upstream decodes separately, and add it if it is missing. Raises ApiError 400."""
     problems = [problem for problem in schema.check(obj.get("metadata"), OBJECT_META) if problem.kind == "type"]
     error = schema.decode_error(kind.kind, kind.version, problems)
     if error is not None:
@@ -133,12 +135,12 @@ def _with_metadata(kind: Kind, obj: Object) -> Object:
 
 
 def _without_type(body: Body, raw: bytes, media: str) -> Body:
-    """The body of a custom resource: its text is read without a type, which finds duplicate fields only; the unknown ones come after."""
+    """Upstream parses a custom resource without a schema, so duplicate fields are reported first and unknown ones afterwards."""
     return Body(body.value, b"", tuple(_duplicates(pairs(raw), ""))) if media == JSON else body
 
 
 def _check_custom_type(kind: Kind, obj: Object, raw: bytes, warn: Warn | None) -> None:
-    """A custom resource has to name its type; of another version nothing is known, so none of its fields is."""
+    """Require apiVersion and kind. In another version than the requested one, every field counts as unknown."""
     text = raw.decode("utf-8", "replace")
     for field_name, what in (("kind", "Kind"), ("apiVersion", "apiVersion")):
         if not obj.get(field_name):
@@ -150,7 +152,7 @@ def _check_custom_type(kind: Kind, obj: Object, raw: bytes, warn: Warn | None) -
 
 
 def _check_as_itself(obj: Object, version: str, name: str, kind: Kind) -> None:
-    """A body of another type is decoded as what it is before it is refused, so that its own mistakes come first."""
+    """Upstream decodes a body of the wrong kind as that kind before it rejects it, so its type errors take precedence."""
     other = KINDS.find_gvk(version, name)
     problems = [problem for problem in schema.check(obj, other.schema) if problem.kind == "type"] if other else []
     if problems:
@@ -161,7 +163,7 @@ def _check_as_itself(obj: Object, version: str, name: str, kind: Kind) -> None:
 def decoded(
     kind: Kind, obj: Object, body: Body | None = None, validation: str = "", warn: Warn | None = None, keep: Keep | None = None
 ) -> Object:
-    """An object of ``kind`` as the decoder passes it on: types right, unknown fields and nulls gone. Raises ApiError 400."""
+    """Check the field types of an object, and drop unknown fields and nulls. Raises ApiError 400."""
     problems = schema.check(obj, kind.schema)
     if problems:
         error = schema.decode_error(kind.kind, kind.version, [problem for problem in problems if problem.kind == "type"])
@@ -176,7 +178,7 @@ def decoded(
 
 
 def decoded_part(value: Object, api_version: str, kind: str, schema_name: str) -> Object:
-    """An object of a type that is not stored as the decoder passes it on: types right, the rest gone. Raises ApiError 400."""
+    """Like ``decoded``, for a type that is never stored, such as DeleteOptions. Raises ApiError 400."""
     problems = [problem for problem in schema.check(value, schema_name) if problem.kind == "type"]
     error = schema.decode_error(kind, api_version.rpartition("/")[2], problems)
     if error is not None:
@@ -185,7 +187,7 @@ def decoded_part(value: Object, api_version: str, kind: str, schema_name: str) -
 
 
 def report(kind: str, version: str, messages: Sequence[str], validation: str, warn: Warn | None) -> None:
-    """Refuse or tell what a strict decoder found. Raises ApiError 400 under Strict."""
+    """Pass unknown and duplicate fields to ``warn``, or raise ApiError 400 under Strict."""
     if not messages:
         return
     if validation == STRICT:
@@ -196,7 +198,7 @@ def report(kind: str, version: str, messages: Sequence[str], validation: str, wa
 
 
 def strict_sentence(messages: Sequence[str]) -> str:
-    """The one sentence about all strict errors; those of YAML are one error of several lines."""
+    """Join strict decoding errors into one message. Those of YAML form a single error of several lines."""
     lines = [message for message in messages if message.startswith("line ")]
     parts = [message for message in messages if not message.startswith("line ")]
     if lines:
@@ -205,7 +207,7 @@ def strict_sentence(messages: Sequence[str]) -> str:
 
 
 def unrecognized(kind: str, why: str, raw: bytes) -> ApiError:
-    """400 of a body that does not even say what it is."""
+    """The 400 for a body whose apiVersion and kind cannot be read."""
     return bad_request(f"the object provided is unrecognized (must be of type {kind}): {why} ({_summary(raw)})")
 
 
@@ -218,7 +220,7 @@ def _summary(raw: bytes) -> str:
 
 
 def _strict(value: Any, at: Field, path: str) -> Iterator[str]:
-    """Unknown and duplicate fields below a value of a type, depth first."""
+    """The unknown and duplicate fields within a value, depth first. ``at`` is its type: a reference ("@"), array ("a") or map ("m")."""
     while at.code == "@":
         known = definition(at.ref)
         if known is None:
@@ -260,7 +262,7 @@ def _strict_struct(value: Any, fields: dict[str, Field], path: str) -> Iterator[
 
 
 def decode_patch(raw: bytes, patch_type: str) -> Body:
-    """Read the body of a patch: its value and the duplicate fields of its text. Raises ApiError 400 with the words of its language."""
+    """Parse the body of a patch, and find its duplicate fields. Raises ApiError 400, with upstream's message for that patch type."""
     if patch_type == "apply":
         try:
             body = read(raw, YAML)
@@ -278,7 +280,7 @@ def decode_patch(raw: bytes, patch_type: str) -> Body:
 
 
 def _duplicates(value: Any, path: str) -> Iterator[str]:
-    """The duplicate members of a value without a type."""
+    """The duplicate fields within a value that has no schema."""
     if isinstance(value, Pairs):
         seen: set[str] = set()
         for name, item in value:

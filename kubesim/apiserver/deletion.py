@@ -1,7 +1,7 @@
-"""The rules of deletion, as pure functions of an object and the delete options.
+"""The rules of deletion, as pure functions of an object and its DeleteOptions. ``verbs/delete.py`` makes the writes.
 
-Upstream: apiserver/pkg/registry/rest/delete.go (BeforeDelete), pkg/registry/generic/registry/store.go (finalizers for
-garbage collection) and the Pod strategy's CheckGracefulDelete. What is written and in which order is ``verbs/delete.py``.
+Upstream: apiserver/pkg/registry/rest/delete.go (BeforeDelete), pkg/registry/generic/registry/store.go (finalizers for garbage collection),
+and the Pod strategy's CheckGracefulDelete.
 """
 
 from collections.abc import Mapping
@@ -19,7 +19,12 @@ GRACE_SECONDS_MAX = 100 * 365 * 86_400  # keeps the deletion time within the ran
 
 
 class Grace(NamedTuple):
-    """What a delete does about time: ``graceful`` writes the deletion time, ``pending`` means that nothing is left to do."""
+    """The result of upstream's BeforeDelete.
+
+    Attributes:
+        graceful: ``obj`` has a new deletionTimestamp, which must be written.
+        pending: A graceful deletion is under way already, and this request changes nothing.
+    """
 
     graceful: bool
     pending: bool
@@ -41,7 +46,7 @@ def check_options(options: Mapping[str, Any]) -> None:
 
 
 def check_preconditions(resource: Resource, obj: Object, options: Mapping[str, Any]) -> None:
-    """Raise 409 when the object is not the one, or not in the version, that the client meant."""
+    """Raise 409 unless the object has the uid and resourceVersion of the preconditions."""
     preconditions = options.get("preconditions")
     if not preconditions:
         return
@@ -57,37 +62,37 @@ def check_preconditions(resource: Resource, obj: Object, options: Mapping[str, A
 
 
 def begin(resource: Resource, obj: Object, options: Mapping[str, Any], now_ns: int) -> Grace:
-    """Decide about grace: mark the object, shorten its grace, or leave it as it is."""
+    """Start a graceful deletion, or shorten one that is under way. A kind without grace periods is left unchanged."""
     default = resource.kind.default_grace_period_seconds
     if default is None:
         return Grace(False, False, obj)
-    asked: int | None = options.get("gracePeriodSeconds")
-    if asked is not None and asked < 0:
-        asked = 1
+    requested: int | None = options.get("gracePeriodSeconds")
+    if requested is not None and requested < 0:
+        requested = 1
     if "deletionTimestamp" in obj["metadata"]:
-        return _shorten(obj, asked)
-    grace = default(obj) if asked is None else asked
+        return _shorten(obj, requested)
+    grace = default(obj) if requested is None else requested
     finished = (obj.get("status") or {}).get("phase") in ("Succeeded", "Failed")
     if finished or not obj["spec"].get("nodeName"):
         grace = 0
     return Grace(True, False, marked(obj, now_ns, 1 if grace < 0 else min(grace, GRACE_SECONDS_MAX)))
 
 
-def _shorten(obj: Object, asked: int | None) -> Grace:
-    """A second delete: grace only ever gets shorter, and without a shorter one there is nothing to do."""
+def _shorten(obj: Object, requested: int | None) -> Grace:
+    """Handle a repeated delete, which can only shorten the grace period."""
     metadata = obj["metadata"]
     current = metadata.get("deletionGracePeriodSeconds")
     if not current:
-        return Grace(False, False, obj)  # the write before was the last step but one: delete now
-    if asked is None or asked >= current:
+        return Grace(False, False, obj)  # the grace period is zero already, so delete now
+    if requested is None or requested >= current:
         return Grace(False, True, obj)
-    due_ns = parse_time(metadata["deletionTimestamp"]) + (asked - current) * SECOND
-    fresh = {**metadata, "deletionTimestamp": format_time(max(due_ns, 0)), "deletionGracePeriodSeconds": asked, "resourceVersion": ""}
+    due_ns = parse_time(metadata["deletionTimestamp"]) + (requested - current) * SECOND
+    fresh = {**metadata, "deletionTimestamp": format_time(max(due_ns, 0)), "deletionGracePeriodSeconds": requested, "resourceVersion": ""}
     return Grace(True, False, {**obj, "metadata": fresh})
 
 
 def marked(obj: Object, now_ns: int, grace_seconds: int) -> Object:
-    """The object being deleted: deletion time, grace, and a new generation where the object has one."""
+    """A copy with deletionTimestamp and the grace period set, and with its generation incremented if it has one."""
     metadata = obj["metadata"].copy()
     metadata["resourceVersion"] = ""
     metadata["deletionTimestamp"] = format_time(min(now_ns + grace_seconds * SECOND, DURATION_NS_MAX))
@@ -98,7 +103,7 @@ def marked(obj: Object, now_ns: int, grace_seconds: int) -> Object:
 
 
 def finalizers_for(resource: Resource, obj: Object, options: Mapping[str, Any]) -> list[str] | None:
-    """The finalizers that the propagation policy asks for, or None when they stay as they are."""
+    """The object's finalizers after applying the propagation policy; None if they do not change."""
     current: list[str] = obj["metadata"].get("finalizers") or []
     if resource.name in NOT_COLLECTED:
         return None
@@ -127,7 +132,7 @@ def _foreground(current: list[str], options: Mapping[str, Any]) -> bool:
 
 
 def may_vanish(obj: Object) -> bool:
-    """Whether an object that is being deleted has nothing left to wait for: it goes with the write that makes it so."""
+    """Whether a terminating object has neither finalizers nor a grace period left. An update that achieves this removes it."""
     metadata = obj["metadata"]
     if "deletionTimestamp" not in metadata or metadata.get("finalizers"):
         return False
@@ -135,7 +140,7 @@ def may_vanish(obj: Object) -> bool:
 
 
 def parse_grace(options: Mapping[str, Any]) -> Mapping[str, Any]:
-    """The options with ``gracePeriodSeconds`` as an int, however it came; 400 when it is none."""
+    """The options with ``gracePeriodSeconds`` converted to an int. Raises ApiError 400 if it is not a number."""
     grace = options.get("gracePeriodSeconds")
     if grace is None or isinstance(grace, int):
         return options

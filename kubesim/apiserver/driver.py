@@ -64,21 +64,21 @@ class Driver:
         is_local = self.quorum is None
         try:
             while True:
-                asked = handler.send(reply)
-                operation = asked[0]
+                effect = handler.send(reply)
+                operation = effect[0]
                 if operation == "get":
-                    reply = self.store.get(asked[1])
+                    reply = self.store.get(effect[1])
                 elif operation == "put_if" and is_local:
-                    reply = self.etcd.put_if(*asked[1:])
+                    reply = self.etcd.put_if(*effect[1:])
                 elif operation != "ask" and (is_local or operation in READS):
-                    reply = self.etcd.execute(asked)
-                elif not is_local or (reply := answer(self.outside, asked[1])) is None:
-                    raise Suspended(partial(self._wait, handler, asked, task))
+                    reply = self.etcd.execute(effect)
+                elif not is_local or (reply := answer(self.outside, effect[1])) is None:
+                    raise Suspended(partial(self._wait, handler, effect, task))
         except StopIteration as stop:
             return stop.value
 
-    def _wait(self, handler: Handler, asked: tuple[Any, ...], task: "Task | None", done: Done) -> None:
-        (task or Task(self, done)).wait(handler, asked)
+    def _wait(self, handler: Handler, effect: tuple[Any, ...], task: "Task | None", done: Done) -> None:
+        (task or Task(self, done)).wait(handler, effect)
 
 
 class Task:
@@ -113,12 +113,12 @@ class Task:
         else:
             self._start(None)
 
-    def wait(self, handler: Handler, asked: tuple[Any, ...]) -> None:
+    def wait(self, handler: Handler, effect: tuple[Any, ...]) -> None:
         """Send what a handler has yielded, and resume it with the response."""
-        if asked[0] == "ask":
-            answer_later(self.driver.outside, asked[1], partial(self.enter, self._resume, handler))
+        if effect[0] == "ask":
+            answer_later(self.driver.outside, effect[1], partial(self.enter, self._resume, handler))
         else:
-            self.quorum.submit(asked, partial(self.enter, self._written, handler))
+            self.quorum.submit(effect, partial(self.enter, self._written, handler))
 
     def _start_when_fresh(self) -> None:
         self.may_retry = False

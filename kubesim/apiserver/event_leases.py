@@ -1,6 +1,6 @@
-"""Events live for an hour: they are written under etcd leases that are shared by many of them.
+"""Events expire after an hour through etcd leases, each of which is shared by many Events.
 
-Upstream: storage/etcd3/lease_manager.go: a lease serves for 60 s or 1,000 objects and lives 5 % (at most 60 s) longer than its objects.
+Upstream: storage/etcd3/lease_manager.go. A lease is reused for 60 s or 1,000 objects, and its TTL is 5 % (at most 60 s) longer than theirs.
 """
 
 from collections.abc import Generator
@@ -17,7 +17,7 @@ LONGER_SECONDS = min(60, EVENT_TTL_SECONDS // 20)
 
 
 class EventLeases(SharedLease):
-    """Gives out the lease that the next Event is written under: ``current()``, or a new one when that is 0."""
+    """``current()`` returns the lease for the next Event, or 0 if a new one must be granted."""
 
     __slots__ = ("_kernel", "_newest")
 
@@ -27,10 +27,10 @@ class EventLeases(SharedLease):
         self._newest = 0
 
     def grant(self) -> Generator[Any, Any, int]:
-        """A new lease, which outlives an Event written now; gives its number. Those who ask at the same time may get the same one."""
+        """Grant a lease that outlives an Event written now, and return its ID. Concurrent requests may get the same lease."""
         lease: int = yield ("grant", EVENT_TTL_SECONDS + LONGER_SECONDS)
         if lease == self._newest:
-            self.current()  # one more of its times
+            self.current()  # count one more use
         else:
             self._newest = lease
             self.serve(lease, REUSE_OBJECTS_MAX - 1, self._kernel.now_ns + REUSE_NS)

@@ -1,6 +1,6 @@
-"""Frozen copies of objects, for debugging: who writes into an object that was sent or stored is caught where it happens.
+"""Read-only copies of objects for ``debug=True``. Code that modifies a sent or stored object raises an error at that line.
 
-Parts that were frozen before are used again, so Pods of one template still share them.
+Frozen parts are cached by identity, so the Pods of one template still share them.
 """
 
 from typing import Any, NoReturn
@@ -37,15 +37,15 @@ def _freeze_part(value: Any) -> Any:
     return FrozenList(_part(item) for item in value)
 
 
-_remembered = IdentityMemo(_freeze_part)
+_cached_part = IdentityMemo(_freeze_part)
 
 
 def _part(value: Any) -> Any:
-    return _remembered(value) if isinstance(value, dict | list) else value
+    return _cached_part(value) if isinstance(value, dict | list) else value
 
 
 def freeze(obj: dict[str, Any]) -> dict[str, Any]:
-    """A frozen object; ``metadata`` is frozen by itself, as the store's revision is written into it."""
+    """A frozen copy. ``metadata`` is never shared with another object, because the resourceVersion is written into it later."""
     frozen = {key: _part(value) for key, value in obj.items() if key != "metadata"}
     metadata = FrozenDict((key, _part(value)) for key, value in obj["metadata"].items())
     return FrozenDict({key: metadata if key == "metadata" else frozen[key] for key in obj})

@@ -1,7 +1,9 @@
-"""Selections that want one value of a field are looked up by it: a thousand watches of one object each cost a change one look-up.
+"""An index of watches by the value of ``metadata.name`` or ``spec.nodeName`` in their field selector.
 
-What informers of a single object (``metadata.name``) and kubelets (``spec.nodeName``) watch by. The rest of their selectors is asked as
-always; this only says who may be asked. Upstream's cacher does the same for Pods by node (``IndexerFuncs``, ``triggerFunc``).
+Informers of a single object and kubelets watch this way. With the index, a write costs one lookup however many such watches exist. It only
+finds candidates; their full selectors are still evaluated.
+
+Upstream's cacher does the same for Pods by node (``IndexerFuncs``, ``triggerFunc``).
 """
 
 from collections.abc import Iterator
@@ -13,7 +15,7 @@ INDEXED_FIELDS = ("metadata.name", "spec.nodeName")
 
 
 def indexed_term(field_selector: str) -> tuple[str, str] | None:
-    """The (field, value) that a field selector wants, of the fields that are looked up; None when it wants none of them.
+    """The first (field, value) of a field selector that requires an indexed field to equal a value; None if there is none.
 
     >>> indexed_term("status.phase!=Failed,spec.nodeName=node-1")
     ('spec.nodeName', 'node-1')
@@ -27,7 +29,7 @@ def indexed_term(field_selector: str) -> tuple[str, str] | None:
 
 
 class IndexedSelections:
-    """The selections of one resource by (field, value), in the order they were made."""
+    """The selections of one resource by (field, value), in insertion order."""
 
     __slots__ = ("_by_term",)
 
@@ -35,18 +37,18 @@ class IndexedSelections:
         self._by_term: dict[tuple[str, str], dict[Any, None]] = {}
 
     def add(self, term: tuple[str, str], selection: Any) -> None:
-        """Keep a selection."""
+        """Index a selection under its term."""
         self._by_term.setdefault(term, {})[selection] = None
 
     def remove(self, term: tuple[str, str], selection: Any) -> None:
-        """Forget a selection."""
+        """Remove a selection from the index."""
         found = self._by_term[term]
         del found[selection]
         if not found:
             del self._by_term[term]
 
     def near(self, obj: Object | None, old: Object | None) -> Iterator[Any]:
-        """The selections that may match an object as it is or was, each once. O(1) without any."""
+        """The selections that may match the new or the old version of an object, each once. O(1) plus the result."""
         terms: dict[tuple[str, str], None] = {}
         for each in (obj, old):
             if each is not None:

@@ -1,8 +1,8 @@
-"""Bodies that have been decoded before, but for the name in them: ten thousand Pods of one template are checked once.
+"""A cache of decoded request bodies that differ only in the object's name, so that ten thousand Pods of one template are checked once.
 
-A body is known by its text with the one occurrence of its own name taken out. Two bodies with the same rest differ in that one string
-only, so what the decoder found in the first (types, unknown and duplicate fields, nulls) holds for the second. Only bodies against which it
-had nothing are remembered. What is handed out shares its parts with the first, so that the memos by identity (``api/memo.py``) know them.
+The key is the text of the body with the single occurrence of its name replaced. Bodies with the same key differ only in that string, so the
+decoder's findings for one hold for all. Only bodies without any finding are cached. A cached result shares its parts with the first, which
+lets the caches by identity (``api/memo.py``) hit too.
 """
 
 
@@ -12,11 +12,11 @@ from kubesim.types import Object
 
 ENTRIES_MAX = 512
 BODY_BYTES_MAX = 32 << 10
-HOLE = b'"\0"'  # no JSON has such a string
+HOLE = b'"\0"'  # replaces the name; valid JSON cannot contain it
 
 
 class KnownBodies:
-    """A bounded memo: (schema, text without the name) -> the decoded object. The oldest entry goes first."""
+    """Maps (schema, text without the name) to the decoded object. When it is full, the oldest entry is evicted."""
 
     __slots__ = ("_entries",)
 
@@ -24,7 +24,8 @@ class KnownBodies:
         self._entries: dict[tuple[str, bytes], Object] = {}
 
     def find(self, schema: str, raw: bytes) -> tuple[Object | None, tuple[str, bytes] | None]:
-        """The object of a body if it is known, and the key to remember it by; no key: it cannot be. O(size of the body)."""
+        """Return the cached object or None, and the key for ``remember``, which is None if the body cannot be cached. O(size of the body).
+        """
         if len(raw) > BODY_BYTES_MAX:
             return None, None
         try:
@@ -46,7 +47,7 @@ class KnownBodies:
         return found, key
 
     def remember(self, key: tuple[str, bytes], obj: Object) -> None:
-        """Remember what a body was decoded to."""
+        """Cache a decoded object."""
         entries = self._entries
         if len(entries) >= ENTRIES_MAX:
             del entries[next(iter(entries))]

@@ -1,7 +1,7 @@
-"""Field management in the verbs: tracking who changed what, and server-side apply.
+"""``metadata.managedFields``: tracking which manager owns which field, and server-side apply.
 
-Tracking costs a comparison of the whole object per write, so it is an option of the server (``track_fields``): without it only objects
-that carry ``managedFields`` already (because somebody applied them) are tracked. Applying works either way.
+Tracking compares the whole object on each write, so it is a server option (``track_fields``). Without it, only objects that have
+``managedFields`` already, from an apply, are tracked. Server-side apply works either way.
 
 Upstream: apimachinery/pkg/util/managedfields/internal and apiserver/pkg/endpoints/handlers/{create,update,patch}.go.
 """
@@ -33,18 +33,18 @@ KEY = "managedFields"
 BEFORE_FIRST_APPLY = "before-first-apply"
 KUBECTL = "kubectl"
 LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
-NOBODYS_NAMES = (
+UNOWNED_METADATA = (
     "name", "namespace", "creationTimestamp", "selfLink", "uid", "clusterName", "generation", "managedFields", "resourceVersion",
 )  # fmt: skip
-NOBODYS: tuple[Path, ...] = tuple(("f:metadata", f"f:{name}") for name in NOBODYS_NAMES)
+UNOWNED_SUBTREES: tuple[Path, ...] = tuple(("f:metadata", f"f:{name}") for name in UNOWNED_METADATA)
 CREATED_MAX = 1024
-NOBODYS_OWN: tuple[Path, ...] = (("f:apiVersion",), ("f:kind",), ("f:metadata",))
+UNOWNED_PATHS: tuple[Path, ...] = (("f:apiVersion",), ("f:kind",), ("f:metadata",))
 REPLICAS: Paths = frozenset((("f:spec", "f:replicas"),))
 _SCALE = "io.k8s.api.autoscaling.v1.Scale"
 SCALE = Resource(Kind(group="autoscaling", version="v1", kind="Scale", plural="scales", schema=_SCALE, subresources=("status",)), "")
 STATUS: tuple[Path, ...] = (("f:status",),)
 SPEC: tuple[Path, ...] = (("f:spec",),)
-STATUS_LEAVES: Mapping[str, tuple[Path, ...]] = {  # what a status write does not own beside the spec
+STATUS_LEAVES: Mapping[str, tuple[Path, ...]] = {  # besides the spec, what a status write never owns
     "deployments.apps": (("f:metadata", "f:labels"),),
     "pods": (("f:metadata", "f:deletionTimestamp"), ("f:metadata", "f:ownerReferences")),
     **dict.fromkeys(
@@ -59,20 +59,20 @@ STATUS_LEAVES: Mapping[str, tuple[Path, ...]] = {  # what a status write does no
 
 
 def ignored_of(resource: Resource, subresource: str) -> tuple[Path, ...]:
-    """The fields that a write through this door cannot change, so that it does not own them (GetResetFields of the strategies)."""
+    """The fields that a write to this subresource cannot change, and so does not own (upstream's GetResetFields)."""
     if subresource == "status":
         return SPEC + STATUS_LEAVES.get(resource.name, ())
     return STATUS if "status" in resource.kind.subresources else ()
 
 
 def version_of(resource: Resource, request: Request) -> str:
-    """The version that a write was made in, which its manager is noted with: custom resources have several of the same fields."""
+    """The API version of a write, which is recorded in its manager's entry. A custom resource can be written in several."""
     version: str = request.options.get("apiVersion") or resource.api_version
     return version
 
 
 def is_reset(given: Any) -> bool:
-    """Whether a client asks to forget all managers: an empty list, or one of an empty entry."""
+    """Whether a client's ``managedFields`` asks to clear all managers: it is ``[]`` or ``[{}]``."""
     return isinstance(given, list) and (not given or given == [{}])
 
 
@@ -80,7 +80,7 @@ def _decoded(given: Any) -> Managed:
     try:
         return entries.decode(given)
     except (ValueError, AttributeError, TypeError):
-        return Managed({}, {})  # as upstream: what cannot be read is as if it were not there
+        return Managed({}, {})  # as upstream, invalid entries are ignored
 
 
 def _managed(new: Object, old: Object | None, subresource: str) -> Managed:
@@ -94,16 +94,16 @@ def _managed(new: Object, old: Object | None, subresource: str) -> Managed:
     return managed if managed.claims else _decoded(live)
 
 
-def _with(obj: Object, managed: Managed) -> Object:
-    """The object with the managers' entries, or without the field when there are none."""
+def _with_managers(obj: Object, managed: Managed) -> Object:
+    """A copy with ``managedFields`` set, or removed if there are no managers."""
     metadata = {key: value for key, value in obj["metadata"].items() if key != KEY}
     if managed.claims:
         metadata[KEY] = entries.encode(managed)
     return {**obj, "metadata": metadata}
 
 
-def _bare(obj: Object, resource: Resource) -> Object:
-    """An object as it is compared: written out in full, without its managers."""
+def _comparable(obj: Object, resource: Resource) -> Object:
+    """The object with Go's zero values filled in, and without ``managedFields``."""
     full = complete(obj, resource.kind.schema)
     if KEY in full.get("metadata", ()):
         full = {**full, "metadata": {key: value for key, value in full["metadata"].items() if key != KEY}}
@@ -114,7 +114,7 @@ def _stripped(managed: Managed, manager: str) -> Managed:
     claim = managed.claims.get(manager)
     if claim is None:
         return managed
-    paths = without(claim.paths, NOBODYS) - frozenset(NOBODYS_OWN)
+    paths = without(claim.paths, UNOWNED_SUBTREES) - frozenset(UNOWNED_PATHS)
     claims = {name: each for name, each in managed.claims.items() if name != manager}
     if paths:
         claims[manager] = claim._replace(paths=paths)
@@ -126,27 +126,27 @@ _built_in_created: dict[bytes, Object] = module_cache()  # FieldTracker._created
 
 
 def _shape(value: Any) -> Any:
-    """A value without its scalars outside of lists: which keys there are, of which type, and the lists in full."""
+    """The value with each scalar outside of lists replaced by a constant of its type. Equal shapes have equal field paths."""
     return {key: _shape(each) for key, each in value.items()} if isinstance(value, dict) else _LEAVES.get(value.__class__, value)
 
 
 class FieldTracker:
-    """The managers of a server's objects. ``is_on``: track every write, not only those to objects that have managers."""
+    """Maintains ``managedFields`` for one server. With ``is_on`` every object is tracked, and otherwise only those that have the field."""
 
     def __init__(self, now_text: Callable[[], str], is_on: bool) -> None:
         self._now_text = now_text
         self.is_on = is_on
-        self._created: dict[bytes, Object] = {}  # shape of a new object -> the one entry of its managers
-        self.managers = {"system:apiserver": "kube-apiserver"}  # user -> its program, where that is called otherwise: the controllers, too
+        self._created: dict[bytes, Object] = {}  # the shape of a new object -> its one managedFields entry
+        self.managers = {"system:apiserver": "kube-apiserver"}  # user -> field manager, where the two differ
 
     # -- writes --
 
     def created(self, resource: Resource, request: Request, obj: Object) -> Object:
-        """A new object with its creator as the manager of everything in it."""
+        """The new object, with its creator as the manager of all its fields."""
         if request.options.get("patchType") == "apply" or not (self.is_on or KEY in obj["metadata"]):
             return obj
         if is_reset(obj["metadata"].get(KEY)) or not self.is_on:
-            return _with(obj, Managed({}, {}))
+            return _with_managers(obj, Managed({}, {}))
         known = self._first_entry(resource, request, obj)
         if known is not None:
             return known
@@ -154,17 +154,17 @@ class FieldTracker:
             managed = self._updated(resource, request, obj, None, _managed(obj, None, ""))
         except (ApiError, ValueError):
             return obj  # a list item without its keys: as upstream, validation decides, and the object is not tracked
-        return _with(obj, managed)
+        return _with_managers(obj, managed)
 
     def _first_entry(self, resource: Resource, request: Request, obj: Object) -> Object | None:
-        """What ``created`` makes of an object that brings no managers, found by the object's shape; None: ask in full.
+        """The result of ``created`` from a cache by shape, for an object without ``managedFields``. None if the cache does not apply.
 
-        The paths of a new object hang on its keys, on which values are null, and on what is in its lists (keys of maps, items of sets).
+        The field paths of a new object depend only on its keys, on which values are null, and on the contents of its lists.
         """
         metadata = obj["metadata"]
         if KEY in metadata:
             return None
-        bare = {key: value for key, value in metadata.items() if key not in NOBODYS_NAMES}
+        bare = {key: value for key, value in metadata.items() if key not in UNOWNED_METADATA}
         manager = self._manager(request)
         try:
             shape = _shape({**obj, "metadata": bare})
@@ -188,19 +188,19 @@ class FieldTracker:
         return {**obj, "metadata": {**metadata, KEY: [entry]}}
 
     def changed(self, resource: Resource, request: Request, new: Object, old: Object) -> Object:
-        """The new state with its managers brought up to date."""
+        """The updated object, with ``managedFields`` adjusted for what the request changes."""
         if request.options.get("patchType") == "apply" or request.subresource == "scale":
-            return new  # whoever made it has seen to its managers
+            return new  # ``apply`` or ``scaled`` has set the managers
         if KEY not in old["metadata"] and KEY not in new["metadata"]:
-            return new  # nobody tracks this object: upstream leaves it at that
+            return new  # as upstream, an update does not start tracking an object
         managed = _managed(new, old, request.subresource)
         if managed.claims:
             with suppress(ApiError, ValueError):  # as in ``created``
                 managed = self._updated(resource, request, new, old, managed)
-        return _with(new, managed)
+        return _with_managers(new, managed)
 
     def settled(self, obj: Object, old: Object) -> Object:
-        """The object with its old managers when nothing but their times has changed: then nothing is written at all."""
+        """Restore the old ``managedFields`` if an update changes nothing but their timestamps, so that it stays a no-op."""
         new_entries, old_entries = obj["metadata"].get(KEY), old["metadata"].get(KEY)
         if not new_entries or not old_entries or new_entries is old_entries or len(new_entries) != len(old_entries):
             return obj
@@ -210,35 +210,36 @@ class FieldTracker:
         return candidate if meta.same_but_version(candidate, old) else obj
 
     def _manager(self, request: Request) -> str:
-        """Whose change a request is."""
+        """The field manager of a request."""
         name = request.options.get("fieldManager") or request.options.get("defaultManager")
         return name or self.managers.get(request.user, request.user) or "unknown"
 
     def _updated(self, resource: Resource, request: Request, new: Object, old: Object | None, managed: Managed) -> Managed:
         name = self._manager(request)
         manager = entries.identity(name, UPDATE, version_of(resource, request), request.subresource)
-        before = _bare(old if old is not None else {}, resource)
-        return self._taken(resource, request, new, before, managed, manager)
+        before = _comparable(old if old is not None else {}, resource)
+        return self._record_update(resource, request, new, before, managed, manager)
 
-    def _taken(self, resource: Resource, request: Request, new: Object, before: Object, managed: Managed, manager: str) -> Managed:
-        """One update: what the operation changed becomes a claim of its own first, and is joined to its manager's then."""
+    def _record_update(self, resource: Resource, request: Request, new: Object, before: Object, managed: Managed, manager: str) -> Managed:
+        """Give the changed fields to a temporary manager, and then merge that into ``manager``'s entry, as upstream does."""
         at = Field("@", ref=resource.kind.schema)
         operation = "current-operation"
         ignored = ignored_of(resource, request.subresource)
         version = version_of(resource, request)
-        claims = updated(before, _bare(new, resource), at, managed.claims, operation, version, ignored)
+        claims = updated(before, _comparable(new, resource), at, managed.claims, operation, version, ignored)
         result = _stripped(Managed(claims, dict(managed.times)), operation)
-        mine = result.claims.pop(operation, None)
-        if mine is not None:
+        owned = result.claims.pop(operation, None)
+        if owned is not None:
             former = result.claims.get(manager)
-            result.claims[manager] = mine if former is None else mine._replace(paths=mine.paths | former.paths)
+            result.claims[manager] = owned if former is None else owned._replace(paths=owned.paths | former.paths)
             result.times[manager] = self._now_text()
         return entries.capped(result)
 
     # -- apply --
 
     def apply(self, resource: Resource, request: Request, old: Object | None) -> Object:
-        """What applying the body to ``old`` (None: nothing yet) makes. Raises ApiError 400, 409 or 500."""
+        """The object that results from applying the request's body to ``old``, which is None for a create. Raises ApiError 400, 409 or 500.
+        """
         config: Object = request.obj if request.obj is not None else {}
         check_config(resource, request, config)
         at = Field("@", ref=resource.kind.schema)
@@ -248,19 +249,19 @@ class FieldTracker:
             raise _untyped(config, error) from None
         live: Object = old if old is not None else {"apiVersion": resource.api_version, "kind": resource.kind.kind, "metadata": {}}
         managed = _decoded(live["metadata"].get(KEY))
-        before = _bare(live, resource)
+        before = _comparable(live, resource)
         if not managed.claims:
             first = entries.identity(BEFORE_FIRST_APPLY, UPDATE, version_of(resource, request), request.subresource)
-            managed = self._taken(resource, request, before, _bare({}, resource), managed, first)
+            managed = self._record_update(resource, request, before, _comparable({}, resource), managed, first)
         name = request.options.get("fieldManager", "")
         manager = entries.identity(name, APPLY, version_of(resource, request), request.subresource)
         if old is None:
             config = {**config, "metadata": {key: value for key, value in _metadata_of(config).items() if key != "resourceVersion"}}
         new, managed = self._applied(resource, request, before, config, managed, manager)
         if new is None:
-            return _with(live, managed)
+            return _with_managers(live, managed)
         check_types(resource, config)
-        result = _with(unchanged_from(schema.clean(new, resource.kind.schema), live, resource.kind.schema), managed)
+        result = _with_managers(unchanged_from(schema.clean(new, resource.kind.schema), live, resource.kind.schema), managed)
         result.setdefault("metadata", {})
         return _with_last_applied(result, config) if name == KUBECTL else result
 
@@ -288,27 +289,27 @@ class FieldTracker:
     # -- scale --
 
     def scaled(self, request: Request, old: Object, scale: Object, change: Callable[[Object], Object]) -> tuple[Object, list[Object]]:
-        """The Scale that ``change`` makes, and the managers of the object that is scaled.
+        """Return the Scale that ``change`` produces, and the new ``managedFields`` of the scaled object.
 
-        A Scale has managers of its own, who own its replicas: those of the object that own them there. Whoever owns them afterwards owns
-        them in the object. Upstream: managedfields/scalehandler.go.
+        The managers of the object's ``spec.replicas`` become the managers of the Scale's. After the change, the Scale's managers become the
+        owners of that field in the object. Upstream: managedfields/scalehandler.go.
         """
         parents = _decoded(old["metadata"].get(KEY))
         inner = {name: claim._replace(paths=REPLICAS, version=SCALE.api_version) for name, claim in parents.claims.items() if _owns(claim)}
-        live = _with(scale, Managed(inner, parents.times))
+        live = _with_managers(scale, Managed(inner, parents.times))
         new = change(live)
         if KEY in old["metadata"] and request.options.get("patchType") != "apply":
             managed = _managed(new, live, request.subresource)
-            new = _with(new, self._updated(SCALE, request, new, live, managed))
-        mine = _decoded(new["metadata"].get(KEY)).claims
+            new = _with_managers(new, self._updated(SCALE, request, new, live, managed))
+        owned = _decoded(new["metadata"].get(KEY)).claims
         claims = {}
         for name, claim in parents.claims.items():
-            paths = claim.paths if name in mine else claim.paths - REPLICAS
-            mine.pop(name, None)
+            paths = claim.paths if name in owned else claim.paths - REPLICAS
+            owned.pop(name, None)
             if paths:
                 claims[name] = claim._replace(paths=paths)
         version = old["apiVersion"]
-        claims |= {name: Claim(REPLICAS, version, claim.applied) for name, claim in mine.items() if claim.paths == REPLICAS}
+        claims |= {name: Claim(REPLICAS, version, claim.applied) for name, claim in owned.items() if claim.paths == REPLICAS}
         return new, entries.encode(Managed(claims, parents.times))
 
 
@@ -321,7 +322,8 @@ def _timeless(entry: Object) -> str:
 
 
 def _not_from_last_applied(conflicts: list[tuple[str, Path]], live: Object, at: Field) -> list[tuple[str, Path]]:
-    """The conflicts that remain once what a client-side apply has set, and nobody has changed since, may be taken over."""
+    """The conflicts that remain for kubectl, which may take over the fields that a client-side apply has set and that are unchanged since.
+    """
     text = (live["metadata"].get("annotations") or {}).get(LAST_APPLIED, "")
     try:
         last = orjson.loads(text)
@@ -334,7 +336,7 @@ def _not_from_last_applied(conflicts: list[tuple[str, Path]], live: Object, at: 
 
 
 def _with_last_applied(obj: Object, config: Object) -> Object:
-    """The object with its client-side annotation kept in step, when it has one."""
+    """Update the last-applied-configuration annotation of client-side apply, if the object has one."""
     annotations = obj["metadata"].get("annotations") or {}
     if LAST_APPLIED not in annotations:
         return obj
@@ -357,7 +359,7 @@ def check_config(resource: Resource, request: Request, config: Object) -> None:
 
 
 def check_types(resource: Resource, config: Object) -> None:
-    """Raise 500 when the body has the shape of the kind, but a number, a quantity or a time in it is none."""
+    """Raise 500, as upstream does, if an applied number, quantity or time cannot be parsed."""
     if resource.kind.is_custom:
         return
     for problem in schema.check(config, resource.kind.schema):

@@ -1,8 +1,9 @@
-"""What the server itself writes into ``metadata``: pure functions of the old and the new object.
+"""The fields of ``metadata`` that the server sets, as pure functions of the old and the new object. Each kind validates the result.
 
-Upstream: apiserver/pkg/registry/rest/{create,update,meta}.go; whether the result is valid is the kind's business. The functions for a
-fresh object return a ``metadata`` dict of its own with an empty ``resourceVersion``: the one part of an object
-that is written after the store knows the revision.
+``for_create`` and ``for_update`` return a new dict with an empty ``resourceVersion``. That is the only field that is ever written in place:
+``stamp`` sets it once the store has assigned the revision.
+
+Upstream: apiserver/pkg/registry/rest/{create,update,meta}.go.
 """
 
 from typing import Any
@@ -22,7 +23,7 @@ IMMUTABLE = ("name", "namespace", "uid", "creationTimestamp", "deletionTimestamp
 
 
 def stamped(found: Any) -> Object:
-    """The object of a key-value, with its revision. Its writer stamps it; another server may read it before."""
+    """The object of an etcd record, with its resourceVersion set. The writing server sets it, but another may read the record first."""
     obj: Object = found.value
     if not obj["metadata"]["resourceVersion"]:
         stamp(obj, found.mod_revision)
@@ -30,7 +31,7 @@ def stamped(found: Any) -> Object:
 
 
 def all_stamped(found: list[Any]) -> list[Object]:
-    """The same for many."""
+    """``stamped`` for each record."""
     return [stamped(each) for each in found]
 
 
@@ -40,17 +41,17 @@ def as_read(resource: Resource, found: Any) -> Object:
 
 
 def all_as_read(resource: Resource, found: list[Any]) -> list[Object]:
-    """The same for many."""
+    """``as_read`` for each record."""
     return list(map(resource.kind.default, all_stamped(found))) if resource.kind.defaults_on_read else all_stamped(found)
 
 
 def stamp(obj: Object, revision: int) -> None:
-    """Write the revision of its own write into a fresh object, frozen or not."""
+    """Set the resourceVersion of a newly written object in place, even if it is frozen."""
     dict.__setitem__(obj["metadata"], "resourceVersion", str(revision))
 
 
 def check_type(resource: Resource, obj: Object) -> None:
-    """Raise 400 when the body is of another type than the resource; a body without a type is taken as it."""
+    """Raise 400 if the body's apiVersion or kind is not the resource's. Both may be left out."""
     kind = resource.kind
     version, name = obj.get("apiVersion") or resource.api_version, obj.get("kind") or kind.kind
     if version == resource.api_version and name == kind.kind:
@@ -64,20 +65,20 @@ def check_type(resource: Resource, obj: Object) -> None:
 
 
 def custom_type_error(resource: Resource, obj: Object) -> ApiError:
-    """422 of a custom resource that says it is of another type."""
+    """The 422 for a custom resource with the wrong apiVersion or kind."""
     wanted = {"kind": resource.kind.kind, "apiVersion": resource.api_version}
     errors = [field.invalid(name, obj[name], f"must be {right}") for name, right in wanted.items() if obj.get(name, right) != right]
     return invalid(obj["kind"], (obj.get("metadata") or {}).get("name", ""), errors, resource.kind.group)
 
 
 def check_namespace(wanted: str, given: str | None) -> None:
-    """Raise 400 when the body names another namespace than the request. What an object without namespaces says of one is not heard."""
+    """Raise 400 if the body names another namespace than the request. For a cluster-scoped object it is ignored."""
     if wanted and given and given != wanted:
         raise bad_request("the namespace of the provided object does not match the namespace sent on the request")
 
 
 def unfit(version: str, name: str, kind: Kind) -> str:
-    """Upstream's words about a type that is not ``kind``: its scheme knows none, or has no way from one to the other."""
+    """Upstream's message for a body that is not of ``kind``: its type is unknown, or cannot be converted."""
     if KINDS.find_gvk(version, name.removesuffix("List")) is None:
         return f'no kind "{name}" is registered for version "{version}" in scheme "k8s.io/kubernetes/pkg/api/legacyscheme/scheme.go:30"'
     package = kind.group.partition(".")[0] or "core"
@@ -148,7 +149,8 @@ def without_duplicates(references: list[Object]) -> list[Object]:
     return references if len(kept) == len(references) else kept
 
 
-# Which metadata counts as spec, where a strategy deviates from "anything outside metadata and status"; None: nothing ever counts.
+# By default, a change outside metadata and status increments the generation. For these resources, so does a change of the listed metadata
+# fields. With None, nothing does.
 COUNTED_METADATA: dict[str, tuple[str, ...] | None] = {
     "deployments.apps": ("annotations",),
     "endpointslices.discovery.k8s.io": ("labels",),
@@ -157,14 +159,14 @@ COUNTED_METADATA: dict[str, tuple[str, ...] | None] = {
 
 
 def is_next_generation(resource: Resource, new: Object, old: Object) -> bool:
-    """Whether an update through the main resource begins a new generation."""
+    """Whether an update of the main resource increments ``metadata.generation``."""
     counted = COUNTED_METADATA.get(resource.name, ())
     if counted is None:
         return False
     after, before = new["metadata"], old["metadata"]
     if spec_changed(new, old) or is_retyped(resource, new, old) or any(after.get(key) != before.get(key) for key in counted):
         return True
-    is_plain = resource.kind.is_custom and "status" not in resource.kind.subresources  # then the status is a field like others
+    is_plain = resource.kind.is_custom and "status" not in resource.kind.subresources  # its status is then an ordinary field
     return is_plain and new.get("status") != old.get("status")
 
 

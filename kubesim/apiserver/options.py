@@ -1,6 +1,6 @@
-"""The query of a request as options: parsed and checked with upstream's words.
+"""Parses and validates a request's query parameters, with upstream's messages. ``requests.py`` lists the resulting options.
 
-Upstream: apimachinery/pkg/apis/meta/v1/validation (options) and endpoints/handlers. What verbs know is listed in ``requests.py``.
+Upstream: apimachinery/pkg/apis/meta/v1/validation and apiserver/pkg/endpoints/handlers.
 """
 
 from collections.abc import Mapping
@@ -25,7 +25,7 @@ def is_true(text: str | None) -> bool:
 
 
 def integer(text: str) -> int:
-    """A number of a query. Raises ApiError 400 in Go's words."""
+    """Parse an integer parameter. Raises ApiError 400 with Go's message."""
     digits = text[1:] if text[:1] in ("-", "+") else text
     if not (digits.isascii() and digits.isdecimal()):
         raise bad_request(f"strconv.ParseInt: parsing {field.quote(text)}: invalid syntax")
@@ -35,7 +35,7 @@ def integer(text: str) -> int:
 
 
 def manager_of(user_agent: str) -> str:
-    """The field manager of a client that names none: its program's name."""
+    """The default field manager of a client: the program name in its User-Agent."""
     name = user_agent.partition("/")[0]
     return "".join(letter for letter in name if letter.isprintable())[:MANAGER_BYTES_MAX] or "unknown"
 
@@ -82,7 +82,7 @@ def _manager_errors(manager: str) -> list[FieldError]:
 
 
 def list_options(query: Mapping[str, str]) -> Options:
-    """The options of a list or deletecollection. Raises ApiError 400 for what is no number."""
+    """The options of a list or deletecollection. Raises ApiError 400 if ``limit`` or ``timeoutSeconds`` is not a number."""
     options: Options = {name: query[name] for name in LIST_TEXTS if query.get(name)}
     for name in ("limit", "timeoutSeconds"):
         if query.get(name):

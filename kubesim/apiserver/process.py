@@ -1,12 +1,15 @@
-"""An apiserver as a process on the simulated network: connections of clients on one side, a client of etcd on the other.
+"""One apiserver of a multi-host control plane. It serves clients on the simulated network, and is itself a client of the etcd quorum.
 
-Its copy of etcd (``replica``) is filled once and then follows a watch. A write is tried on what the copy has, and its compare-and-put is
-decided by the quorum; when it is refused, and nothing was written yet, it is tried once more on a copy that has come to etcd's present
-revision: so a copy that lags makes a request slower and never wrong. A get or list waits for that revision first (upstream: consistent
-reads from the cache). A watch that is ahead of the copy waits, too.
+It reads from a replica of etcd, which it lists once and then updates from a watch. The replica can lag, but that only costs time:
 
-``messages``: see ``client/network_link.py``. Upstream: apiserver/pkg/storage/etcd3/store.go (GuaranteedUpdate), cacher.go
-(ConsistentListFromCache, waitUntilFreshAndBlock).
+- A write is prepared against the replica and committed by compare-and-put. If it is rejected before anything was written, it runs once more
+  after the replica has caught up.
+- A get or list first waits until the replica has reached etcd's current revision, like upstream's consistent reads from the cache.
+- A watch from a revision that the replica has not reached waits for it.
+
+``client/network_link.py`` describes the messages.
+
+Upstream: apiserver/pkg/storage/etcd3/store.go (GuaranteedUpdate), cacher.go (ConsistentListFromCache, waitUntilFreshAndBlock).
 """
 
 from collections.abc import Callable
@@ -29,14 +32,14 @@ from kubesim.kernel.network import Network
 from kubesim.kernel.time import MILLISECOND, SECOND
 from kubesim.kernel.wake import Wakeup
 
-ALL = (b"\0", b"\0")  # from the first key on
-FRESH_NS_MAX = 3 * SECOND  # how long a watch that is ahead is waited for
+ALL = (b"\0", b"\0")  # the range of all keys
+FRESH_NS_MAX = 3 * SECOND  # how long a watch waits for the replica to reach its revision
 START_AGAIN_NS = 500 * MILLISECOND
 Key = tuple[str, Any]  # (the host that a message came from, the connection)
 
 
 class ApiProcess:
-    """The apiserver on ``host``. ``make_server(replica, name)`` makes its inside."""
+    """The apiserver process on ``host``. At each start, ``make_server(replica, name)`` creates its ``ApiServer``."""
 
     def __init__(
         self,
@@ -58,29 +61,29 @@ class ApiProcess:
         self.read_leases: Callable[[Any], Any] = lambda outcome: outcome  # adjusts the response to a get or a list of Leases
         self._network = network
         self._make_server = make_server
-        self._on_serve = on_serve  # told, just before a step of a request, which hops it has come by
+        self._on_serve = on_serve  # gets the network path of a request before each of its steps
         self.epoch = 0
         self._replica: Replica
         self._feed: EtcdWatch | None = None
         self._watches: dict[Key, dict[int, _Stream]] = {}
-        self._waiting: list[tuple[int, Callable[[], object]]] = []  # (revision, what to do when the copy has it)
+        self._waiting: list[tuple[int, Callable[[], object]]] = []  # callbacks, each with the replica revision that it waits for
         self._counts: dict[Key, tuple[int, int]] = {}  # messages received and sent
         self._answers: dict[Key, list[tuple[Any, ...]]] = {}
         self._flush = Wakeup(kernel, self._send_answers)
         self._paused: list[tuple[str, tuple[Any, ...]]] | None = None
         network.add_host(host, self.receive)
 
-    # -- life
+    # -- starting and stopping
 
     def start(self) -> None:
-        """Start: it is ready when its copy is filled and what every cluster has is there."""
+        """Start. It serves requests once the replica is filled and the bootstrap objects exist."""
         if not self.is_running:
             self._network.announce_fault()
             self.is_running = True
             self._fill()
 
     def stop(self, power_lost: bool = False) -> None:
-        """End at once; with the power nobody is told, else connections are reset."""
+        """Stop at once. Connections are reset, unless the host has lost power; clients then notice only by timeout."""
         self._network.announce_fault()
         self.is_running = False
         if self.server is not None:
@@ -98,13 +101,13 @@ class ApiProcess:
                 self._network.send(self.host, source, ("closed", connection))
 
     def pause(self) -> None:
-        """Stop doing anything, as SIGSTOP does; what comes in waits."""
+        """Freeze, as SIGSTOP does. Incoming messages are queued."""
         self._network.announce_fault()
         if self.is_running and self._paused is None:
             self._paused = []
 
     def resume(self) -> None:
-        """Go on with what has waited."""
+        """Handle the queued messages and callbacks."""
         held, self._paused = self._paused or [], None
         for source, message in held:
             if source:
@@ -113,7 +116,7 @@ class ApiProcess:
                 self.enter(*message)
 
     def enter(self, function: Callable[..., object], *arguments: Any) -> None:
-        """Do something that comes from elsewhere: now, or when the process goes on; not after it has ended."""
+        """Run a callback now, or at ``resume`` if the process is paused. It is dropped if the process stops first."""
         if self._paused is not None:
             self._paused.append(("", (function, *arguments)))
         else:
@@ -142,7 +145,7 @@ class ApiProcess:
         server.quorum = self
         server.custom_resources.start()
         server.api_services.start()
-        self._feed = self.etcd.watch(*ALL, self._replica.store.revision + 1, self._follow(epoch), self._feed_ended(epoch))
+        self._feed = self.etcd.watch(*ALL, self._replica.store.revision + 1, self._change_handler(epoch), self._feed_end_handler(epoch))
         self._bootstrap(epoch, server, list(bootstrap_requests()))
 
     def _fill_again(self, epoch: int) -> None:
@@ -150,7 +153,7 @@ class ApiProcess:
             self._fill()
 
     def _bootstrap(self, epoch: int, server: ApiServer, left: list[Request]) -> None:
-        """Create what every cluster has, one after the other; what is there stays."""
+        """Create the bootstrap objects one after another, ignoring those that exist."""
         if epoch != self.epoch:
             return
         if not left:
@@ -165,14 +168,14 @@ class ApiProcess:
 
         server.submit(left[0], done)
 
-    def _follow(self, epoch: int) -> Callable[[Any, int], object]:
+    def _change_handler(self, epoch: int) -> Callable[[Any, int], object]:
         def follow(changes: list[Change], revision: int) -> None:
             if epoch == self.epoch:
-                self.enter(self._take, epoch, changes)
+                self.enter(self._apply_changes, epoch, changes)
 
         return follow
 
-    def _take(self, epoch: int, changes: list[Change]) -> None:
+    def _apply_changes(self, epoch: int, changes: list[Change]) -> None:
         if epoch != self.epoch:
             return
         self._replica.store.follow(changes)
@@ -180,9 +183,9 @@ class ApiProcess:
             self.server.followed()
         self._wake()
 
-    def _feed_ended(self, epoch: int) -> Callable[[Exception], object]:
+    def _feed_end_handler(self, epoch: int) -> Callable[[Exception], object]:
         def ended(error: Exception) -> None:
-            if epoch == self.epoch:  # its place in etcd's history is compacted: everything begins anew
+            if epoch == self.epoch:  # the watch's revision was compacted, so the replica must be listed again
                 self.enter(self._restart)
 
         return ended
@@ -195,7 +198,7 @@ class ApiProcess:
 
     @property
     def is_idle(self) -> bool:
-        """Whether it serves, and has nothing to send."""
+        """Whether it is serving, and has no waiting request and nothing to send."""
         return self.server is not None and self._paused is None and not self._waiting and not self._answers
 
     def message_counts(self, key: Key) -> tuple[int, int] | None:
@@ -217,7 +220,7 @@ class ApiProcess:
     # -- messages
 
     def receive(self, source: str, message: tuple[Any, ...]) -> None:
-        """Take a message of a client or a balancer."""
+        """Handle a message from a client or the load balancer."""
         if self._paused is not None:
             self._paused.append((source, message))
             return
@@ -225,7 +228,7 @@ class ApiProcess:
         if kind == "health":
             self._check_health(source, message[1])
         elif kind == "close":
-            self._hang_up((source, message[1]))
+            self._close_connection((source, message[1]))
         elif kind == "c":
             key = (source, message[1])
             how, parts = message[2]
@@ -244,7 +247,7 @@ class ApiProcess:
 
     def _handle(self, key: Key, part: tuple[Any, ...], hops: Hops) -> None:
         if self.server is None:
-            return  # it has ended with an earlier part of the same message
+            return  # an earlier part of this message has stopped the process
         if part[0] == "request":
             number = part[1]
             self.request_count += 1
@@ -263,7 +266,7 @@ class ApiProcess:
             self.server.submit(request, done, hops)
 
     def answer(self, key: Key, part: tuple[Any, ...]) -> None:
-        """Send a part to a client, with all others that arrive in the same instant."""
+        """Add a part to the next message to a client. Parts that would arrive in the same instant travel together."""
         if key in self._watches:
             answers, flush = self._answers.get(key), self._flush
             if answers is None:
@@ -291,10 +294,10 @@ class ApiProcess:
 
         self.etcd.submit(("get", b"health"), done)
 
-    # -- freshness
+    # -- waiting for the replica
 
     def when_at(self, revision: int, function: Callable[[], object]) -> None:
-        """Call ``function`` once the copy has come to ``revision``."""
+        """Call ``function`` once the replica has reached ``revision``."""
         if self._replica.store.revision >= revision:
             function()
         else:
@@ -309,7 +312,9 @@ class ApiProcess:
                 function()
 
     def when_fresh(self, function: Callable[[Exception | None], object]) -> None:
-        """Call ``function(None)`` once the copy has what etcd has acknowledged up to now; an error when no quorum can tell."""
+        """Call ``function(None)`` once the replica has every write that etcd has acknowledged by now, or ``function(error)`` without a
+        quorum.
+        """
         epoch = self.epoch
 
         def done(answer: Any, error: Exception | None) -> None:
@@ -343,9 +348,9 @@ class ApiProcess:
 
         self.when_at(revision, go)
         if not waited[0]:
-            self.kernel.after(FRESH_NS_MAX, self._too_far, key, number, waited)
+            self.kernel.after(FRESH_NS_MAX, self._fail_if_still_ahead, key, number, waited)
 
-    def _too_far(self, key: Key, number: int, waited: list[bool]) -> None:
+    def _fail_if_still_ahead(self, key: Key, number: int, waited: list[bool]) -> None:
         if not waited[0]:
             waited[0] = True
             self.answer(key, ("watch_failed", number, ApiError(504, "Timeout", "Too large resource version")))
@@ -378,7 +383,7 @@ class ApiProcess:
             return
         self._watches[key][number] = stream
 
-    def _hang_up(self, key: Key) -> None:
+    def _close_connection(self, key: Key) -> None:
         for stream in self._watches.pop(key, {}).values():
             stream.watch.cancel()
         self._counts.pop(key, None)
@@ -386,16 +391,16 @@ class ApiProcess:
 
     @property
     def revision(self) -> int:
-        """How far its copy has come."""
+        """The revision of the replica."""
         return self._replica.store.revision
 
     def told(self, hops: Hops) -> None:
-        """A step of a request that came by ``hops`` follows."""
+        """Report the network path of the request whose next step is about to run."""
         self._on_serve(hops)
 
 
 class _Stream:
-    """A watch that is being sent; what is written in one instant is one message."""
+    """An open watch of a client. The events of one instant are sent as one part."""
 
     __slots__ = ("count", "key", "number", "process", "wakeup", "watch")
 
@@ -408,11 +413,11 @@ class _Stream:
         self.wakeup = Wakeup(process.kernel, self.send)
 
     def ready(self) -> None:
-        """There is something to send."""
+        """Schedule a ``send``, because the watch has events."""
         self.wakeup.set()
 
     def send(self) -> None:
-        """Send it."""
+        """Send the pending events, or the error that has ended the watch."""
         process = self.process
         if process.server is None or process._watches.get(self.key, {}).get(self.number) is not self:
             return

@@ -1,10 +1,9 @@
-"""ResourceQuota: what an object uses of a quota, and the charge that a create or an update pays before it is stored.
+"""The ResourceQuota admission plugin: an object's usage, and charging it to the quotas of its namespace.
 
-The charge comes last in admission: the usage in the status of every quota that covers the object is raised by compare-and-put, so that
-concurrent creates can never use more than there is; a create that fails afterwards leaves the charge until the quota controller counts
-again.
+Charging is the last step of admission. It raises ``status.used`` of each matching quota by compare-and-put, so concurrent creates cannot
+exceed a quota. If the create then fails, the charge stays until the quota controller recalculates.
 
-Upstream: plugin/pkg/admission/resourcequota (controller.go: checkQuotas, CheckRequest), pkg/quota/v1/evaluator/core. Left out:
+Upstream: plugin/pkg/admission/resourcequota (controller.go: checkQuotas, CheckRequest), pkg/quota/v1/evaluator/core. Not modelled:
 limitedResources; device classes.
 """
 
@@ -22,7 +21,7 @@ from kubesim.types import Object
 
 Usage = dict[str, str]  # name of a quota resource -> quantity
 RESOURCE = "resourcequotas"
-# Core kinds that have a name of their own besides "count/...".
+# Core resources whose count can also be limited by their plain name, besides "count/...".
 PLAIN_COUNTS = frozenset((
     "configmaps", "persistentvolumeclaims", "pods", "replicationcontrollers", "resourcequotas", "secrets", "services"
 ))  # fmt: skip
@@ -41,7 +40,7 @@ def count_name(resource: str) -> str:
 
 
 def usage_of(resource: str, obj: Object, now_ns: int) -> Usage:
-    """What an object uses, by the names that a quota may limit."""
+    """An object's usage, by the resource names that a quota can limit."""
     usage: Usage = {count_name(resource): "1"}
     if resource == "pods":
         if _is_counted(obj, now_ns):
@@ -58,13 +57,13 @@ def usage_of(resource: str, obj: Object, now_ns: int) -> Usage:
 
 
 def _is_counted(pod: Object, now_ns: int) -> bool:
-    """Whether a Pod still takes part: it has not ended, and has not outlived its grace."""
+    """Whether a Pod uses quota: it has not finished, and is not past its deletion grace period."""
     end_ns = counted_until_ns(pod)
     return (pod.get("status") or {}).get("phase") not in ("Succeeded", "Failed") and (end_ns is None or now_ns <= end_ns)
 
 
 def counted_until_ns(pod: Object) -> int | None:
-    """The last moment at which a Pod that is being deleted takes part; None for any other."""
+    """The time until which a terminating Pod uses quota; None if it is not terminating."""
     deleted, grace = pod["metadata"].get("deletionTimestamp"), pod["metadata"].get("deletionGracePeriodSeconds")
     return parse_time(deleted) + grace * SECOND if deleted and grace is not None else None
 
@@ -86,11 +85,11 @@ def _pod_usage(pod: Object) -> Usage:
 
 
 def _format_of(spec: Object, which: str, name: str) -> str:
-    """How the first container that asks for it writes an amount."""
+    """The quantity format (binary or decimal) of the first container that specifies this resource."""
     for container in (*(spec.get("containers") or ()), *(spec.get("initContainers") or ())):
-        asked = ((container.get("resources") or {}).get(which) or {}).get(name)
-        if asked is not None:
-            return quantity.parse(quantity.as_text(asked)).format
+        requested = ((container.get("resources") or {}).get(which) or {}).get(name)
+        if requested is not None:
+            return quantity.parse(quantity.as_text(requested)).format
     return quantity.DECIMAL
 
 
@@ -108,13 +107,13 @@ def _service_usage(service: Object) -> Usage:
 
 def _claim_usage(claim: Object) -> Usage:
     spec = claim["spec"]
-    asked = ((spec.get("resources") or {}).get("requests") or {}).get("storage")
+    requested = ((spec.get("resources") or {}).get("requests") or {}).get("storage")
     class_name = (claim["metadata"].get("annotations") or {}).get("volume.beta.kubernetes.io/storage-class") or spec.get("storageClassName")
-    usage: Usage = {"requests.storage": quantity.as_text(asked)} if asked is not None else {}
+    usage: Usage = {"requests.storage": quantity.as_text(requested)} if requested is not None else {}
     if class_name:
         usage[f"{class_name}{CLASS_SUFFIX}persistentvolumeclaims"] = "1"
-        if asked is not None:
-            usage[f"{class_name}{CLASS_SUFFIX}requests.storage"] = quantity.as_text(asked)
+        if requested is not None:
+            usage[f"{class_name}{CLASS_SUFFIX}requests.storage"] = quantity.as_text(requested)
     return usage
 
 
@@ -130,7 +129,7 @@ def _device_usage(claim: Object) -> Usage:
 
 
 def covers(quota: Object, resource: str, obj: Object) -> bool:
-    """Whether an object is in the scopes of a quota; scopes are about Pods only."""
+    """Whether an object matches the scopes of a quota. A quota with scopes covers only Pods."""
     spec = quota["spec"]
     scopes = [(scope, "Exists", ()) for scope in spec.get("scopes") or ()]
     for term in (spec.get("scopeSelector") or {}).get("matchExpressions") or ():
@@ -161,7 +160,7 @@ def _affinity_terms(spec: Object) -> Iterable[Object]:
 
 
 def is_charged_update(resource: Resource, subresource: str, obj: Object, old: Object) -> bool:
-    """Whether an update is a matter of quotas. That of a Pod is when it is resized, or when it gets or loses its deadline."""
+    """Whether an update can change quota usage. For a Pod, that is a resize, or setting or clearing activeDeadlineSeconds."""
     if resource.name != "pods":
         return resource.name in CHARGED_UPDATES and not subresource
     deadlines = [pod["spec"].get("activeDeadlineSeconds") is None for pod in (obj, old)]
@@ -169,13 +168,13 @@ def is_charged_update(resource: Resource, subresource: str, obj: Object, old: Ob
 
 
 def charge(storage: Storage, resource: Resource, request: Request, obj: Object, old: Object | None = None) -> Generator[Any, Any, None]:
-    """Take what ``obj`` uses, beyond what ``old`` did, from the quotas of its namespace. Raises ApiError 403."""
+    """Add the usage of ``obj``, minus that of ``old``, to the quotas of its namespace. Raises ApiError 403."""
     quotas = storage.registry.by_name[RESOURCE]
     for _ in range(CHARGE_TRIES_MAX):
         page = yield ("range", *quotas.range(request.namespace), 0, 0)
         charges = []
         for found in page.kvs:
-            used = _checked(resource, obj, old, found.value, storage.kernel.now_ns)
+            used = _new_usage(resource, obj, old, found.value, storage.kernel.now_ns)
             if used is not None:
                 charges.append((found, used))
         if not charges or request.options.get("dryRun"):
@@ -192,52 +191,53 @@ def charge(storage: Storage, resource: Resource, request: Request, obj: Object, 
     raise ApiError(409, "Conflict", f"the quotas of namespace {request.namespace} keep changing")
 
 
-def _asked(resource: Resource, obj: Object, old: Object | None, now_ns: int) -> Usage:
-    """What a write uses; below 0 where it gives back."""
-    asked = usage_of(resource.name, obj, now_ns)
+def _usage_delta(resource: Resource, obj: Object, old: Object | None, now_ns: int) -> Usage:
+    """The usage that a write adds; negative where it frees some."""
+    requested = usage_of(resource.name, obj, now_ns)
     if old is None:
-        return asked
+        return requested
     before = usage_of(resource.name, old, now_ns)
-    names = [*asked, *(key for key in before if key not in asked)]
-    return {key: quantity.subtract(asked.get(key, "0"), before.get(key, "0")) for key in names}
+    names = [*requested, *(key for key in before if key not in requested)]
+    return {key: quantity.subtract(requested.get(key, "0"), before.get(key, "0")) for key in names}
 
 
-def _checked(resource: Resource, obj: Object, old: Object | None, quota: Object, now_ns: int) -> Usage | None:
-    """The usage of a quota with ``obj`` in place of ``old``, None if it is not about it. Raises 403 when that is too much."""
+def _new_usage(resource: Resource, obj: Object, old: Object | None, quota: Object, now_ns: int) -> Usage | None:
+    """The quota's usage after the write; None if it is unaffected. Raises 403 if the quota would be exceeded."""
     name = quota["metadata"]["name"]
     if not covers(quota, resource.name, obj):
         return None
     limits = (quota.get("status") or {}).get("hard") or {}
     hard = {**(quota["spec"].get("hard") or {})}
-    asked = {key: amount for key, amount in _asked(resource, obj, old, now_ns).items() if key in hard}
-    asked = {key: amount for key, amount in asked.items() if quantity.compare(amount, "0")}
+    requested = {key: amount for key, amount in _usage_delta(resource, obj, old, now_ns).items() if key in hard}
+    requested = {key: amount for key, amount in requested.items() if quantity.compare(amount, "0")}
     if resource.name == "pods":
-        _specified(resource, obj, name, hard)
-    if not asked:
+        _check_specified(resource, obj, name, hard)
+    if not requested:
         return None
-    unknown = sorted(key for key in asked if key not in limits)
+    unknown = sorted(key for key in requested if key not in limits)
     if unknown:
         raise _refused(resource, obj, f"status unknown for quota: {name}, resources: {','.join(unknown)}")
     used = (quota["status"].get("used")) or {}
-    new = {key: quantity.add(used.get(key, "0"), amount) for key, amount in asked.items()}
-    over = sorted(key for key, amount in new.items() if quantity.compare(amount, limits[key]) > 0 and quantity.compare(asked[key], "0") > 0)
+    new = {key: quantity.add(used.get(key, "0"), amount) for key, amount in requested.items()}
+    growing = [key for key in new if quantity.compare(requested[key], "0") > 0]
+    over = sorted(key for key in growing if quantity.compare(new[key], limits[key]) > 0)
     if over:
-        texts = [",".join(f"{key}={values.get(key, '0')}" for key in over) for values in (asked, used, limits)]
+        texts = [",".join(f"{key}={values.get(key, '0')}" for key in over) for values in (requested, used, limits)]
         raise _refused(resource, obj, f"exceeded quota: {name}, requested: {texts[0]}, used: {texts[1]}, limited: {texts[2]}")
     return new
 
 
-def _specified(resource: Resource, pod: Object, name: str, hard: Mapping[str, Any]) -> None:
-    """Every container must say what it takes of a compute resource that the quota limits, unless the Pod does as a whole."""
+def _check_specified(resource: Resource, pod: Object, name: str, hard: Mapping[str, Any]) -> None:
+    """Raise 403 unless every container, or the Pod as a whole, specifies each compute resource that the quota limits."""
     whole = pod["spec"].get("resources") or {}
     if any(resources.is_pod_level(key) for which in ("requests", "limits") for key in whole.get(which) or ()):
         return
     missing: dict[str, list[str]] = {}
     for container in (*(pod["spec"].get("containers") or ()), *(pod["spec"].get("initContainers") or ())):
-        asked = container.get("resources") or {}
+        requested = container.get("resources") or {}
         for key in REQUIRED & hard.keys():
             which, _, plain = key.rpartition(".")
-            if plain not in (asked.get(which or "requests") or {}):
+            if plain not in (requested.get(which or "requests") or {}):
                 missing.setdefault(key, []).append(container["name"])
     if missing:
         texts = [f"{key} for: {','.join(sorted(containers))}" for key, containers in sorted(missing.items())]

@@ -1,4 +1,4 @@
-"""Objects as the apiserver itself follows them: listed, watched, and listed again when the watch breaks."""
+"""A reflector for the apiserver's own controllers: it lists a resource, watches it, and lists again when the watch breaks."""
 
 from collections.abc import Callable
 from typing import Any, Protocol
@@ -29,9 +29,9 @@ class Loopback(Protocol):
 
 
 class Reflector:
-    """The objects of a resource by ``namespace/name`` (or ``name``), kept up to date from ``start`` on.
+    """Caches the objects of a resource by ``namespace/name``, or by ``name``.
 
-    ``taken(obj)`` and ``gone(obj)`` are called after ``objects`` has changed.
+    ``taken(obj)`` is called after an add or update, and ``gone(obj)`` after a delete.
     """
 
     def __init__(
@@ -45,7 +45,7 @@ class Reflector:
         self._watch: Watch
 
     def start(self) -> None:
-        """Take in what is there and watch for more; nothing to do for a server without the kind."""
+        """List and watch, if the server has this resource."""
         if self._resource in self._server.storage.registry.by_name:
             self._list()
 
@@ -53,9 +53,9 @@ class Reflector:
         items, _, self._watch = self._server.watch_list(self._resource, on_ready=self._on_ready)
         listed = {key_of(item) for item in items}
         for obj in [obj for key, obj in self.objects.items() if key not in listed]:
-            self._forget(obj)
+            self._remove(obj)
         for item in items:
-            self._take(item)
+            self._store(item)
 
     def _on_ready(self) -> None:
         self._server.kernel.soon(self._drain)
@@ -63,20 +63,20 @@ class Reflector:
     def _drain(self) -> None:
         try:
             events = self._watch.take()
-        except ApiError:  # 410: what was not yet taken is compacted
+        except ApiError:  # 410: the pending events were compacted
             self._list()
             return
         for event in events:
             if event.type == "DELETED":
-                self._forget(event.obj)
+                self._remove(event.obj)
             else:
-                self._take(event.obj)
+                self._store(event.obj)
 
-    def _take(self, obj: Object) -> None:
+    def _store(self, obj: Object) -> None:
         self.objects[key_of(obj)] = obj
         self._taken(obj)
 
-    def _forget(self, obj: Object) -> None:
+    def _remove(self, obj: Object) -> None:
         if self.objects.pop(key_of(obj), None) is not None:
             self._gone(obj)
 

@@ -1,7 +1,9 @@
-"""The registry: which kinds the server serves, and what it must know about each beside the kind's own file.
+"""The registry of the resources that an apiserver serves.
 
-A ``Resource`` binds a kind to its place in etcd (upstream's prefixes, pkg/kubeapiserver/default_storage_factory_builder.go), to
-the default of its garbage collection and to the shape of its delete answer (pkg/registry/*/storage). It holds no state.
+A ``Resource`` adds to a kind what upstream defines in its storage layer (pkg/registry/*/storage): the etcd prefix, the default garbage
+collection policy, and what a delete returns. It has no mutable state.
+
+Upstream's prefixes: pkg/kubeapiserver/default_storage_factory_builder.go.
 """
 
 from collections.abc import Iterable, Mapping
@@ -16,7 +18,7 @@ from kubesim.types import Object
 
 ROOT = "/registry/"
 KIND_SETS_MAX = 8
-PREFIXES = {  # where upstream stores what it does not store under the plural
+PREFIXES = {  # the etcd prefixes that are not the resource's plural
     "endpoints": "services/endpoints",
     "ingresses.networking.k8s.io": "ingress",
     "nodes": "minions",
@@ -25,7 +27,7 @@ PREFIXES = {  # where upstream stores what it does not store under the plural
     "apiservices.apiregistration.k8s.io": "apiregistration.k8s.io/apiservices",
     "customresourcedefinitions.apiextensions.k8s.io": "apiextensions.k8s.io/customresourcedefinitions",
 }
-RETURNS_DELETED = frozenset({  # a delete answers with the object; elsewhere with a Status
+RETURNS_DELETED = frozenset({  # a delete returns the object; for other resources it returns a Status
     "csidrivers.storage.k8s.io",
     "csinodes.storage.k8s.io",
     "deviceclasses.resource.k8s.io",
@@ -47,7 +49,7 @@ RETURNS_DELETED = frozenset({  # a delete answers with the object; elsewhere wit
 ORPHANS_BY_DEFAULT = frozenset({"jobs.batch", "replicationcontrollers"})  # DefaultGarbageCollectionPolicy of their strategies
 NOT_COLLECTED = frozenset({"events"})  # no propagation policy at all
 NO_COLLECTION = frozenset({"namespaces"})  # no deletecollection
-POLICY = frozenset({  # what admission reads: a change of one of these makes remembered admissions void
+POLICY = frozenset({  # admission reads these, so a change invalidates its cache
     "limitranges",
     "namespaces",
     "priorityclasses.scheduling.k8s.io",
@@ -55,8 +57,8 @@ POLICY = frozenset({  # what admission reads: a change of one of these makes rem
     "serviceaccounts",
     "storageclasses.storage.k8s.io",
 })  # fmt: skip
-EVENTS = "events"  # the digest of a run has them whole, see ``Cluster.digest``
-CONFIGURED = frozenset(  # what configures admission beyond the built-in plugins
+EVENTS = "events"  # the trace records each in full; see ``Cluster.digest``
+CONFIGURED = frozenset(  # the resources that configure dynamic admission
     f"{name}.admissionregistration.k8s.io"
     for name in (
         "mutatingadmissionpolicies", "mutatingadmissionpolicybindings", "mutatingwebhookconfigurations", "validatingadmissionpolicies",
@@ -115,7 +117,7 @@ _shared_resources = IdentityMemo(_resources_of, KIND_SETS_MAX)  # servers with t
 
 
 class Registry:
-    """All resources by name and by (apiVersion, kind); ``elsewhere`` are those that other servers keep (aggregated APIs)."""
+    """The resources by name and by (apiVersion, kind). ``elsewhere`` are those of aggregated APIs, which are not stored here."""
 
     def __init__(self, kinds: Iterable[Kind]) -> None:
         self.elsewhere: dict[str, Resource] = {}
@@ -129,12 +131,12 @@ class Registry:
         self.by_type[resource.api_version, resource.kind.kind] = resource
 
     def define(self, kind: Kind) -> None:
-        """Serve a custom resource, in place of an older description of it."""
+        """Serve a custom resource, replacing its previous definition."""
         self.forget(kind.resource)
         self._add(Resource(kind, f"{ROOT}{kind.group}/{kind.plural}/"))
 
     def forget(self, name: str) -> None:
-        """Serve a custom resource no longer; nothing to do for one that is not served."""
+        """Stop serving a custom resource, if it is served."""
         found = self.by_name.get(name)
         if found is not None and found.kind.is_custom:
             del self.by_name[name]
@@ -152,14 +154,14 @@ class Registry:
         try:
             return self.by_type.get((obj["apiVersion"], obj["kind"]))
         except (TypeError, KeyError):
-            return None  # not an object: the server keeps a few records of its own in etcd
+            return None  # not an API object, such as the record of node ports
 
 
 def no_such_resource() -> ApiError:
-    """404 of a path that is not served."""
+    """The 404 for a path that is not served."""
     return ApiError(404, "NotFound", "the server could not find the requested resource", {})
 
 
 def no_such_method() -> ApiError:
-    """405 of a verb that a path does not know."""
+    """The 405 for a verb that a resource does not support."""
     return ApiError(405, "MethodNotAllowed", "the server does not allow this method on the requested resource", {})

@@ -1,6 +1,6 @@
-"""An apiserver's own copy of etcd, fed by a watch: what its reads, its plugins and its watch cache see. It can lag.
+"""An apiserver's copy of etcd, updated from a watch. Its reads, admission plugins and watch cache use it, and it can lag.
 
-It has the form of an etcd of this process for reading, so that an ``ApiServer`` cannot tell; writes are for the quorum.
+It has the read interface of a local etcd, so ``ApiServer`` works with either. Writes go to the quorum.
 """
 
 from collections.abc import Callable, Sequence
@@ -13,7 +13,7 @@ from kubesim.etcd.state import State
 
 
 class Replica:
-    """The copy. ``pass_on(request)`` gets what only etcd can do: a compaction."""
+    """The copy. ``pass_on(request)`` sends a compaction on to etcd."""
 
     def __init__(self, pass_on: Callable[[Request], object]) -> None:
         self.state = State()
@@ -25,11 +25,11 @@ class Replica:
         return self.state.store
 
     def fill(self, records: Sequence[KeyValue], revision: int) -> None:
-        """Become the records of a whole range at ``revision``; what was before is compacted. O(n log n)."""
+        """Load the result of a full range read at ``revision``. Earlier revisions count as compacted. O(n log n)."""
         self.store.load(sorted(records, key=lambda record: (record.mod_revision, record.sub)), revision, revision)
 
     def execute(self, request: Request) -> Any:
-        """Answer a read from the copy; compact the copy and pass that on. Raises ValueError for any other write."""
+        """Serve a read, or compact both the copy and etcd. Raises ValueError for any other write."""
         if request[0] in READS:
             return execute(self.state, 0, request)
         if request[0] != "compact":

@@ -1,6 +1,6 @@
-"""An API request as data: what every component hands to its link, and what every verb of the apiserver takes.
+"""``Request``: an API request as data. Components send it through their API client, and the apiserver's handlers take it.
 
-A controller's intent, a kubelet's status write, a user's ``apply`` and an HTTP request are all this one record, so they can be
+A controller's action, a kubelet's status write, a user's ``apply`` and an HTTP request are all this one record, so they can be
 logged, delayed, lost, repeated and compared. The verbs are upstream's (get, list, create, update, patch, delete,
 deletecollection); ``options`` holds the query parameters and body options by upstream's own camelCase names:
 
@@ -17,13 +17,13 @@ limit, continue       int and str, list
 resourceVersion       str, get and list
 resourceVersionMatch  "Exact" or "NotOlderThan", list
 dryRun                True
-fieldManager          str, writes: who owns the fields; ``defaultManager`` (the user agent's name) when it is empty
+fieldManager          str, writes: the field manager; ``defaultManager`` (the user agent's name) when it is empty
 force                 True, apply: take fields over from other managers
 fieldValidation       "Strict", "Warn" or "Ignore": what patch does about unknown and duplicate fields
-decoded               the object of a write with its empty lists and maps, as Go has it when it words an error
-duplicates            the duplicate fields that whoever read the text of a patch has found
+decoded               the object of a write with its empty lists and maps, as Go shows it in error messages
+duplicates            the duplicate fields that were found while parsing a patch
 warnings              a list; the server appends the warnings of this request
-userInfo              {"username", "uid", "groups", "extra"} of whoever was authenticated
+userInfo              {"username", "uid", "groups", "extra"} of the authenticated user
 ====================  =============================================================================================
 
 The body ``obj`` is read-only from the moment it is sent: the server may store parts of it as they are.
@@ -60,7 +60,7 @@ def list_(resource: str, namespace: str = "", **options: Any) -> Request:
 
 
 def create(resource: str, namespace: str, obj: Object, **options: Any) -> Request:
-    """Create ``obj``; the answer is the object as stored."""
+    """Create ``obj``; the response is the object as stored."""
     return Request("create", resource, namespace, obj["metadata"].get("name", ""), obj, options=options)
 
 

@@ -1,6 +1,6 @@
-"""What a list or a watch selects: a namespace, a label selector and a field selector, compiled to one function of an object.
+"""Compiles the namespace, label selector and field selector of a list or watch into one predicate.
 
-Selector texts are compiled once by ``kubesim.api.selectors``; which fields a kind knows is the kind's own table.
+``kubesim.api.selectors`` parses and caches the selectors. Each kind declares its ``selectable_fields``.
 """
 
 from collections.abc import Callable
@@ -25,7 +25,7 @@ def _namespace(obj: Object) -> str:
 
 
 def compile_selection(resource: Resource, namespace: str, label_selector: str, field_selector: str) -> Matches | None:
-    """One function of an object, or None when everything is selected. Raises 400 with upstream's message."""
+    """A predicate on objects, or None if everything is selected. Raises 400 with upstream's message."""
     checks: list[Matches] = []
     if namespace and resource.namespaced:
         checks.append(lambda obj: obj["metadata"]["namespace"] == namespace)
@@ -63,7 +63,7 @@ def _field_check(resource: Resource, text: str) -> Matches:
 
 
 def _unknown_field(resource: Resource, name: str) -> str:
-    """Upstream words this in as many ways as it has conversion functions for field labels."""
+    """The message for an unsupported field selector, which upstream words differently for each API group."""
     kind = resource.kind
     if kind.group == "batch":
         return f'field label "{name}" not supported for {kind.kind}'

@@ -76,10 +76,10 @@ class ApiServer(Driver):
         self._sink = ServerSink(prefix, log, self.store, self.uid_stream, api.event_leases, leases, api.admit_events_like)
         self.event_sink: EventSink | None = None if leases is None else self._sink  # for recorders in this process
         self._handlers = handlers(api, self._sink)
-        if bootstrap:  # else whoever drives this server starts both, when it can write
+        if bootstrap:  # otherwise ``ApiProcess`` does both, once it can write to etcd
             self.bootstrap()
             self.custom_resources.start()
-        self.dynamic.changed()  # perhaps the store knows of some
+        self.dynamic.changed()  # the store may hold policies or webhooks already
 
     @property
     def audit(self) -> list[Audit]:
@@ -122,9 +122,9 @@ class ApiServer(Driver):
         revision: int | None = None,
         on_ready: OnReady,
     ) -> Watch:
-        """Watch a resource after ``revision`` (None: from now). ``on_ready`` is called once when there is something to take.
+        """Watch a resource after ``revision``, or from now if that is None. ``on_ready`` is called when events are waiting.
 
-        Raises ApiError 400 for a selector, 404 for a resource, 410 for a revision that is compacted, 504 for one to come.
+        Raises ApiError: 400 for a bad selector, 404 for an unknown resource, 410 for a compacted revision, 504 for a future one.
         """
         if revision is not None and revision > self.store.revision:
             raise too_large(revision, self.store.revision)
@@ -134,7 +134,7 @@ class ApiServer(Driver):
     def watch_list(
         self, resource: str, *, namespace: str = "", label_selector: str = "", field_selector: str = "", on_ready: OnReady
     ) -> tuple[list[Object], int, Watch]:
-        """The objects of a selection, the revision they are of, and a watch that goes on from there."""
+        """List a selection. Returns the objects, their revision, and a watch from that revision."""
         found = self.registry.by_name.get(resource)
         if found is not None and not (namespace or label_selector or field_selector or resource in STANDING):
             return self.peek_all(resource), self.store.revision, self.watch_cache.watch(found, "", "", "", None, on_ready)
@@ -146,17 +146,17 @@ class ApiServer(Driver):
         return listed["items"], int(listed["metadata"]["resourceVersion"]), watch
 
     def defer_watches(self, resources: Iterable[str], on_needed: Callable[[str], object]) -> list[str]:
-        """Put off the watches of empty built-in resources until ``on_needed(resource)``, and return those."""
+        """Defer the watches of the empty built-in resources, and return those. ``on_needed(resource)`` is called at the first object."""
         return self.watch_cache.defer(filter(None, map(self.registry.built_in.get, resources)), on_needed)
 
     def watch_deferred(self, resource: str, on_ready: OnReady) -> Watch:
-        """Begin a watch that was put off. It starts from an empty list."""
+        """Open a deferred watch, which starts from an empty list."""
         return self.watch_cache.watch_deferred(self.registry.resource(resource), on_ready)
 
     # -- housekeeping --
 
     def followed(self) -> None:
-        """Note that this server's copy of etcd has taken writes of others: they are compacted in time, too."""
+        """Schedule a compaction, because the replica has received another server's writes."""
         self.compactor.written()
 
     def _policy_changed(self, resource: Resource, revision: int) -> None:
@@ -164,10 +164,10 @@ class ApiServer(Driver):
         self.pipeline.policy_changed(resource, revision)
 
     def bootstrap(self) -> None:
-        """Create what every cluster has from the start; what is there already stays."""
+        """Create the bootstrap objects that do not exist yet."""
         for request in bootstrap_requests(self._service_cidr):
             if self.peek(request.resource, request.namespace, request.name) is not None:
-                continue  # from an earlier life of the store
+                continue  # the store was restored
             try:
                 self.call(request)
             except ApiError as error:

@@ -1,7 +1,8 @@
-"""What a Service gets beside its own object: a cluster address, node ports, its IP families.
+"""Allocates a Service's cluster IP and node ports, and defaults its IP families. The cluster is IPv4 single-stack.
 
-Upstream: pkg/registry/core/service/storage/{alloc,storage}.go. Called by the verbs: before the write (allocate what the new state needs),
-after a failed one (give it back) and after a delete. IPv4 single-stack only, as a cluster with one IPv4 Service CIDR is.
+The write pipeline calls ``ServiceExtension`` before a write to allocate, and after an update, a delete or a failed write to release.
+
+Upstream: pkg/registry/core/service/storage/{alloc,storage}.go.
 """
 
 from collections.abc import Generator
@@ -19,37 +20,37 @@ WITH_NODE_PORTS = ("NodePort", "LoadBalancer")
 
 
 class ServiceExtension:
-    """Allocates for Services and gives back."""
+    """The hooks of the write pipeline for Services."""
 
     def __init__(self, stream: Stream, cidr: str = SERVICE_CIDR) -> None:
         self._addresses = AddressAllocator(stream, cidr)
         self._ports = PortAllocator(stream)
 
     def before_create(self, storage: Storage, service: Object, dry_run: bool) -> Generator[Any, Any, Object]:
-        """The Service with its address and node ports. Raises ApiError 422 when they cannot be had."""
+        """The Service with a cluster IP and node ports. Raises ApiError 422 if they cannot be allocated."""
         return (yield from self._allocate(storage, service, None, dry_run))
 
     def prepare_update(self, service: Object, old: Object) -> Object:
-        """The changed Service with the address and ports that the client left out but the old one has (patchAllocatedValues); pure."""
+        """Carry over the cluster IP and node ports that an update leaves out. Allocates nothing."""
         return keep_allocated(without_stale_fields(service, old), old)
 
     def before_update(self, storage: Storage, service: Object, old: Object, dry_run: bool) -> Generator[Any, Any, Object]:
-        """The changed Service with what it already had and what it newly needs."""
+        """The updated Service, with anything that it newly needs allocated."""
         return (yield from self._allocate(storage, service, old, dry_run))
 
     def after_update(self, service: Object, old: Object) -> Generator[Any, Any, None]:
-        """Give back what the old state held and the new one does not."""
-        yield from self._give_back(old, service)
+        """Release what only the old Service used."""
+        yield from self._release(old, service)
 
     def failed(self, service: Object, old: Object | None) -> Generator[Any, Any, None]:
-        """Give back what was allocated for a write that did not happen."""
-        yield from self._give_back(service, old)
+        """Release what was allocated for a write that has failed."""
+        yield from self._release(service, old)
 
     def after_delete(self, service: Object) -> Generator[Any, Any, None]:
-        """Give everything back."""
-        yield from self._give_back(service, None)
+        """Release the cluster IP and all node ports."""
+        yield from self._release(service, None)
 
-    def _give_back(self, held: Object, kept: Object | None) -> Generator[Any, Any, None]:
+    def _release(self, held: Object, kept: Object | None) -> Generator[Any, Any, None]:
         stays = _addresses_of(kept) if kept else ()
         for address in _addresses_of(held):
             if address not in stays:
@@ -68,17 +69,17 @@ class ServiceExtension:
                 spec["type"] == "LoadBalancer" and spec.get("allocateLoadBalancerNodePorts") is False
             ):
                 spec["ports"] = yield from self._with_node_ports(complete, old, dry_run)
-            if _needs_check_port(spec):
-                spec["healthCheckNodePort"] = yield from self._check_port(complete, old, dry_run)
+            if _needs_health_check_port(spec):
+                spec["healthCheckNodePort"] = yield from self._health_check_port(complete, old, dry_run)
         except Taken as reason:
             if not dry_run:
-                yield from self._give_back_address(complete, old)
+                yield from self._release_address(complete, old)
             port, _, why = str(reason).partition(":")
             index = next((i for i, entry in enumerate(spec["ports"]) if entry.get("nodePort") == int(port)), 0)
             raise _refused(service, [field.invalid(f"spec.ports[{index}].nodePort", int(port), why)]) from None
         return complete
 
-    def _give_back_address(self, service: Object, old: Object | None) -> Generator[Any, Any, None]:
+    def _release_address(self, service: Object, old: Object | None) -> Generator[Any, Any, None]:
         kept = _addresses_of(old) if old else ()
         for address in _addresses_of(service):
             if address not in kept:
@@ -115,10 +116,10 @@ class ServiceExtension:
         return [entry if entry.get("nodePort") else {**entry, "nodePort": next(drawn)} for entry in ports]
 
 
-    def _check_port(self, service: Object, old: Object | None, dry_run: bool) -> Generator[Any, Any, int]:
-        """The port at which a load balancer asks a node about its endpoints: as wished, as before, or a new one."""
+    def _health_check_port(self, service: Object, old: Object | None, dry_run: bool) -> Generator[Any, Any, int]:
+        """The healthCheckNodePort: the previous one, the requested one, or a newly allocated one."""
         wanted: int = service["spec"].get("healthCheckNodePort") or 0
-        before: int = old["spec"].get("healthCheckNodePort", 0) if old and _needs_check_port(old["spec"]) else 0
+        before: int = old["spec"].get("healthCheckNodePort", 0) if old and _needs_health_check_port(old["spec"]) else 0
         if before and wanted in (0, before):
             return before
         metadata = service["metadata"]
@@ -127,18 +128,18 @@ class ServiceExtension:
         return wanted or drawn[0]
 
 
-def _needs_check_port(spec: Object) -> bool:
+def _needs_health_check_port(spec: Object) -> bool:
     return spec.get("type") == "LoadBalancer" and spec.get("externalTrafficPolicy") == "Local"
 
 
 def _held_ports_of(service: Object) -> list[int]:
-    """All ports of the nodes' range that a Service holds."""
+    """The node ports of a Service, including its healthCheckNodePort."""
     check_port = service["spec"].get("healthCheckNodePort")
-    return _node_ports_of(service) + ([check_port] if check_port and _needs_check_port(service["spec"]) else [])
+    return _node_ports_of(service) + ([check_port] if check_port and _needs_health_check_port(service["spec"]) else [])
 
 
 def without_stale_fields(service: Object, old: Object) -> Object:
-    """A Service of another type than before, without what only the old type may have if the client left it as it was.
+    """When a Service changes its type, drop the fields that only the old type allows, unless the client has changed them.
 
     Upstream: dropTypeDependentFields in pkg/registry/core/service/strategy.go.
     """
@@ -174,7 +175,7 @@ def keep_allocated(service: Object, old: Object) -> Object:
     if "ExternalName" not in (spec.get("type"), before.get("type")):
         changes = {key: before[key] for key in ("ipFamilies", "ipFamilyPolicy") if not spec.get(key) and before.get(key)}
         if spec.get("clusterIP") and spec["clusterIP"] != before.get("clusterIP") and spec.get("clusterIPs") == before.get("clusterIPs"):
-            changes["clusterIPs"] = [spec["clusterIP"]]  # a client that knows the singular field only (NormalizeClusterIPs)
+            changes["clusterIPs"] = [spec["clusterIP"]]  # an older client sets only clusterIP (NormalizeClusterIPs)
         for key in ("clusterIP", "clusterIPs"):
             other = "clusterIPs" if key == "clusterIP" else "clusterIP"
             if not spec.get(key) and before.get(key) and spec.get(other) in (None, "", [], before.get(other)):
@@ -194,9 +195,9 @@ def _with_kept_port(entry: Object, kept: dict[tuple[Any, Any], int], used: set[i
 
 
 def _set_families(service: Object, spec: Object) -> None:
-    """Default the IP families and refuse those that a cluster with IPv4 only does not have."""
+    """Default the IP families, and reject those that an IPv4-only cluster lacks."""
     headless = HEADLESS in (spec.get("clusterIP"), *(spec.get("clusterIPs") or ()))
-    if headless and not spec.get("selector"):  # its endpoints come from elsewhere and may be of any family
+    if headless and not spec.get("selector"):  # its endpoints are managed by hand, and may be of any family
         spec.setdefault("ipFamilies", ["IPv4", "IPv6"])
         spec.setdefault("ipFamilyPolicy", "RequireDualStack")
         return

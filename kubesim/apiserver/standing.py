@@ -1,7 +1,7 @@
-"""Standing renewals: a lease that renews itself without a write per renewal while nobody looks (ARCHITECTURE.md, Components).
+"""Lazily renewed Leases, which spare an idle cluster a write for each heartbeat.
 
-A Lease with the annotation ``kubesim.dev/standing-renewal: <period>`` was renewed at its ``renewTime`` and counts as renewed every period
-since. Who reads it through the apiserver sees the renewal that was due last, as a real write at the moment of reading.
+A Lease with the annotation ``kubesim.dev/standing-renewal: <period>`` counts as renewed every period since its ``renewTime``. When it is
+read through the apiserver, the last renewal that was due is written first. ``client/link.py:StandingLease`` is the holder's side.
 """
 
 from collections.abc import Generator
@@ -14,12 +14,12 @@ from kubesim.apiserver.storage import Storage
 from kubesim.kernel.time import format_micro_time, parse_duration, parse_time
 from kubesim.types import Object
 
-STANDING = ("leases.coordination.k8s.io",)  # the resources whose reads may write
+STANDING = ("leases.coordination.k8s.io",)  # the resources for which a read can cause a write
 ANNOTATION = "kubesim.dev/standing-renewal"
 
 
 def renewed(lease: Object, now_ns: int) -> Object:
-    """The lease with the renewal that was due last; the same object when it has that already or does not stand."""
+    """The Lease with its last due renewal. Returns the same object if it is up to date, or lacks the annotation."""
     period = (lease["metadata"].get("annotations") or {}).get(ANNOTATION)
     renew_time = (lease.get("spec") or {}).get("renewTime")
     if not period or not renew_time:

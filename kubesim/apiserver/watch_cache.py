@@ -1,12 +1,13 @@
-"""The watch cache: one pass over etcd's change log for all watchers.
+"""The watch cache: one pass over etcd's change log serves all watches.
 
-Per change: one look-up of its resource, and per distinct selection (resource, namespace, selectors) one match and at most one
-``WatchEvent``, shared by all watchers of that selection. A ``Watch`` is a cursor into its selection's events; wake-ups are coalesced
-(one call of ``on_ready`` until the next ``take``), and many writes at one instant are one pass.
+Watches with the same resource, namespace and selectors share a ``Selection``. Each change is matched once per selection and yields at most
+one ``WatchEvent``. A ``Watch`` is a cursor into its selection's events. Its ``on_ready`` is called once, and not again until after the next
+``take``. All writes of one instant are handled in one pass.
 
-Events are kept until the slowest cursor has taken them, at most ``EVENTS_MAX``; who falls behind gets 410, as upstream's slow watchers
-do. A watch from an older revision is served from etcd's own log, which reaches back to the last compaction, and beyond it from the last
-``history_events_max`` changes that compaction has taken away.
+Events are kept until the slowest watch has taken them, up to ``EVENTS_MAX``. A watch that falls further behind gets 410, as upstream.
+
+A watch from an older revision is served from etcd's log, back to the last compaction. Beyond that, the cache keeps the last
+``history_events_max`` compacted changes.
 
 Upstream: storage/cacher/{cacher,watch_cache,cache_watcher}.go.
 """
@@ -37,7 +38,7 @@ ADDED, MODIFIED, DELETED, BOOKMARK = "ADDED", "MODIFIED", "DELETED", "BOOKMARK"
 
 
 class Selection:
-    """One distinct selection of a resource: its events since ``base``, shared by its watches."""
+    """The events of one resource, namespace and pair of selectors, shared by all watches of it."""
 
     __slots__ = ("base", "events", "key", "matches", "resource", "trim_count", "waiting", "watches")
 
@@ -46,13 +47,13 @@ class Selection:
         self.key = key
         self.matches = matches
         self.events: list[WatchEvent] = []
-        self.base = 0  # the place of events[0] in the whole sequence
+        self.base = 0  # how many earlier events were trimmed
         self.watches: dict[Watch, None] = {}
-        self.waiting: list[Watch] = []  # those whose on_ready is due at the next event
+        self.waiting: list[Watch] = []  # the watches to wake at the next event
         self.trim_count = TRIM_EVENTS_MIN
 
     def trim(self) -> None:
-        """Drop what every watch has taken, and what is beyond the limit; amortised O(1) per event."""
+        """Drop the events that all watches have taken, and those beyond the limit. Amortised O(1) per event."""
         end = self.base + len(self.events)
         slowest = min((watch.position for watch in self.watches), default=end)
         keep_from = max(slowest, end - EVENTS_MAX)
@@ -79,7 +80,7 @@ class Watch:
             selection.waiting.append(self)
 
     def take(self) -> list[WatchEvent]:
-        """Return the events since the last call, in order. Raises ApiError 410 when some are lost; the watch is closed then."""
+        """Return the events since the last call, in order. If some were dropped, close the watch and raise ApiError 410."""
         selection = self._selection
         index = self.position - selection.base
         if index < 0:
@@ -96,13 +97,13 @@ class Watch:
         return events
 
     def wake(self) -> None:
-        """Call ``on_ready``; it is called again after the next ``take`` only."""
+        """Call ``on_ready``. The watch is not woken again until after the next ``take``."""
         self._is_waiting = False
         if self._is_open:
             self.on_ready()
 
     def bookmark(self) -> WatchEvent:
-        """An event that says how far the watch has come, for a watch that has just taken everything."""
+        """A BOOKMARK event at the cache's revision. It is valid only right after a ``take``."""
         revision, resource = self._cache.revision, self._selection.resource
         metadata = {"resourceVersion": str(revision)}
         return WatchEvent(BOOKMARK, {"kind": resource.kind.kind, "apiVersion": resource.api_version, "metadata": metadata}, None, revision)
@@ -116,7 +117,7 @@ class Watch:
 
 
 class WatchCache:
-    """Reads the change log of a store and feeds all selections. ``revision`` is how far it has come."""
+    """Distributes a store's change log to the selections. ``revision`` is the last one that it has distributed."""
 
     def __init__(
         self,
@@ -127,7 +128,7 @@ class WatchCache:
         history_events_max: int = 0,
     ) -> None:
         self.revision = store.revision
-        # What compaction takes away and a watch may still ask for, as upstream's cache has it: (revision, resource, new, old).
+        # Compacted changes from which a watch can still resume, as in upstream's cache: (revision, resource, new, old).
         self._kept: deque[tuple[int, Resource, Object | None, Object | None]] = deque()
         self._kept_max = history_events_max
         self._kept_after = self._kept_until = max(store.compact_revision, 0)
@@ -135,9 +136,9 @@ class WatchCache:
         self._by_type = registry.by_type
         self._selections: dict[Resource, dict[tuple[str, str, str], Selection]] = {}
         policies = filter(attrgetter("is_policy"), registry.by_name.values())
-        # Who is told of each change of a resource: the policies' keepers, and the selections that are looked up.
+        # A callback for each change of a resource: it invalidates admission caches, ends a deferral, or feeds indexed selections.
         self._policies: dict[Resource, Callable[[Any], object]] = {each: partial(_changed, on_policy_change, each) for each in policies}
-        self._told: dict[Resource, Callable[[Any], object]] = dict(self._policies)
+        self._on_change: dict[Resource, Callable[[Any], object]] = dict(self._policies)
         self._by_key: dict[tuple[Resource, tuple[str, str, str]], Selection] = {}
         self._indexed: dict[Resource, IndexedSelections] = {}
         self._deferred: dict[Resource, list[Callable[[str], object]]] = {}
@@ -145,7 +146,7 @@ class WatchCache:
         self._wakeup = Wakeup(kernel, self.drain)
         # The writer stamps the revision into the object after the store has called us, so the log is read in an event of its own.
         self._listener = store.on_change(self._wakeup.set)
-        self._listener.skips_drafts = True  # nearly all writes at most instants are Events, which hardly anybody watches
+        self._listener.skips_drafts = True  # most writes are lazily built Events, which are rarely watched
         self._listener.arm()
         store.before_compact(self._before_compact)
 
@@ -172,10 +173,10 @@ class WatchCache:
         return watch
 
     def defer(self, resources: Iterable[Resource], on_needed: Callable[[str], object]) -> list[str]:
-        """Put off watching the resources that are empty and not watched yet, and return their names.
+        """Defer the watches of the resources that are empty and not watched yet, and return their names.
 
-        ``on_needed(resource name)`` is called before the first change of one is distributed, or another watch of it begins.
-        ``watch_deferred`` then misses nothing.
+        ``on_needed(resource name)`` is called before the first change of such a resource is distributed, or when another watch of it opens.
+        A ``watch_deferred`` at that point misses nothing.
         """
         self.drain()
         names, deferred, first_change = [], self._deferred, self._first_change
@@ -184,7 +185,7 @@ class WatchCache:
                 is_watched = resource in self._selections or resource in self._indexed or resource.name == EVENTS
                 if is_watched or self._store.range(*resource.whole_range, limit=1).kvs:
                     continue
-                self._told[resource], deferred[resource] = first_change, []
+                self._on_change[resource], deferred[resource] = first_change, []
             deferred[resource].append(on_needed)
             names.append(resource.name)
         return names
@@ -197,13 +198,13 @@ class WatchCache:
         resource = self._resource_of(change)
         assert resource is not None
         self._end_deferral(resource)
-        if resource in self._told:
-            self._told[resource](change)
+        if resource in self._on_change:
+            self._on_change[resource](change)
 
     def _end_deferral(self, resource: Resource) -> None:
-        del self._told[resource]
+        del self._on_change[resource]
         if resource in self._policies:
-            self._told[resource] = self._policies[resource]
+            self._on_change[resource] = self._policies[resource]
         for on_needed in self._deferred.pop(resource):
             on_needed(resource.name)
 
@@ -211,11 +212,11 @@ class WatchCache:
         if resource in self._deferred:
             self._end_deferral(resource)
         if (resource, key) not in self._by_key:
-            self._keep(Selection(resource, key, compile_selection(resource, *key)))
+            self._add_selection(Selection(resource, key, compile_selection(resource, *key)))
         return self._by_key[resource, key]
 
     def forget(self, selection: Selection) -> None:
-        """Drop a selection that nobody watches any more."""
+        """Drop a selection that has no watches left."""
         resource, key = selection.resource, selection.key
         if self._by_key.get((resource, key)) is not selection:
             return
@@ -226,7 +227,7 @@ class WatchCache:
         else:
             self._indexed[resource].remove(term, selection)
 
-    def _keep(self, selection: Selection) -> None:
+    def _add_selection(self, selection: Selection) -> None:
         resource, key = selection.resource, selection.key
         self._listener.skips_drafts &= resource.name != EVENTS
         self._by_key[resource, key] = selection
@@ -236,13 +237,13 @@ class WatchCache:
             return
         if resource not in self._indexed:
             self._indexed[resource] = IndexedSelections()
-            self._told[resource] = partial(self._tell, resource, self._policies.get(resource))
+            self._on_change[resource] = partial(self._feed_indexed, resource, self._policies.get(resource))
         self._indexed[resource].add(term, selection)
 
-    def _tell(self, resource: Resource, keeper: Callable[[Any], object] | None, change: Any) -> None:
-        """Give a change to the selections that are looked up by what is in it."""
-        if keeper is not None:
-            keeper(change)
+    def _feed_indexed(self, resource: Resource, on_policy: Callable[[Any], object] | None, change: Any) -> None:
+        """Pass a change to the indexed selections that may match it."""
+        if on_policy is not None:
+            on_policy(change)
         previous = change.previous
         for selection in self._indexed[resource].near(change.value, None if previous is None else previous.value):
             event = _event_of(change, selection.matches, None)
@@ -251,7 +252,7 @@ class WatchCache:
                 self._woken[selection] = None
 
     def _before_compact(self) -> None:
-        """Read what was written in the same instant, and keep what is about to be forgotten, as far as it is wanted."""
+        """Distribute the pending changes, and keep up to ``history_events_max`` of those that are about to be compacted."""
         self.drain()
         if not self._kept_max:
             return
@@ -291,7 +292,7 @@ class WatchCache:
         try:
             return self._by_type.get((value["apiVersion"], value["kind"]))
         except (TypeError, KeyError):
-            return None  # a record that the server keeps for itself
+            return None  # not an API object, such as the record of node ports
 
     def drain(self) -> None:
         """Bring every selection up to the head of the store. O(new changes x distinct selections that may want them)."""
@@ -300,7 +301,7 @@ class WatchCache:
             return
         woken = self._woken = {}
         changes, skips_drafts = self._store.changes(self.revision), self._listener.skips_drafts
-        distribute(changes, self._by_type, TYPE_FIELDS, self._selections, _event_of, stamped, self._told, woken, skips_drafts)
+        distribute(changes, self._by_type, TYPE_FIELDS, self._selections, _event_of, stamped, self._on_change, woken, skips_drafts)
         self.revision = self._store.revision
         self._listener.arm()
         for selection in woken:
@@ -316,7 +317,7 @@ def _changed(on_policy_change: Callable[[Resource, int], object], resource: Reso
 
 
 def _event_of(change: Any, matches: Matches | None, tombstone: Object | None) -> WatchEvent | None:
-    """What a selection sees of a change: objects enter as ADDED and leave as DELETED, by their life or by the selector."""
+    """A selection's event for a change, or None. An object that starts to match is ADDED, and one that stops matching is DELETED."""
     previous = change.previous
     return _event_between(change.value, None if previous is None else previous.value, change.revision, matches, tombstone)
 
@@ -337,5 +338,5 @@ def _event_between(
 
 
 def at_revision(obj: Object, revision: int) -> Object:
-    """The last state of an object under the revision at which it left."""
+    """The last state of a deleted object, with the revision of the delete as its resourceVersion."""
     return {**obj, "metadata": {**obj["metadata"], "resourceVersion": str(revision)}}

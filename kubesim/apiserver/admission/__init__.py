@@ -1,4 +1,4 @@
-"""Admission: the plugins of this folder, found in sorted order, switched on by a profile in an explicit order.
+"""The built-in admission plugins. Each is a module of this package; a profile lists the enabled ones in order.
 
 Upstream: apiserver/pkg/admission/chain.go and pkg/kubeapiserver/options/plugins.go (the order of the default plugins).
 """
@@ -70,7 +70,7 @@ def find_plugins() -> dict[str, Plugin]:
 
 
 def choose_plugins(profile: Sequence[str | Plugin]) -> tuple[Plugin, ...]:
-    """The plugins of a profile, by name or as they are, in its order. Raises ValueError for an unknown name."""
+    """Resolve a profile of names or ``Plugin`` objects, keeping its order. Raises ValueError for an unknown name."""
     return _chosen_plugins(tuple(profile))
 
 

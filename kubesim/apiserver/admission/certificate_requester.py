@@ -1,7 +1,6 @@
-"""CertificateRequester: a CertificateSigningRequest says who asked, whatever its author wrote there.
+"""CertificateRequester: sets the requesting user in a CertificateSigningRequest's spec, replacing whatever the client sent.
 
-Upstream does this in the strategy (pkg/registry/certificates/certificates/strategy.go), which knows the user of the request; here the
-plugins do.
+Upstream does this in the strategy (pkg/registry/certificates/certificates/strategy.go). Here only plugins see the request's user.
 """
 
 from kubesim.apiserver.admission.contract import CREATE, Attributes, Plugin, Policy

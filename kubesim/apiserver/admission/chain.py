@@ -1,8 +1,8 @@
-"""Run the plugins of a profile in order, and remember what they did with a template.
+"""Runs the admission plugins of a profile in order, and caches their results per template.
 
-Ten thousand Pods of one ReplicaSet share one ``spec``: the plugins that look at nothing else run for the first of them, the rest
-get the same admitted ``spec`` again, the very same dict. Where only the namespace has a say, as for a Lease, they run for the first object
-of a namespace. An entry holds as long as no policy object has changed.
+The Pods of a ReplicaSet share one ``spec`` object. Plugins that depend on nothing else (``of_template``) run for the first Pod only, and
+the others get the same admitted ``spec``. If only the namespace matters, as for a Lease, they run once per namespace. An entry is valid
+until a policy object, such as a LimitRange, changes.
 """
 
 from collections.abc import Iterable, Sequence
@@ -20,14 +20,14 @@ Runs = tuple[tuple[bool, tuple[Plugin, ...]], ...]
 
 
 class _Tables:
-    """What depends on the plugins alone."""
+    """The lookup tables that depend only on the plugins, shared by all chains with the same profile."""
 
     def __init__(self, plugins: Sequence[Plugin]) -> None:
         self.chosen: dict[tuple[str, str, tuple[str, ...]], tuple[Runs, tuple[Plugin, ...]]] = {}
         # The resources of which a cacheable plugin reads more than the namespace; "" stands for all.
         readers = (plugin for plugin in plugins if plugin.of_template and not plugin.of_namespace)
         self.read = {resource for plugin in readers for resource in plugin.resources or ("",)}
-        # Likewise, those of a plugin that may be idle.
+        # The resources of plugins that have an ``applies`` test; "" stands for all.
         self.conditional = {resource for plugin in plugins if plugin.applies is not None for resource in plugin.resources or ("",)}
 
 
@@ -35,7 +35,7 @@ _tables_of = IdentityMemo(_Tables, PROFILES_MAX)
 
 
 class AdmissionChain:
-    """The plugins that are on; ``policy_revision`` grows with every change of a policy object."""
+    """The enabled plugins. ``policy_revision`` increases whenever a policy object changes, which invalidates the caches."""
 
     def __init__(self, plugins: Sequence[Plugin], policy: Policy) -> None:
         self.plugins = tuple(plugins)
@@ -44,17 +44,17 @@ class AdmissionChain:
         self._policy = policy
         tables = _tables_of(self.plugins)
         self._chosen, self._read, self._conditional = tables.chosen, tables.read, tables.conditional
-        # By the place of a run of plugins, resource, namespace and part of the object: policy revision, the part, what the plugins made
-        # of it, and whether nobody else is asked.
+        # (index of a run of plugins, resource, namespace, id of the input) -> (policy revision, input, admitted result, whether no other
+        # plugin applies)
         self._templates: dict[tuple[int, str, str, int], tuple[int, Any, Any, bool]] = {}
         self._idle: dict[str, tuple[int, tuple[str, ...]]] = {}  # by namespace, with the policy revision
 
     def _idle_in(self, namespace: str) -> tuple[str, ...]:
-        """The plugins that have nothing to do in a namespace, and so do not keep its templates from being cached."""
+        """The plugins that have nothing to do in a namespace. They are skipped, so they do not prevent caching there."""
         return tuple(each.name for each in self.plugins if each.applies is not None and not each.applies(self._policy, namespace))
 
     def _choose(self, operation: str, resource: str, namespace: str) -> tuple[Runs, tuple[Plugin, ...]]:
-        """The plugins of an operation in a namespace: runs of cacheable and other mutating ones, and validating ones."""
+        """The plugins for a request: the mutating ones, grouped into runs that are cacheable or not, and the validating ones."""
         if resource not in self._conditional and "" not in self._conditional:
             key: tuple[str, str, tuple[str, ...]] = (operation, resource, ())
             return self._chosen.get(key) or self._chosen.setdefault(key, self._select(*key))
@@ -67,19 +67,16 @@ class AdmissionChain:
 
     def _select(self, operation: str, resource: str, idle: tuple[str, ...]) -> tuple[Runs, tuple[Plugin, ...]]:
         make_room(self._chosen, TEMPLATES_MAX)
-        fit = [plugin for plugin in self.plugins if operation in plugin.operations and resource in (plugin.resources or (resource,))]
-        fit = [plugin for plugin in fit if plugin.name not in idle]
-        if not fit:
+        matching = [plugin for plugin in self.plugins if operation in plugin.operations and resource in (plugin.resources or (resource,))]
+        matching = [plugin for plugin in matching if plugin.name not in idle]
+        if not matching:
             return (), ()
-        mutating = [plugin for plugin in fit if plugin.mutate is not None]
+        mutating = [plugin for plugin in matching if plugin.mutate is not None]
         runs = groupby(mutating, lambda plugin: operation == CREATE and plugin.of_template)
-        return tuple((once, tuple(plugins)) for once, plugins in runs), tuple(_validating(fit, operation, resource))
+        return tuple((is_cacheable, tuple(plugins)) for is_cacheable, plugins in runs), tuple(_validating(matching, operation, resource))
 
     def known(self, resource: str, namespace: str, obj: Object) -> Object | None:
-        """A new object as ``mutate`` would return it, when that is remembered for its template and is all there is to its admission.
-
-        None: ask ``mutate`` and ``validate``. O(1).
-        """
+        """The admitted form of a new object, if the cache alone decides it. With None, call ``mutate`` and ``validate``. O(1)."""
         part = self._part(resource, obj)
         entry = self._templates.get((0, resource, namespace, id(part)))
         if entry is None or entry[0] != self.policy_revision or not entry[3]:
@@ -88,8 +85,9 @@ class AdmissionChain:
 
     def mutate(self, attributes: Attributes) -> Object:
         """The object after all mutating plugins; raises the ApiError of the first that refuses."""
-        for place, (once, plugins) in enumerate(self._choose(attributes.operation, attributes.resource.name, attributes.namespace)[0]):
-            if once:
+        runs, _ = self._choose(attributes.operation, attributes.resource.name, attributes.namespace)
+        for place, (is_cacheable, plugins) in enumerate(runs):
+            if is_cacheable:
                 attributes.obj = self._with_template(plugins, attributes, place)
                 continue
             for plugin in plugins:
@@ -99,13 +97,13 @@ class AdmissionChain:
         return obj
 
     def validate(self, attributes: Attributes) -> None:
-        """Ask all validating plugins; raises the ApiError of the first that refuses."""
+        """Run the validating plugins. Raises the ApiError of the first that denies the request."""
         for plugin in self._choose(attributes.operation, attributes.resource.name, attributes.namespace)[1]:
             assert plugin.validate is not None
             plugin.validate(attributes, self._policy)
 
     def validate_part(self, attributes: Attributes) -> None:
-        """Ask the plugins that look at changes through this subresource; raises the ApiError of the first that refuses."""
+        """Run the plugins that validate the request's subresource. Raises the ApiError of the first that denies it."""
         for plugin in self.plugins:
             if attributes.request.subresource in plugin.subresources:
                 assert plugin.validate is not None
@@ -133,7 +131,7 @@ class AdmissionChain:
         return _with_part(obj, part, admitted)
 
     def _part(self, resource: str, obj: Object) -> Any:
-        """What plugins are asked about once: nothing of the object, or its spec, of a Pod without the fields of its own."""
+        """The input whose identity keys the cache: None if only the namespace matters, else the spec, without a Pod's individual fields."""
         if resource not in self._read and "" not in self._read:
             return None
         spec: Any = obj.get("spec")
@@ -145,7 +143,7 @@ class AdmissionChain:
 
 
 def _with_part(obj: Object, part: Any, admitted: Any) -> Object:
-    """The object with what the plugins have made of that."""
+    """The object with ``admitted`` in place of the cached input ``part``."""
     if admitted is part:
         return obj
     return {**obj, "spec": admitted if part is obj.get("spec") else joined(admitted, obj["spec"])}

@@ -1,12 +1,13 @@
-"""What an admission plugin is: a name, what it looks at, and functions that complete or refuse an object.
+"""The interface of an admission plugin.
 
-A plugin is one file of this folder that exports ``PLUGIN``; the folder's package finds it, and a profile says which plugins are on and in
-which order. ``mutate`` returns the object (a new one that shares what did not change); ``validate`` returns nothing.
-Both raise an ApiError to refuse, and read the cluster through ``Policy`` only.
+A plugin is a module of this package that exports ``PLUGIN``. Its ``mutate`` returns the object, or a changed copy that shares the rest;
+``validate`` returns nothing. Both deny a request by raising an ApiError, and read the cluster only through ``Policy``.
 
-``of_template=True`` promises that the outcome of a create depends on nothing but the namespace, the identity of ``spec``
-and the objects of the policy resources (see ``registry.POLICY``), and that only ``spec`` is changed: the chain then asks the plugin once
-per template and namespace, not once per Pod. ``of_namespace=True`` promises that it looks at no object at all, and changes none.
+Two flags allow caching:
+
+- ``of_template``: on create, the plugin changes only ``spec``, and its result depends only on the namespace, the identity of ``spec`` and
+  the policy objects (``registry.POLICY``). It then runs once per template and namespace.
+- ``of_namespace``: in addition, it neither reads nor changes the object.
 """
 
 from collections.abc import Callable, Iterable
@@ -39,7 +40,7 @@ class Attributes:
 
 
 class Policy(Protocol):
-    """How plugins read the cluster: what this server's etcd member has applied, as upstream's plugins read informers."""
+    """A plugin's read access to the cluster. Like upstream's informers, it may lag behind etcd."""
 
     def peek(self, resource: str, namespace: str, name: str) -> Object | None:
         """One object, or None."""
@@ -63,12 +64,12 @@ class Plugin:
     validate: Validate | None = None
     of_template: bool = False
     of_namespace: bool = False
-    validates: tuple[tuple[str, str], ...] = ()  # (operation, resource) that ``validate`` looks at, when not all of the above
-    subresources: tuple[str, ...] = ()  # whose changes ``validate`` looks at, too
+    validates: tuple[tuple[str, str], ...] = ()  # restricts ``validate`` to these (operation, resource) pairs
+    subresources: tuple[str, ...] = ()  # ``validate`` also runs for these subresources
     # Whether the policy objects give it anything to do in a namespace ("" for cluster-scoped objects). None: always.
     applies: Callable[[Policy, str], bool] | None = None
 
 
 def refuse(attributes: Attributes, why: str) -> ApiError:
-    """403 with upstream's sentence (admission.NewForbidden)."""
+    """The 403 with upstream's wording (admission.NewForbidden)."""
     return forbidden(attributes.resource.name, attributes.name or "Unknown", why)

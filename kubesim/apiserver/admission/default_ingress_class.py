@@ -9,14 +9,14 @@ from kubesim.types import Object
 
 CLASSES = "ingressclasses.networking.k8s.io"
 MARK = "ingressclass.kubernetes.io/is-default-class"
-CLASS_OF_OLD = "kubernetes.io/ingress.class"
+LEGACY_ANNOTATION = "kubernetes.io/ingress.class"
 
 
 def mutate(attributes: Attributes, policy: Policy) -> Object:
-    """Fill in the class; of several defaults the newest, then the first by name."""
+    """Set the class. Of several defaults the newest wins, and then the first by name."""
     ingress: Object = attributes.obj
     spec = ingress.get("spec") or {}
-    if spec.get("ingressClassName") is not None or CLASS_OF_OLD in annotations_of(ingress):
+    if spec.get("ingressClassName") is not None or LEGACY_ANNOTATION in annotations_of(ingress):
         return ingress
     defaults = [found for found in policy.peek_all(CLASSES) if annotations_of(found).get(MARK) == "true"]
     if not defaults:

@@ -9,14 +9,14 @@ from kubesim.apiserver.admission.contract import CREATE, Attributes, Plugin, Pol
 from kubesim.types import Object
 
 CLASSES = "storageclasses.storage.k8s.io"
-CLASS_OF_OLD = "volume.beta.kubernetes.io/storage-class"
+LEGACY_ANNOTATION = "volume.beta.kubernetes.io/storage-class"
 
 
 def mutate(attributes: Attributes, policy: Policy) -> Object:
     """Fill in the class; an empty class name means that none is wanted."""
     claim: Object = attributes.obj
     spec = claim.get("spec") or {}
-    if spec.get("storageClassName") is not None or CLASS_OF_OLD in annotations_of(claim):
+    if spec.get("storageClassName") is not None or LEGACY_ANNOTATION in annotations_of(claim):
         return claim
     chosen = default_of(policy.peek_all(CLASSES))
     return claim if chosen is None else {**claim, "spec": {**spec, "storageClassName": chosen["metadata"]["name"]}}

@@ -1,4 +1,4 @@
-"""LimitRanger: fill in the defaults of a namespace's LimitRanges, and hold Pods and claims to their bounds.
+"""LimitRanger: applies the defaults of a namespace's LimitRanges, and enforces their bounds on Pods and PersistentVolumeClaims.
 
 Upstream: plugin/pkg/admission/limitranger/admission.go.
 """
@@ -63,19 +63,20 @@ def _with_defaults(given: Object, requests: Amounts, limits: Amounts) -> tuple[O
 
 
 def validate(attributes: Attributes, policy: Policy) -> None:
-    """Refuse what is outside the bounds of a LimitRange, with every reason of the first that refuses."""
+    """Deny an object that violates a LimitRange, listing all violations of the first such range."""
     if attributes.operation == UPDATE and attributes.resource.name != CLAIMS and attributes.request.subresource != RESIZE:
         return
     for limits in _limits(attributes, policy):
-        wrong: list[str] = []
+        violations: list[str] = []
         for limit in limits:
-            wrong += _claim_wrongs(attributes.obj, limit) if attributes.resource.name == CLAIMS else _pod_wrongs(attributes.obj, limit)
-        wrong = list(dict.fromkeys(wrong))
-        if wrong:
-            raise refuse(attributes, wrong[0] if len(wrong) == 1 else f"[{', '.join(wrong)}]")
+            check = _claim_violations if attributes.resource.name == CLAIMS else _pod_violations
+            violations += check(attributes.obj, limit)
+        violations = list(dict.fromkeys(violations))
+        if violations:
+            raise refuse(attributes, violations[0] if len(violations) == 1 else f"[{', '.join(violations)}]")
 
 
-def _claim_wrongs(claim: Object, limit: Object) -> Iterator[str]:
+def _claim_violations(claim: Object, limit: Object) -> Iterator[str]:
     if limit.get("type") != "PersistentVolumeClaim":
         return
     requests = ((claim.get("spec") or {}).get("resources") or {}).get("requests") or {}
@@ -89,7 +90,7 @@ def _claim_wrongs(claim: Object, limit: Object) -> Iterator[str]:
             yield f"{head}, but request is {requests[name]}"
 
 
-def _pod_wrongs(pod: Object, limit: Object) -> Iterator[str]:
+def _pod_violations(pod: Object, limit: Object) -> Iterator[str]:
     spec = pod["spec"]
     if limit.get("type") == "Container":
         for container in (*(spec.get("containers") or ()), *(spec.get("initContainers") or ())):
@@ -105,7 +106,7 @@ def _bounds(kind: str, limit: Object, requests: Amounts, limits: Amounts) -> Ite
     for name, most in sorted((limit.get("max") or {}).items()):
         yield from _above(kind, name, most, requests, limits)
     for name, ratio in sorted((limit.get("maxLimitRequestRatio") or {}).items()):
-        yield from _steep(kind, name, ratio, requests, limits)
+        yield from _ratio_exceeded(kind, name, ratio, requests, limits)
 
 
 def _below(kind: str, name: str, least: str, requests: Amounts, limits: Amounts) -> Iterator[str]:
@@ -128,7 +129,7 @@ def _above(kind: str, name: str, most: str, requests: Amounts, limits: Amounts) 
         yield f"{head}, but request is {requests[name]}"
 
 
-def _steep(kind: str, name: str, ratio: str, requests: Amounts, limits: Amounts) -> Iterator[str]:
+def _ratio_exceeded(kind: str, name: str, ratio: str, requests: Amounts, limits: Amounts) -> Iterator[str]:
     head = f"{name} max limit to request ratio per {kind} is {ratio}"
     request = quantity.parse(requests.get(name, "0")).nanos
     limit = quantity.parse(limits.get(name, "0")).nanos
@@ -141,7 +142,7 @@ def _steep(kind: str, name: str, ratio: str, requests: Amounts, limits: Amounts)
 
 
 def _sum(spec: Object, part: str) -> dict[str, str]:
-    """What a Pod asks for, or may take, at most: what it says as a whole goes before what its containers say."""
+    """A Pod's total requests or limits. Pod-level resources take precedence over the sum of its containers."""
     whole = (spec.get("resources") or {}).get(part) or {}
     return container_requests(spec, part) | {name: amount for name, amount in whole.items() if name in (CPU, MEMORY)}
 

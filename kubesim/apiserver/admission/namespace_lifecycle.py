@@ -1,4 +1,4 @@
-"""NamespaceLifecycle: nothing is created in a namespace that is absent or terminating, and some namespaces are for ever.
+"""NamespaceLifecycle: denies creates in a missing or terminating namespace, and the deletion of system namespaces.
 
 Upstream: apiserver/pkg/admission/plugin/namespace/lifecycle/admission.go.
 """
@@ -11,7 +11,7 @@ IMMORTAL = ("default", "kube-system", "kube-public")
 
 
 def mutate(attributes: Attributes, policy: Policy) -> Object:
-    """Let a create into a living namespace pass unchanged."""
+    """Deny a create unless its namespace exists and is not terminating. The object is not changed."""
     obj: Object = attributes.obj
     name = attributes.namespace
     if not name or not attributes.resource.namespaced:
@@ -28,7 +28,7 @@ def mutate(attributes: Attributes, policy: Policy) -> Object:
 
 
 def validate(attributes: Attributes, policy: Policy) -> None:
-    """Refuse to delete a namespace that the cluster cannot be without."""
+    """Deny the deletion of a system namespace."""
     if attributes.operation == DELETE and attributes.resource.name == "namespaces" and attributes.name in IMMORTAL:
         raise refuse(attributes, "this namespace may not be deleted")
 

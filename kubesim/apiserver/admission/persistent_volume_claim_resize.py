@@ -1,4 +1,4 @@
-"""PersistentVolumeClaimResize: only a claim whose class allows it may ask for more.
+"""PersistentVolumeClaimResize: a claim can grow only if its StorageClass allows volume expansion.
 
 Upstream: plugin/pkg/admission/storage/persistentvolume/resize/admission.go.
 """
@@ -22,7 +22,7 @@ def _class_name(claim: Object) -> str:
 
 
 def validate(attributes: Attributes, policy: Policy) -> None:
-    """Refuse growth that nobody would see to. Raises ApiError 403."""
+    """Deny the growth of a claim that is unbound or cannot be expanded. Raises ApiError 403."""
     new, old = attributes.obj, attributes.old
     if new["spec"] is old["spec"] or _size(new) <= _size(old):
         return

@@ -1,4 +1,4 @@
-"""PodResizeValidator: a Pod is not resized beyond what its node could ever give.
+"""PodResizeValidator: denies a resize beyond the allocatable resources of the Pod's node.
 
 Upstream: plugin/pkg/admission/podresize/admission.go.
 """
@@ -10,7 +10,7 @@ from kubesim.types import Object
 
 
 def validate(attributes: Attributes, policy: Policy) -> None:
-    """Refuse a resize that the Pod's node is too small for, or cannot do. Raises ApiError 403."""
+    """Deny a resize if the node is too small or does not run Linux. Raises ApiError 403."""
     spec = attributes.obj["spec"]
     name = spec.get("nodeName")
     if not name or spec == attributes.old["spec"]:
@@ -28,11 +28,11 @@ def validate(attributes: Attributes, policy: Policy) -> None:
 
 
 def _short_of(spec: Object, node: Object) -> list[str]:
-    wanted, room = pod_requests(spec), node_amounts((node.get("status") or {}).get("allocatable") or {})
+    wanted, allocatable = pod_requests(spec), node_amounts((node.get("status") or {}).get("allocatable") or {})
     return [
-        f"{each}, requested: {wanted[each]}, allocatable: {room.get(each, 0)}"
+        f"{each}, requested: {wanted[each]}, allocatable: {allocatable.get(each, 0)}"
         for each in ("cpu", "memory")
-        if wanted.get(each, 0) > room.get(each, 0)
+        if wanted.get(each, 0) > allocatable.get(each, 0)
     ]
 
 

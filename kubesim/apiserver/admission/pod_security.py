@@ -1,7 +1,8 @@
-"""PodSecurity: the labels of a namespace say which standard its Pods are held to, by refusal (enforce) or by a warning (warn).
+"""PodSecurity: applies the Pod Security Standards that a namespace's labels select, in the modes enforce and warn.
 
-Upstream: k8s.io/pod-security-admission (admission/admission.go); the checks are ``kubesim.api.pod_security``. Audit annotations are not
-kept, and every version means the latest checks.
+The checks are in ``kubesim.api.pod_security``. Audit annotations are not recorded, and every version gets the latest checks.
+
+Upstream: k8s.io/pod-security-admission (admission/admission.go).
 """
 
 from kubesim.api import field
@@ -59,23 +60,23 @@ def validate(attributes: Attributes, policy: Policy) -> None:
 def _check_namespace(attributes: Attributes, policy: Policy) -> None:
     obj: Object = attributes.obj
     labels = obj["metadata"].get("labels") or {}
-    wrong: list[FieldError] = []
+    errors: list[FieldError] = []
     for mode in MODES:
         level, version = labels.get(f"{PREFIX}{mode}"), labels.get(f"{PREFIX}{mode}-version")
         if level is not None and level not in LEVELS:
             path = f"metadata.labels[{PREFIX}{mode}]"
-            wrong.append(field.invalid(path, level, f"must be one of {', '.join(LEVELS)}"))
+            errors.append(field.invalid(path, level, f"must be one of {', '.join(LEVELS)}"))
         if version is not None and version != "latest" and not (version.startswith("v1.") and version[3:].isdecimal()):
             path = f"metadata.labels[{PREFIX}{mode}-version]"
-            wrong.append(field.invalid(path, version, 'must be "latest" or "v1.x"'))
-    if wrong:
-        raise invalid("Namespace", obj["metadata"]["name"], wrong)
+            errors.append(field.invalid(path, version, 'must be "latest" or "v1.x"'))
+    if errors:
+        raise invalid("Namespace", obj["metadata"]["name"], errors)
     if attributes.operation == UPDATE and not attributes.request.subresource:
         _warn_of_existing(attributes, policy)
 
 
 def _warn_of_existing(attributes: Attributes, policy: Policy) -> None:
-    """A namespace that becomes stricter tells which of its Pods would not be let in any more."""
+    """When a namespace's enforce level becomes stricter, warn about the existing Pods that violate it."""
     before, after = level_of(attributes.old, "enforce"), level_of(attributes.obj, "enforce")
     if before == after or LEVELS.index(after[0]) <= LEVELS.index(before[0]):
         return

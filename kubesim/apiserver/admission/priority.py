@@ -1,6 +1,7 @@
-"""Priority: a Pod's priority and preemption policy come from its PriorityClass; only one class may be the default.
+"""Priority: sets a Pod's priority and preemption policy from its PriorityClass, and allows only one default class.
 
-The system's own classes stay, which upstream says in their storage (pkg/registry/scheduling/priorityclass/storage).
+It also protects the system classes from deletion, which upstream does in pkg/registry/scheduling/priorityclass/storage.
+
 Upstream: plugin/pkg/admission/priority/admission.go.
 """
 
@@ -13,7 +14,7 @@ PREEMPT = "PreemptLowerPriority"
 
 
 def mutate(attributes: Attributes, policy: Policy) -> Object:
-    """Resolve the PriorityClass of a new Pod; a changed one keeps what it has."""
+    """Resolve the PriorityClass of a new Pod. An updated Pod keeps its priority."""
     pod: Object = attributes.obj
     if attributes.resource.name != "pods":
         return pod
@@ -42,7 +43,7 @@ def _carried_over(pod: Object, old: Object) -> Object:
 
 
 def _resolve(attributes: Attributes, name: str, policy: Policy) -> tuple[str, int, str]:
-    """(class name, value, preemption policy) of a Pod that names ``name``, or nothing."""
+    """The class name, value and preemption policy for a Pod whose ``priorityClassName`` is ``name``, which may be empty."""
     if name:
         found = policy.peek(CLASSES, "", name)
         if found is None:
@@ -57,7 +58,7 @@ def _resolve(attributes: Attributes, name: str, policy: Policy) -> tuple[str, in
 
 
 def validate(attributes: Attributes, policy: Policy) -> None:
-    """Refuse a second default PriorityClass, and the end of one that the system needs."""
+    """Deny a second default PriorityClass, and the deletion of a system class."""
     if attributes.operation == DELETE:
         if attributes.name in SYSTEM_CLASSES:
             raise refuse(attributes, "this is a system priority class and cannot be deleted")

@@ -1,7 +1,7 @@
-"""ServiceAccountRules: the account of a Pod must exist; a mirror Pod names none.
+"""ServiceAccountRules: a Pod's ServiceAccount must exist, even ``default``, and a mirror Pod must not name one.
 
-The strict half of upstream's plugin (plugin/pkg/admission/serviceaccount/admission.go), for servers with real clients: in process
-there may be no controller that makes the account ``default``.
+This is the strict part of upstream's ServiceAccount plugin (plugin/pkg/admission/serviceaccount/admission.go). Only served clusters enable
+it, because an in-process cluster may have no controller that creates ``default``.
 """
 
 
@@ -12,7 +12,7 @@ MIRROR = "kubernetes.io/config.mirror"
 
 
 def mutate(attributes: Attributes, policy: Policy) -> Object:
-    """Refuse a Pod that its account does not allow; comes before the plugin that fills the account in."""
+    """Deny a Pod that breaks these rules. It is a mutating step so that it runs before ``serviceAccountName`` is defaulted."""
     pod: Object = attributes.obj
     spec = pod["spec"]
     if MIRROR in (pod["metadata"].get("annotations") or ()):

@@ -1,8 +1,9 @@
-"""ServiceAccountToken: mount the token of the service account into every container of a Pod.
+"""ServiceAccountToken: mounts the ServiceAccount's token into each container of a Pod.
 
-Upstream: the second half of plugin/pkg/admission/serviceaccount/admission.go (mountServiceAccountToken). Not in the default profile: nobody
-in process reads a token, and what replays recordings asks for it. The volume's random suffix is made of the template, so that the Pods of
-a template go on sharing one ``spec``.
+Only served clusters enable it, since simulated components read no token. The volume's name suffix is a hash instead of random, so that the
+Pods of a template keep sharing one ``spec``.
+
+Upstream: plugin/pkg/admission/serviceaccount/admission.go (mountServiceAccountToken).
 """
 
 from zlib import crc32
@@ -19,7 +20,7 @@ PREFIX = "kube-api-access-"
 
 
 def mutate(attributes: Attributes, policy: Policy) -> Object:
-    """Add the projected volume and its mounts, unless the Pod or its account says no."""
+    """Add the projected volume and its mounts, unless ``automountServiceAccountToken`` is false."""
     pod: Object = attributes.obj
     spec = pod["spec"]
     if "kubernetes.io/config.mirror" in (pod["metadata"].get("annotations") or ()) or not _wanted(attributes, spec, policy):
@@ -39,7 +40,7 @@ def mutate(attributes: Attributes, policy: Policy) -> Object:
 
 
 def _suffix(attributes: Attributes, spec: Object) -> str:
-    """Five letters as upstream's generated names have them: other ones for every Pod, but for those that share a template."""
+    """Five characters from the alphabet of generated names. Pods that share a template get the same ones."""
     number = crc32(orjson.dumps([attributes.namespace, attributes.name, spec], option=orjson.OPT_SORT_KEYS))
     letters = []
     for _ in range(5):
@@ -49,7 +50,7 @@ def _suffix(attributes: Attributes, spec: Object) -> str:
 
 
 def _wanted(attributes: Attributes, spec: Object, policy: Policy) -> bool:
-    """The Pod decides, else its account, else yes."""
+    """The Pod's ``automountServiceAccountToken``, or else its ServiceAccount's, or else True."""
     if spec.get("automountServiceAccountToken") is not None:
         return bool(spec["automountServiceAccountToken"])
     account = policy.peek("serviceaccounts", attributes.namespace, spec.get("serviceAccountName") or "default")

@@ -1,4 +1,4 @@
-"""TaintNodesByCondition: a new Node is not ready, so nothing is scheduled on it before its kubelet says that it is.
+"""TaintNodesByCondition: taints a new Node as not-ready, so that nothing is scheduled there before its kubelet reports Ready.
 
 Upstream: plugin/pkg/admission/nodetaint/admission.go.
 """
@@ -7,7 +7,7 @@ from kubesim.apiserver.admission.contract import CREATE, Attributes, Plugin, Pol
 from kubesim.types import Object
 
 NOT_READY = {"key": "node.kubernetes.io/not-ready", "effect": "NoSchedule"}
-ALONE = [NOT_READY]  # most nodes bring none, and share this one
+ALONE = [NOT_READY]  # shared by all nodes that have no other taint
 
 
 def mutate(attributes: Attributes, policy: Policy) -> Object:

@@ -1,5 +1,5 @@
-"""Admission that users configure: admission policies in CEL, and webhooks. Asked after the built-in plugins, in upstream's order:
-mutating policies, mutating webhooks, then, of the object as it would be stored, validating policies and validating webhooks.
+"""Dynamic admission: admission policies in CEL, and webhooks. It runs after the built-in plugins.
 
-Nothing here runs, and nothing is looked up, as long as no policy and no webhook is configured.
+The order is upstream's: mutating policies, mutating webhooks, and then, on the object as it would be stored, validating policies and
+validating webhooks. It costs nothing while no policy or webhook is configured.
 """

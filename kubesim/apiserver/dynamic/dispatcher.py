@@ -1,7 +1,7 @@
-"""The dispatcher: what is configured, compiled once per change, and the two generators that verbs run through it.
+"""Runs a request through the configured admission policies and webhooks, which are compiled once after each change.
 
-``is_on`` is the only thing that a verb asks while nothing is configured. ``mutate`` gives the object that the mutating ones make of a wish,
-``validate`` raises what the validating ones refuse; both yield questions to webhooks.
+Handlers check ``is_on`` first, and skip the rest while nothing is configured. ``mutate`` and ``validate`` are generators that yield webhook
+requests.
 
 Upstream: pkg/kubeapiserver/options/plugins.go (the order), apiserver/pkg/admission/reinvocation.go.
 """
@@ -36,7 +36,7 @@ Versions = Callable[[str], Sequence[str]]
 
 
 class Dynamic:
-    """The configured admission of one server. ``versions_of`` tells the versions in which a custom resource is served."""
+    """The dynamic admission of one server. ``versions_of`` returns the served versions of a custom resource."""
 
     def __init__(self, storage: Storage, versions_of: Versions, admission: AdmissionChain) -> None:
         self._admission = admission
@@ -45,7 +45,7 @@ class Dynamic:
         self._versions_of = versions_of
         self._uids = storage.kernel.rng(f"{storage.name}/admission-review")
         self.is_on = False
-        self.decide: Callable[..., Decision] = lambda user, facts: Decision(True)  # the door's authorizer, where there is one
+        self.decide: Callable[..., Decision] = lambda user, facts: Decision(True)  # the HTTP server sets its authorizer here
         self._is_stale = True
         self._validating: tuple[Policy, ...] = ()
         self._mutating: tuple[Policy, ...] = ()
@@ -53,7 +53,7 @@ class Dynamic:
         self._mutating_hooks: tuple[webhooks.Hook, ...] = ()
 
     def changed(self) -> None:
-        """Something that configures admission was written, or may have been."""
+        """Recompile before the next request, because a policy, binding or webhook configuration may have changed."""
         self._is_stale = True
         self.is_on = True
 
@@ -70,12 +70,13 @@ class Dynamic:
         self._mutating_hooks = webhooks.hooks_of(every(MUTATING_HOOKS), True)
         self.is_on = bool(self._validating or self._mutating or self._validating_hooks or self._mutating_hooks)
 
-    # -- the two questions --
+    # -- mutating and validating --
 
     def mutate(self, operation: Operation, builtin: Callable[[Object], Object] | None = None) -> Generator[Any, Any, Object]:
-        """The object after policies and hooks; asked again where their own changes, or those of ``builtin`` plugins, make it due.
+        """Return the object after the mutating policies and webhooks. Raises the ApiError of the first that denies it.
 
-        Raises the ApiError of the first that refuses.
+        If they change it, there is a second round: ``builtin`` runs the built-in plugins again, followed by the policies and webhooks with
+        ``reinvocationPolicy: IfNeeded`` that have not seen the latest change.
         """
         if self._is_stale:
             self._refresh()
@@ -94,7 +95,7 @@ class Dynamic:
         return obj
 
     def validate(self, operation: Operation) -> Generator[Any, Any, None]:
-        """Ask the validating policies and hooks. Raises the ApiError of the first that refuses."""
+        """Run the validating policies and webhooks. Raises the ApiError of the first that denies the request."""
         if self._is_stale:
             self._refresh()
         if operation.resource.name in CONFIGURED:
@@ -103,20 +104,20 @@ class Dynamic:
         if self._validating:
             found = invocations(self._storage, self._validating, operation, versions)
             validating.validate(operation, found, lambda invocation: self._bind(operation, invocation))
-        concerned = [(hook, version) for hook in self._validating_hooks if (version := self._concerned(hook, operation, versions))]
+        concerned = [(hook, version) for hook in self._validating_hooks if (version := self._version_to_call(hook, operation, versions))]
         if concerned:
             yield from webhooks.call_all(concerned, operation, self._uids.uuid)
-        self._note(operation)
+        self._add_audit_annotations(operation)
 
     def admit(self, operation: Operation) -> Generator[Any, Any, None]:
-        """Ask all of them about what is not stored: a deletion, which nobody can change, or a connection."""
+        """Run both phases for a request that stores no object: a DELETE or a CONNECT."""
         yield from self.mutate(operation)
         yield from self.validate(operation)
 
-    # -- how --
+    # -- helpers --
 
     def _mutate_once(
-        self, operation: Operation, rounds: mutating.Rounds, hook_rounds: mutating.Rounds, is_again: bool
+        self, operation: Operation, rounds: mutating.Rounds, hook_rounds: mutating.Rounds, is_reinvocation: bool
     ) -> Generator[Any, Any, bool]:
         versions, is_changed = self._versions(operation), False
         kind = operation.resource.kind
@@ -128,13 +129,13 @@ class Dynamic:
 
         if self._mutating:
             found = invocations(self._storage, self._mutating, operation, versions)
-            is_changed = mutating.mutate(operation, found, lambda each: self._bind(operation, each), complete, rounds, is_again)
+            is_changed = mutating.mutate(operation, found, lambda each: self._bind(operation, each), complete, rounds, is_reinvocation)
             if is_changed:
                 hook_rounds.changed()
         for hook in self._mutating_hooks:
-            if is_again and hook.identity not in hook_rounds.again:
+            if is_reinvocation and hook.identity not in hook_rounds.again:
                 continue
-            version = self._concerned(hook, operation, versions)
+            version = self._version_to_call(hook, operation, versions)
             if not version:
                 continue
             verdict = yield from webhooks.call(hook, operation, version, self._uids.uuid())
@@ -157,7 +158,7 @@ class Dynamic:
             return (kind.version,)
         return (kind.version, *(each for each in self._versions_of(kind.resource) if each != kind.version))
 
-    def _concerned(self, hook: webhooks.Hook, operation: Operation, versions: Sequence[str]) -> str:
+    def _version_to_call(self, hook: webhooks.Hook, operation: Operation, versions: Sequence[str]) -> str:
         def bind(version: str) -> Object:
             return bindings_of(
                 operation.shown(operation.obj, version), operation.shown(operation.old, version), operation.admission_request(version),
@@ -187,14 +188,14 @@ class Dynamic:
         }  # fmt: skip
         return Authorizer(self.decide, user_of(operation.request), facts)
 
-    def _note(self, operation: Operation) -> None:
+    def _add_audit_annotations(self, operation: Operation) -> None:
         notes = operation.request.options.get("annotations")
         if notes is not None:
             notes.update(operation.annotations)
 
 
 def _plain(namespace: Object) -> Object:
-    """A Namespace as expressions see it: without the records of field managers."""
+    """A Namespace as CEL expressions see it, without ``managedFields`` and ``ownerReferences``."""
     metadata = {key: value for key, value in namespace["metadata"].items() if key not in ("managedFields", "ownerReferences")}
     return {**{key: namespace[key] for key in NAMESPACE_FIELDS if key in namespace}, "metadata": metadata}
 

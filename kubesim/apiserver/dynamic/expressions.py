@@ -1,6 +1,6 @@
-"""The expressions of policies and match conditions: what they may name, how they are evaluated, and what they may cost.
+"""Compiles and evaluates the CEL expressions of admission policies and match conditions, within a cost budget.
 
-``variables`` are evaluated when first named, at the expense of whoever names them.
+A policy's ``variables`` are evaluated at their first use, and charged to the budget of the expression that uses them.
 
 Upstream: apiserver/pkg/admission/plugin/cel (activation.go, condition.go, composition.go) and webhook/matchconditions/matcher.go.
 """
@@ -17,14 +17,14 @@ NAMES = ("object", "oldObject", "request", "params", "namespaceObject", "authori
 
 
 class Expression(NamedTuple):
-    """A compiled expression, or why it cannot be; ``source`` is what messages show."""
+    """A compiled expression, or the ``problem`` that kept it from compiling. Messages quote ``source``."""
 
     source: str
     program: cel.Program | None
     problem: str = ""
 
     def evaluate(self, bindings: Mapping[str, Any], budget: Budget) -> Any:
-        """The value. Raises CelError with the words that clients see, OutOfBudget when the budget is spent."""
+        """Return the value. Raises CelError with upstream's message, or OutOfBudget."""
         if self.program is None:
             raise cel.CelError(self.problem)
         try:
@@ -34,7 +34,7 @@ class Expression(NamedTuple):
 
 
 def expression(source: str, names: Sequence[str] = NAMES) -> Expression:
-    """Compile; an expression that means nothing is an error when it is evaluated."""
+    """Compile an expression. A compilation error is raised only when it is evaluated."""
     try:
         return Expression(source, cel.compile_expression(source, names))
     except cel.CompileError as error:
@@ -84,7 +84,7 @@ def bindings_of(
     authorizer: Authorizer | None = None,
     variables: Mapping[str, Expression] | None = None,
 ) -> Object:
-    """What an expression's names mean in one invocation; ``variables`` are expressions yet (``with_variables``)."""
+    """The CEL variables of one invocation. ``variables`` still holds expressions; ``with_variables`` makes them evaluable."""
     return {
         "object": obj, "oldObject": old, "request": request, "params": params, "namespaceObject": namespace, "authorizer": authorizer,
         "variables": variables or {},
@@ -92,21 +92,21 @@ def bindings_of(
 
 
 def with_variables(bindings: Mapping[str, Any], budget: Budget | None = None) -> tuple[Object, Budget]:
-    """The bindings for expressions that share a budget, a new one if none is given; it pays for the variables that they name, too."""
+    """The bindings with lazily evaluated ``variables``, and the budget that they are charged to, which is new unless one is given."""
     found, budget = dict(bindings), budget or Budget()
     found["variables"] = Variables(bindings["variables"], found, budget)
     return found, budget
 
 
 class Matched(NamedTuple):
-    """The outcome of match conditions: whether all hold, or the error that leaves it open."""
+    """The result of match conditions: whether all are true, or the error that prevents a decision."""
 
     holds: bool
     error: str = ""
 
 
 def conditions_hold(conditions: Sequence[Expression], bindings: Mapping[str, Any], ignores_errors: bool) -> Matched:
-    """Whether all match conditions hold; one that is false decides, whatever errors others have."""
+    """Evaluate match conditions. One that is false means no match, even if others fail with errors."""
     errors: list[str] = []
     is_false, budget = False, Budget(CONDITIONS_COST_MAX)
     for condition in conditions:

@@ -1,4 +1,4 @@
-"""Which policies apply to an operation: policy, binding and parameter, one invocation each, in the order of their names.
+"""Finds the admission policies that apply to a request. There is one invocation for each policy, binding and parameter, in name order.
 
 Upstream: apiserver/pkg/admission/plugin/policy/generic (policy_source.go, policy_matcher.go, policy_dispatcher.go: CollectParams).
 """
@@ -19,7 +19,7 @@ FAIL, IGNORE = "Fail", "Ignore"
 
 
 class Policy(NamedTuple):
-    """A policy with its bindings, compiled. ``parts`` are its validations or mutations, as its kind needs them."""
+    """A compiled policy with its bindings. ``parts`` are its validations or its mutations."""
 
     obj: Object
     bindings: tuple[Object, ...]
@@ -29,17 +29,17 @@ class Policy(NamedTuple):
 
     @property
     def name(self) -> str:
-        """Its name."""
+        """The policy's ``metadata.name``."""
         return str(self.obj["metadata"]["name"])
 
     @property
     def fails(self) -> bool:
-        """Whether an error refuses the request."""
+        """Whether an error denies the request: ``failurePolicy`` is not Ignore."""
         return self.obj["spec"].get("failurePolicy") != IGNORE
 
 
 class Invocation(NamedTuple):
-    """One evaluation to be done; ``problem`` says that it cannot be. ``binding`` is None for a problem of the policy itself."""
+    """One evaluation of a policy, or the ``problem`` with its configuration. ``binding`` is None if that lies in the policy itself."""
 
     policy: Policy
     binding: Object | None
@@ -49,14 +49,14 @@ class Invocation(NamedTuple):
 
     @property
     def identity(self) -> tuple[str, str, str, str]:
-        """What tells it from others, for reinvocation."""
+        """The key under which it is tracked for reinvocation."""
         metadata = (self.params or {}).get("metadata") or {}
         binding = self.binding["metadata"]["name"] if self.binding is not None else ""
         return self.policy.name, binding, metadata.get("namespace", ""), metadata.get("name", "")
 
 
 def compiled(policies: Iterable[Object], bindings: Iterable[Object], parts: Callable[[Object], Iterable[Any]]) -> tuple[Policy, ...]:
-    """The policies that are bound, in the order of their names."""
+    """Compile the policies that have at least one binding, keeping their order."""
     by_policy: dict[str, list[Object]] = {}
     for binding in bindings:
         by_policy.setdefault(binding["spec"].get("policyName", ""), []).append(binding)
@@ -71,7 +71,7 @@ def compiled(policies: Iterable[Object], bindings: Iterable[Object], parts: Call
 
 
 def invocations(storage: Storage, policies: Sequence[Policy], operation: Operation, versions: Sequence[str]) -> list[Invocation]:
-    """What is to be evaluated for an operation."""
+    """The invocations for an operation."""
     found: list[Invocation] = []
 
     def namespaces(name: str) -> Object | None:
@@ -104,7 +104,7 @@ def invocations(storage: Storage, policies: Sequence[Policy], operation: Operati
 
 
 class _BadParams(Exception):
-    """Why a binding's parameters cannot be had."""
+    """A binding's ``paramRef`` cannot be resolved."""
 
 
 def _param_resource(storage: Storage, kind: Mapping[str, str] | None) -> tuple[Resource | None, str]:
@@ -119,7 +119,7 @@ def _param_resource(storage: Storage, kind: Mapping[str, str] | None) -> tuple[R
 
 
 def _params(storage: Storage, kind: Resource | None, reference: Mapping[str, Any] | None, namespace: str) -> list[Object | None]:
-    """The parameters of a binding; one None when there are none to be had. Raises _BadParams."""
+    """The parameter objects of a binding, or ``[None]`` if it takes none. Raises _BadParams."""
     if kind is None or reference is None:
         return [None]
     if kind.namespaced:

@@ -1,4 +1,4 @@
-"""Whether a policy or a webhook is about an operation: rules, selectors, equivalent versions. Pure but for the namespaces it looks up.
+"""Whether a policy or webhook matches a request, by its rules, selectors and ``matchPolicy``.
 
 Upstream: apiserver/pkg/admission/plugin/webhook/predicates (rules, namespace, object), policy/matching/matching.go.
 """
@@ -20,7 +20,7 @@ def _has(values: Sequence[str], value: str) -> bool:
 
 
 def rule_matches(rule: Mapping[str, Any], operation: Operation, version: str) -> bool:
-    """Whether a rule is about the operation on the resource in a version."""
+    """Whether a rule matches the operation, for one version of the resource."""
     kind = operation.resource.kind
     return (
         _scope_matches(rule.get("scope") or ALL, operation)
@@ -45,7 +45,7 @@ def _scope_matches(scope: str, operation: Operation) -> bool:
 
 
 def version_of(rules: Iterable[Mapping[str, Any]], operation: Operation, versions: Sequence[str]) -> str:
-    """The version in which the first fitting rule wants the object, or "". ``versions``: the request's own, then the equivalent ones."""
+    """The first of ``versions`` that a rule matches, or "". The request's own version comes first, followed by the equivalent ones."""
     given = list(rules)
     for version in versions:
         if any(rule_matches(rule, operation, version) for rule in given):
@@ -54,7 +54,7 @@ def version_of(rules: Iterable[Mapping[str, Any]], operation: Operation, version
 
 
 def object_matches(selector: Mapping[str, Any] | None, operation: Operation) -> bool:
-    """Whether the labels of the object, or of the one before, are selected."""
+    """Whether the selector matches the labels of the new or the old object."""
     if not selector:
         return True
     matches = selectors.from_object(selector).matches
@@ -66,7 +66,7 @@ def _labels(obj: Object) -> Mapping[str, str]:
 
 
 def namespace_matches(selector: Mapping[str, Any] | None, operation: Operation, namespaces: Namespaces) -> bool:
-    """Whether the namespace of the object is selected; what is in none always is. Raises ApiError 404."""
+    """Whether the selector matches the object's namespace. A cluster-scoped object always matches. Raises ApiError 404."""
     if not selector:
         return True
     matches = selectors.from_object(selector).matches
@@ -82,7 +82,7 @@ def namespace_matches(selector: Mapping[str, Any] | None, operation: Operation, 
 
 
 def matched_version(match: Mapping[str, Any], operation: Operation, versions: Sequence[str], namespaces: Namespaces) -> str:
-    """The version in which a MatchResources wants the object, or "" when it is about something else. Raises ApiError 404."""
+    """The version in which a MatchResources matches the request, or "" if it does not. Raises ApiError 404."""
     if not namespace_matches(match.get("namespaceSelector"), operation, namespaces):
         return ""
     if not object_matches(match.get("objectSelector"), operation):

@@ -1,4 +1,4 @@
-"""MutatingAdmissionPolicies: apply configurations and JSON patches that expressions make, applied one after the other.
+"""MutatingAdmissionPolicies. Their expressions produce apply configurations or JSON patches, which are applied in order.
 
 Upstream: apiserver/pkg/admission/plugin/policy/mutating (dispatcher.go, patch/json_patch.go, patch/smd.go).
 """
@@ -30,7 +30,7 @@ class Mutation(NamedTuple):
 
 
 class Refusal(NamedTuple):
-    """An error of a policy."""
+    """An error in the evaluation of a policy."""
 
     invocation: Invocation
     message: str
@@ -38,14 +38,14 @@ class Refusal(NamedTuple):
 
 
 class Rounds:
-    """What the policies did in the first round, so that the second asks only those that want to be asked again."""
+    """Tracks reinvocation. ``invoked`` have run and have ``reinvocationPolicy: IfNeeded``; ``again`` must run in the second round."""
 
     def __init__(self) -> None:
         self.invoked: set[tuple[str, ...]] = set()
         self.again: set[tuple[str, ...]] = set()
 
     def changed(self) -> None:
-        """The object was changed: all that ran before and may run again are due."""
+        """Note a change of the object, which all that have run before must see."""
         self.again |= self.invoked
 
 
@@ -66,9 +66,12 @@ Complete = Callable[[Object], Object]
 
 
 def mutate(
-    operation: Operation, invocations: Iterable[Invocation], bind: Bind, complete: Complete, rounds: Rounds, is_again: bool
+    operation: Operation, invocations: Iterable[Invocation], bind: Bind, complete: Complete, rounds: Rounds, is_reinvocation: bool
 ) -> bool:
-    """Change ``operation.obj``; whether it was changed. ``complete`` decodes and defaults. Raises the ApiError of policies that fail."""
+    """Apply the policies to ``operation.obj``, and return whether it has changed. Raises ApiError if a policy fails.
+
+    ``complete`` decodes and defaults the object after each mutation.
+    """
     refused: list[Refusal] = []
     before = operation.obj
     for invocation in invocations:
@@ -80,7 +83,7 @@ def mutate(
         matched = conditions_hold(policy.conditions, bindings, not policy.fails)
         if matched.error:
             refused.append(Refusal(invocation, matched.error, "Invalid"))
-        if not matched.holds or (is_again and invocation.identity not in rounds.again):
+        if not matched.holds or (is_reinvocation and invocation.identity not in rounds.again):
             continue
         start = operation.obj
         for mutation in policy.parts:
@@ -138,7 +141,7 @@ def _json_patched(obj: Object, operations: list[Any]) -> Object:
         return apply_operations(obj, steps)
     except PatchFailed as failure:
         if failure.is_test:
-            return obj  # a test that fails means that nothing is to be done
+            return obj  # a failed `test` operation skips the patch
         raise _Mismatch(f"JSONPath: {failure}") from None
 
 
@@ -159,7 +162,7 @@ def _applied(obj: Object, value: Struct, schema: str) -> Object:
 
 
 def _check_names(value: Any, path: str) -> None:
-    """An initializer stands where its type says: ``Object.spec{}`` under ``spec``."""
+    """Check that the type name of each initializer matches its path: ``Object.spec{}`` must stand under ``spec``."""
     if isinstance(value, list):
         for item in value:
             _check_names(item, path)

@@ -1,4 +1,4 @@
-"""One operation as policies and webhooks see it: which resource in which version, what the object is, who asks. Pure.
+"""A request as admission policies and webhooks see it, and the AdmissionRequest that is built from it.
 
 Upstream: apiserver/pkg/admission/plugin/cel/condition.go (CreateAdmissionRequest), webhook/request/admissionreview.go.
 """
@@ -15,7 +15,7 @@ CREATE, UPDATE, DELETE, CONNECT = "CREATE", "UPDATE", "DELETE", "CONNECT"
 
 
 class Part(NamedTuple):
-    """What a subresource takes that is not the object itself. ``schema`` is "" where none is published."""
+    """The kind of a subresource's body, where that is not the object itself. ``schema`` is "" if upstream publishes none."""
 
     group: str
     kind: str
@@ -36,7 +36,7 @@ OPTION_NAMES = ("gracePeriodSeconds", "preconditions", "orphanDependents", "prop
 
 
 class Operation:
-    """``obj`` is None for DELETE, ``old`` for CREATE; ``obj`` is replaced while the mutating ones run."""
+    """One request under admission. ``obj`` is None for DELETE and ``old`` for CREATE. Mutating policies and webhooks replace ``obj``."""
 
     __slots__ = ("_shown", "annotations", "name", "namespace", "obj", "old", "operation", "request", "resource", "subresource")
 
@@ -56,7 +56,7 @@ class Operation:
 
     @property
     def part(self) -> Part | None:
-        """What the request is about, when it is not the object itself."""
+        """The kind of the request's body; None if it is the object itself."""
         return Part("", f"{self.resource.kind.kind}ProxyOptions") if self.subresource == "proxy" else PARTS.get(self.subresource)
 
     @property
@@ -71,11 +71,11 @@ class Operation:
 
     @property
     def is_namespace(self) -> bool:
-        """Whether it is about a Namespace itself."""
+        """Whether the object is a Namespace."""
         return self.resource.name == "namespaces"
 
     def shown(self, obj: Object | None, version: str) -> Object | None:
-        """An object as expressions and hooks see it: everything that Go encodes, in the version that they asked for."""
+        """An object as expressions and webhooks see it: in the version that they match, with the zero values that Go encodes."""
         if obj is None:
             return None
         kind = self.resource.kind
@@ -97,11 +97,11 @@ class Operation:
         """The AdmissionRequest; expressions see it without the objects, hooks with them."""
         kind = self.resource.kind
         given = {"group": kind.group, "version": version, "resource": kind.plural}
-        asked = {**given, "version": kind.version}
+        requested = {**given, "version": kind.version}
         found: Object = {"uid": uid, "kind": self.kind_in(version), "resource": given}
         if self.subresource:
             found["subResource"] = self.subresource
-        found |= {"requestKind": self.kind_in(kind.version), "requestResource": asked}
+        found |= {"requestKind": self.kind_in(kind.version), "requestResource": requested}
         if self.subresource:
             found["requestSubResource"] = self.subresource
         if self.name:
@@ -127,6 +127,6 @@ class Operation:
 
 
 def user_of(request: Request) -> Mapping[str, Any]:
-    """Who asks: as authenticated, or by the name of a component in process."""
+    """The request's UserInfo. For a component in this process it is made from the component's name."""
     return request.options.get("userInfo") or {"username": request.user, "groups": ["system:authenticated"] if request.user else []}
 

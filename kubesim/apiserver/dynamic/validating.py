@@ -1,4 +1,4 @@
-"""ValidatingAdmissionPolicies: decisions about one operation, and what is refused, warned about or noted because of them.
+"""ValidatingAdmissionPolicies. A failed validation leads to its binding's actions: Deny, Warn or Audit.
 
 Upstream: apiserver/pkg/admission/plugin/policy/validating (dispatcher.go, validator.go).
 """
@@ -33,7 +33,7 @@ class Validation(NamedTuple):
 
 
 class Denial(NamedTuple):
-    """A validation that does not hold, or an error that counts as one."""
+    """A failed validation, or an error that counts as one. ``place`` is the index of the validation."""
 
     place: int
     message: str
@@ -53,7 +53,7 @@ Bind = Callable[[Invocation], Object]
 
 
 def validate(operation: Operation, invocations: Iterable[Invocation], bind: Bind) -> None:
-    """Evaluate all; warn and note as the bindings say. Raises the ApiError of the first denial."""
+    """Evaluate all invocations, adding warnings and audit annotations. Raises the ApiError of the first denial."""
     denied: list[tuple[Invocation, Denial]] = []
     notes: dict[str, list[str]] = {}
     for invocation in invocations:
@@ -106,15 +106,15 @@ def _decide(invocation: Invocation, bindings: Mapping[str, Any]) -> tuple[list[D
         return [Denial(0, matched.error)], []
     if not matched.holds:
         return [], []
-    without = {**bindings, "authorizer": None}  # messages and annotations may not ask about permissions
+    unprivileged = {**bindings, "authorizer": None}  # messages and annotations cannot use the authorizer
     try:
-        return _denials(policy, bindings, without), [*_annotations(policy, without)]
+        return _denials(policy, bindings, unprivileged), [*_annotations(policy, unprivileged)]
     except OutOfBudget as error:
         return [Denial(0, str(error))] if policy.fails else [], []
 
 
-def _denials(policy: Policy, bindings: Mapping[str, Any], without: Mapping[str, Any]) -> list[Denial]:
-    """What does not hold. All expressions are evaluated before any message, which has what they leave of the budget."""
+def _denials(policy: Policy, bindings: Mapping[str, Any], unprivileged: Mapping[str, Any]) -> list[Denial]:
+    """The failed validations. All of them are evaluated first, and the messages then get what is left of the budget."""
     found: list[tuple[int, Validation, str]] = []
     named, budget = with_variables(bindings)
     for index, each in enumerate(policy.parts):
@@ -124,7 +124,7 @@ def _denials(policy: Policy, bindings: Mapping[str, Any], without: Mapping[str, 
                     found.append((index, each, ""))
             except cel.CelError as error:
                 found.append((index, each, str(error)))
-    named, budget = with_variables(without, budget)
+    named, budget = with_variables(unprivileged, budget)
     denials = []
     for index, each, problem in found:
         reason = ""

@@ -1,7 +1,7 @@
-"""Admission webhooks: which of them an operation concerns, what is asked, what an answer means, and upstream's words for what goes wrong.
+"""Admission webhooks: matching, building the AdmissionReview, and checking the response, with upstream's error messages.
 
-The calls are questions to the outside (``outside.py``): generators yield them. Mutating hooks are asked one after the other, validating
-ones at once; of several that refuse the first in the order of configurations counts, where upstream takes the first that answers.
+The generators here yield the HTTP requests; see ``outside.py``. Mutating webhooks are called one after another, and validating ones in
+parallel. If several deny a request, the first in configuration order is reported, whereas upstream reports the first to respond.
 
 Upstream: apiserver/pkg/admission/plugin/webhook (generic/webhook.go, mutating/dispatcher.go, validating/dispatcher.go,
 request/admissionreview.go, errors/statuserror.go), client-go/rest/request.go (what it makes of a reply).
@@ -28,7 +28,7 @@ GROUP = "admission.k8s.io"
 VERSIONS = ("v1", "v1beta1")
 IGNORE, EXACT = "Ignore", "Exact"
 NAMES = ("object", "oldObject", "request", "authorizer", "params", "namespaceObject", "variables")
-REFUSALS = {  # what client-go says of a status, when the body is no Status
+REFUSALS = {  # client-go's message for a status code, if the body is not a Status
     400: "the server rejected our request for an unknown reason",
     401: "the server has asked for the client to provide credentials",
     403: "unknown",
@@ -44,7 +44,7 @@ REFUSALS = {  # what client-go says of a status, when the body is no Status
 
 
 class Hook(NamedTuple):
-    """A webhook of a configuration, its conditions compiled."""
+    """One webhook, with its match conditions compiled. ``place`` is its index in the configuration, and ``given`` its entry there."""
 
     configuration: str
     place: int
@@ -54,26 +54,26 @@ class Hook(NamedTuple):
 
     @property
     def name(self) -> str:
-        """Its name."""
+        """The webhook's name."""
         return str(self.given["name"])
 
     @property
     def ignores_failures(self) -> bool:
-        """Whether the request goes on when the hook cannot be asked."""
+        """Whether the request is admitted if the call fails: ``failurePolicy`` is Ignore."""
         return self.given.get("failurePolicy") == IGNORE
 
     @property
     def identity(self) -> tuple[str, ...]:
-        """What tells it from others, for reinvocation."""
+        """The key under which it is tracked for reinvocation."""
         return self.configuration, str(self.place), self.name
 
 
 class CallFailed(Exception):
-    """A hook that could not be asked, or did not answer properly."""
+    """A webhook could not be reached, or its response is invalid."""
 
 
 def hooks_of(configurations: Iterable[Object], is_mutating: bool) -> tuple[Hook, ...]:
-    """The hooks of all configurations, by the configurations' names."""
+    """The webhooks of all configurations, ordered by configuration name."""
     found = []
     for configuration in sorted(configurations, key=lambda each: str(each["metadata"]["name"])):
         for index, given in enumerate(configuration.get("webhooks") or ()):
@@ -86,7 +86,7 @@ Bind = Callable[[str], Object]
 
 
 def concerned(hook: Hook, operation: Operation, versions: Sequence[str], namespaces: Namespaces, bind: Bind) -> str:
-    """The version in which a hook is to be asked, or "" when it is not. Raises ApiError 403 or 404."""
+    """The version in which a webhook matches the request, or "" if it does not. Raises ApiError 403 or 404."""
     given = hook.given
     usable = versions[:1] if given.get("matchPolicy") == EXACT else versions
     version = version_of(given.get("rules") or (), operation, usable)
@@ -104,13 +104,13 @@ def concerned(hook: Hook, operation: Operation, versions: Sequence[str], namespa
 
 
 def question_of(hook: Hook, review: Object) -> Question:
-    """What is posted where."""
+    """The HTTP request that posts a review to a webhook."""
     client, seconds = hook.given["clientConfig"], hook.given.get("timeoutSeconds") or 10
     return posted(client, review, seconds)
 
 
 def posted(client: Mapping[str, Any], document: Object, seconds: int) -> Question:
-    """A document for a webhook's ``clientConfig`` (of any kind of webhook)."""
+    """The HTTP request that posts a document to a ``clientConfig``, of an admission or a conversion webhook."""
     service = client.get("service")
     where: tuple[str, str, int] | None = None
     if service is not None:
@@ -129,14 +129,14 @@ def posted(client: Mapping[str, Any], document: Object, seconds: int) -> Questio
 
 
 def review_of(hook: Hook, operation: Operation, version: str, uid: str) -> Object:
-    """The AdmissionReview that a hook is sent, in the first version that both know."""
-    spoken = next((each for each in hook.given.get("admissionReviewVersions") or VERSIONS if each in VERSIONS), "v1")
+    """The AdmissionReview for a webhook, in the first of its ``admissionReviewVersions`` that is supported."""
+    review_version = next((each for each in hook.given.get("admissionReviewVersions") or VERSIONS if each in VERSIONS), "v1")
     request = operation.admission_request(version, uid, with_objects=True)
-    return {"kind": REVIEW, "apiVersion": f"{GROUP}/{spoken}", "request": request}
+    return {"kind": REVIEW, "apiVersion": f"{GROUP}/{review_version}", "request": request}
 
 
 def document_of(question: Question, reply: Reply) -> Object:
-    """The JSON object of a reply. Raises CallFailed with client-go's words."""
+    """Parse a reply as a JSON object. Raises CallFailed with client-go's message."""
     if reply.failure:
         raise CallFailed(f'Post "{question.url}": {reply.failure}')
     if not 200 <= reply.status < 300:
@@ -179,7 +179,7 @@ def _status_text(reply: Reply) -> str:
 
 
 class Verdict(NamedTuple):
-    """What a hook decided. ``patch`` are JSON patch operations."""
+    """A webhook's response. ``result`` is its Status, and ``patch`` its JSON patch operations."""
 
     allowed: bool
     result: Mapping[str, Any]
@@ -220,7 +220,7 @@ def _quoted(text: Any) -> str:
 
 
 class BadPatch(CallFailed):
-    """A patch that is none."""
+    """A response's patch cannot be decoded."""
 
 
 def _patch(text: str) -> list[Any]:
@@ -237,7 +237,7 @@ def _patch(text: str) -> list[Any]:
 
 
 def rejection(hook: Hook, result: Mapping[str, Any]) -> ApiError:
-    """The error of a hook that said no: its own status, never one that means success."""
+    """The error for a denied request. It has the webhook's own status code, but at least 400."""
     denied = f'admission webhook "{hook.name}" denied the request'
     why = result.get("message") or result.get("reason")
     code = result.get("code") or 0
@@ -248,13 +248,13 @@ def rejection(hook: Hook, result: Mapping[str, Any]) -> ApiError:
 
 
 def unreachable(hook: Hook, why: str) -> ApiError:
-    """The error of a request that a hook would have had to allow."""
+    """The error for a failed call of a webhook whose ``failurePolicy`` is Fail."""
     message = f'failed calling webhook "{hook.name}": {why}'
     return ApiError(500, "InternalError", f"Internal error occurred: {message}", {"causes": [{"message": message}]})
 
 
 class Ask(NamedTuple):
-    """A hook that is to be asked: the review, and what is posted."""
+    """A prepared call: the webhook, its AdmissionReview and the HTTP request."""
 
     hook: Hook
     review: Object
@@ -262,7 +262,7 @@ class Ask(NamedTuple):
 
 
 def asking(hook: Hook, operation: Operation, version: str, uid: str) -> Ask:
-    """What to ask a hook. Raises ApiError 400 for one that cannot be asked about a dry run."""
+    """Prepare a call. Raises ApiError 400 for a dry run if the webhook has side effects."""
     if operation.is_dry and hook.given.get("sideEffects") not in ("None", "NoneOnDryRun"):
         raise bad_request(f'admission webhook "{hook.name}" does not support dry run')
     review = review_of(hook, operation, version, uid)
@@ -270,7 +270,7 @@ def asking(hook: Hook, operation: Operation, version: str, uid: str) -> Ask:
 
 
 def decided(ask: Ask, operation: Operation, reply: Reply) -> Verdict | None:
-    """What a hook has decided; None when it failed and failures are ignored. Raises ApiError when it refuses, or fails and that counts."""
+    """Interpret a reply. Returns None for an ignored failure. Raises ApiError if the request is denied, or the failure is not ignored."""
     hook, review, question = ask
     try:
         try:
@@ -300,14 +300,14 @@ def decided(ask: Ask, operation: Operation, reply: Reply) -> Verdict | None:
 
 
 def call(hook: Hook, operation: Operation, version: str, uid: str) -> Generator[Any, Any, Verdict | None]:
-    """Ask one hook. Raises and returns as ``decided``."""
+    """Call one webhook. Returns and raises as ``decided``."""
     ask = asking(hook, operation, version, uid)
     reply = yield ("ask", ask.question)
     return decided(ask, operation, reply)
 
 
 def call_all(concerned: Sequence[tuple[Hook, str]], operation: Operation, draw_uid: Callable[[], str]) -> Generator[Any, Any, None]:
-    """Ask hooks at once, each in its version, and hear all of them out. Raises the first ApiError in the order of configurations."""
+    """Call webhooks in parallel and wait for all. Raises the first ApiError in configuration order."""
     asks: list[Ask] = []
     errors: list[ApiError] = []
     for hook, version in concerned:
@@ -326,7 +326,7 @@ def call_all(concerned: Sequence[tuple[Hook, str]], operation: Operation, draw_u
 
 
 def patched(hook: Hook, obj: Object | None, patch: list[Any]) -> Object:
-    """The object that a hook's patch makes. Raises ApiError 500."""
+    """Apply a webhook's patch to the object. Raises ApiError 500."""
     if obj is None:
         why = f'admission webhook "{hook.name}" attempted to modify the object, which is not supported for this operation'
         raise ApiError(500, "InternalError", f"Internal error occurred: {why}", {"causes": [{"message": why}]})

@@ -1,1 +1,1 @@
-"""Subresources: other ways to read or write a part of an object."""
+"""Handlers and strategies of subresources, such as status, scale, binding and eviction."""

@@ -13,7 +13,7 @@ from kubesim.types import Object
 
 
 def approved(api: Pipeline, resource: Resource, request: Request, new: Object, old: Object) -> Object:
-    """The stored request with the conditions of the new one; their times are filled in."""
+    """The stored CertificateSigningRequest with the new conditions, whose timestamps are filled in."""
     obj = with_times(prepare_approval(new, old), old, api.storage.now_text())
     refuse(resource, obj, approval_errors(obj, old))
     return obj

@@ -1,8 +1,9 @@
-"""The binding subresource: give a Pod its node, once.
+"""The binding subresource, which assigns a Pod to a node.
 
-Upstream: pkg/registry/core/pod/storage/storage.go (BindingREST, assignPod, setPodNodeAndMetadata). The Pod gets ``spec.nodeName``, the
-condition PodScheduled=True, the annotations and labels of the Binding, and the zone and region of its node as labels
-(plugin/pkg/admission/podtopologylabels); its nomination goes, its generation stays.
+It sets ``spec.nodeName`` and the condition PodScheduled, copies the Binding's annotations and labels, and adds the node's zone and region
+as labels. It clears ``nominatedNodeName``, and does not change the generation.
+
+Upstream: pkg/registry/core/pod/storage/storage.go (BindingREST, assignPod, setPodNodeAndMetadata), plugin/pkg/admission/podtopologylabels.
 """
 
 from collections.abc import Generator
@@ -24,12 +25,12 @@ from kubesim.types import Object
 
 ZONE, REGION = "topology.kubernetes.io/zone", "topology.kubernetes.io/region"
 NO_LABELS: Object = {}
-LABELS_MAX = 4096  # label sets with a topology that are remembered
+LABELS_MAX = 4096  # the size of the cache of label sets
 SUCCESS = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201}
 
 
 def bind(binder: "Binder", api: Pipeline, resource: Resource, request: Request) -> Generator[Any, Any, Object]:
-    """Bind the Pod to the target of the Binding; the answer is a Status. Raises ApiError 400, 404, 409 or 500."""
+    """Bind a Pod to the Binding's target, and return a Status. Raises ApiError 400, 404, 409 or 500."""
     binding, operation = request.obj, None
     if api.dynamic.is_on:
         operation = Operation(CREATE, resource, request, binding, None)
@@ -49,7 +50,7 @@ def bind(binder: "Binder", api: Pipeline, resource: Resource, request: Request) 
 
 
 def check_binding(request: Request, binding: Object) -> None:
-    """Raise ApiError 400 or 500 for a Binding that says nothing, or something of another Pod."""
+    """Raise ApiError 400 if the Binding names another Pod, and 500 if its target is missing or is not a Node."""
     target, metadata = binding.get("target") or {}, binding.get("metadata") or {}
     check_namespace(request.namespace, metadata.get("namespace"))
     if metadata.get("name") not in ("", None, request.name):
@@ -61,24 +62,24 @@ def check_binding(request: Request, binding: Object) -> None:
 
 
 class Binder:
-    """Makes bound Pods. Those that shared their labels share them again at one place, those of equal status share it in one second."""
+    """Builds bound Pods. To save memory, Pods of one zone keep sharing their labels, and Pods bound in the same second their status."""
 
     def __init__(self, storage: Storage) -> None:
         self._kernel, self._store, self._nodes = storage.kernel, storage.store, storage.registry.resource("nodes")
-        # By the id of a Pod's labels and the topology of its node; the labels are kept, so that their id is not used again.
+        # (id of a Pod's labels, zone, region) -> (those labels, the result). Holding the labels keeps their id from being reused.
         self._labels: dict[tuple[int, str | None, str | None], tuple[Object, Object]] = {}
-        self._last: tuple[Object, str, Object] = ({}, "", {})  # a status, when a Pod with it was bound, and what became of it
+        self._last: tuple[Object, str, Object] = ({}, "", {})  # the last Pod's status, the time of its binding, and its new status
 
     def bound(self, pod: Object, binding: Object, key: bytes) -> Object:
-        """The Pod on its node. Raises 409 when it cannot be bound."""
+        """The Pod with its node set. Raises 409 if it cannot be bound."""
         metadata, spec, node_name = pod["metadata"], pod["spec"], binding["target"]["name"]
         given = binding.get("metadata") or NO_LABELS
         check_pod(metadata, spec, given, key)
         fresh = {**metadata, "resourceVersion": ""}
         labels = metadata.get("labels") or NO_LABELS
-        there = self._labels_at(labels, node_name)
-        if there is not labels:
-            fresh["labels"] = there
+        with_topology = self._labels_at(labels, node_name)
+        if with_topology is not labels:
+            fresh["labels"] = with_topology
         for field in ("annotations", "labels"):
             if given.get(field):
                 fresh[field] = {**fresh.get(field, {}), **given[field]}
@@ -86,22 +87,22 @@ class Binder:
         return {**pod, "metadata": fresh, "spec": {**spec, "nodeName": node_name}, "status": status}
 
     def _labels_at(self, labels: Object, node_name: str) -> Object:
-        """A Pod's labels with the topology of a node: the very same ones when that is nothing new."""
+        """A Pod's labels plus the zone and region of a node. Returns the same dict if that adds nothing."""
         node = self._store.get(self._nodes.key("", node_name))
-        there = None if node is None else node.value["metadata"].get("labels")
-        if not there:
+        node_labels = None if node is None else node.value["metadata"].get("labels")
+        if not node_labels:
             return labels
-        zone, region = there.get(ZONE), there.get(REGION)
+        zone, region = node_labels.get(ZONE), node_labels.get(REGION)
         known = self._labels.get((id(labels), zone, region))
         if known is None:
             make_room(self._labels, LABELS_MAX)
-            topology = {label: there[label] for label in (ZONE, REGION) if label in there}
+            topology = {label: node_labels[label] for label in (ZONE, REGION) if label in node_labels}
             known = (labels, labels if topology.items() <= labels.items() else {**labels, **topology})
             self._labels[id(labels), zone, region] = known
         return known[1]
 
     def _scheduled(self, status: Object) -> Object:
-        """The status of a Pod that is bound now: it waits for no node any more."""
+        """The status of a newly bound Pod: PodScheduled is True, and the nomination is removed."""
         now = format_time(self._kernel.now_ns)
         before, then, after = self._last
         if then != now or (before is not status and before != status):
@@ -113,7 +114,7 @@ class Binder:
 
 
 def check_pod(metadata: Object, spec: Object, given: Object, key: bytes) -> None:
-    """Raise 409 for a Pod that cannot be bound, or is not the one that the Binding (its metadata are ``given``) means."""
+    """Raise 409 if the Pod cannot be bound, or if ``given``, the Binding's metadata, names another uid or resourceVersion."""
     name, uid = metadata["name"], given.get("uid")
     if uid and uid != metadata["uid"]:
         raise conflict("pods", name, other_uid(key, uid, metadata["uid"]))

@@ -1,7 +1,9 @@
-"""The eviction subresource: a delete that asks the Pod's disruption budget first.
+"""The eviction subresource: a delete that respects the Pod's PodDisruptionBudget.
 
-Upstream: pkg/registry/core/pod/storage/eviction.go. The budget's ``disruptionsAllowed`` is taken down by compare-and-put before the Pod is
-deleted, so two evictions cannot spend the same one. A Pod that spends none because it is not ready is deleted in that very version.
+``disruptionsAllowed`` is decremented by compare-and-put before the Pod is deleted, so two evictions cannot use the same disruption. An
+unready Pod may be evicted without using one; it is then deleted only if it has not changed meanwhile.
+
+Upstream: pkg/registry/core/pod/storage/eviction.go.
 """
 
 from collections.abc import Generator
@@ -30,7 +32,7 @@ REFUSED = "Cannot evict pod as it would violate the pod's disruption budget."
 
 
 def evict(api: Pipeline, resource: Resource, request: Request) -> Generator[Any, Any, Object]:
-    """Evict a Pod; the answer is a Status. Raises ApiError 400, 404, 409, 429 or 500."""
+    """Evict a Pod, and return a Status. Raises ApiError 400, 404, 409, 429 or 500."""
     eviction, operation = request.obj, None
     check_namespace(request.namespace, (eviction.get("metadata") or {}).get("namespace"))
     if api.dynamic.is_on:
@@ -47,14 +49,14 @@ def evict(api: Pipeline, resource: Resource, request: Request) -> Generator[Any,
             yield from api.dynamic.validate(operation)
             operation = None
         pod = stamped(found)
-        if _is_over(pod):
+        if _ignores_budget(pod):
             return (yield from _remove(api, resource, request, options))
         is_pending = (pod.get("status") or {}).get("phase") == "Pending"
-        budget = "" if is_pending else (yield from _spend(api, pod, request, bool(options.get("dryRun"))))
+        budget = "" if is_pending else (yield from _use_disruption(api, pod, request, bool(options.get("dryRun"))))
         preconditions = options.get("preconditions") or {}
         if preconditions.get("resourceVersion") or not (is_pending or budget):
             return (yield from _remove(api, resource, request, options))
-        # It goes for nothing because it is not ready: it must not have become so in between.
+        # It uses no disruption because it is not ready, so the delete must fail if it has become ready meanwhile.
         unchanged = {**options, "preconditions": {**preconditions, "resourceVersion": pod["metadata"]["resourceVersion"]}}
         try:
             return (yield from _remove(api, resource, request, unchanged))
@@ -67,7 +69,7 @@ def evict(api: Pipeline, resource: Resource, request: Request) -> Generator[Any,
 
 
 def _remove(api: Pipeline, resource: Resource, request: Request, options: Object) -> Generator[Any, Any, Object]:
-    """Say in the Pod's conditions that it is disrupted, and delete it (addConditionAndDeletePod). Raises ApiError 404 or 409."""
+    """Add the condition DisruptionTarget, and delete the Pod (addConditionAndDeletePod). Raises ApiError 404 or 409."""
     deletion = Request("delete", resource.name, request.namespace, request.name, options=options, user=request.user)
     marked = None if options.get("dryRun") else (yield from _mark(api, resource, request, options))
     if marked is not None and (options.get("preconditions") or {}).get("resourceVersion"):
@@ -77,7 +79,7 @@ def _remove(api: Pipeline, resource: Resource, request: Request, options: Object
 
 
 def _mark(api: Pipeline, resource: Resource, request: Request, options: Object) -> Generator[Any, Any, Written | None]:
-    """Write the condition if the Pod is as the options want it; None when it is there already. Raises ApiError 404 or 409."""
+    """Check the preconditions and write the condition. Returns None if the Pod has it already. Raises ApiError 404 or 409."""
     key = resource.key(request.namespace, request.name)
     for _ in range(TRIES_MAX):
         found = yield ("get", key)
@@ -97,15 +99,15 @@ def _mark(api: Pipeline, resource: Resource, request: Request, options: Object) 
     raise conflict(resource.name, request.name, MODIFIED)
 
 
-def _is_over(pod: Object) -> bool:
-    """Whether its end disrupts nothing any more."""
+def _ignores_budget(pod: Object) -> bool:
+    """Whether the Pod has finished or is terminating, so that its eviction disrupts nothing."""
     return (pod.get("status") or {}).get("phase") in ("Succeeded", "Failed") or "deletionTimestamp" in pod["metadata"]
 
 
-def _spend(api: Pipeline, pod: Object, request: Request, dry_run: bool) -> Generator[Any, Any, str]:
-    """Take one disruption from the Pod's budget, if it has one. Raises 429 when there is none left.
+def _use_disruption(api: Pipeline, pod: Object, request: Request, dry_run: bool) -> Generator[Any, Any, str]:
+    """Decrement the Pod's PodDisruptionBudget, if it has one. Raises 429 if that allows no disruption.
 
-    Returns the name of a budget that lets the Pod go for nothing as long as it is not ready, else "".
+    If the budget allows the eviction only because the Pod is not ready, nothing is decremented and its name is returned. Otherwise "".
     """
     budgets = api.storage.registry.by_name.get(BUDGETS)
     if budgets is None:
@@ -122,7 +124,7 @@ def _spend(api: Pipeline, pod: Object, request: Request, dry_run: bool) -> Gener
         name: str = budget["metadata"]["name"]
         if _may_go_unready(budget, pod):
             return name
-        spent = _spent(budget, pod, api.storage.now_text())
+        spent = _decremented(budget, pod, api.storage.now_text())
         write = Request("update", BUDGETS, request.namespace, name, spent, "status", user=request.user)
         if dry_run or (yield from api.storage.put(write, budgets, matching[0].key, spent, matching[0].mod_revision)):
             return ""
@@ -135,7 +137,7 @@ def _covers(budget: Object, pod: Object) -> bool:
 
 
 def _may_go_unready(budget: Object, pod: Object) -> bool:
-    """A Pod that is not ready spends nothing when the policy or the state of the budget allows (unhealthyPodEvictionPolicy)."""
+    """Whether the Pod is unready and may be evicted without using a disruption (unhealthyPodEvictionPolicy)."""
     if is_true(pod, "Ready"):
         return False
     status = budget.get("status") or {}
@@ -144,8 +146,8 @@ def _may_go_unready(budget: Object, pod: Object) -> bool:
     return status.get("currentHealthy", 0) >= status.get("desiredHealthy", 0) > 0
 
 
-def _spent(budget: Object, pod: Object, now: str) -> Object:
-    """The budget with one disruption less. Raises 429 with upstream's cause."""
+def _decremented(budget: Object, pod: Object, now: str) -> Object:
+    """The budget with one disruption fewer, and the Pod in ``disruptedPods``. Raises 429 with upstream's cause."""
     name, status = budget["metadata"]["name"], budget.get("status") or {}
     if status.get("observedGeneration", 0) < budget["metadata"].get("generation", 0):
         raise _too_many(BEING_PROCESSED.format(name), retry_seconds=10)

@@ -1,4 +1,4 @@
-"""The finalize subresource of a Namespace: replaces ``spec.finalizers``; a deleted namespace goes when the last one goes.
+"""The finalize subresource of a Namespace, which replaces ``spec.finalizers``. A terminating Namespace is removed with the last one.
 
 Upstream: pkg/registry/core/namespace/{strategy.go,storage/storage.go}.
 """

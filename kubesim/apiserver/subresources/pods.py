@@ -21,65 +21,65 @@ _MIRROR = "kubernetes.io/config.mirror"
 
 
 def with_ephemeral_containers(api: Pipeline, resource: Resource, request: Request, new: Object, old: Object) -> Object:
-    """The Pod as it was, with the ephemeral containers of ``new``: those that are there stay as they are."""
+    """The stored Pod with the ephemeral containers of ``new``. Existing ones may be neither changed nor removed."""
     containers, before = new["spec"].get("ephemeralContainers") or [], old["spec"].get("ephemeralContainers") or []
     spec = {key: value for key, value in old["spec"].items() if key != "ephemeralContainers"}
     pod = {**old, "metadata": new["metadata"], "spec": {**spec, "ephemeralContainers": containers} if containers else spec}
     if containers != before:
         pod = with_next_generation(pod, old)
     at = "spec.ephemeralContainers"
-    wrong: list[FieldError] = [error for error in resource.kind.validate(pod) if error.field.startswith(at)]
+    errors: list[FieldError] = [error for error in resource.kind.validate(pod) if error.field.startswith(at)]
     if _MIRROR in (old["metadata"].get("annotations") or ()):
         refuse(resource, pod, [field.forbidden("", "static pods do not support ephemeral containers")])
     by_name = {container.get("name"): container for container in containers}
     for container in before:
         now, name = by_name.get(container["name"]), field.quote(container["name"])
         if now is None:
-            wrong.append(field.forbidden(at, f"existing ephemeral containers {name} may not be removed\n"))
+            errors.append(field.forbidden(at, f"existing ephemeral containers {name} may not be removed\n"))
         elif now != container:
             change = diff(container, now, EPHEMERAL_CONTAINER)
-            wrong.append(field.forbidden(at, f"existing ephemeral containers {name} may not be changed\n{change}"))
-    refuse(resource, pod, wrong)
+            errors.append(field.forbidden(at, f"existing ephemeral containers {name} may not be changed\n{change}"))
+    refuse(resource, pod, errors)
     return pod
 
 
 def resized(api: Pipeline, resource: Resource, request: Request, new: Object, old: Object) -> Object:
-    """The Pod as it was, with the resources of its containers as ``new`` has them."""
+    """The stored Pod with the container resources of ``new``."""
     spec = dict(old["spec"])
-    wrong: list[FieldError] = []
+    errors: list[FieldError] = []
     for part in ("containers", "initContainers"):
-        wished = {container.get("name"): container for container in new["spec"].get(part) or ()}
+        requested = {container.get("name"): container for container in new["spec"].get(part) or ()}
         if spec.get(part):
-            spec[part] = [_resized(container, wished.get(container["name"], container)) for container in spec[part]]
+            spec[part] = [_resized(container, requested.get(container["name"], container)) for container in spec[part]]
     pod = {**old, "metadata": new["metadata"], "spec": spec}
     if spec != old["spec"]:
         pod = with_next_generation(pod, old)
     if _MIRROR in (old["metadata"].get("annotations") or ()):
         refuse(resource, pod, [field.forbidden("", "static pods cannot be resized")])
-    quality = qos_class(old["spec"])
-    if qos_class(spec) != quality:
-        wrong.append(field.invalid("spec", quality, "Pod QOS Class may not change as a result of resizing"))
+    qos = qos_class(old["spec"])
+    if qos_class(spec) != qos:
+        errors.append(field.invalid("spec", qos, "Pod QOS Class may not change as a result of resizing"))
     for part in ("containers", "initContainers"):
         for index, (container, before) in enumerate(zip(spec.get(part) or (), old["spec"].get(part) or ())):
-            wrong += _removal_errors(container, before, f"spec.{part}[{index}].resources")
+            errors += _removal_errors(container, before, f"spec.{part}[{index}].resources")
     for part in ("containers", "initContainers"):
         pairs = zip(spec.get(part) or (), old["spec"].get(part) or ())
-        wrong += [error for container, before in pairs for error in _other_errors(container, before, part == "initContainers")]
-    wrong += [error for error in resource.kind.validate(pod) if ".resources" in error.field]
-    refuse(resource, pod, wrong)
+        errors += [error for container, before in pairs for error in _other_errors(container, before, part == "initContainers")]
+    errors += [error for error in resource.kind.validate(pod) if ".resources" in error.field]
+    refuse(resource, pod, errors)
     api.admission.validate_part(Attributes(UPDATE, resource, request, request.name, pod, old))
     return pod
 
 
-def _resized(container: Object, wished: Object) -> Object:
-    found = {**container, "resources": wished.get("resources") or {}}
-    if "resizePolicy" in wished:
-        found["resizePolicy"] = wished["resizePolicy"]
+def _resized(container: Object, requested: Object) -> Object:
+    found = {**container, "resources": requested.get("resources") or {}}
+    if "resizePolicy" in requested:
+        found["resizePolicy"] = requested["resizePolicy"]
     return found
 
 
 def _other_errors(container: Object, before: Object, is_init: bool) -> list[FieldError]:
-    """Only cpu and memory change while a container runs, and an init container that has run keeps what it had."""
+    """Only cpu and memory can be resized, and only for regular and sidecar containers."""
     if is_init and container.get("restartPolicy") != "Always":
         detail = "resources for non-sidecar init containers are immutable"
         return [] if container == before else [field.forbidden("spec", detail)]
@@ -99,10 +99,10 @@ def _without_resizable(container: Object) -> Object:
 
 
 def _removal_errors(container: Object, before: Object, path: str) -> list[FieldError]:
-    """What was asked for or bounded stays so, by another amount."""
-    wrong = []
+    """A resize may change a request or a limit, but not remove it."""
+    errors = []
     for part in ("requests", "limits"):
         had, has = (before.get("resources") or {}).get(part) or {}, (container.get("resources") or {}).get(part) or {}
         if any(name not in has for name in had):
-            wrong.append(field.forbidden(f"{path}.{part}", f"resource {part} cannot be removed"))
-    return wrong
+            errors.append(field.forbidden(f"{path}.{part}", f"resource {part} cannot be removed"))
+    return errors

@@ -44,7 +44,7 @@ def patch_scale(api: Pipeline, resource: Resource, request: Request) -> Generato
 
 
 def patch_of(api: Pipeline, resource: Resource, request: Request) -> Callable[[Object], Object]:
-    """What the patch of a request makes of a Scale."""
+    """The function that applies the request's patch to a Scale."""
     if request.options.get("patchType") == "apply":
         return lambda scale: api.fields.apply(SCALE, request, scale)
     return lambda scale: patched(SCALE, request, scale)
@@ -130,7 +130,7 @@ def _custom_scale(obj: Object, custom: Mapping[str, str]) -> Object:
 
 
 def _scale_to_change(obj: Object, custom: Mapping[str, str] | None) -> Object:
-    """The Scale that a change starts from: a custom resource may get its replicas by it."""
+    """The Scale that a write starts from. A custom resource without a replicas field counts as having 0."""
     if custom is not None and not paths.find(obj, custom["specReplicasPath"]):
         obj = paths.put(obj, custom["specReplicasPath"], 0)
     return scale_of(obj, custom)

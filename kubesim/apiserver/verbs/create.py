@@ -38,7 +38,7 @@ def _check(resource: Resource, request: Request, given: Object, metadata: Object
 
 
 def _typed(resource: Resource, given: Object) -> Object:
-    """The object with its type and metadata, and without a namespace where there is none."""
+    """The body with apiVersion, kind and metadata filled in, and without a namespace if the resource is cluster-scoped."""
     if not resource.namespaced and "namespace" in (given.get("metadata") or {}):
         given = {**given, "metadata": {key: value for key, value in given["metadata"].items() if key != "namespace"}}
     if given.get("kind") and given.get("apiVersion") and given.get("metadata") is not None:

@@ -1,7 +1,7 @@
-"""Delete one object or a collection: preconditions, grace, finalizers, and only then the object.
+"""Delete one object or a collection. Preconditions are checked first; a grace period or finalizers then postpone the removal.
 
-Upstream: registry/generic/registry/store.go (Delete, updateForGracefulDeletionAndFinalizers, DeleteCollection) and
-pkg/registry/core/namespace/storage. The rules are ``kubesim.apiserver.deletion``.
+``kubesim.apiserver.deletion`` has the rules. Upstream: registry/generic/registry/store.go (Delete, updateForGracefulDeletionAndFinalizers,
+DeleteCollection) and pkg/registry/core/namespace/storage.
 """
 
 from collections.abc import Generator, Mapping
@@ -25,7 +25,7 @@ LISTING = ("labelSelector", "fieldSelector", "limit", "continue", "resourceVersi
 
 
 class Written(NamedTuple):
-    """An object that its writer has just stored, as etcd would show it."""
+    """An object that was just stored, in the form of an etcd record."""
 
     value: Object
     mod_revision: int
@@ -33,9 +33,9 @@ class Written(NamedTuple):
 
 
 def delete(api: Pipeline, resource: Resource, request: Request, known: Written | None = None) -> Generator[Any, Any, Object]:
-    """Delete an object; the answer is the object, or a Status for kinds that upstream answers so. Raises 403, 404 or 409.
+    """Delete an object. Returns the object or a Status, depending on the resource. Raises ApiError 403, 404 or 409.
 
-    ``known`` is its state when the caller has just written it: a copy of etcd may not have that yet.
+    A caller that has just written the object passes it as ``known``, because a replica may not have that write yet.
     """
     if "warnings" in request.options:
         warn_of_delete(resource, request)
@@ -60,18 +60,18 @@ def delete(api: Pipeline, resource: Resource, request: Request, known: Written |
 def _delete_found(
     api: Pipeline, resource: Resource, request: Request, options: Mapping[str, Any], key: bytes, found: Any
 ) -> Generator[Any, Any, Object | None]:
-    """One try; None when somebody else wrote in between."""
+    """One attempt. Returns None if a concurrent write has changed the object."""
     old = found.value
     if resource.name == "namespaces" and _namespace_waits(old):
-        obj, vanishes = _terminating(api, old), False
+        obj, is_removed = _terminating(api, old), False
     elif resource.kind.prepare_delete is not None and "deletionTimestamp" not in old["metadata"]:
-        obj, vanishes = resource.kind.prepare_delete(old, api.storage.now_text()), False
+        obj, is_removed = resource.kind.prepare_delete(old, api.storage.now_text()), False
     else:
         grace = deletion.begin(resource, old, options, api.storage.kernel.now_ns)
         if grace.pending:
             return old
-        obj, vanishes = _finalized(api, resource, options, grace)
-    if obj is not old and not _only_reread(obj, old):
+        obj, is_removed = _finalized(api, resource, options, grace)
+    if obj is not old and not _is_unchanged(obj, old):
         if options.get("dryRun"):
             return with_version_of(obj, old)
         stored = yield from api.storage.put(request, resource, key, obj, found.mod_revision, found.lease)
@@ -80,20 +80,20 @@ def _delete_found(
         obj, found_revision = stored, int(stored["metadata"]["resourceVersion"])
     else:
         found_revision = found.mod_revision
-    if not vanishes:
+    if not is_removed:
         return obj
     if options.get("dryRun"):
-        return _answer(resource, obj)
+        return _response(resource, obj)
     revision = yield ("delete_if", key, found_revision)
     if not revision:
         return None
     obj = at_revision(obj, revision)
     yield from api.deleted(request, resource, key, obj, revision)
-    return _answer(resource, obj)
+    return _response(resource, obj)
 
 
 def _finalized(api: Pipeline, resource: Resource, options: Mapping[str, Any], grace: deletion.Grace) -> tuple[Object, bool]:
-    """The object with the finalizers of its propagation policy, and whether nothing holds it."""
+    """The object with the finalizers of its propagation policy, and whether it can be removed right away."""
     obj = grace.obj
     wanted = deletion.finalizers_for(resource, obj, options)
     pending = bool(obj["metadata"].get("finalizers") if wanted is None else wanted)
@@ -103,7 +103,7 @@ def _finalized(api: Pipeline, resource: Resource, options: Mapping[str, Any], gr
         obj = _with_finalizers(obj, wanted)
     held = pending or (grace.graceful and bool(obj["metadata"]["deletionGracePeriodSeconds"]))
     if not held and not grace.graceful:
-        return grace.obj, True  # nothing worth a write before the delete itself
+        return grace.obj, True  # it is removed without an update first
     return obj, not held
 
 
@@ -116,7 +116,7 @@ def _with_finalizers(obj: Object, finalizers: list[str]) -> Object:
     return {**obj, "metadata": metadata}
 
 
-def _only_reread(obj: Object, old: Object) -> bool:
+def _is_unchanged(obj: Object, old: Object) -> bool:
     new_metadata, old_metadata = obj["metadata"], old["metadata"]
     if len(new_metadata) != len(old_metadata):
         return False
@@ -137,7 +137,7 @@ def _terminating(api: Pipeline, namespace: Object) -> Object:
     return {**namespace, "metadata": fresh, "status": {**status, "phase": "Terminating"}}
 
 
-def _answer(resource: Resource, obj: Object) -> Object:
+def _response(resource: Resource, obj: Object) -> Object:
     if resource.returns_deleted:
         return obj
     metadata, kind = obj["metadata"], resource.kind
@@ -148,7 +148,7 @@ def _answer(resource: Resource, obj: Object) -> Object:
 
 
 def delete_collection(api: Pipeline, resource: Resource, request: Request) -> Generator[Any, Any, Object]:
-    """Delete what a list with the same selectors shows; the answer is that list."""
+    """Delete the objects that a list with the same selectors returns, and return that list."""
     if resource.name in NO_COLLECTION:
         raise no_such_method()
     deletion.check_options(request.options)
@@ -161,6 +161,6 @@ def delete_collection(api: Pipeline, resource: Resource, request: Request) -> Ge
         try:
             yield from delete(api, resource, single)
         except ApiError as error:
-            if error.code != 404:  # somebody else was faster
+            if error.code != 404:  # a 404 means that it was deleted meanwhile
                 raise
     return found

@@ -1,8 +1,11 @@
-"""Patch: apply the body to the newest state, then everything an update does.
+"""Patch: apply the body to the current object, and continue as an update.
 
-Upstream: endpoints/handlers/patch.go. A patch that names no version is tried again when somebody else writes in between; one that does must
-meet it. The patch languages are ``kubesim.api.patch``; what they make is decoded again where it changed: types are checked, unknown
-fields and nulls go. Server-side apply is ``kubesim.apiserver.managed_fields``; of an object that is not there it makes one.
+After a concurrent write the patch is applied again, unless it names a resourceVersion. The changed parts of the result are decoded again:
+types are checked, and unknown fields and nulls are dropped. A server-side apply creates the object if it does not exist.
+
+The patch formats are in ``kubesim.api.patch``, and server-side apply in ``kubesim.apiserver.managed_fields``.
+
+Upstream: apiserver/pkg/endpoints/handlers/patch.go.
 """
 
 from collections.abc import Generator, Sequence
@@ -45,7 +48,7 @@ def patch(strategy: Strategy, api: Pipeline, resource: Resource, request: Reques
 
 
 def applied(api: Pipeline, resource: Resource, request: Request, old: Object | None) -> Object:
-    """The object that a server-side apply makes of ``old``, its managers included; None: of nothing."""
+    """The result of a server-side apply to ``old``, with its ``managedFields``. ``old`` is None for a new object."""
     new = api.fields.apply(resource, request, old)
     if request.options.get("duplicates"):
         _report_lines(request, request.options["duplicates"])
@@ -54,7 +57,7 @@ def applied(api: Pipeline, resource: Resource, request: Request, old: Object | N
 
 
 def _report_lines(request: Request, lines: Sequence[str]) -> None:
-    """Refuse or tell which lines of an applied text say something again, as fieldValidation says. Raises ApiError 400 under Strict."""
+    """Warn about duplicate keys in an applied YAML text, or raise ApiError 400 under ``fieldValidation=Strict``."""
     validation = request.options.get("fieldValidation") or WARN
     if validation == STRICT:
         text = "".join(f"\n  {line}" for line in lines)
@@ -65,10 +68,10 @@ def _report_lines(request: Request, lines: Sequence[str]) -> None:
 
 
 def patched(resource: Resource, request: Request, old: Object) -> Object:
-    """The object that the patch makes of ``old``; shares what it does not touch."""
+    """The result of applying the patch to ``old``. It shares the untouched parts with ``old``."""
     kind = resource.kind
-    is_by_path = request.options.get("patchType") == "json"  # its paths may lead through the zero values that responses have
-    new = apply_patch(request, complete(old, kind.schema) if is_by_path else old, kind.schema)
+    is_json_patch = request.options.get("patchType") == "json"  # its paths may refer to zero values, which responses show but storage omits
+    new = apply_patch(request, complete(old, kind.schema) if is_json_patch else old, kind.schema)
     if new is old and not request.options.get("duplicates"):
         return old
     if request.options.get("patchType") == "strategic":
@@ -78,11 +81,11 @@ def patched(resource: Resource, request: Request, old: Object) -> Object:
             raise meta.custom_type_error(resource, new)
         if request.options.get("patchType") != "strategic":
             raise _refused(resource, request, old, _as_itself(new, kind))
-        new = {**new, "apiVersion": kind.api_version, "kind": kind.kind}  # merged into a Go value, whose type stays
+        new = {**new, "apiVersion": kind.api_version, "kind": kind.kind}  # upstream merges into a Go struct, whose type cannot change
     changed = _difference(new, old)
     fresh = {key: _difference(value, old.get(key)) for key, value in changed.items()}
-    is_less = all(value and not fresh[key] for key, value in changed.items())  # members were taken away: there is nothing to decode
-    problems = [] if is_less else schema.check(fresh, kind.schema)
+    only_removes = all(value and not fresh[key] for key, value in changed.items())  # then there is nothing new to decode
+    problems = [] if only_removes else schema.check(fresh, kind.schema)
     for problem in problems:
         if problem.kind == "type":
             why = restore_message(problem) if request.options.get("patchType") == "strategic" else problem.message
@@ -91,21 +94,22 @@ def patched(resource: Resource, request: Request, old: Object) -> Object:
     _report(resource, request, old, sorted(unknown) if request.options.get("patchType") == "strategic" else unknown)
     check_request(resource, request, new)
     kept = {key: value for key, value in new.items() if key not in changed}
-    cleaned = changed if is_less else _cleaned(changed, fresh, kind.schema)
+    cleaned = changed if only_removes else _cleaned(changed, fresh, kind.schema)
     if cleaned is not changed and isinstance(request.options, dict):
         request.options["decoded"] = changed
     return unchanged_from({**packed(kept, kind.verbatim_fields), **cleaned}, old, kind.schema)
 
 
 def _difference(new: Any, old: Any) -> Any:
-    """The members of a map that are others than before; anything else as it is."""
+    """For two dicts, the entries of ``new`` that are not identical in ``old``. For anything else, ``new``."""
     if not isinstance(new, dict) or not isinstance(old, dict):
         return new
     return {key: value for key, value in new.items() if value is not old.get(key)}
 
 
 def _cleaned(changed: Object, fresh: Object, schema_name: str) -> Object:
-    """What a decoder keeps of what has changed. Members that are not ``fresh`` are stored already, and clean."""
+    """The changed top-level fields, without unknown fields and nulls. Only the ``fresh`` entries need that: the others were stored before.
+    """
     clean = schema.clean(fresh, schema_name)
     if clean is fresh:
         return changed
@@ -122,7 +126,7 @@ def _cleaned(changed: Object, fresh: Object, schema_name: str) -> Object:
 
 
 def apply_patch(request: Request, obj: Object, schema_name: str) -> Object:
-    """``obj`` after the patch of the request, in the language that its options name."""
+    """Apply the request's patch to ``obj``, according to its ``patchType``."""
     patch_type = request.options.get("patchType", "merge")
     if patch_type == "json":
         return apply_json_patch(obj, request.obj)
@@ -134,7 +138,7 @@ def apply_patch(request: Request, obj: Object, schema_name: str) -> Object:
 
 
 def _as_itself(new: Object, kind: Kind) -> str:
-    """What is wrong with an object that a patch made one of another type: its own mistakes first."""
+    """The error message for a patch that changes the kind. Type errors under the new kind take precedence, as upstream."""
     version, name = str(new.get("apiVersion")), str(new.get("kind"))
     other = KINDS.find_gvk(version, name)
     problems = [problem for problem in schema.check(new, other.schema) if problem.kind == "type"] if other else []
@@ -142,7 +146,7 @@ def _as_itself(new: Object, kind: Kind) -> str:
 
 
 def _report(resource: Resource, request: Request, old: Object, unknown: list[str]) -> None:
-    """Refuse or tell what a strict decoder has against the patch, as fieldValidation says. Raises ApiError 422 under Strict."""
+    """Warn about unknown and duplicate fields, or raise ApiError 422 under ``fieldValidation=Strict``."""
     messages = [*request.options.get("duplicates", ()), *unknown]
     validation = request.options.get("fieldValidation") or WARN
     if not messages or validation == IGNORE:
@@ -154,14 +158,14 @@ def _report(resource: Resource, request: Request, old: Object, unknown: list[str
 
 
 def _refused(resource: Resource, request: Request, old: Object, why: str) -> ApiError:
-    """422 with the patched object, or for a strategic merge with the patch, as upstream shows it."""
+    """The 422 for an invalid result. As upstream, it shows the patched object, or the patch itself for a strategic merge."""
     if request.options.get("patchType") == "strategic":
         return invalid("", "", [field.invalid("patch", go_text(request.obj), why)])
     return invalid("", "", [field.invalid("patch", patched_text(resource, request, old), why)])
 
 
 def patched_text(resource: Resource, request: Request, old: Object) -> str:
-    """The JSON text of the patched object: upstream's library sorts the members of what it has looked into, and no others."""
+    """The patched object as JSON. Upstream's patch library sorts the keys of the maps that it has changed, and no others."""
     shown = in_go_order(complete(old, resource.kind.schema), Field("@", ref=resource.kind.schema))
     new = apply_patch(request, shown, resource.kind.schema)
     return orjson.dumps({key: _sorted_where_changed(new[key], shown.get(key)) for key in sorted(new)}).decode()

@@ -1,8 +1,9 @@
-"""Get and list: at the head, at a revision, in pages that all show one revision.
+"""Get and list, at the latest or at an earlier revision. All pages of a list show the same revision.
 
-Upstream: registry/generic/registry/store.go (Get, List), storage/etcd3/store.go and storage/continue.go. A continue token holds the
-revision of the first page and the key to go on from; when that revision is compacted the answer is 410 with a token for the
-rest as it is now.
+A continue token holds the revision of the first page and the next key. If that revision is compacted, the response is 410 with a token that
+continues at the latest revision.
+
+Upstream: registry/generic/registry/store.go (Get, List), storage/etcd3/store.go and storage/continue.go.
 """
 
 import base64
@@ -54,7 +55,7 @@ def list_(api: Pipeline, resource: Resource, request: Request) -> Generator[Any,
     matches = compile_selection(resource, request.namespace, options.get("labelSelector", ""), options.get("fieldSelector", ""))
     revision, after = _position(resource, request, api.storage.store.revision)
     start, end = resource.range(request.namespace)
-    # "Any version will do" is answered from upstream's watch cache, which does not page.
+    # Upstream serves resourceVersion=0 from its watch cache, which ignores the limit.
     limit = 0 if options.get("resourceVersion") == "0" else max(0, int(options.get("limit") or 0))
     if not revision and resource.name in STANDING:
         for found in (yield ("range", start, end, 0, 0)).kvs:
@@ -128,7 +129,7 @@ def _check_options(options: Mapping[str, Any]) -> None:
 
 
 def _parse_version(text: str | None, head: str) -> int:
-    """A resourceVersion as a number, 0 when there is none; 400 or (for a single object) 500 as upstream has it."""
+    """Parse a resourceVersion; 0 if it is empty. As upstream, an invalid one is a 400 for a list and a 500 for a get."""
     if not text:
         return 0
     if text.isdecimal() and len(text) <= len(str(UINT64_MAX)) and int(text) <= UINT64_MAX:
@@ -139,7 +140,7 @@ def _parse_version(text: str | None, head: str) -> int:
 
 
 def too_large(version: int, head: int) -> ApiError:
-    """504 of a version that does not exist yet; upstream waits three seconds for it first."""
+    """The 504 for a future resourceVersion. Upstream first waits three seconds for it."""
     details = {"causes": [{"reason": "ResourceVersionTooLarge", "message": "Too large resource version"}], "retryAfterSeconds": 1}
     return ApiError(504, "Timeout", f"Timeout: Too large resource version: {version}, current: {head}", details)
 
@@ -170,7 +171,7 @@ def decode_token(token: str) -> tuple[int, str]:
 
 
 def _from_base64(token: str) -> bytes:
-    """The bytes of a token. Raises ValueError in Go's words: no padding, and one letter that is left over is no byte."""
+    """Decode unpadded base64. Raises ValueError with Go's message."""
     good = next((index for index, letter in enumerate(token) if letter not in _BASE64), len(token))
     if good < len(token) or good % 4 == 1:
         raise ValueError(f"illegal base64 data at input byte {good - (good == len(token))}")

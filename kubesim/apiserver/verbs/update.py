@@ -53,7 +53,7 @@ def check_request(resource: Resource, request: Request, given: Object) -> None:
 
 
 def whole_update(api: Pipeline, resource: Resource, request: Request, new: Object, old: Object) -> Object:
-    """The new state of an object changed through its main resource."""
+    """The strategy of the main resource: prepare and validate the updated object, and increment its generation if needed."""
     kind = resource.kind
     obj = kind.prepare_update(new, old)
     extension = api.extensions.get(resource.name)
@@ -67,7 +67,7 @@ def whole_update(api: Pipeline, resource: Resource, request: Request, new: Objec
 
 
 def with_next_generation(obj: Object, old: Object) -> Object:
-    """The object one generation after ``old``."""
+    """A copy whose generation is that of ``old`` plus one."""
     generation = old["metadata"].get("generation", 0) + 1
     return {**obj, "metadata": {**obj["metadata"], "generation": generation}}
 
@@ -103,7 +103,7 @@ def transform(
 
 
 def check_version(resource: Resource, key: bytes, requested: Object, old: Object, is_patch: bool = False) -> bool:
-    """Raise 409 for another version or another object than the stored one; return whether the client named no version."""
+    """Raise 409 if the request names another resourceVersion or uid than the stored one. Return whether a conflict may be retried."""
     given, current = requested["metadata"], old["metadata"]
     if given is current:
         return is_patch
@@ -115,7 +115,8 @@ def check_version(resource: Resource, key: bytes, requested: Object, old: Object
     if not version or version == "0":
         if not resource.kind.allow_unconditional_update:
             errors = [FieldError("metadata.resourceVersion", "FieldValueInvalid", "Invalid value: 0: must be specified for an update")]
-            raise invalid(resource.kind.plural, current["name"], errors, resource.kind.group)  # the one 422 that names the resource
+            # upstream names the resource here, not the kind
+            raise invalid(resource.kind.plural, current["name"], errors, resource.kind.group)
         return True
     if version != current["resourceVersion"]:
         check_version_text(version)
@@ -131,7 +132,7 @@ def check_version_text(version: str) -> None:
 
 
 def other_uid(key: bytes, given: str, current: str) -> str:
-    """Upstream's reason for a write that was meant for an object of the same name but another uid."""
+    """Upstream's message for a failed uid precondition."""
     return (
         f"StorageError: invalid object, Code: 4, Key: {key.decode()}, ResourceVersion: 0, AdditionalErrorMsg: "
         f"Precondition failed: UID in precondition: {given}, UID in object meta: {current}"

@@ -1,6 +1,8 @@
-"""What a server warns about without refusing it: names that surprise, fields that do nothing any more, definitions that hide one another.
+"""The warnings that the apiserver returns for an accepted write, such as for deprecated fields or duplicate entries.
 
-Upstream: WarningsOnCreate and WarningsOnUpdate of the strategies, and what they call in pkg/api. Only made for who listens.
+They are computed only if the request has the option ``warnings``.
+
+Upstream: WarningsOnCreate and WarningsOnUpdate of the strategies, and their helpers in pkg/api.
 """
 
 from collections.abc import Callable, Iterator
@@ -23,7 +25,7 @@ _TEMPLATES = {
     "replicationcontrollers": ("template",),
     "cronjobs.batch": ("jobTemplate", "spec", "template"),
 }
-_NAMED_AFTER = {  # what the names of these are used in
+_NAMED_AFTER = {  # where the name of such an object is used
     "pods": "the Pod's hostname",
     **dict.fromkeys(
         ("deployments.apps", "replicasets.apps", "replicationcontrollers", "jobs.batch", "cronjobs.batch"), "Pod names and hostnames"
@@ -34,29 +36,29 @@ _CLASS_WORDS = 'deprecated since v1.8; use "storageClassName" attribute instead'
 
 
 def warn(resource: Resource, request: Request, obj: Object, old: Object | None) -> None:
-    """Tell the client of ``request`` what is to be said about ``obj``, new or changed from ``old``."""
+    """Add the warnings about ``obj`` to the request. ``old`` is None for a create."""
     if "warnings" not in request.options:
         return
     if resource.name in _NAMED_AFTER and old is None:
-        _tell(request, _name(obj["metadata"].get("name", ""), _NAMED_AFTER[resource.name]))
+        _add(request, _name(obj["metadata"].get("name", ""), _NAMED_AFTER[resource.name]))
     if resource.name == "pods":
-        if old is None:  # people do not change Pods, and programs do it often
-            _tell(request, pod_warnings(obj, ""))
+        if old is None:  # as upstream: Pods are updated often, and mostly by controllers
+            _add(request, pod_warnings(obj, ""))
     elif resource.name in _TEMPLATES and (old is None or obj.get("spec") != old.get("spec")):
         template: Any = obj.get("spec")
         for step in _TEMPLATES[resource.name]:
             template = (template or {}).get(step)
         if template:
-            _tell(request, pod_warnings(template, "spec." + ".".join(_TEMPLATES[resource.name]) + "."))
+            _add(request, pod_warnings(template, "spec." + ".".join(_TEMPLATES[resource.name]) + "."))
     if resource.kind.is_custom:
-        _tell(request, _finalizers(obj, old))
+        _add(request, _finalizers(obj, old))
     if resource.name in _OTHERS:
-        _tell(request, _OTHERS[resource.name](obj))
+        _add(request, _OTHERS[resource.name](obj))
     if resource.name in _CREATED and old is None:
-        _tell(request, _CREATED[resource.name](obj))
+        _add(request, _CREATED[resource.name](obj))
 
 
-def _tell(request: Request, texts: Iterator[str]) -> None:
+def _add(request: Request, texts: Iterator[str]) -> None:
     for text in texts:
         request.warn(text)
 
@@ -76,7 +78,7 @@ def _finalizers(obj: Object, old: Object | None) -> Iterator[str]:
 
 
 def warn_of_delete(resource: Resource, request: Request) -> None:
-    """Tell a client that deletes a Job what becomes of its Pods, unless it says so itself."""
+    """Warn that deleting a Job without a propagation policy orphans its Pods."""
     options = request.options
     if resource.name == "jobs.batch" and options.get("propagationPolicy") is None and options.get("orphanDependents") is None:
         how = "set propagationPolicy=Background to remove them or set propagationPolicy=Orphan to suppress this warning"
@@ -201,7 +203,7 @@ _OTHERS: dict[str, Callable[[Object], Iterator[str]]] = {
     "endpointslices.discovery.k8s.io": _endpoint_slice,
     "nodes": _node,
 }
-_CREATED: dict[str, Callable[[Object], Iterator[str]]] = {  # said once, not again with each change
+_CREATED: dict[str, Callable[[Object], Iterator[str]]] = {  # warnings on create only
     "csidrivers.storage.k8s.io": _csi_driver,
     "ingresses.networking.k8s.io": _ingress,
     "endpointslices.discovery.k8s.io": _kind_of_addresses,

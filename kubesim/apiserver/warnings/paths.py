@@ -1,4 +1,4 @@
-"""Files of one volume that hide each other: the same path twice, or one below another. Upstream: pkg/api/pod/warnings.go."""
+"""Warnings about overlapping paths in a volume: the same path twice, or one inside another. Upstream: pkg/api/pod/warnings.go."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple

@@ -1,4 +1,4 @@
-"""What a server warns about in Pods and their templates. Upstream: pkg/api/pod/warnings.go."""
+"""Warnings about Pods and Pod templates. Upstream: pkg/api/pod/warnings.go."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -9,7 +9,7 @@ from kubesim.apiserver.warnings.paths import overlapping_paths
 from kubesim.types import Object
 
 BYTES = ("memory", "ephemeral-storage")
-_VOLUMES = {  # by field: how the warning names it, and what it says
+_VOLUMES = {  # deprecated volume types: field -> (its name in the warning, the message)
     "photonPersistentDisk": ("photonPersistentDisk", "deprecated in v1.11, non-functional in v1.16+"),
     "gitRepo": ("gitRepo", "deprecated in v1.11, and disabled by default in v1.33+"),
     "scaleIO": ("scaleIO", "deprecated in v1.16, non-functional in v1.22+"),
@@ -31,7 +31,7 @@ _REQUIRED, _PREFERRED = "requiredDuringSchedulingIgnoredDuringExecution", "prefe
 
 
 def pod_warnings(pod: Object, path: str) -> Iterator[str]:
-    """The warnings about a Pod or a template at ``path`` (with its dot)."""
+    """The warnings about a Pod or a template. ``path`` is the prefix of their field paths: empty, or ending in a dot."""
     spec, at = pod.get("spec") or {}, f"{path}spec"
     annotations = (pod.get("metadata") or {}).get("annotations") or {}
     if "nodeSelector" in spec or "affinity" in spec or "topologySpreadConstraints" in spec:
@@ -140,14 +140,14 @@ def _container(container: Object, path: str) -> Iterator[str]:
     seen: set[str] = set()
     for index, variable in enumerate(container.get("env") or ()):
         name = variable["name"]
-        value, itself = variable.get("value", ""), f"$({name})"  # one that builds upon the previous definition is fine
+        value, itself = variable.get("value", ""), f"$({name})"  # a value that extends the previous definition is fine
         if name in seen and (variable.get("valueFrom") is not None or itself not in value or value == itself):
             yield f"{path}.env[{index}]: hides previous definition of {quote(name)}, which may be dropped when using apply"
         seen.add(name)
 
 
 def _ports(ports: list[tuple[Object, str]]) -> Iterator[str]:
-    """Ports that are given twice, in all containers."""
+    """Warnings about duplicate ports and port names, across all containers."""
     known: dict[tuple[Any, Any], list[tuple[Object, str]]] = {}
     for port, path in ports:
         host_ip, host_port = port.get("hostIP", ""), port.get("hostPort", 0)

@@ -1,4 +1,4 @@
-"""Warnings that many kinds share: node labels that have been renamed, addresses in old spellings, fractions of bytes.
+"""Warnings that several kinds share: deprecated node labels, non-canonical IP addresses, and fractional byte values.
 
 Upstream: pkg/api/node/util.go, apimachinery/pkg/util/validation/ip.go.
 """
@@ -20,25 +20,25 @@ _NODE_LABELS = {
 
 
 def old_label(key: str, path: str) -> Iterator[str]:
-    """A label of nodes that has another name now, at the path of its key."""
+    """Warn about a deprecated node label, at a path that includes its key."""
     if key in _NODE_LABELS:
         yield f"{path}: {_NODE_LABELS[key]}"
 
 
 def old_key(key: str, path: str) -> Iterator[str]:
-    """The same where the path does not name the label."""
+    """Warn about a deprecated node label, at a path that does not include its key."""
     if key in _NODE_LABELS:
         yield f"{path}: {key} is {_NODE_LABELS[key]}"
 
 
 def node_terms(terms: Sequence[Object] | None, path: str) -> Iterator[str]:
-    """Old labels in the terms of a node selector."""
+    """Warn about deprecated labels in node selector terms."""
     for index, term in enumerate(terms or ()):
         yield from node_term(term, f"{path}[{index}]")
 
 
 def node_term(term: Object, path: str, *, with_values: bool = False) -> Iterator[str]:
-    """Old labels in one term, and values that no label can have."""
+    """Warn about deprecated labels in one term, and with ``with_values`` about invalid label values."""
     for index, expression in enumerate(term.get("matchExpressions") or ()):
         at = f"{path}.matchExpressions[{index}]"
         yield from old_key(expression.get("key", ""), f"{at}.key")
@@ -48,7 +48,7 @@ def node_term(term: Object, path: str, *, with_values: bool = False) -> Iterator
 
 
 def fractional_bytes(amounts: Mapping[str, str] | None, path: str, resources: Sequence[str]) -> Iterator[str]:
-    """Amounts of memory or storage that are no whole number of bytes."""
+    """Warn about quantities of memory or storage that are not a whole number of bytes."""
     for name in resources:
         amount = (amounts or {}).get(name)
         if amount is not None and quantity.milli_value(amount) % 1000:
@@ -56,12 +56,12 @@ def fractional_bytes(amounts: Mapping[str, str] | None, path: str, resources: Se
 
 
 def address(text: str, path: str) -> Iterator[str]:
-    """An IPv6 address that is not written as RFC 5952 wants."""
+    """Warn about an IPv6 address that is not in the canonical form of RFC 5952."""
     if ":" in text and (canonical := str(ipaddress.ip_address(text))) != text:
         yield f"{path}: IPv6 address {quote(text)} should be in RFC 5952 canonical format ({quote(canonical)})"
 
 
 def network(text: str, path: str) -> Iterator[str]:
-    """The same for a network."""
+    """Warn about an IPv6 CIDR that is not in canonical form."""
     if ":" in text and (canonical := str(ipaddress.ip_interface(text))) != text:
         yield f"{path}: IPv6 CIDR value {quote(text)} should be in RFC 5952 canonical format ({quote(canonical)})"
