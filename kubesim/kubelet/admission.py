@@ -1,7 +1,7 @@
-"""The last guard: whether a node takes a Pod that was bound to it, and what the admitted Pods of the node use.
+"""The kubelet's admission of a Pod that is bound to its node, and the resources that the admitted Pods use.
 
-A Pod that does not fit is refused (phase Failed) and never runs, whatever a scheduler decided: no node is ever overcommitted.
-Checked in upstream's order: resources, node affinity and selector, node name, host ports, NoExecute taints; the first failure counts.
+A Pod that does not fit is rejected with phase Failed, whatever the scheduler has decided, so a node is never overcommitted. The checks run
+in upstream's order and stop at the first failure: resources, node affinity and selector, node name, host ports, NoExecute taints.
 
 Upstream: pkg/kubelet/lifecycle/predicate.go, pkg/scheduler/scheduler.go (AdmissionCheck).
 """
@@ -19,7 +19,7 @@ ANY_ADDRESS = "0.0.0.0"
 
 
 class NodeResources:
-    """What a node has to give and what its admitted Pods use. CPU in millicores, the rest in units (bytes)."""
+    """A node's allocatable resources, and the requests of its admitted Pods. CPU is in millicores; the rest is in bytes or units."""
 
     __slots__ = (
         "allocatable", "cpu", "cpu_used", "ephemeral", "ephemeral_used", "labels", "memory", "memory_used", "name",
@@ -31,11 +31,11 @@ class NodeResources:
         self.scalars_used: dict[str, int] = {}
         self.ports: dict[tuple[str, str, int], int] = {}
         self.name: str = node["metadata"]["name"]
-        self.status: Object | None = None  # that the amounts are from
+        self.status: Object | None = None  # the Node status from which the amounts were parsed
         self.update(node)
 
     def update(self, node: Object) -> None:
-        """Take over the node's allocatable resources, labels and taints; what Pods use stays."""
+        """Read the Node's allocatable resources, labels and taints again."""
         self.labels: dict[str, str] = node["metadata"].get("labels") or {}
         taints = (node.get("spec") or {}).get("taints")
         self.no_execute = tuple([taint for taint in taints if taint.get("effect") == "NoExecute"]) if taints else ()
@@ -61,7 +61,7 @@ class NodeResources:
             self.ports[port] = self.ports.get(port, 0) + 1
 
     def give_back(self, facts: TemplateFacts) -> None:
-        """Undo ``take``: the Pod's containers have stopped."""
+        """Undo ``take``, once the Pod's containers have stopped."""
         self.pods_used -= 1
         self.cpu_used -= facts.cpu
         self.memory_used -= facts.memory
@@ -75,7 +75,7 @@ class NodeResources:
 
 
 def admit(facts: TemplateFacts, spec: Object, node: NodeResources) -> Refusal | None:
-    """Return None when the node takes the Pod, else upstream's reason and message. Changes nothing."""
+    """Return None if the Pod can run on the node, and otherwise upstream's reason and message. Changes nothing."""
     if (
         node.pods_used >= node.pods
         or (facts.cpu and node.cpu_used + facts.cpu > node.cpu)
@@ -102,7 +102,7 @@ def _predicate(name: str, description: str) -> Refusal:
 
 
 def room_refusal(facts: TemplateFacts, node: NodeResources) -> Refusal | None:
-    """The first resource that a node has too little of for a Pod, beside those that it counts already; None when there is none."""
+    """The OutOf<resource> rejection for the first resource of which too little is free; None if the Pod fits."""
     rows = [("pods", 1, node.pods_used, node.pods), ("cpu", facts.cpu, node.cpu_used, node.cpu)]
     rows.append(("memory", facts.memory, node.memory_used, node.memory))
     rows.append(("ephemeral-storage", facts.ephemeral, node.ephemeral_used, node.ephemeral))
@@ -115,7 +115,7 @@ def room_refusal(facts: TemplateFacts, node: NodeResources) -> Refusal | None:
 
 
 def matches_node(spec: Object, labels: dict[str, str], name: str) -> bool:
-    """Whether a node fits a Pod's ``nodeSelector`` and required node affinity (terms are alternatives, an empty one matches nothing)."""
+    """Whether a node matches a Pod's ``nodeSelector`` and required node affinity. Any one term suffices; an empty term matches nothing."""
     for key, wanted in (spec.get("nodeSelector") or {}).items():
         if labels.get(key) != wanted:
             return False
@@ -141,13 +141,13 @@ _compiled: IdentityMemo[list[tuple[Selector, Any]]] = IdentityMemo(_compile)
 
 
 def _matches_field(field: Object, name: str) -> bool:
-    """The only node field there is: metadata.name, with In or NotIn and one value."""
+    """Evaluate a ``matchFields`` entry. Only ``metadata.name`` with In or NotIn is valid."""
     inside = field.get("key") == "metadata.name" and name in (field.get("values") or ())
     return inside if field["operator"] == "In" else not inside
 
 
 def _conflicts(port: tuple[str, str, int], used: dict[tuple[str, str, int], int]) -> bool:
-    """Equal protocol and number meet when an address is equal or one of them is every address."""
+    """Two host ports conflict if their protocol and number are equal, and their addresses are equal or one is 0.0.0.0."""
     address, protocol, number = port
     if address == ANY_ADDRESS:
         return any(other[1] == protocol and other[2] == number for other in used)

@@ -1,6 +1,7 @@
-"""A kubelet that takes over the Pods that are on its node already, as they are: no admission, restart or status write.
+"""A kubelet that takes over the Pods already on its node, as after restoring a dump: without admission, restart or status write.
 
-A held Pod does nothing by itself, so a node whose Pods are all held makes their workers only when something first happens on it.
+A held Pod stays exactly as it was dumped until something changes it. To keep large dumps cheap, the workers of held Pods are created only
+when something first happens on their node.
 """
 
 from collections.abc import Container, Iterable
@@ -17,7 +18,7 @@ from kubesim.kubelet.static_pods import HASH, MIRROR, StaticPodWorker, is_mirror
 from kubesim.kubelet.worker.running import run_container
 from kubesim.types import Object
 
-# The behaviour of work whose length is unknown: it does not finish, and fails when it is interrupted.
+# For a held Pod whose remaining run time is unknown: it never finishes, and fails if it is stopped.
 ENDLESS = {"kubesim.dev/run-for": "never"}
 _SOURCES = frozenset(SOURCES)
 
@@ -90,7 +91,7 @@ class AdoptingAgent(NodeAgent):
                     plugin.adopt(pod, volume, self.name)
 
     def _resume(self, worker: PodWorker) -> None:
-        """Set the timers that the earlier kubelet had: exits, probes, back-offs and termination."""
+        """Set the timers that the previous kubelet would have had: exits, probes, back-offs and termination."""
         if "deletionTimestamp" in worker.pod["metadata"] and not worker.is_static and self.alive:
             worker.handle((UPDATE, worker.pod, worker.state.facts))
         elif self.alive:
@@ -110,7 +111,7 @@ class AdoptingAgent(NodeAgent):
 
 
 def _static_source(mirror: Object) -> Object:
-    """The static Pod that a mirror shows; its uid is the hash of its file."""
+    """The static Pod behind a mirror Pod. Its uid is the hash of its manifest."""
     metadata = {key: mirror["metadata"][key] for key in ("name", "namespace", "labels", "annotations") if key in mirror["metadata"]}
     uid = metadata["annotations"][MIRROR]
     metadata |= {"uid": uid, "annotations": {**metadata["annotations"], HASH: uid}}

@@ -1,7 +1,6 @@
-"""Back-off of container restarts and image pulls: 10 s, doubled each time up to 5 min, forgotten after 10 min without a try.
+"""The back-off of container restarts and image pulls: 10 s, doubling up to 5 min, and reset after 10 min without a retry.
 
-The rule is upstream's: the first try after a failure comes at once, the entry made by it is what the next failure waits for,
-counted from the moment of that failure. Pure; one small object per container that ever failed.
+As upstream, the first retry is immediate. It sets the delay that applies after the next failure, counted from that failure.
 
 Upstream: client-go/util/flowcontrol/backoff.go, pkg/kubelet/kuberuntime (doBackOff), pkg/kubelet/images.
 """
@@ -13,7 +12,7 @@ BACKOFF_NS_MAX = 300 * SECOND
 
 
 class Backoff:
-    """One key of upstream's table: ``delay_ns`` is 0 while there is no entry."""
+    """The back-off of one container or image. ``delay_ns`` is 0 before the first retry."""
 
     __slots__ = ("delay_ns", "updated_ns")
 
@@ -22,13 +21,13 @@ class Backoff:
         self.updated_ns = 0
 
     def due_ns(self, failed_ns: int) -> int:
-        """When the next try may be made after a failure at ``failed_ns``."""
+        """The earliest time of a retry after a failure at ``failed_ns``."""
         if not self.delay_ns or self._is_stale(failed_ns):
             return failed_ns
         return failed_ns + self.delay_ns
 
     def next(self, failed_ns: int, now_ns: int) -> None:
-        """Note a try made at ``now_ns`` after a failure at ``failed_ns``: the wait grows."""
+        """Record a retry at ``now_ns`` after a failure at ``failed_ns``, and increase the delay."""
         if not self.delay_ns or self._is_stale(failed_ns):
             self.delay_ns = BACKOFF_FIRST_NS
         else:

@@ -1,7 +1,7 @@
-"""How a Pod ends: ordinary containers stop together, then the sidecars one by one from the last; then the phase is final.
+"""Pod termination, a part of the Pod state machine. Regular containers stop together, and then the sidecars one by one in reverse order.
 
-Whatever the cause (deletion, a deadline, an eviction, every container done), the API hears of a terminal phase, and the API object is
-deleted, only after the last container has stopped; and each container has had its grace period.
+The cause may be a delete, a deadline, an eviction, or that all containers have finished. In each case the terminal phase is reported, and
+the API object deleted, only after the last container has stopped.
 
 Upstream: pkg/kubelet/pod_workers.go (SyncTerminatingPod, SyncTerminatedPod), kuberuntime_termination_order.go.
 """
@@ -30,7 +30,7 @@ UNKNOWN_MESSAGE = "The container could not be located when the pod was terminate
 
 
 def stop(container: Container, grace_ns: int, message: str, calls: list[Call]) -> None:
-    """Stop one running container; a second call with another grace replaces the first."""
+    """Stop a running container. A second call can set another grace period."""
     history = container.past()
     if not history.stopping:
         calls.append((RECORD, "Normal", "Killing", message, container.facts.index))
@@ -39,40 +39,40 @@ def stop(container: Container, grace_ns: int, message: str, calls: list[Call]) -
 
 
 def delete(state: PodState, grace_ns: int, now_ns: int, calls: list[Call]) -> None:
-    """The API object is being deleted: stop within ``grace_ns`` from now, unless an earlier end is agreed already."""
+    """Handle a deletionTimestamp: terminate within ``grace_ns``, unless an earlier deadline applies already."""
     first = not state.deleted
     state.deleted = True
     if state.done:
         if first:
             calls.append((DELETE,))
         return
-    _close(state, grace_ns, now_ns, calls)
+    _terminate(state, grace_ns, now_ns, calls)
 
 
 def kill(state: PodState, reason: str, message: str, grace_ns: int, now_ns: int, calls: list[Call]) -> None:
-    """The node ends the Pod: it will have failed for this reason. Does nothing to a Pod that is ending."""
+    """Terminate the Pod as Failed with this reason, as for an eviction. Does nothing if it is terminating already."""
     if not state.closing:
         state.final_phase, state.reason, state.message = FAILED, reason, message
-        _close(state, grace_ns, now_ns, calls)
+        _terminate(state, grace_ns, now_ns, calls)
 
 
 def end(state: PodState, phase: str, now_ns: int, calls: list[Call]) -> None:
-    """Every ordinary container has ended for good (or an init container failed for good): only sidecars are left to stop."""
+    """Terminate a Pod whose regular containers have all finished, or whose init container has failed for good. Only sidecars still run."""
     state.final_phase = phase
-    _close(state, state.facts.grace_ns, now_ns, calls)
+    _terminate(state, state.facts.grace_ns, now_ns, calls)
 
 
 def gone(state: PodState, now_ns: int, calls: list[Call]) -> None:
-    """The API object vanished: nothing is reported any more, what runs is stopped."""
+    """Handle the removal of the API object: stop the containers, and report no more status."""
     state.gone = True
     state.dirty = False
     if state.done:
         calls.append((FORGET,))
     else:
-        _close(state, state.facts.grace_ns, now_ns, calls)
+        _terminate(state, state.facts.grace_ns, now_ns, calls)
 
 
-def _close(state: PodState, grace_ns: int, now_ns: int, calls: list[Call]) -> None:
+def _terminate(state: PodState, grace_ns: int, now_ns: int, calls: list[Call]) -> None:
     deadline_ns = now_ns + grace_ns
     shorter = state.closing and deadline_ns < state.close_ns
     if not state.closing:
@@ -90,7 +90,7 @@ def _close(state: PodState, grace_ns: int, now_ns: int, calls: list[Call]) -> No
 
 
 def go_on(state: PodState, now_ns: int, calls: list[Call]) -> None:
-    """Stop what is next in the order; finish when nothing runs."""
+    """Stop the next containers in termination order, or finish if none is running."""
     running = [container for container in state.containers if container.status == RUNNING]
     if not running:
         _finish(state, calls)
@@ -104,7 +104,7 @@ def go_on(state: PodState, now_ns: int, calls: list[Call]) -> None:
 def _finish(state: PodState, calls: list[Call]) -> None:
     state.done = True
     if not state.final_phase or state.reason:
-        _close_books(state)
+        _mark_waiting_as_terminated(state)
     state.phase = state.final_phase or _phase(state)
     state.sandbox = False
     state.wake_ns = NEVER_NS
@@ -116,10 +116,12 @@ def _finish(state: PodState, calls: list[Call]) -> None:
         calls.append((DELETE,))
 
 
-def _close_books(state: PodState) -> None:
-    """A container that should run, in a Pod that was made to end, counts as killed; one in back-off, in a deleted Pod, as what it last was.
+def _mark_waiting_as_terminated(state: PodState) -> None:
+    """Give the waiting containers of a killed or deleted Pod a terminated state, as upstream does.
 
-    Ordinary containers should run if the Pod was initialised, init containers up to the last that has, and at least the first.
+    In a deleted Pod, a container in back-off keeps its last exit. Otherwise a container that should have been running gets exit code 137
+    and ContainerStatusUnknown. That applies to regular containers once the Pod is initialized, and to the init containers up to the last
+    that has started, or to the first.
     """
     begun = max((each.facts.index for each in state.containers if each.attempt and each.facts.kind < APP), default=0)
     for container in state.containers:
@@ -134,7 +136,7 @@ def _close_books(state: PodState) -> None:
 
 
 def _phase(state: PodState) -> str:
-    """The phase of a deleted Pod: Succeeded only if every ordinary container ran and ended with 0."""
+    """The phase of a deleted Pod: Succeeded only if every regular container has run and exited with 0."""
     for container in state.containers:
         if container.facts.kind == APP and (container.history is None or container.status != EXITED or container.history.exit_code):
             return FAILED

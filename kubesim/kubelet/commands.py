@@ -1,4 +1,4 @@
-"""How a command ends, where that is obvious: ``true``, ``false``, ``sleep N`` and ``exit N``.
+"""Predicts the duration and exit code of the few commands that make them obvious: ``true``, ``false``, ``sleep N`` and ``exit N``.
 
 They may stand alone, or in a ``sh -c`` script that joins only these and ``echo`` with ``;``, ``&&``, ``||`` or newlines.
 """

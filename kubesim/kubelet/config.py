@@ -1,4 +1,4 @@
-"""What can be set for the kubelets of a cluster."""
+"""The configuration of a cluster's kubelets."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
@@ -13,10 +13,10 @@ DEFAULT_CAPACITY: Mapping[str, str] = {"cpu": "4", "ephemeral-storage": "100Gi",
 
 
 class VolumePlugin(Protocol):
-    """Who serves a kind of volume that the node does not serve itself (a CSI driver, behind PersistentVolumeClaims)."""
+    """Mounts a type of volume that the kubelet does not handle itself, such as a PersistentVolumeClaim."""
 
     def set_up(self, pod: Object, volume: Object, node_name: str, done: Callable[[], None]) -> str:
-        """Return "" when the volume is there, else what it waits for; then call ``done()`` once when that has changed."""
+        """Return "" if the volume is mounted. Otherwise return what it waits for, and call ``done()`` once when that may have changed."""
 
 
 @dataclass(frozen=True)

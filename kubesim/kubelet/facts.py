@@ -1,9 +1,7 @@
-"""What the kubelet has to know of a Pod's spec, worked out once per template.
+"""A Pod's spec, parsed into what the kubelet needs: requests, host ports, QoS class, volume dependencies, probes and status templates.
 
-All Pods of one ReplicaSet share the ``containers`` list of their template, and a binding copies only the path it changes, so the
-identity of that list (with its few neighbours) names a template: ``FactsCache.of(pod)`` is a dictionary hit for all but the first.
-Holds requests, host ports, QoS class, what the volumes need, the probes, and the constant parts of the container statuses.
-Changes nothing and remembers nothing about single Pods.
+The result is cached per template. The Pods of a ReplicaSet share one ``containers`` list object, and binding a Pod does not copy it, so the
+identity of that list is the cache key. Nothing here is specific to a single Pod.
 
 Upstream: pkg/apis/core/v1/helper/qos, k8s.io/component-helpers/resource (PodRequests), pkg/kubelet/status.
 """
@@ -30,7 +28,7 @@ SERVED_VOLUMES = frozenset(("emptyDir", "hostPath", "configMap", "secret", "proj
 
 
 class ProbeFacts:
-    """A probe's timing, in nanoseconds and counts, upstream's defaults filled in."""
+    """A probe's timing and thresholds, with upstream's defaults. ``exit_code`` is that of an obvious exec command such as ``false``."""
 
     __slots__ = ("exit_code", "failure_threshold", "grace_ns", "initial_delay_ns", "kind", "period_ns", "success_threshold")
 
@@ -47,7 +45,7 @@ class ProbeFacts:
 
 
 class Need:
-    """A ConfigMap or Secret that a volume or a container's environment wants; ``key`` is empty when any content will do."""
+    """A ConfigMap or Secret that a volume or an environment variable requires. ``key`` is empty if no particular key is required."""
 
     __slots__ = ("key", "name", "resource", "volume")
 
@@ -62,7 +60,7 @@ _INITIALIZING, _CREATING = {"waiting": {"reason": "PodInitializing"}}, {"waiting
 
 
 class ContainerFacts:
-    """One container of a template; ``index`` counts init containers first, then ordinary ones, then ephemeral ones."""
+    """One container of a template. ``index`` counts the init containers first, then the regular ones, then the ephemeral ones."""
 
     __slots__ = (
         "config_error", "creating", "ending", "environment", "field_path", "has_post_start", "has_pre_stop", "has_probes", "image",
@@ -91,7 +89,7 @@ class ContainerFacts:
         self.ending = ending_of([*(spec.get("command") or ()), *(spec.get("args") or ())])
         self.config_error = ""  # set by TemplateFacts, because it depends on the Pod's securityContext
         self.image_error = why_invalid(self.image)
-        self.is_doubtful = bool(self.environment or self.image_error or self.pull_policy == "Never")  # whether it can be made at all
+        self.is_doubtful = bool(self.environment or self.image_error or self.pull_policy == "Never")  # whether its creation can fail
         self.present_message = f'Container image "{self.image}" already present on machine and can be accessed by the pod'
         waiting = _INITIALIZING if has_init else _CREATING
         status = {"name": self.name, "state": {}, "lastState": {}, "ready": False, "restartCount": 0, "image": self.image, "imageID": ""}
@@ -101,7 +99,7 @@ class ContainerFacts:
 
 
 class RestartRule(NamedTuple):
-    """What is done when a container ends with one of these exit codes, or with any other."""
+    """One of a container's ``restartPolicyRules``. It matches the exit ``codes`` if ``is_in``, and all others if not."""
 
     action: str
     is_in: bool
@@ -114,7 +112,7 @@ def _restart_rule(rule: Object) -> RestartRule:
 
 
 def _restart_policy(kind: int, spec: Object, pod_restart: str) -> str:
-    """The policy of one container: a sidecar's is Always; an init container that failed is tried again unless the Pod says Never."""
+    """A container's effective restart policy. Under Always, an init container is restarted only after a failure."""
     if kind == SIDECAR:
         return "Always"
     if kind == EPHEMERAL:
@@ -173,7 +171,7 @@ def _environment_needs(spec: Object) -> list[Need]:
 
 
 def _volume_needs(volume: Object) -> list[Need]:
-    """ConfigMaps and Secrets without which a volume cannot be set up."""
+    """The ConfigMaps and Secrets that a volume requires."""
     name = volume["name"]
     sources = (volume.get("projected") or {}).get("sources") or ()
     needs = []
@@ -199,23 +197,48 @@ def _host_ports(spec: Object) -> tuple[tuple[str, str, int], ...]:
 
 
 class TemplateFacts:
-    """Everything about a template; ``memo`` keeps the conditions that its Pods share, also with those of other templates."""
+    """The parsed spec of a Pod template. ``memo`` caches Pod conditions, and is shared by templates with the same container names."""
 
     __slots__ = (
-        "active_deadline_ns", "all_indexes", "app_order", "containers", "cpu", "creating_status", "empty_dirs", "ephemeral",
-        "ephemeral_order", "grace_ns", "has_ephemeral", "has_init", "host_network", "host_ports", "init_creating_status", "is_plain",
-        "is_usual", "may_restart_all", "memo", "memory", "qos", "readiness_gates", "requests", "restart_policy", "scalars", "spec",
-        "twin", "unserved", "volume_needs",
+        "active_deadline_ns",
+        "all_indexes",
+        "app_order",
+        "comparand",
+        "containers",
+        "cpu",
+        "creating_status",
+        "empty_dirs",
+        "ephemeral",
+        "ephemeral_order",
+        "grace_ns",
+        "has_ephemeral",
+        "has_init",
+        "host_network",
+        "host_ports",
+        "init_creating_status",
+        "is_plain",
+        "is_usual",
+        "may_restart_all",
+        "memo",
+        "memory",
+        "qos",
+        "readiness_gates",
+        "requests",
+        "restart_policy",
+        "scalars",
+        "spec",
+        "unserved",
+        "volume_needs",
     )  # fmt: skip
 
     def __init__(self, spec: Object, known: Sequence[str] = ()) -> None:
         self.spec = spec
-        self.twin = dict(spec)  # ours: takes each Pod's node name, so that one comparison in C tells the usual case
+        self.comparand = dict(spec)  # a copy that gets each Pod's nodeName, so that one dict comparison recognises the template
         self.restart_policy: str = spec.get("restartPolicy") or "Always"
         init = spec.get("initContainers") or ()
         self.has_init = bool(init)
         ephemeral = spec.get("ephemeralContainers") or ()
-        if known:  # those that are there keep their index, wherever a patch has put the new ones
+        if known:  # existing ephemeral containers keep their index, wherever a patch inserts new ones
             ephemeral = sorted(ephemeral, key=lambda each: known.index(each["name"]) if each["name"] in known else len(known))
         self.has_ephemeral = bool(ephemeral)
         self.containers = _containers(init, spec["containers"], ephemeral, self.restart_policy)
@@ -240,16 +263,17 @@ class TemplateFacts:
         deadline = spec.get("activeDeadlineSeconds")
         self.active_deadline_ns: int | None = None if deadline is None else deadline * SECOND
         self.readiness_gates = tuple(gate["conditionType"] for gate in spec["readinessGates"]) if spec.get("readinessGates") else ()
-        # Whether the conditions of a Pod depend on nothing but times in the usual steps of its life.
+        # Whether the conditions of a Pod that starts normally depend on nothing but timestamps, and so can be cached.
         self.is_plain = not (self.has_init or self.has_ephemeral or self.readiness_gates or self.may_restart_all)
         volumes = spec.get("volumes") or ()
         self.empty_dirs = tuple(volume["name"] for volume in volumes if "emptyDir" in volume) if volumes else ()
         self.volume_needs = tuple(need for volume in volumes for need in _volume_needs(volume)) if volumes else ()
         self.unserved = tuple(volume for volume in volumes if not SERVED_VOLUMES & volume.keys()) if volumes else ()
-        # Whether there is nothing to wait for before its containers start, nor after that.
+        # Whether the fast path of starting applies: no volume to wait for, no deadline and no probe.
         is_awaited = bool(self.volume_needs or self.unserved or deadline is not None or has_probes)
         self.is_usual = self.is_plain and not is_awaited
-        ordered = sorted(self.containers, key=lambda each: each.name)  # the order of upstream's statuses, but for init containers
+        # upstream sorts container statuses by name, except those of init containers
+        ordered = sorted(self.containers, key=lambda each: each.name)
         self.app_order = tuple(each.index for each in ordered if each.kind == APP)
         self.ephemeral_order = tuple(each.index for each in ordered if each.kind == EPHEMERAL) if ephemeral else ()
         self.creating_status: list[Any] = [self.containers[index].creating for index in self.app_order]
@@ -257,23 +281,23 @@ class TemplateFacts:
         self.memo: dict[Any, Any] = {}
 
     def matches(self, spec: Object) -> bool:
-        """Whether ``spec``, which has the same ``containers`` list, is of this template in everything the facts hold.
+        """Whether a spec with the same ``containers`` list also agrees in all other fields that are parsed here.
 
-        Where a Pod may run is not among it: every Pod of a DaemonSet has its own affinity.
+        Scheduling fields are not compared: each Pod of a DaemonSet has its own affinity.
         """
-        mine = self.spec
+        own = self.spec
         return (
-            spec.get("initContainers") is mine.get("initContainers")
-            and spec.get("volumes") is mine.get("volumes")
-            and spec.get("restartPolicy") == mine.get("restartPolicy")
-            and spec.get("terminationGracePeriodSeconds") == mine.get("terminationGracePeriodSeconds")
-            and spec.get("activeDeadlineSeconds") == mine.get("activeDeadlineSeconds")
-            and spec.get("hostNetwork") == mine.get("hostNetwork")
-            and spec.get("readinessGates") == mine.get("readinessGates")
-            and spec.get("securityContext") == mine.get("securityContext")
-            and spec.get("resourceClaims") == mine.get("resourceClaims")
-            and spec.get("overhead") == mine.get("overhead")
-            and spec.get("resources") == mine.get("resources")
+            spec.get("initContainers") is own.get("initContainers")
+            and spec.get("volumes") is own.get("volumes")
+            and spec.get("restartPolicy") == own.get("restartPolicy")
+            and spec.get("terminationGracePeriodSeconds") == own.get("terminationGracePeriodSeconds")
+            and spec.get("activeDeadlineSeconds") == own.get("activeDeadlineSeconds")
+            and spec.get("hostNetwork") == own.get("hostNetwork")
+            and spec.get("readinessGates") == own.get("readinessGates")
+            and spec.get("securityContext") == own.get("securityContext")
+            and spec.get("resourceClaims") == own.get("resourceClaims")
+            and spec.get("overhead") == own.get("overhead")
+            and spec.get("resources") == own.get("resources")
         )
 
 
@@ -290,27 +314,25 @@ def _containers(init: Any, ordinary: Any, ephemeral: Any, restart_policy: str) -
 
 
 class FactsCache:
-    """Facts by the identity of the ``containers`` list; the cached facts keep that list alive, so an id is never another's."""
+    """Caches ``TemplateFacts`` by the id of the ``containers`` list. An entry keeps that list alive, so its id cannot be reused."""
 
     __slots__ = ("_entries", "_memos")
 
     def __init__(self) -> None:
         self._entries: dict[int, TemplateFacts] = {}
-        self._memos: dict[tuple[str, ...], dict[Any, Any]] = {}  # by the names of the containers: usual conditions tell of nothing else
+        self._memos: dict[tuple[str, ...], dict[Any, Any]] = {}  # by container names, which is all that the cached conditions mention
 
     def of(self, spec: Object, known: Sequence[str] = ()) -> TemplateFacts:
-        """The facts of a Pod's spec; ``known`` are the names of ephemeral containers that it has already, in their order.
-
-        O(1) for a known template, else O(size of the spec).
+        """Parse a Pod's spec, in O(1) for a known template. ``known`` are the names of the Pod's existing ephemeral containers, in order.
         """
-        if spec.get("ephemeralContainers"):  # of one Pod only, and its other parts are still those of the template
+        if spec.get("ephemeralContainers"):  # not cached: it is specific to one Pod, but shares the template's key
             return TemplateFacts(spec, known)
         containers = spec["containers"]
         facts = self._entries.get(id(containers))
         if facts is not None and facts.spec["containers"] is containers:
-            twin = facts.twin
-            twin["nodeName"] = spec.get("nodeName")
-            if twin == spec or facts.matches(spec):
+            comparand = facts.comparand
+            comparand["nodeName"] = spec.get("nodeName")
+            if comparand == spec or facts.matches(spec):
                 return facts
         facts = TemplateFacts(spec)
         make_room(self._memos, FACTS_MAX)

@@ -1,4 +1,4 @@
-"""Whether the name of an image is one at all: the kubelet finds out before it asks anybody for the image.
+"""Validates image references, which the kubelet does before it tries to pull them.
 
 Upstream: pkg/util/parsers (ParseImageName), github.com/distribution/reference (ParseNormalizedNamed).
 """
@@ -15,7 +15,7 @@ _REFERENCE = re.compile(rf"(?:{_HOST}/)?{_PART}(?:/{_PART})*(?::\w[\w.-]{{0,127}
 
 @lru_cache(4096)
 def why_invalid(image: str) -> str:
-    """What is wrong with the name, in upstream's words; "" when it may be an image's."""
+    """Upstream's error message for an image reference; "" if it is valid."""
     domain, slash, rest = image.partition("/")
     if not slash or (domain != "localhost" and domain == domain.lower() and not set(".:") & set(domain)):
         domain, rest = "docker.io", image

@@ -1,7 +1,7 @@
-"""All kubelets of a cluster: one informer of Pods, dispatched by node name, and one agent per node.
+"""All kubelets of a cluster. One Pod informer serves them all, and passes each event to the ``NodeAgent`` of the Pod's node.
 
-An event about a Pod costs a dictionary look-up or two, however many nodes there are. ConfigMaps and Secrets are watched from
-the first Pod that refers to one. Status writes of one instant go out together at its end, in the order in which the Pods changed.
+An event therefore costs O(1), however many nodes there are. ConfigMaps and Secrets are watched only once a Pod refers to one. The status
+updates of one instant are sent together at its end, in the order in which the Pods changed.
 
 Upstream: pkg/kubelet (one process per node there).
 """
@@ -42,40 +42,42 @@ DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
 
 
 class Kubelets(Shared):
-    """The kubelets of a cluster. ``start()``, then ``add_node`` as often as there are nodes; also the other way round.
+    """The kubelets of a cluster. Nodes can be added before and after ``start()``.
 
-    ``nodes`` are the agents by name, in the order they were added. ``on_warning`` are told of each Node that gets no kubelet.
+    Attributes:
+        nodes: The agents by name, in the order in which they were added.
+        on_warning: Called for each Node that gets no kubelet.
     """
 
     def __init__(self, kernel: Kernel, link: Link, config: KubeletConfig | None = None, factory: InformerFactory | None = None) -> None:
         super().__init__(kernel, link, config or KubeletConfig(), factory or InformerFactory(link))
         self.shutdown_periods = periods_of(self.config.shutdown_grace_ns, self.config.shutdown_critical_grace_ns)
         self.nodes: dict[str, NodeAgent] = {}
-        self._node_count = 0  # the addresses of a removed node are given out again only when all were used
-        self._taken_ranges: set[str | None] = set()  # by adopted nodes, or by those that existed when all were used
-        self._orphans: dict[str, dict[str, Object]] = {}  # Pods bound to nodes that are not here, by node and uid
+        self._node_count = 0  # the index of the next node; it wraps around only when all Pod CIDRs were used
+        self._taken_ranges: set[str | None] = set()  # the Pod CIDRs to skip: of adopted nodes, or of those that existed at the wrap
+        self._orphans: dict[str, dict[str, Object]] = {}  # Pods bound to nodes without a kubelet, by node and uid
         self.stages: Stages | None = None  # once the kind is served
         self.on_warning: list[Callable[[Problem], object]] = []
         self.on_added: list[Callable[[NodeAgent], object]] = []  # called for each node that joins
         self.exec_rules: list[ExecRule] = []
-        self._has_listed = False  # the owner decides about the Nodes that exist at the start
+        self._has_listed = False  # Nodes in the initial list are left to the caller
         self._pods = self.factory.informer("pods")
         self._pods.add_handler(self._on_pod)
         self.factory.informer("nodes").add_handler(self._on_node)
         self.factory.informer(DEFINITIONS).add_handler(self._on_definition)
 
     def start(self) -> None:
-        """Begin to listen."""
+        """Start the informers."""
         self.factory.start()
         self._has_listed = True
 
     # Nodes
 
     def add_node(self, node: Object, is_stored: bool = False) -> NodeAgent:
-        """Register a node and run its kubelet. ``node`` needs a name; capacity, addresses and podCIDR have defaults.
+        """Register a node and run its kubelet. ``node`` needs only a name; capacity, addresses and podCIDR have defaults.
 
-        A node given as not ready stays down until ``restore``. With ``is_stored``, its Node exists and is not created.
-        Raises ValueError for a name that is here already or a podCIDR that is none.
+        A node that is given as not ready stays down until ``restore``. With ``is_stored``, its Node exists already and is not created.
+        Raises ValueError for a duplicate name or an invalid podCIDR.
         """
         full = self._completed(node)
         name = full["metadata"]["name"]
@@ -96,7 +98,9 @@ class Kubelets(Shared):
         return agent
 
     def adopt_nodes(self, held: Container[str], down: Container[str], only: Container[str] | None = None) -> None:
-        """Run a kubelet for each stored Node (or ``only`` these), as it is. ``held`` are uids of Pods; ``down`` nodes have no power."""
+        """Run a kubelet for each stored Node, or for ``only`` these. ``held`` are the uids of Pods to leave unchanged; ``down`` nodes are
+        off.
+        """
         stored = self.factory.informer("nodes").objects
         self._taken_ranges = {node["spec"].get("podCIDR") for node in stored.values()}
         for name, node in stored.items():
@@ -124,7 +128,7 @@ class Kubelets(Shared):
         return complete_node(node, self._node_count, self.config.node_capacity, self.config.version, self.kernel.now_ns)
 
     def next_index(self) -> int:
-        """The number of one more node, which its addresses are made of."""
+        """Reserve a node index, from which a node's address and Pod CIDR are derived."""
         self._node_count += 1
         return self._node_count - 1
 
@@ -140,11 +144,11 @@ class Kubelets(Shared):
         return name in self.nodes and self.nodes[name].alive and name not in self.isolated
 
     def fail(self, name: str) -> None:
-        """Kubelet and containers of a node stop: no status, no heartbeats."""
+        """Power a node off: its kubelet and containers stop, and it sends no more status or heartbeats."""
         self.node(name).fail()
 
     def restore(self, name: str) -> None:
-        """A failed node comes back: it registers as ready, ends what was deleted meanwhile and starts the rest anew."""
+        """Power a failed node on. It reports Ready, terminates the Pods that were deleted meanwhile, and restarts the others."""
         self.node(name).restore()
 
     def shut_down(self, name: str) -> None:
@@ -164,13 +168,13 @@ class Kubelets(Shared):
         self.node(name).reconnect()
 
     def remove(self, name: str, delete_object: bool = True) -> None:
-        """Take a node away for good, and its Node object with it."""
+        """Remove a node for good, and by default delete its Node object."""
         self.node(name).stop()
         del self.nodes[name]
         if delete_object:
             self.link.send(delete("nodes", "", name))
 
-    # News
+    # Watch events
 
     @only_for("nodeName")
     def _on_pod(self, old: Object | None, new: Object | None) -> None:
@@ -180,7 +184,7 @@ class Kubelets(Shared):
         agent = self.nodes.get(node_name)
         if agent is not None:
             worker = agent.workers.get(uid)
-            if worker is None or new is not worker.pod:  # else the worker wrote it
+            if worker is None or new is not worker.pod:  # otherwise this event echoes the worker's own write
                 agent.observe(uid, new)
         elif new is not None:
             self._orphans.setdefault(node_name, {})[uid] = new
@@ -198,7 +202,7 @@ class Kubelets(Shared):
             self._on_foreign_node(old, new)
 
     def _on_foreign_node(self, old: Object | None, new: Object) -> None:
-        """A Node that a client has created. One that is marked for kwok gets a kubelet, which reports it ready as kwok would."""
+        """Handle a Node that a client has created. One with kwok's annotation gets a kubelet, which reports it Ready as kwok would."""
         if is_for_kwok(new) and not (old and is_for_kwok(old)):
             spec = {} if ":" in new["spec"].get("podCIDR", "") else new["spec"]  # the Pod network is IPv4
             self.add_node({**without_field(new, ("status", "conditions")), "spec": spec}, is_stored=True)
@@ -211,7 +215,7 @@ class Kubelets(Shared):
                 listener(Problem(f"Node {name}", NO_KUBELET))
 
     def _on_definition(self, old: Object | None, new: Object | None) -> None:
-        """Behaviors and Stages count as soon as they are served."""
+        """Start watching Behaviors or Stages once their CRD is established."""
         if new is None or not is_true(new, "Established"):
             return
         if new["metadata"]["name"] == BEHAVIORS and self.behaviors is None:
@@ -228,7 +232,7 @@ class Kubelets(Shared):
                 if selects(worker.pod["metadata"]):
                     worker.reconsider()
 
-    # Questions
+    # Queries
 
     def worker(self, namespace: str, name: str) -> PodWorker:
         """The worker of a Pod. Raises ValueError when no node has it."""
@@ -243,7 +247,7 @@ class Kubelets(Shared):
         return worker
 
     def waiting(self) -> list[tuple[str, str]]:
-        """What waits for what on the nodes: (namespace/name of a Pod, sentence), in the order of nodes and arrival. O(Pods)."""
+        """The (namespace/name, reason) of each Pod that waits for a volume or an IP, by node and in order of arrival. O(Pods)."""
         return [
             (f"{worker.namespace}/{worker.name}", reason)
             for agent in self.nodes.values()
@@ -252,7 +256,7 @@ class Kubelets(Shared):
         ]
 
     def await_retries(self) -> None:
-        """A cause of failures is gone: the cluster is not idle before every Pod in back-off has tried again. O(Pods)."""
+        """Make convergence wait for the next retry of every Pod in back-off, because a cause of failures is gone. O(Pods)."""
         for agent in self.nodes.values():
             for worker in agent.workers.values():
                 worker.await_retry()
@@ -262,16 +266,16 @@ class Kubelets(Shared):
         return self.worker(namespace, name).log(container, self.kernel.now_ns)
 
     def file(self, namespace: str, name: str, container: str, path: str) -> File:
-        """A file in an emptyDir as a container sees it, to write or read. Raises ValueError for a path that is in none."""
+        """A file in an emptyDir, by its path in a container. Raises ValueError for a path outside of these volumes."""
         return self.worker(namespace, name).file(container, path)
 
     # Interventions
 
     def evict(self, namespace: str, name: str, reason: str = "Evicted", message: str = "") -> None:
-        """Have the kubelet end a Pod: it fails with this reason after its grace period."""
+        """Have the kubelet terminate a Pod within its grace period. It becomes Failed with this reason."""
         worker = self.worker(namespace, name)
         worker.handle((KILL, reason, message, worker.state.facts.grace_ns, ""))
 
     def poke(self, namespace: str, name: str) -> None:
-        """Have the probes of a Pod asked again at their next tick, because the model answers otherwise now."""
+        """Probe a Pod's containers again at their next period, because the model's results have changed."""
         self.worker(namespace, name).handle((POKE,))

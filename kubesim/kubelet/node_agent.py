@@ -1,7 +1,7 @@
-"""One node: its resources, runtime, network and images, the workers of its Pods, and what the API knows of it.
+"""The kubelet of one node: its Pod workers, resources, runtime and images, and its Node and Lease objects.
 
-A node that is not ``alive`` has no kubelet and no containers; one that is not ``connected`` runs on but hears and says nothing. What the
-informer shows meanwhile is kept, and looked at on return.
+A node that is not ``alive`` is powered off. One that is not ``connected`` keeps running its containers, but cannot reach the apiserver. In
+both states, Pod events are kept in ``inbox`` and handled when it is back.
 
 Upstream: pkg/kubelet/kubelet.go (HandlePodAdditions and its siblings), kubelet_node_status.go.
 """
@@ -49,12 +49,12 @@ TERMINAL = ("Succeeded", "Failed")
 REGISTER_RETRY_MAX = 5
 
 
-def _read(conditions: Sequence[Object]) -> bool:
-    """Whether somebody wrote that nothing is heard of a node."""
+def _has_unknown_readiness(conditions: Sequence[Object]) -> bool:
+    """Whether the node lifecycle controller has set Ready to Unknown."""
     return any(condition["type"] == "Ready" and condition["status"] == "Unknown" for condition in conditions)
 
 
-_is_given_up: IdentityMemo[bool] = IdentityMemo(_read)  # nodes that register in one instant share their conditions
+_is_marked_unknown: IdentityMemo[bool] = IdentityMemo(_has_unknown_readiness)  # nodes that register together share their conditions
 
 
 class NodeAgent:
@@ -83,9 +83,9 @@ class NodeAgent:
         self.runtime = SimulatedRuntime(self.model, self.stream, self.network, self.host.ip)
         self.recorder = EventRecorder(kubelets.link, "kubelet", self.name)
         self.workers: dict[str, PodWorker] = {}
-        self.inbox: dict[str, Object | None] = {}  # by uid, while nobody listens: the last seen, None when it was deleted
+        self.inbox: dict[str, Object | None] = {}  # by uid, while it is down or disconnected: the latest Pod, or None if deleted
         self.awaited_images: dict[str, list[Callable[[], None]]] = {}
-        self.resizes: dict[str, PodContext] = {}  # by uid: those that wait for room to grow
+        self.resizes: dict[str, PodContext] = {}  # by uid: the Pods with a deferred resize
         self.alive = self.connected = True
         self.lease: Standing | None = None
         self.is_lease_stopped = self.report_is_due = False
@@ -94,12 +94,12 @@ class NodeAgent:
         self.static: dict[tuple[str, str], StaticPodWorker] = {}
         self.mirrors: dict[str, StaticPodWorker] = {}  # by the mirror's uid
         self.shutdown: Shutdown | None = None
-        self.monitor: NodeMonitor | None = None  # made when something on the node uses what the node can run out of
+        self.monitor: NodeMonitor | None = None  # created once anything uses memory or disk
 
     # Pods
 
     def observe(self, uid: str, new: Object | None) -> None:
-        """The informer shows a Pod of this node: new, changed or (``new`` is None) gone."""
+        """Handle a watch event for a Pod of this node. ``new`` is None if it was deleted."""
         if not (self.alive and self.connected):
             self.inbox[uid] = new
             return
@@ -112,10 +112,10 @@ class NodeAgent:
         elif uid in self.mirrors:
             self.mirrors[uid].observe_mirror(new)
         elif new is not None:
-            self._arrive(uid, new)
+            self._add_pod(uid, new)
 
-    def _arrive(self, uid: str, pod: Object) -> None:
-        """A Pod was bound to this node: admit or refuse it. One that has ended already has nothing left here."""
+    def _add_pod(self, uid: str, pod: Object) -> None:
+        """Admit or reject a Pod that was bound to this node. A finished Pod is ignored."""
         metadata, spec = pod["metadata"], pod["spec"]
         if "annotations" in metadata and is_mirror(pod):
             static = self.static.get((metadata["namespace"], metadata["name"]))
@@ -154,7 +154,7 @@ class NodeAgent:
         return any(each.state.closing and not each.state.done for each in self.workers.values())
 
     def add_static(self, pod: Object) -> None:
-        """Run a Pod that the node has from a file. Raises ValueError for one that is none, or is here already."""
+        """Run a static Pod. Raises ValueError if it is invalid, or the node has it already."""
         full = static_pod(pod, self.name, self.kernel.now_ns)
         metadata, spec = full["metadata"], full["spec"]
         key = (metadata["namespace"], metadata["name"])
@@ -166,7 +166,7 @@ class NodeAgent:
         self._admit(worker, facts, spec)
 
     def remove_static(self, name: str, namespace: str = "default") -> None:
-        """The file of a static Pod is gone: it stops, and its mirror goes. Raises ValueError when there is none of this name."""
+        """Stop a static Pod and delete its mirror Pod. Raises ValueError if there is none of this name."""
         key = (namespace, f"{name}-{self.name}")
         if key not in self.static:
             raise ValueError(f"static Pod {name!r}: node {self.name!r} has no such static Pod")
@@ -181,7 +181,7 @@ class NodeAgent:
         return ("Evicted", why) if why else None
 
     def watch(self) -> NodeMonitor:
-        """The monitor of what the node has left; made with the first question."""
+        """The node's eviction monitor, created on first use."""
         if self.monitor is None:
             self.monitor = NodeMonitor(self)
         return self.monitor
@@ -192,7 +192,7 @@ class NodeAgent:
             self.recorder.event(self.node, type_, reason, message)
 
     def adopt_behaviour(self, pod: Object) -> PodBehaviour:
-        """Ask the model about a Pod, and let the runtime know."""
+        """Determine a Pod's behaviour from the model, Behaviors and faults, and pass it to the runtime."""
         if self.kubelets.behaviors is not None:
             pod = self.kubelets.behaviors.annotated(pod)
         behaviour = self.model.behaviour(pod)
@@ -224,7 +224,7 @@ class NodeAgent:
                 look_again(self)
 
     def forget(self, worker: Worker) -> None:
-        """A Pod is gone from the API and from the node."""
+        """Drop the worker of a Pod that was deleted and has terminated."""
         self.workers.pop(worker.uid, None)
         self.resizes.pop(worker.uid, None)
         if isinstance(worker, StaticPodWorker):
@@ -234,7 +234,7 @@ class NodeAgent:
     # Images
 
     def pull(self, image: str) -> PullOutcome:
-        """Pull an image now; the node's status will name it."""
+        """Start pulling an image. The next status update after that will list it."""
         outcome = self.images.pull_image(image, self.kernel.now_ns)
         if self.images.changed:
             _, _, waited_ns, duration_ns = outcome
@@ -249,10 +249,10 @@ class NodeAgent:
         return outcome
 
     def images_changed(self, done_ns: int) -> None:
-        """Images have come or gone: the node's status will say so at its next regular time."""
+        """Schedule a status update with the node's images, at the first regular tick after ``done_ns``."""
         self.images.changed = False
         if self.kubelets.config.report_images and not self.report_is_due:
-            self._report_at_next_mark(done_ns)
+            self._report_at_next_tick(done_ns)
 
     def await_image(self, image: str, function: Callable[[], None]) -> None:
         """Call ``function`` once the image is present, which may be now."""
@@ -264,7 +264,7 @@ class NodeAgent:
             for function in self.awaited_images.pop(image, ()):
                 function()
 
-    def _report_at_next_mark(self, after_ns: int) -> None:
+    def _report_at_next_tick(self, after_ns: int) -> None:
         self.report_is_due = True
         period_ns = self.kubelets.config.node_status_period_ns
         ticks = (after_ns - self.registered_ns) // period_ns + 1
@@ -282,7 +282,7 @@ class NodeAgent:
                 self.reported = images
                 self._write_status({**self.node["status"], "images": images})
             if len(images) < min(self.images.image_count, self.kubelets.config.node_status_images_max):
-                self.images_changed(self.kernel.now_ns)  # some are still on their way
+                self.images_changed(self.kernel.now_ns)  # some are still being pulled
 
     # The Node object
 
@@ -338,7 +338,7 @@ class NodeAgent:
         self.link.send(request, found)
 
     def observe_node(self, node: Object) -> None:
-        """The Node object changed, here or elsewhere: labels, taints and allocatable count from now on."""
+        """Apply a new version of the Node object: its labels, taints and allocatable resources."""
         if node is not self.node:
             changes = allocatable_changes(self.node.get("status") or {}, node.get("status") or {})
             self.node = node
@@ -349,22 +349,22 @@ class NodeAgent:
             if self.resizes:
                 look_again(self)
             if not self.report_is_due and self._is_misreported():
-                self._report_at_next_mark(self.kernel.now_ns)
+                self._report_at_next_tick(self.kernel.now_ns)
 
     def _is_misreported(self) -> bool:
         """Whether the Node says that the kubelet is silent, or lacks a change of pressure, as after a write that was lost."""
-        if _is_given_up((self.node.get("status") or {}).get("conditions") or ()):
+        if _is_marked_unknown((self.node.get("status") or {}).get("conditions") or ()):
             return True
         monitor = self.monitor
         return monitor is not None and any(is_true(self.node, name) != (name in monitor.conditions) for name in monitor.ever_held)
 
     def _images_bytes_max(self) -> int:
-        """Images that need more than this are a matter for the monitor: half of what fills the disk up to the lowest threshold."""
+        """The total size of images from which the node needs a monitor: half of the low threshold of image garbage collection."""
         capacity = (self.node["status"].get("capacity") or {}).get(EPHEMERAL_STORAGE)
         return 1 << 62 if capacity is None else amount_of(EPHEMERAL_STORAGE, capacity) * self.kubelets.config.image_gc_low_percent // 200
 
     def write_conditions(self, changed: dict[str, Object]) -> None:
-        """Report some of the node's conditions, by type; the others stay."""
+        """Update some of the node's conditions, by type."""
         conditions = [changed.get(each["type"], each) for each in self.node["status"]["conditions"]]
         self._write_status({**self.node["status"], "conditions": conditions})
 
@@ -383,7 +383,7 @@ class NodeAgent:
 
         def failed(error: ApiError) -> None:
             if error.reason != "NotFound" and not self.report_is_due:
-                self._report_at_next_mark(self.kernel.now_ns)
+                self._report_at_next_tick(self.kernel.now_ns)
 
         def again(found: Object | ApiError) -> None:
             if not isinstance(found, ApiError):
@@ -420,13 +420,13 @@ class NodeAgent:
         self._renew_lease()
 
     def slow_down(self, factor: int) -> None:
-        """What the node does on its disk takes so many times longer from now on: sandboxes, pulls, starts."""
+        """Multiply the durations of sandbox creation, image pulls and container starts by ``factor``, as a slow disk would."""
         self.runtime.slowness = self.images.slowness = factor
 
-    # Failure and return
+    # Power and connectivity
 
     def shut_down(self) -> None:
-        """Power off in an orderly way, if the kubelet's configuration gives it time; else at once."""
+        """Shut down gracefully if a shutdown grace period is configured, and otherwise power off at once."""
         periods = self.kubelets.shutdown_periods
         if not periods:
             self.fail()
@@ -453,13 +453,13 @@ class NodeAgent:
         self.kubelets.reachability_changed(self.name)
 
     def restore(self) -> None:
-        """Power on: register again, end what was deleted meanwhile, start the rest anew."""
+        """Power on: register again, terminate the Pods that were deleted meanwhile, and restart the others."""
         if self.alive:
             return
         self.alive = self.connected = True
         self.network.reset()
         self.awaited_images.clear()
-        self._come_back()
+        self._register_as_ready()
         boot_id = self.node["status"]["nodeInfo"]["bootID"]
         self.recorder.event(self.node, "Warning", "Rebooted", f"Node {self.name} has been rebooted, boot id: {boot_id}")
         self.recorder.event(self.node, "Normal", "NodeReady", f"Node {self.name} status is now: NodeReady")
@@ -474,7 +474,7 @@ class NodeAgent:
             if latest is None:
                 worker.handle((GONE,))
             worker.reconnect()
-        self._read(inbox)
+        self._handle_inbox(inbox)
         if self.monitor is not None:
             self.monitor.plan()
         self.kubelets.reachability_changed(self.name)
@@ -486,24 +486,24 @@ class NodeAgent:
             self._end_lease()
 
     def reconnect(self) -> None:
-        """The apiserver can be reached again: catch up in both directions."""
+        """Restore the connection to the apiserver: send the held-back statuses, and handle the missed Pod events."""
         if not self.alive or self.connected:
             return
         self.connected = True
-        self._come_back()
+        self._register_as_ready()
         inbox, self.inbox = self.inbox, {}
         for worker in list(self.workers.values()):
             worker.reconnect()
-        self._read(inbox)
+        self._handle_inbox(inbox)
 
-    def _come_back(self) -> None:
-        """Say that the node is ready again."""
+    def _register_as_ready(self) -> None:
+        """Register again, and report Ready."""
         status = self._ready_status()
         self.node = {**self.node, "status": status}
         self.register()
 
     def _ready_status(self) -> Object:
-        """The status of a ready node, with the pressure that it is under."""
+        """The status of a Ready node, with its current pressure conditions."""
         now_ns = self.kernel.now_ns
         status = ready_conditions(self.node["status"], now_ns)
         if self.monitor is None or not self.monitor.conditions:
@@ -511,12 +511,12 @@ class NodeAgent:
         held = {name: condition_of(name, True, now_ns) for name in self.monitor.conditions}
         return {**status, "conditions": [held.get(each["type"], each) for each in status["conditions"]]}
 
-    def _read(self, inbox: dict[str, Object | None]) -> None:
+    def _handle_inbox(self, inbox: dict[str, Object | None]) -> None:
         for uid, pod in inbox.items():
             self.observe(uid, pod)
 
     def stop(self) -> None:
-        """The machine is taken away for good."""
+        """Power off for good, because the node is removed."""
         self.fail()
         self.workers.clear()
 

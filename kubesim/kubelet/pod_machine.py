@@ -1,9 +1,10 @@
-"""The life of one Pod on its node: ``step(state, event, now_ns)`` takes news, changes the state and returns calls as data.
+"""The state machine of one Pod on its node. ``step(state, event, now_ns)`` handles an event and returns the calls to make, as data.
 
-The state is the caller's and is changed in place (one Pod has one owner; copying it per event was rejected for its cost); nothing
-else is touched: no clock, no randomness, no I/O. When ``state.dirty`` is set there is a new status, which ``status.render`` gives;
-so news that coincide become one report. Like upstream's pod worker the machine is serial and level-based: whatever happened,
-``_sync`` looks at all containers and orders what is missing, one SYNC_POD at a time.
+It changes ``state`` in place, since a copy per event would be too slow, and uses no clock, randomness or I/O. It sets ``state.dirty`` when
+the status has changed; ``status.render`` builds that later, so simultaneous events yield one status update.
+
+Like upstream's pod worker it is serial and level-triggered. After any event, ``_sync`` looks at all containers and starts those that are
+due, with one SYNC_POD call at a time. ``pod_state.py`` lists the events and calls.
 
 Upstream: pkg/kubelet/pod_workers.go, kubelet.go (SyncPod), kuberuntime/kuberuntime_manager.go (computePodActions).
 """
@@ -35,15 +36,15 @@ from kubesim.kubelet.pod_state import (
 from kubesim.kubelet.restart_rules import must_restart
 from kubesim.types import Object
 
-RELIST_NS = SECOND  # a state shows as it is; what the kubelet makes of it (a back-off) shows one relist of the runtime later
+RELIST_NS = SECOND  # a failure is reported at once, and the back-off that follows it one PLEG relist later
 SANDBOX_RETRY_NS = 10 * SECOND
-HOPELESS_TRIES = 30  # from then on, and from the longest back-off on, a further try is not something that others wait for
+HOPELESS_TRIES = 30  # after so many failed sandboxes, convergence no longer waits for a retry
 PULL_ERRORS = ("ErrImagePull", "ImagePullBackOff")
 DEADLINE_MESSAGE = "Pod was active on the node longer than the specified deadline"
 
 
 def step(state: PodState, event: Event, now_ns: int) -> list[Call]:
-    """Take one event. Returns what is to be done, in order. O(containers)."""
+    """Handle one event, and return the calls to make, in order. O(containers)."""
     calls: list[Call] = []
     _HANDLERS[event[0]](state, event, now_ns, calls)
     return calls
@@ -63,7 +64,7 @@ def _start(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> Non
     state.mounted = True
     if facts.has_init:
         _sync(state, now_ns, calls)
-    else:  # what _sync would find
+    else:  # a shortcut for what _sync would do
         state.syncing = True
         calls.append((SYNC_POD, True, facts.all_indexes))
 
@@ -86,15 +87,15 @@ def _update(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> No
         state.generation = metadata.get("generation", 0)
         state.dirty = state.dirty or not state.done
     if facts is not state.facts:
-        _take_facts(state, facts, now_ns, calls)
+        _apply_new_spec(state, facts, now_ns, calls)
     if state.facts.readiness_gates and not state.done:
         state.dirty = True
     if "deletionTimestamp" in metadata:
         closing.delete(state, (metadata.get("deletionGracePeriodSeconds") or 0) * SECOND, now_ns, calls)
 
 
-def _take_facts(state: PodState, facts: TemplateFacts, now_ns: int, calls: list[Call]) -> None:
-    """Go on under a changed spec: containers whose image changed are started again, now, and a new deadline counts from the start."""
+def _apply_new_spec(state: PodState, facts: TemplateFacts, now_ns: int, calls: list[Call]) -> None:
+    """Apply a changed spec: restart containers with a new image, add ephemeral containers, and update the active deadline."""
     state.facts = facts
     if facts.active_deadline_ns is not None and not state.done:
         state.deadline_ns = state.started_ns + facts.active_deadline_ns
@@ -102,11 +103,11 @@ def _take_facts(state: PodState, facts: TemplateFacts, now_ns: int, calls: list[
     is_due = len(facts.containers) > len(state.containers)  # ephemeral ones are only ever added
     for container, new in zip(state.containers, facts.containers):
         old, container.facts = container.facts, new
-        why = _why_anew(old, new)
+        why = _restart_reason(old, new)
         if why and container.status == RUNNING and not state.closing:
             container.past().force = True
             closing.stop(container, facts.grace_ns, f"Container {new.name} {why}", calls)
-        elif old.image != new.image and container.history is not None:  # what it waited for was the other image's
+        elif old.image != new.image and container.history is not None:  # its back-off applied to the old image
             container.history.forget_waits()
             is_due = True
     if is_due:
@@ -115,7 +116,7 @@ def _take_facts(state: PodState, facts: TemplateFacts, now_ns: int, calls: list[
         _sync(state, now_ns, calls)
 
 
-def _why_anew(old: ContainerFacts, new: ContainerFacts) -> str:
+def _restart_reason(old: ContainerFacts, new: ContainerFacts) -> str:
     if old.image != new.image:
         return "definition changed, will be restarted"
     return "resize requires restart" if must_restart(old, new) else ""
@@ -135,12 +136,12 @@ def _wake(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None
         return
     for container in state.containers:
         if container.history is not None and container.status != RUNNING:
-            _flip(state, container, now_ns, calls)
+            _show_backoff(state, container, now_ns, calls)
     _sync(state, now_ns, calls)
 
 
-def _flip(state: PodState, container: Container, now_ns: int, calls: list[Call]) -> None:
-    """Show a container that waits for its next try as being in back-off, one relist after its failure showed."""
+def _show_backoff(state: PodState, container: Container, now_ns: int, calls: list[Call]) -> None:
+    """Change a failed container's waiting reason to CrashLoopBackOff or ImagePullBackOff, one relist after the failure."""
     history = container.history
     assert history is not None
     if not history.flip_ns or now_ns < history.flip_ns:
@@ -167,7 +168,7 @@ def _flip(state: PodState, container: Container, now_ns: int, calls: list[Call])
 
 
 def _sync(state: PodState, now_ns: int, calls: list[Call]) -> None:
-    """Order what is missing: the sandbox and every container that is due; end the Pod when nothing will run again."""
+    """Start the sandbox and the containers that are due, or terminate the Pod if none will run again."""
     if state.syncing or state.closing or not state.mounted or (not state.sandbox and now_ns < state.sandbox_due_ns):
         return
     if state.restarting and not restart_rules.cleared(state, calls):
@@ -183,7 +184,7 @@ def _sync(state: PodState, now_ns: int, calls: list[Call]) -> None:
 
 
 def _due_init(state: PodState, now_ns: int, calls: list[Call]) -> tuple[int, ...]:
-    """The next init container to start, if any; sets ``initialized`` when all have run (sidecars: have started)."""
+    """The next init container to start, if any. Sets ``initialized`` once all have succeeded and all sidecars have started."""
     if state.initialized:
         return ()
     for container in state.containers:
@@ -211,10 +212,10 @@ def _due_init(state: PodState, now_ns: int, calls: list[Call]) -> tuple[int, ...
 
 
 def _due(state: PodState, now_ns: int, calls: list[Call]) -> tuple[int, ...]:
-    """The containers to start now. When every ordinary one has ended for good the Pod ends."""
+    """The regular and sidecar containers to start now. Terminates the Pod if all regular ones have finished for good."""
     due = []
     earliest_ns = NEVER_NS
-    is_open = False
+    has_unfinished = False
     for container in state.containers:
         facts = container.facts
         if facts.kind in (INIT, EPHEMERAL):
@@ -227,8 +228,8 @@ def _due(state: PodState, now_ns: int, calls: list[Call]) -> tuple[int, ...]:
                 earliest_ns = min(earliest_ns, wake_ns)
             else:
                 due.append(facts.index)
-        is_open = is_open or facts.kind == APP
-    if not is_open:
+        has_unfinished = has_unfinished or facts.kind == APP
+    if not has_unfinished:
         closing.end(state, _phase_by_exit_codes(state), now_ns, calls)
         return ()
     if earliest_ns < NEVER_NS:
@@ -237,7 +238,7 @@ def _due(state: PodState, now_ns: int, calls: list[Call]) -> tuple[int, ...]:
 
 
 def _due_ephemeral(state: PodState, now_ns: int, calls: list[Call]) -> list[int]:
-    """Ephemeral containers that have not run yet: they start whatever the others do, and never again."""
+    """The ephemeral containers to start now. Each runs once, independently of the others."""
     due = []
     for container in state.containers:
         if container.facts.kind == EPHEMERAL and container.status == WAITING and not container.attempt:
@@ -250,7 +251,7 @@ def _due_ephemeral(state: PodState, now_ns: int, calls: list[Call]) -> list[int]
 
 
 def _wake_time(container: Container, now_ns: int) -> int:
-    """0 when a container that does not run may be started now, else when to look at it again."""
+    """When to look at a stopped container again; 0 if it may start now."""
     history = container.history
     if history is None or history.due_ns <= now_ns:
         return 0
@@ -258,7 +259,7 @@ def _wake_time(container: Container, now_ns: int) -> int:
 
 
 def _set_timer(state: PodState, time_ns: int, now_ns: int, calls: list[Call]) -> None:
-    """One timer at a time is enough: the earliest; the next is set when it has come."""
+    """Set a timer unless an earlier one is pending. At the maximum back-off it is a background timer, so that a crash loop converges."""
     if time_ns < NEVER_NS and not now_ns < state.wake_ns <= time_ns:
         state.wake_ns = time_ns
         calls.append((TIMER, time_ns, time_ns - now_ns >= BACKOFF_NS_MAX - 2 * RELIST_NS))
@@ -287,12 +288,12 @@ def _synced(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> No
         calls.append((TIMER, state.sandbox_due_ns, state.sandbox_failures >= HOPELESS_TRIES))
         return
     state.dirty = True
-    if started < len(state.containers):  # else everything runs
+    if started < len(state.containers):  # otherwise all containers are running
         _sync(state, now_ns, calls)
 
 
 def came_up(state: PodState, ip: str | None, results: Sequence[StartResult]) -> bool:
-    """The usual last SYNC event: every container of a new Pod runs and is ready. False: nothing is done, ``step`` has to look at it."""
+    """The fast path for a new Pod's last SYNC event, if all containers run and are ready. With False, pass the event to ``step``."""
     containers = state.containers
     if not state.facts.is_usual or ip is None or len(results) != len(containers):
         return False
@@ -313,7 +314,7 @@ def came_up(state: PodState, ip: str | None, results: Sequence[StartResult]) -> 
 
 
 def _started(state: PodState, result: StartResult, now_ns: int, calls: list[Call]) -> bool:
-    """Take note of what became of one container; whether it runs."""
+    """Record the result of starting one container, and return whether it runs."""
     index, time_ns, container_id, image_id, ready_delay_ns, error, _, _ = result
     container = state.containers[index]
     if error:
@@ -344,10 +345,10 @@ def _started(state: PodState, result: StartResult, now_ns: int, calls: list[Call
 
 
 def _remember_failure(container: Container, now_ns: int) -> None:
-    """A container starts after an end or a failed try: the last end becomes ``lastState``, restarts are counted, the back-off grows."""
+    """On a restart: move the last exit to ``lastState``, count the restart, and increase the back-off."""
     history = container.history
     assert history is not None
-    if container.attempt and history.reason != restart_rules.REASON:  # there it was counted when it was removed
+    if container.attempt and history.reason != restart_rules.REASON:  # RestartAllContainers has counted it already
         container.restarts += 1
     if container.status == EXITED:
         history.last = terminated(container)
@@ -361,7 +362,7 @@ def _remember_failure(container: Container, now_ns: int) -> None:
 
 
 def _not_started(container: Container, result: StartResult, now_ns: int) -> None:
-    """A container could not be started: it waits with a reason; a failed pull backs off, everything else says when to try again."""
+    """Put a container that could not start into waiting. A failed pull backs off; other failures bring their own retry time."""
     history = container.past()
     if container.status == EXITED:
         history.last = terminated(container)
@@ -424,7 +425,7 @@ def _gone(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None
 
 
 def _reboot(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> None:
-    """Everything that ran has ended without a trace; init containers run again, the rest by its restart policy."""
+    """Recover from a reboot, which has ended all containers. Init containers run again, and the others follow their restart policy."""
     if state.done:
         return
     had_sandbox, state.sandbox, state.ip = state.sandbox, False, ""
@@ -461,7 +462,7 @@ def _lose(container: Container, now_ns: int) -> None:
         container.ready = False
         history.exit_code, history.exit_reason, history.finished_ns = 255, "Unknown", now_ns
         history.stopping = False
-    if container.history is not None:  # the table of back-offs was the kubelet's memory
+    if container.history is not None:  # back-offs were only in the kubelet's memory
         container.history.forget_waits()
 
 
@@ -503,11 +504,11 @@ def _resume(state: PodState, event: Event, now_ns: int, calls: list[Call]) -> No
 
 
 def terminated(container: Container) -> Object:
-    """The ``terminated`` state of a container that ended, upstream's field order."""
+    """The ``terminated`` state of a container, with upstream's field order."""
     history = container.history
     assert history is not None
     state: Object = {"exitCode": history.exit_code, "reason": history.exit_reason}
-    if history.exit_message:  # nobody saw it end
+    if history.exit_message:  # ContainerStatusUnknown, which has no times
         return state | {"message": history.exit_message}
     if container.attempt:
         state["startedAt"] = format_time(container.started_ns)

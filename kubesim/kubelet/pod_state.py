@@ -1,8 +1,10 @@
-"""What the Pod machine knows of one Pod, and the vocabulary it speaks: events in, calls out, both plain tuples.
+"""The state of the Pod state machine, and its events (inputs) and calls (outputs).
 
-The first item of a tuple is one of the small integers below; the comment beside it gives the rest. Times are absolute ns.
-Invariants: a terminal ``phase`` stays; ``restarts`` of a container only grows; ``done`` implies that no
-container runs; ``syncing`` is set from a SYNC_POD call to its last SYNC event.
+Both are plain tuples. The first item is one of the constants below, and the comment beside it lists the other items. Times are absolute, in
+ns.
+
+Invariants: a terminal ``phase`` never changes; a container's ``restarts`` only grows; ``done`` implies that no container runs; ``syncing``
+is set from a SYNC_POD call until its last SYNC event.
 """
 
 from typing import Any
@@ -18,30 +20,30 @@ START = 0  # the node admitted the Pod
 REJECT = 1  # reason, message: the node refused it
 UPDATE = 2  # object, facts: the API object changed
 VOLUMES = 3  # every volume is set up
-SYNC = 4  # done, ip or None, results (see StartResult), error: news of a SYNC_POD call
+SYNC = 4  # done, ip or None, results (see StartResult), error: progress of a SYNC_POD call
 EXIT = 5  # index, attempt, exit code, reason, finished_ns: a container ended
-PROBE = 6  # index, attempt, kind, success, message, until_ns or None: a probe's answer, and how long it stays the same (None: for ever)
+PROBE = 6  # index, attempt, kind, success, message, until_ns: a probe's result, valid until then (None: for ever)
 READY = 7  # index, attempt: a container without a readiness probe has become ready
-WAKE = 8  # a TIMER has come
+WAKE = 8  # a TIMER has fired
 GONE = 9  # the API object does not exist any more
-REBOOT = 10  # the node came back: no container and no sandbox has survived
+REBOOT = 10  # the node has rebooted, which has ended all containers and the sandbox
 KILL = 11  # reason, message, grace_ns, disruption: the Pod must end (eviction); ``disruption``: the message of its DisruptionTarget, or ""
-POKE = 12  # a behaviour changed: probes that slept must look again
-RETRY = 13  # index, time_ns: what a container was waiting for is there; try again at that time
+POKE = 12  # the Pod's behaviour has changed, so suspended probes must run again
+RETRY = 13  # index, time_ns: what a container lacked exists now; retry at that time
 RESUME = 14  # ready_delay_ns or None of each container: the state was recovered from a status, and needs its timers
 
 # Calls.
 MOUNT = 0  # set up the volumes
 SYNC_POD = 1  # needs_sandbox, indexes: make the sandbox, then start these containers in order
 STOP = 2  # index, attempt, grace_ns: pre-stop hook, TERM, KILL
-TIMER = 3  # time_ns, is_standing: send WAKE then; nobody should wait for a standing one
+TIMER = 3  # time_ns, is_standing: send WAKE then; convergence ignores a standing (background) timer
 ASK_PROBE = 4  # index, attempt, kind, time_ns: probe then
 BECOME_READY = 5  # index, attempt, time_ns: send READY then
 RECORD = 6  # type, reason, message, index or None: an event about the Pod or one container
-ABORT_SYNC = 7  # forget the SYNC_POD call under way
+ABORT_SYNC = 7  # cancel the SYNC_POD call in progress
 TEARDOWN = 8  # no container runs: remove sandbox and volumes, give the resources back
 DELETE = 9  # after the next status write, delete the API object with grace 0
-FORGET = 10  # the Pod is gone on both sides
+FORGET = 10  # the API object is deleted and no container runs: drop the worker
 
 # (index, time_ns, container_id, image_id, ready_delay_ns or None for never, error reason, error message, retry_ns)
 StartResult = tuple[int, int, str, str, int | None, str, str, int]
@@ -53,7 +55,8 @@ PENDING, RUN, SUCCEEDED, FAILED = "Pending", "Running", "Succeeded", "Failed"
 
 
 class Probe:
-    """One running probe: ``settled`` is the result that counts (None: none yet), ``last`` and ``count`` the answers in a row."""
+    """The state of one probe. ``last`` is the latest result and ``count`` its repetitions; ``settled`` is the last to reach its threshold.
+    """
 
     __slots__ = ("asleep", "base_ns", "count", "facts", "last", "settled")
 
@@ -67,7 +70,7 @@ class Probe:
 
 
 class History:
-    """What only a container has that failed, ended or waits: most containers never get one."""
+    """The exits, waiting reason and back-offs of a container. It is created on demand, since most containers never need one."""
 
     __slots__ = (
         "backoff", "due_ns", "exit_code", "exit_message", "exit_reason", "finished_ns", "flip_ns", "force", "last", "message", "pull",
@@ -84,19 +87,19 @@ class History:
         self.last: Object | None = None  # lastState.terminated
         self.backoff: Backoff | None = None
         self.pull: Backoff | None = None
-        self.due_ns = 0  # not to be started before
-        self.flip_ns = 0  # when the waiting state turns into the back-off that it is
+        self.due_ns = 0  # the earliest time of the next start
+        self.flip_ns = 0  # when the waiting reason changes to CrashLoopBackOff or ImagePullBackOff
         self.stopping = False
-        self.force = False  # to be started again whatever the restart policy says
+        self.force = False  # restart it regardless of the restart policy
 
     def forget_waits(self) -> None:
-        """Its container may be started now, as if it had never failed."""
+        """Reset the back-offs, so that the container may start now."""
         self.backoff = self.pull = None
         self.due_ns = self.flip_ns = 0
 
 
 class Container:
-    """One container of a Pod. ``attempt`` counts starts, so that news of an earlier one is recognised."""
+    """One container of a Pod. ``attempt`` counts its starts, so that events of an earlier attempt can be ignored."""
 
     __slots__ = (
         "attempt", "container_id", "exit_timer", "facts", "history", "image_id", "probes", "ready", "restarts", "started", "started_ns",
@@ -117,15 +120,21 @@ class Container:
         self.probes: list[Probe | None] | None = None
 
     def past(self) -> History:
-        """The history, made when first wanted."""
+        """Its ``History``, created on first use."""
         if self.history is None:
             self.history = History()
         return self.history
 
 
 class PodState:
-    """One Pod on one node. ``dirty``: the status has changed. ``closing``: every container is to stop; ``done``: none runs, for ever;
-    ``restarting``: all end, to begin anew together."""
+    """One Pod on one node.
+
+    Attributes:
+        dirty: The status has changed since it was last rendered.
+        closing: The Pod is terminating.
+        done: It has terminated: no container runs, or ever will.
+        restarting: Its containers are being stopped for RestartAllContainers.
+    """
 
     __slots__ = (
         "awaits_retry", "close_ns", "closing", "conditions", "containers", "deadline_ns", "deleted", "dirty", "disruption", "done", "facts",
@@ -143,7 +152,7 @@ class PodState:
         self.message = ""
         self.ip = ""
         self.started_ns = 0
-        self.started = ""  # the same, as the status says it
+        self.started = ""  # the same in RFC 3339, for startTime
         self.containers = [Container(each) for each in facts.containers]
         self.conditions: list[Object] | None = None  # the kubelet's own, as last rendered
         self.initialized = not facts.has_init
@@ -151,7 +160,7 @@ class PodState:
         self.deleted = self.gone = self.rejected = self.restarting = False
         self.sandbox_due_ns = 0
         self.sandbox_failures = 0
-        self.awaits_retry = False  # the cause of a back-off has changed since the last try began
+        self.awaits_retry = False  # the cause of a back-off has changed since the last attempt began
         self.wake_ns = 0
         self.close_ns = 0
         self.deadline_ns = NEVER_NS

@@ -32,14 +32,14 @@ class PodWorker(StatusWriter):
     __slots__ = ()
 
     def handle(self, event: Event) -> None:
-        """Give the machine an event and do what it asks for."""
+        """Pass an event to the state machine, and make the calls that it returns."""
         state = self.state
         for call in step(state, event, self.node.kernel.now_ns):
             _CALLS[call[0]](self, call)
         self.queue_status()
 
     def start(self) -> None:
-        """The node has admitted the Pod. For the usual one the machine would call for its sandbox and containers, and nothing else."""
+        """Start an admitted Pod. A Pod with nothing to wait for takes a fast path that has the same effect as the START event."""
         state, facts = self.state, self.state.facts
         if not facts.is_usual:
             self.handle((START,))
@@ -51,7 +51,7 @@ class PodWorker(StatusWriter):
         self.node.kubelets.queue(self.write)
 
     def observe(self, new: Object) -> None:
-        """The informer shows another version of the object."""
+        """Handle a version of the Pod from the informer, unless it is older than the known one."""
         old = self.pod
         if new is old or int(new["metadata"]["resourceVersion"]) <= int(old["metadata"]["resourceVersion"]):
             return
@@ -65,7 +65,7 @@ class PodWorker(StatusWriter):
         self.handle((UPDATE, new, facts))
 
     def reconsider(self) -> None:
-        """Ask the model again how the Pod behaves: from now on it does so."""
+        """Determine the Pod's behaviour again, and apply it to the running containers."""
         before, self.behaviour = self.behaviour, self.node.adopt_behaviour(self.pod)
         for container in self.state.containers:
             if container.status == RUNNING:
@@ -87,16 +87,16 @@ class PodWorker(StatusWriter):
                     running.track_usage(self, container.facts.index, container.attempt, container.started_ns)
 
     def await_retry(self) -> None:
-        """What kept the Pod from starting may be gone: the cluster is not idle before its next try."""
+        """Make convergence wait for the Pod's next retry, because the cause of its failure may be gone."""
         retries.cause_changed(self)
 
     def end_container(self, index: int, code: int) -> None:
-        """A container ends by itself, now."""
+        """Let a container exit now, with this code."""
         reason = "Completed" if code == 0 else "Error"
         running.exit_container(self, index, self.state.containers[index].attempt, code, reason, self.node.kernel.now_ns)
 
     def kill_for_memory(self, index: int) -> None:
-        """The kernel of the node kills a container."""
+        """OOM-kill a container."""
         running.exit_container(self, index, self.state.containers[index].attempt, KILLED, "OOMKilled", self.node.kernel.now_ns)
 
     def _timer(self, call: Call) -> None:

@@ -1,8 +1,8 @@
-"""Probes: when to ask, how many answers in a row count, and what follows. Pure, like the machine that it belongs to.
+"""Startup, readiness and liveness probes, a part of the Pod state machine.
 
-A container is asked first ``initialDelaySeconds`` after its start and then once per period. An answer comes with the time until which it
-will stay the same; once it has been given often enough to count, asking again before that time could change nothing, so nobody asks:
-a Pod whose probes succeed for ever costs nothing. Unlike upstream's, the first question is not shifted by a random part of the period.
+A container is probed ``initialDelaySeconds`` after its start, and then once per period. The model gives each result together with the time
+until which it holds. Once a result has reached its threshold, probing stops until that time, so a Pod whose probes always succeed costs
+nothing. Unlike upstream, the first probe has no random delay.
 
 Upstream: pkg/kubelet/prober/worker.go.
 """
@@ -13,10 +13,10 @@ from kubesim.kubelet.pod_state import ASK_PROBE, RECORD, Call, Container, Event,
 
 
 def begin(container: Container, now_ns: int, calls: list[Call]) -> None:
-    """A container with probes started: the startup probe goes first and alone."""
+    """Start probing a container that has just started. A startup probe runs first and alone."""
     container.probes = [None, None, None]
     if container.facts.probes[STARTUP] is not None:
-        _ask(container, STARTUP, now_ns, calls)
+        _start_probe(container, STARTUP, now_ns, calls)
     else:
         _after_startup(container, now_ns, calls)
 
@@ -36,10 +36,10 @@ def _after_startup(container: Container, now_ns: int, calls: list[Call]) -> None
     container.ready = container.facts.probes[READINESS] is None
     for kind in (READINESS, LIVENESS):
         if container.facts.probes[kind] is not None:
-            _ask(container, kind, now_ns, calls)
+            _start_probe(container, kind, now_ns, calls)
 
 
-def _ask(container: Container, kind: int, now_ns: int, calls: list[Call]) -> None:
+def _start_probe(container: Container, kind: int, now_ns: int, calls: list[Call]) -> None:
     facts = container.facts.probes[kind]
     assert facts is not None and container.probes is not None
     base_ns = max(now_ns, container.started_ns + facts.initial_delay_ns)
@@ -48,7 +48,7 @@ def _ask(container: Container, kind: int, now_ns: int, calls: list[Call]) -> Non
 
 
 def answer(state: PodState, container: Container, event: Event, now_ns: int, calls: list[Call]) -> None:
-    """Count an answer, act when it makes a result, and ask again if that can matter."""
+    """Count a probe's result, act if it reaches its threshold, and schedule the next probe that could change anything."""
     _, index, _, kind, success, message, until_ns = event
     probe = container.probes[kind] if container.probes is not None else None
     if probe is None:
@@ -70,13 +70,13 @@ def answer(state: PodState, container: Container, event: Event, now_ns: int, cal
 
 
 def _tick(probe: Probe, time_ns: int) -> int:
-    """The first question at or after a time: base + k * period."""
+    """The first scheduled probe time, ``base_ns + k * period``, at or after a time."""
     period_ns = probe.facts.period_ns
     return probe.base_ns + -(-(time_ns - probe.base_ns) // period_ns) * period_ns
 
 
 def _act(state: PodState, container: Container, kind: int, success: bool, now_ns: int, calls: list[Call]) -> bool:
-    """Follow a new result; returns whether the probe is over."""
+    """Act on a result that has reached its threshold. Returns whether this probe is finished."""
     probes = container.probes
     assert probes is not None
     if kind == READINESS:
@@ -97,14 +97,14 @@ def _act(state: PodState, container: Container, kind: int, success: bool, now_ns
 
 
 def _why_killed(facts: ContainerFacts, probe: str) -> str:
-    """The message of the event: only an ordinary container's says whether it will be restarted."""
+    """The message of the Killing Event. Only that of a regular container says whether it will be restarted."""
     if facts.kind == SIDECAR:
         return f"Init container {facts.name} failed {probe} probe"
     return f"Container {facts.name} failed {probe} probe{'' if facts.restart == 'Never' else ', will be restarted'}"
 
 
 def wake(container: Container, now_ns: int, calls: list[Call]) -> None:
-    """The behaviour behind the probes may have changed: those that slept ask at their next tick."""
+    """Resume the suspended probes at their next scheduled time, because the container's behaviour may have changed."""
     for kind, probe in enumerate(container.probes or ()):
         if probe is not None and probe.asleep:
             probe.asleep = False

@@ -1,4 +1,4 @@
-"""The Node and Lease objects that a kubelet writes about its node. Pure functions from what is asked for to objects.
+"""Builds the Node and Lease objects that a kubelet writes, as pure functions.
 
 Upstream: pkg/kubelet/kubelet_node_status.go, nodestatus/setters.go, component-helpers/apimachinery/lease.
 """
@@ -28,7 +28,7 @@ INSTANTS_MAX = 16
 
 
 def complete_node(node: Object, index: int, capacity: Mapping[str, str], version: str, now_ns: int) -> Object:
-    """A Node as its kubelet registers it: what ``node`` leaves open is filled in. Raises ValueError without a name."""
+    """A Node as its kubelet registers it, with defaults for whatever ``node`` leaves out. Raises ValueError if it has no name."""
     named = with_identity(node, index)
     return {**named, "status": node_status(node.get("status") or {}, named["metadata"]["name"], index, capacity, version, now_ns)}
 
@@ -47,7 +47,7 @@ def with_identity(node: Object, index: int) -> Object:
 
 
 def node_status(known: Object, name: str, index: int, capacity: Mapping[str, str], version: str, now_ns: int) -> Object:
-    """The status of a healthy node; what ``known`` has stands, ``allocatable`` follows ``capacity``."""
+    """The status of a healthy node. Fields in ``known`` are kept, and ``allocatable`` defaults to ``capacity``."""
     amounts = known.get("capacity") or known.get("allocatable") or dict(capacity)
     address = [{"type": "InternalIP", "address": node_address(index)}, {"type": "Hostname", "address": name}]
     identity = blake2b(name.encode(), digest_size=16).hexdigest()
@@ -66,7 +66,7 @@ def node_status(known: Object, name: str, index: int, capacity: Mapping[str, str
 
 @lru_cache(INSTANTS_MAX)  # nodes that register in one instant share their conditions
 def healthy(now: str) -> list[Object]:
-    """The four conditions of a node that is well, upstream's reasons and messages."""
+    """The four conditions of a healthy node, with upstream's reasons and messages."""
     return [
         {"type": type_, "status": status, "lastHeartbeatTime": now, "lastTransitionTime": now, "reason": reason, "message": message}
         for type_, status, reason, message in CONDITIONS
@@ -74,7 +74,7 @@ def healthy(now: str) -> list[Object]:
 
 
 def ready_conditions(status: Object, now_ns: int) -> Object:
-    """The status of a node that came back: well from now on; conditions that others set stay."""
+    """The status with the kubelet's four conditions healthy again. Conditions of other components are kept."""
     now = format_time(now_ns)
     old = {condition["type"]: condition for condition in status.get("conditions") or ()}
     own = []
@@ -87,7 +87,7 @@ def ready_conditions(status: Object, now_ns: int) -> Object:
 
 
 def with_volumes(status: Object, known: Object) -> Object:
-    """A status with the volumes that the present one names: they are written by patches."""
+    """The status with ``volumesAttached`` and ``volumesInUse`` taken from ``known``, because separate patches maintain those."""
     if status.keys().isdisjoint(VOLUMES) and known.keys().isdisjoint(VOLUMES):
         return status
     return {
@@ -107,7 +107,7 @@ def allocatable_changes(old: Object, new: Object) -> Object:
 
 
 def registered(existing: Object, wanted: Object) -> Object:
-    """An existing Node taken over by a kubelet: its own labels are set again, the rest stays as it is."""
+    """An existing Node after a kubelet has taken it over: the kubelet's labels are set again, and a missing podCIDR is added."""
     labels = {**(existing["metadata"].get("labels") or {}), **wanted["metadata"]["labels"]}
     spec: dict[str, Any] = {**(existing.get("spec") or {})}
     if "podCIDR" in wanted["spec"]:  # a restored node may have none

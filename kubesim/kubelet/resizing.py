@@ -1,7 +1,7 @@
-"""A Pod that runs gets other resources: the node allocates them when it has room, then the containers take them over.
+"""In-place resize of a running Pod. The node first allocates the new resources, and then the containers apply them.
 
-Until there is room the Pod keeps what it has, and its condition PodResizePending says why; the node looks again whenever a Pod has given
-something back. What was allocated is taken over within one relist of the runtime; a container whose ``resizePolicy`` wants it starts again.
+While they do not fit, the Pod keeps its old resources and has the condition PodResizePending. The node retries whenever a Pod frees
+resources. The containers apply an allocation within one relist, or restart if their ``resizePolicy`` requires it.
 
 Upstream: pkg/kubelet/allocation/allocation_manager.go, pkg/kubelet/events/event.go, kuberuntime_manager.go (computePodResizeAction).
 """
@@ -20,17 +20,17 @@ from kubesim.kubelet.worker.context import PodContext, PodHost
 from kubesim.types import Object
 
 PENDING, IN_PROGRESS = "PodResizePending", "PodResizeInProgress"
-RELIST_NS = SECOND  # the runtime has the new amounts; the kubelet sees so one relist later
+RELIST_NS = SECOND  # the kubelet notices one relist later that the runtime has applied a resize
 QOS_ORDER = ("Guaranteed", "Burstable", "BestEffort")
 
 
 def is_resize(old: TemplateFacts, new: TemplateFacts) -> bool:
-    """Whether a container that both have gets other resources."""
+    """Whether the resources of any container differ between two specs."""
     return any(_resources(before) != _resources(after) for before, after in zip(old.containers, new.containers))
 
 
 def facts_of(worker: PodContext, spec: Object) -> TemplateFacts:
-    """The facts of a changed spec; ephemeral containers keep their indexes, and resources change when the node has allocated them."""
+    """Parse a running Pod's changed spec. New resources take effect only once the node has allocated them."""
     known = [each.name for each in worker.state.facts.containers if each.kind == EPHEMERAL]
     facts = worker.node.kubelets.facts.of(spec, known)
     if worker.taken is None:
@@ -42,14 +42,14 @@ def facts_of(worker: PodContext, spec: Object) -> TemplateFacts:
 
 
 def allocate(worker: PodContext, wanted: TemplateFacts) -> TemplateFacts:
-    """Give an admitted Pod the resources that its spec asks for now, if the node has them. Returns the facts that hold from now on."""
+    """Allocate the requested resources if they fit, or else defer the resize. Returns the facts that are in effect afterwards."""
     node, taken = worker.node, worker.taken
     assert taken is not None
     node.resources.give_back(taken)
     refusal = room_refusal(wanted, node.resources)
     if refusal is not None:
         node.resources.take(taken)
-        _wait(worker, wanted, *refusal)
+        _defer(worker, wanted, *refusal)
         return _with_resources(wanted, taken)
     node.resources.take(wanted)
     worker.taken = wanted
@@ -58,19 +58,19 @@ def allocate(worker: PodContext, wanted: TemplateFacts) -> TemplateFacts:
     worker.state.resizes = {IN_PROGRESS: _condition(worker, IN_PROGRESS, "", "")}
     worker.state.dirty = True
     worker.record("Normal", "ResizeStarted", f"Pod resize started: {_summary(wanted, generation)}", None)
-    node.kernel.after(RELIST_NS, _taken_over, worker, wanted, generation)
+    node.kernel.after(RELIST_NS, _complete, worker, wanted, generation)
     return _with_resources(wanted, taken, are_allocated=True)
 
 
 def revert(worker: PodContext) -> None:
-    """The spec asks for what is allocated again: nothing is pending."""
+    """Cancel a pending resize, because the spec matches the allocated resources again."""
     if worker.node.resizes.pop(worker.uid, None) is not None:
         worker.state.resizes.pop(PENDING, None)
         worker.state.dirty = True
 
 
 def look_again(node: PodHost) -> None:
-    """The node may have room now: ask again for those that wait, the most important first, and among equals who waited longest."""
+    """Retry the deferred resizes: by priority, then by QoS class, then the longest waiting first."""
     for uid, worker in sorted(node.resizes.items(), key=lambda item: _importance(item[1])):
         if uid in node.resizes and not worker.state.closing:
             worker.handle((UPDATE, worker.pod, facts_of(worker, worker.pod["spec"])))
@@ -82,7 +82,7 @@ def _importance(worker: PodContext) -> tuple[Any, ...]:
     return -(spec.get("priority") or 0), QOS_ORDER.index(worker.state.facts.qos), since
 
 
-def _wait(worker: PodContext, wanted: TemplateFacts, reason: str, why: str) -> None:
+def _defer(worker: PodContext, wanted: TemplateFacts, reason: str, why: str) -> None:
     generation = worker.pod["metadata"].get("generation", 0)
     known = worker.state.resizes.get(PENDING)
     worker.node.resizes[worker.uid] = worker
@@ -94,13 +94,13 @@ def _wait(worker: PodContext, wanted: TemplateFacts, reason: str, why: str) -> N
         worker.record("Warning", "ResizeDeferred", f"Pod resize {reason}: {_summary(wanted, generation, why)}", None)
 
 
-def _taken_over(worker: PodContext, wanted: TemplateFacts, generation: int) -> None:
-    """A relist after the allocation: the containers have their new resources, unless one is still on its way down to start with them."""
+def _complete(worker: PodContext, wanted: TemplateFacts, generation: int) -> None:
+    """Report the resize as complete. If a container is still stopping for its restart, check again after another relist."""
     state = worker.state
     if worker.taken is not wanted or state.closing or not worker.node.alive:
         return
     if any(each.status == RUNNING and each.history is not None and each.history.stopping for each in state.containers):
-        worker.node.kernel.after(RELIST_NS, _taken_over, worker, wanted, generation)
+        worker.node.kernel.after(RELIST_NS, _complete, worker, wanted, generation)
         return
     state.resizes = {type_: each for type_, each in state.resizes.items() if type_ != IN_PROGRESS}
     state.dirty = True
@@ -123,7 +123,10 @@ def _resources(facts: ContainerFacts) -> Object:
 
 
 def _with_resources(wanted: TemplateFacts, taken: TemplateFacts, are_allocated: bool = False) -> TemplateFacts:
-    """The facts of a spec whose containers still have the resources of ``taken``; ``are_allocated``: they are about to get their own."""
+    """The facts of a new spec whose containers still report the resources of ``taken``.
+
+    With ``are_allocated``, only the actual resources in the status are the old ones.
+    """
     spec = dict(wanted.spec)
     if not are_allocated:
         had = {each.name: each.spec.get("resources") for each in taken.containers}
@@ -139,13 +142,13 @@ def _with_resources(wanted: TemplateFacts, taken: TemplateFacts, are_allocated: 
 
 
 def _summary(facts: TemplateFacts, generation: int, error: str = "") -> str:
-    """What the events about a resize say of a Pod, as upstream's JSON."""
+    """The JSON summary of a Pod in the messages of resize Events."""
     spec = facts.spec
-    told: Object = {part: list(_allocations(spec[part])) for part in ("initContainers", "containers") if spec.get(part)}
-    told["generation"] = generation
+    summary: Object = {part: list(_allocations(spec[part])) for part in ("initContainers", "containers") if spec.get(part)}
+    summary["generation"] = generation
     if error:
-        told["error"] = error
-    return orjson.dumps(told).decode()
+        summary["error"] = error
+    return orjson.dumps(summary).decode()
 
 
 def _allocations(containers: list[Object]) -> Iterator[Object]:

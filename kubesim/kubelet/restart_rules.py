@@ -1,8 +1,7 @@
-"""What the exit code of a container asks for: nothing, another start, or a new beginning for every container of the Pod.
+"""Whether a container restarts after it exits: by its ``restartPolicyRules``, or else by its restart policy.
 
-Rules come before the restart policy. When all are to restart, those that still run are killed without grace; then every container that
-has run waits as if it were new, with a last state that says why, and the Pod goes through its init containers again in the same sandbox,
-without back-off.
+The action RestartAllContainers kills the Pod's running containers without a grace period. All containers then start again in the same
+sandbox, beginning with the init containers, without back-off.
 
 Upstream: pkg/api/v1/pod/util.go (ContainerShouldRestart), pkg/kubelet/container/helpers.go, kuberuntime_manager.go (getContainersToReset).
 """
@@ -24,19 +23,19 @@ def restarts(container: Container) -> bool:
 
 
 def action(container: Container) -> str:
-    """What the first rule for the container's last exit code wants; "" when there is none."""
+    """The action of the first rule that matches the container's last exit code; "" if none does."""
     history = container.history
     assert history is not None
     return next((rule.action for rule in container.facts.rules if (history.exit_code in rule.codes) == rule.is_in), "")
 
 
 def begins_anew(container: Container) -> bool:
-    """Whether the end of this container restarts all of them."""
+    """Whether this container's exit triggers RestartAllContainers."""
     return action(container) == RESTART_ALL
 
 
 def cleared(state: PodState, calls: list[Call]) -> bool:
-    """Whether nothing is left of the containers that are to start anew; orders the end of those that run."""
+    """Advance RestartAllContainers: kill the running containers, or reset all of them once none runs. Returns whether they are reset."""
     containers = [each for each in state.containers if each.facts.kind != EPHEMERAL]
     running = [each for each in containers if each.status == RUNNING]
     for container in running:
@@ -55,7 +54,7 @@ def cleared(state: PodState, calls: list[Call]) -> bool:
 def _reset(container: Container) -> None:
     history = container.past()
     history.due_ns = history.flip_ns = 0
-    history.force = True  # not a failure: no back-off grows
+    history.force = True  # this is no failure, so the back-off does not grow
     if container.status != WAITING:
         container.status = WAITING
         container.restarts += 1
@@ -65,7 +64,7 @@ def _reset(container: Container) -> None:
 
 
 def must_restart(old: ContainerFacts, new: ContainerFacts) -> bool:
-    """Whether a container takes its new resources over only by starting again."""
+    """Whether a container's ``resizePolicy`` requires a restart for this change of its resources."""
     before, after = old.spec.get("resources") or {}, new.spec.get("resources") or {}
     if before == after:
         return False

@@ -34,7 +34,7 @@ class Shared:
         self.rejections = Rejections(kernel)
         self.facts = FactsCache()
         self.image_refs: dict[str, str] = {}
-        self.image_errors: dict[str, str] = {}  # pattern of names -> why a pull fails, while a fault lasts
+        self.image_errors: dict[str, str] = {}  # image pattern -> the error of its pulls, while a fault lasts
         self.tampers: list[Callable[[Object, PodBehaviour], PodBehaviour]] = []  # faults that change how containers behave
         self.isolated: set[str] = set()  # nodes that run, but that a partition cuts off from clients
         self.on_reachability: list[Callable[[str], object]] = []  # called with a node that has stopped, booted, been cut off or joined
@@ -61,10 +61,10 @@ class Shared:
         for write in changed:
             write()
 
-    # What Pods refer to
+    # The ConfigMaps and Secrets that Pods refer to
 
     def caches(self, needs: Iterable[Need]) -> Mapping[str, Mapping[str, Object]]:
-        """The objects by key, per resource named in ``needs``; watching begins with the first question."""
+        """The cached objects by key, for each resource in ``needs``. A resource is watched from its first use on."""
         caches = {}
         for need in needs:
             if need.resource not in caches:
@@ -77,7 +77,7 @@ class Shared:
         return caches
 
     def knows(self, needs: Iterable[Need]) -> bool:
-        """Whether the resources named in ``needs`` have been listed; if not, that is under way (``factory.when_synced``)."""
+        """Whether the caches for ``needs`` have synced. If not, wait with ``factory.when_synced``."""
         self.caches(needs)
         return all(self.factory.informer(need.resource).synced for need in needs)
 

@@ -1,4 +1,4 @@
-"""Graceful shutdown of a node: it takes no more Pods, ends those it has in order of priority, each with its grace, then the power is off.
+"""Graceful node shutdown: reject new Pods, terminate the running ones in order of priority, and then power off.
 
 Upstream: pkg/kubelet/nodeshutdown/nodeshutdown_manager_linux.go (processShutdownEvent, groupByPriority, migrateConfig).
 """
@@ -13,11 +13,11 @@ from kubesim.kubelet.pod_state import KILL
 CRITICAL_PRIORITY = 2_000_000_000
 MESSAGE = "Pod was terminated in response to imminent node shutdown."
 REFUSAL = ("NodeShutdown", "Pod was rejected as the node is shutting down.")
-Period = tuple[int, int]  # (priority from which on it counts, ns)
+Period = tuple[int, int]  # (lowest priority, grace period in ns)
 
 
 def periods_of(total_ns: int, critical_ns: int) -> tuple[Period, ...]:
-    """The periods by priority that ``shutdownGracePeriod`` and ``shutdownGracePeriodCriticalPods`` mean. Raises ValueError."""
+    """The priority groups that ``shutdownGracePeriod`` and ``shutdownGracePeriodCriticalPods`` define. Raises ValueError."""
     if not 0 <= critical_ns <= total_ns:
         values = f"{total_ns} and {critical_ns}"
         raise ValueError(f"shutdown_grace_ns, shutdown_critical_grace_ns: {values}: expected 0 <= the second <= the first")
@@ -25,18 +25,18 @@ def periods_of(total_ns: int, critical_ns: int) -> tuple[Period, ...]:
 
 
 def group_of(periods: Sequence[Period], priority: int) -> int:
-    """The index of the period that a priority falls under; one below the lowest belongs to the lowest. O(log n)."""
+    """The index of a priority's group. A priority below all groups belongs to the first."""
     return max(bisect_right([start for start, _ in periods], priority) - 1, 0)
 
 
 class Shutdown:
-    """One shutdown of one node, under way until ``agent.alive`` is False."""
+    """A shutdown in progress. It is over when ``agent.alive`` is False."""
 
     def __init__(self, agent: Node, periods: Sequence[Period]) -> None:
         self.agent = agent
         self._periods = periods
         self._group = -1
-        self._left: list[Worker] = []
+        self._remaining: list[Worker] = []
         self._timer = 0
         agent.event("Normal", "NodeShutdown", "Shutdown manager detected shutdown event")
         now = format_time(agent.kernel.now_ns)
@@ -48,7 +48,7 @@ class Shutdown:
         self._next()
 
     def _next(self) -> None:
-        """End the Pods of the next group; when there is none the power goes off."""
+        """Terminate the Pods of the next group, or power off after the last."""
         agent = self.agent
         if not agent.alive:
             return
@@ -56,10 +56,10 @@ class Shutdown:
         while self._group < len(self._periods) - 1:
             self._group += 1
             grace_ns = self._periods[self._group][1]
-            self._left = [worker for worker in agent.workers.values() if not worker.state.done and self._index(worker) == self._group]
-            if self._left:
+            self._remaining = [worker for worker in agent.workers.values() if not worker.state.done and self._index(worker) == self._group]
+            if self._remaining:
                 self._timer = agent.kernel.after(grace_ns, self._next)
-                for worker in list(self._left):
+                for worker in list(self._remaining):
                     own_ns = min(worker.state.facts.grace_ns, grace_ns)
                     worker.handle((KILL, "Terminated", MESSAGE, own_ns // SECOND * SECOND, MESSAGE))
                 return
@@ -73,9 +73,9 @@ class Shutdown:
         return group_of(self._periods, worker.pod["spec"].get("priority") or 0)
 
     def torn_down(self, worker: Worker) -> None:
-        """A Pod has left the node: the last one of a group lets the next begin."""
-        if worker in self._left:
-            self._left.remove(worker)
-            if not self._left:
+        """Note that a Pod has terminated. After the last of its group, the next group follows."""
+        if worker in self._remaining:
+            self._remaining.remove(worker)
+            if not self._remaining:
                 self.cancel()
                 self._timer = self.agent.kernel.soon(self._next)

@@ -1,8 +1,7 @@
-"""Static Pods: what a node runs by itself, and the mirror Pods that show them in the API.
+"""Static Pods, which a kubelet runs from a local manifest, and the mirror Pods that represent them in the API.
 
-A static Pod comes from the node (a file there), not from the apiserver: it runs whether the apiserver can be reached or not. Its mirror is
-only a picture: the kubelet creates it, writes its status, and makes it anew when somebody deletes it; the containers never notice. A
-mirror without its static Pod is deleted.
+A static Pod runs even while the apiserver is unreachable. The kubelet creates its mirror Pod, writes the status there, and recreates it if
+it is deleted; the containers are not affected. A mirror Pod without a static Pod is deleted.
 
 Upstream: pkg/kubelet/pod/mirror_client.go, kubelet.go (SyncPod, tryReconcileMirrorPods), config/common.go (applyDefaults).
 """
@@ -27,12 +26,12 @@ TOLERATION = {"operator": "Exists", "effect": "NoExecute"}
 
 
 def is_mirror(pod: Object) -> bool:
-    """Whether a Pod of the API only shows a static one."""
+    """Whether a Pod is a mirror Pod."""
     return MIRROR in (pod["metadata"].get("annotations") or {})
 
 
 def static_pod(pod: Object, node_name: str, now_ns: int) -> Object:
-    """A Pod from a file as the kubelet takes it: its name ends in that of the node, it tolerates everything. Raises ValueError."""
+    """Complete a static Pod's manifest as the kubelet does: append the node's name, and tolerate NoExecute taints. Raises ValueError."""
     metadata = pod.get("metadata") or {}
     if not metadata.get("name"):
         raise ValueError("static Pod: metadata.name: missing: expected a name")
@@ -48,7 +47,7 @@ def static_pod(pod: Object, node_name: str, now_ns: int) -> Object:
 
 
 def mirror_of(pod: Object, node: Object) -> Object:
-    """The Pod that is created in the API for a static one; the Node is its controller."""
+    """The mirror Pod to create for a static Pod. The Node is its controller."""
     metadata = {key: value for key, value in pod["metadata"].items() if key != "uid"}
     metadata["annotations"] = {**metadata["annotations"], MIRROR: metadata["annotations"][HASH]}
     owner = {"apiVersion": "v1", "kind": "Node", "name": node["metadata"]["name"], "uid": node["metadata"]["uid"], "controller": True}
@@ -68,7 +67,7 @@ class StaticPodWorker(PodWorker):
         self.api_uid = ""
 
     def write(self) -> None:
-        """Report the status in the mirror; make that first."""
+        """Write the status to the mirror Pod, or create that if it does not exist."""
         if self.api_uid:
             super().write()
             return
@@ -86,11 +85,11 @@ class StaticPodWorker(PodWorker):
         self.in_flight = False
         if not isinstance(outcome, ApiError):
             self.take_mirror(outcome)
-        elif outcome.reason != "AlreadyExists":  # then the informer will show it
+        elif outcome.reason != "AlreadyExists":  # after AlreadyExists, the informer will deliver the mirror
             self.node.kernel.after(WRITE_RETRY_NS, self.queue_status)
 
     def take_mirror(self, mirror: Object) -> None:
-        """This is the mirror from now on; one of another version of the Pod, or one that is being deleted, goes at once."""
+        """Adopt a mirror Pod. One that is terminating, or belongs to another version of the manifest, is deleted."""
         metadata = mirror["metadata"]
         self.api_uid = metadata["uid"]
         self.mirrors[self.api_uid] = self
@@ -98,41 +97,41 @@ class StaticPodWorker(PodWorker):
         if "deletionTimestamp" in metadata or metadata["annotations"].get(MIRROR) != self.uid:
             delete_mirror(self.node, mirror)
         else:
-            self._say_again()
+            self._report_again()
 
     def observe_mirror(self, new: Object | None) -> None:
-        """The informer shows the mirror, or that it is gone."""
+        """Handle a watch event of the mirror Pod; ``new`` is None if it was deleted."""
         if new is None:
             self.mirrors.pop(self.api_uid, None)
             self.api_uid = ""
             self.pod = self.source
-            self._say_again()
+            self._report_again()
         elif int(new["metadata"]["resourceVersion"]) > int(self.pod["metadata"].get("resourceVersion", "0")):
             if "deletionTimestamp" in new["metadata"]:
                 delete_mirror(self.node, new)
             self.pod = new
 
     def observe(self, new: Object) -> None:
-        """A mirror that was read again."""
+        """Handle a newer version of the mirror Pod, which was read after a conflict."""
         self.observe_mirror(new)
 
-    def _say_again(self) -> None:
+    def _report_again(self) -> None:
         if not self.state.gone:
             self.state.dirty = True
             self.queue_status()
 
     def _write_failed(self, error: ApiError) -> None:
-        if error.reason == "NotFound":  # the mirror has gone; the informer will say so
+        if error.reason == "NotFound":  # the mirror was deleted; its watch event will recreate it
             self.state.dirty = False
             return
         super()._write_failed(error)
 
     def remove(self) -> None:
-        """The file is gone: stop, and take the mirror away after that."""
+        """Stop the Pod because its manifest was removed. The mirror Pod is deleted afterwards."""
         self.handle((GONE,))
 
     def forgotten(self) -> None:
-        """Nothing of the Pod runs any more."""
+        """Delete the mirror Pod, once all containers have stopped."""
         if self.api_uid and self.node.connected:
             self.mirrors.pop(self.api_uid, None)
             delete_mirror(self.node, self.pod)

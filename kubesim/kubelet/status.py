@@ -1,8 +1,8 @@
-"""The status that a kubelet reports for a Pod, in upstream's shape, built from the machine's state.
+"""Builds a Pod's ``status`` from the state of its state machine, as upstream's kubelet reports it.
 
-Pods of one template in the same step of their life share what is equal: the container statuses before anything ran are one list per
-template, the conditions one list per (names, times). A condition's transition time moves only with its status; conditions that
-others own (readiness gates, DisruptionTarget) are kept as they stand in the object, before the kubelet's own.
+To save time and memory, Pods of one template share equal parts: the container statuses before anything has run, and conditions with equal
+timestamps. A condition's ``lastTransitionTime`` changes only with its status. Conditions of other components, such as readiness gates, are
+kept and listed before the kubelet's.
 
 Upstream: pkg/kubelet/status/generate.go, kubelet_pods.go (generateAPIPodStatus, getPhase, convertToAPIContainerStatuses).
 """
@@ -24,12 +24,12 @@ DISRUPTION, ALL_RESTARTING = "DisruptionTarget", "AllContainersRestarting"
 OWN = frozenset((
     READY_TO_START, INITIALIZED, READY, CONTAINERS_READY, SCHEDULED, ALL_RESTARTING, "PodResizePending", "PodResizeInProgress",
 ))  # fmt: skip
-NEW, UP = "new", "up"  # the usual steps of a Pod's life: nothing has run yet, everything runs
+NEW, UP = "new", "up"  # the two common stages, which have cached statuses: nothing has run yet, and all is ready
 MEMO_MAX = 512
 
 
 class Host:
-    """What every status on one node says of the node."""
+    """A node's ``hostIP`` and ``hostIPs``, shared by the statuses of its Pods."""
 
     __slots__ = ("ip", "ips")
 
@@ -39,7 +39,7 @@ class Host:
 
 
 def render(state: PodState, pod: Object, host: Host, now_ns: int) -> Object:
-    """Build the status and clear ``state.dirty``; moves ``state.phase`` forward. O(containers)."""
+    """Build the status, update ``state.phase``, and clear ``state.dirty``. O(containers)."""
     state.dirty = False
     now = format_time(now_ns)
     if state.rejected:
@@ -67,7 +67,7 @@ def render(state: PodState, pod: Object, host: Host, now_ns: int) -> Object:
     else:
         _add_containers(state, status)
     status["qosClass"] = (pod.get("status") or status).get("qosClass", state.facts.qos)  # immutable, even if a dump was edited
-    if "resourceClaims" in state.facts.spec:  # another controller's to write (mergePodStatus in status_manager.go)
+    if "resourceClaims" in state.facts.spec:  # another controller owns this field (mergePodStatus in status_manager.go)
         noted = (pod.get("status") or {}).get("resourceClaimStatuses")
         if noted:
             status["resourceClaimStatuses"] = noted
@@ -82,17 +82,18 @@ def _rejected(state: PodState, pod: Object) -> Object:
 
 
 def _step(state: PodState) -> str:
-    """The usual step of its life that a Pod is in; "" for every other state."""
+    """NEW or UP if the Pod is in one of these stages, and otherwise ""."""
     if state.done:
         return ""
     for container in state.containers:
-        if not container.ready if state.sandbox else container.attempt or container.history is not None:
+        is_untouched = not container.attempt and container.history is None
+        if not (container.ready if state.sandbox else is_untouched):
             return ""
     return UP if state.sandbox else NEW
 
 
 def _runs(state: PodState) -> bool:
-    """A Pod is Pending until every ordinary container has run once, and while a new sandbox is being initialised (upstream's getPhase)."""
+    """Whether the phase is Running: every regular container has started once, and no new sandbox is being initialized (getPhase)."""
     if not all(each.attempt for each in state.containers if each.facts.kind == APP):
         return False
     return state.initialized or not any(
@@ -101,16 +102,16 @@ def _runs(state: PodState) -> bool:
 
 
 def _conditions(state: PodState, pod: Object, step: str, now: str) -> list[Object]:
-    """The conditions of others, the kubelet's four, PodScheduled, and whether all containers begin anew, where they may."""
+    """All conditions, in order: those of other components, the kubelet's four, PodScheduled, and AllContainersRestarting if it applies."""
     known = (pod.get("status") or {}).get("conditions") or ()
     if step and state.facts.is_plain and not state.disruption and not state.resizes:
-        return _remembered(state, known, step, now)
+        return _cached_conditions(state, known, step, now)
     state.conditions = _own_conditions(state, pod, now)
     return _joined(state, known, now)
 
 
 def _joined(state: PodState, known: Sequence[Object], now: str) -> list[Object]:
-    """The kubelet's own conditions among those that stand in the object."""
+    """Merge the kubelet's conditions with those in the stored object."""
     others, scheduled = _split(known)
     if state.resizes and not state.done:
         others = [*others, *state.resizes.values()]
@@ -123,14 +124,14 @@ def _joined(state: PodState, known: Sequence[Object], now: str) -> list[Object]:
 
 
 def _disrupted(state: PodState, others: Sequence[Object], now: str) -> list[Object]:
-    """The conditions of others with the one that says that the kubelet ends the Pod."""
+    """The conditions of other components, plus DisruptionTarget for a termination by the kubelet."""
     old = next((each for each in others if each["type"] == DISRUPTION), None)
     found = _condition(old, DISRUPTION, "True", "TerminationByKubelet", state.disruption, state.generation, now)
     return [*(each for each in others if each["type"] != DISRUPTION), found]
 
 
-def _remembered(state: PodState, known: Sequence[Object], step: str, now: str) -> list[Object]:
-    """The conditions of this step after those last rendered, which all Pods with such containers that came by them share."""
+def _cached_conditions(state: PodState, known: Sequence[Object], step: str, now: str) -> list[Object]:
+    """The conditions for the stage NEW or UP. Pods that reach it in the same second, from the same conditions, share the result."""
     before = state.conditions
     memo = state.facts.memo
     key = (step, state.generation, now, id(before), id(known))
@@ -225,7 +226,7 @@ def _containers_ready(state: PodState) -> tuple[str, str, str]:
 
 
 def _gates(gates: tuple[str, ...], pod: Object) -> tuple[str, str, str]:
-    """Ready waits for every gate's condition, which somebody else sets."""
+    """The status, reason and message of Ready as the readiness gates decide it."""
     known = {condition["type"]: condition["status"] for condition in (pod.get("status") or {}).get("conditions") or ()}
     messages = []
     for gate in gates:

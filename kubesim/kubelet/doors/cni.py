@@ -1,8 +1,7 @@
-"""CNI: the address ranges of nodes and the addresses of Pods.
+"""CNI: the Pod CIDRs and addresses of nodes, and the allocation of Pod IPs. ``kubesim.network`` models reachability.
 
-Every node has a /24 for its Pods; a node's addresses are handed out in a circle, as the host-local plugin does, so that an address
-rests as long as possible after its Pod, and none is in use twice. ``.0``, ``.1`` (the bridge) and ``.255`` are never given out.
-Reachability and policies are not here.
+Each node has a /24. Its addresses are allocated round-robin, as by the host-local plugin, so a freed address is reused as late as possible.
+``.0``, ``.1`` (the bridge) and ``.255`` are never allocated.
 
 Upstream: containernetworking/plugins (host-local, bridge), cluster CIDR 10.244.0.0/16 of kubeadm and flannel.
 """
@@ -34,11 +33,11 @@ def node_address(node_index: int) -> str:
     return f"172.{16 + second}.{third}.{last + 1}"
 
 
-CniOutcome = tuple[str, str]  # the result of ADD: an address, or why there is none
+CniOutcome = tuple[str, str]  # the result of ADD: (address, "") or ("", error)
 
 
 class CniPlugin:
-    """The addresses of one node, from a range a.b.c.d/n with at least four addresses."""
+    """Allocates the Pod IPs of one node, from an IPv4 CIDR with at least four addresses."""
 
     __slots__ = ("_base", "_by_owner", "_count", "_next", "_prefix", "_used")
 
@@ -57,7 +56,7 @@ class CniPlugin:
         self._by_owner: dict[str, int] = {}
 
     def add(self, owner: str) -> CniOutcome:
-        """Give an address to a sandbox; the same again for one that has it. O(1) while the range is not crowded."""
+        """Allocate an address for a sandbox, or return the one that it has. O(1) unless the range is nearly full."""
         known = self._by_owner.get(owner)
         if known is not None:
             return self._text(known), ""
@@ -73,7 +72,7 @@ class CniPlugin:
         return (f"{self._prefix}{offset + FIRST_HOST}" if self._prefix else self._text(offset)), ""
 
     def reserve(self, owner: str, address: str) -> None:
-        """Note the address of a sandbox that exists already, if it is in this range."""
+        """Mark the address of an existing sandbox as used, if it is in this range."""
         if is_plain_ipv4(address):
             number = int.from_bytes(bytes(map(int, address.split("."))))
             offset = (number & 255 if self._prefix else number - self._base) - FIRST_HOST
@@ -82,13 +81,13 @@ class CniPlugin:
                 self._by_owner[owner] = offset
 
     def delete(self, owner: str) -> None:
-        """Take the address back; an owner without one is not an error, as the specification demands."""
+        """Free a sandbox's address. As the CNI specification requires, an unknown sandbox is no error."""
         offset = self._by_owner.pop(owner, None)
         if offset is not None:
             self._used.remove(offset)
 
     def reset(self) -> None:
-        """Forget every owner: the node restarted."""
+        """Free all addresses, after a reboot."""
         self._by_owner.clear()
         self._used.clear()
 
@@ -99,7 +98,7 @@ class CniPlugin:
 
     @property
     def in_use(self) -> dict[str, str]:
-        """Address by owner, in the order they were given."""
+        """The address of each sandbox, in order of allocation."""
         return {owner: self._text(offset) for owner, offset in self._by_owner.items()}
 
     def _text(self, offset: int) -> str:

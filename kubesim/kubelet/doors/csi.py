@@ -1,9 +1,8 @@
-"""The CSI door of the nodes: a claim or a driver's volume becomes a mounted one.
+"""CSI: mounts PersistentVolumeClaims and inline CSI volumes, for all nodes.
 
-The order is upstream's: the claim is bound, the volume is attached to the node (a VolumeAttachment says so), staged once per node and
-volume, published once per Pod. What is missing is awaited in the caches, what takes time is a timer: how long, and whether it works, says
-the driver (api/storage_driver.py). Volumes that no driver attaches (host paths, local disks, NFS) are there at once. A volume that has
-grown gets a larger file system where a Pod uses it (doors/csi_resize.py).
+The steps are upstream's. The claim must be bound and the volume attached (a VolumeAttachment). It is then staged once per node, and
+published once per Pod. The driver's settings (``api/storage_driver.py``) give the duration and any error of these two steps. Volumes
+without a driver, such as hostPath, local and NFS, are mounted at once. ``csi_resize.py`` expands file systems.
 
 Upstream: pkg/volume/csi (csi_attacher.go, csi_mounter.go), pkg/kubelet/volumemanager.
 """
@@ -25,7 +24,7 @@ UNATTACHED_SOURCES = ("cephfs", "fc", "glusterfs", "iscsi", "nfs", "rbd", "azure
 
 
 class CsiDoor:
-    """Serves the volumes of all nodes; one per cluster. ``plugins`` is what ``KubeletConfig.volume_plugins`` takes."""
+    """The cluster's one ``VolumePlugin``. Pass its ``plugins`` as ``KubeletConfig.volume_plugins``."""
 
     def __init__(self, kernel: Kernel, factory: InformerFactory, agents: Agents) -> None:
         self._kernel = kernel
@@ -33,17 +32,17 @@ class CsiDoor:
         self._file_systems = FileSystems(kernel, factory, agents)
         self._in_use = VolumesInUse(factory, agents)
         self._awaited: dict[tuple[str, str], list[Callable[[], None]]] = {}
-        self._staged: dict[tuple[str, str], int] = {}  # (node, handle) -> when it is staged
-        self._published: dict[tuple[str, str], int] = {}  # (Pod uid, volume name) -> when it is published
+        self._staged: dict[tuple[str, str], int] = {}  # (node, volume handle) -> when staging is complete
+        self._published: dict[tuple[str, str], int] = {}  # (Pod uid, volume name) -> when publishing is complete
         self._started = False
 
     @property
     def plugins(self) -> dict[str, "CsiDoor"]:
-        """This door under the name of every source that it serves."""
+        """This plugin under the name of each volume source that it handles."""
         return dict.fromkeys((*SOURCES, *UNATTACHED_SOURCES), self)
 
     def set_up(self, pod: Object, volume: Object, node_name: str, done: Callable[[], None]) -> str:
-        """Return "" when the volume is mounted, else what it waits for; then call ``done()`` once when that has changed."""
+        """Return "" if the volume is mounted. Otherwise return what it waits for, and call ``done()`` once when that may have changed."""
         self._start()
         found = self._find(pod, volume, node_name, done)
         if isinstance(found, str):
@@ -60,7 +59,7 @@ class CsiDoor:
             self._file_systems.use(pod, volume, node_name)
 
     def _source(self, pod: Object, volume: Object, done: Callable[[], None]) -> CsiVolume | str | None:
-        """The driver's volume, None for one without a driver, or what is still missing."""
+        """The CSI volume behind a Pod's volume; None if it needs no driver; or a message that says what is missing."""
         name = volume["name"]
         spec: Object = volume
         if "persistentVolumeClaim" in volume or "ephemeral" in volume:
@@ -77,7 +76,7 @@ class CsiDoor:
         return csi_volume(spec)
 
     def _find(self, pod: Object, volume: Object, node_name: str, done: Callable[[], None]) -> CsiVolume | str | None:
-        """The same, once the volume is attached to the node."""
+        """Like ``_source``, but the volume must also be attached to the node."""
         found, name = self._source(pod, volume, done), volume["name"]
         if not isinstance(found, CsiVolume):
             return found
@@ -88,7 +87,7 @@ class CsiDoor:
         return found
 
     def _mount(self, pod: Object, volume: Object, node_name: str, found: CsiVolume | None, done: Callable[[], None]) -> str:
-        """Stage and publish."""
+        """Stage and publish the volume. Returns as ``set_up``."""
         if found is None:
             return ""
         now_ns, key = self._kernel.now_ns, (pod["metadata"]["uid"], volume["name"])
@@ -112,7 +111,7 @@ class CsiDoor:
         return why
 
     def _start(self) -> None:
-        """Watch what volumes hang on, from the first volume on."""
+        """Start the watches of claims, volumes, attachments and drivers, which a cluster without volumes never needs."""
         if self._started:
             return
         self._started = True
@@ -135,7 +134,7 @@ class CsiDoor:
 
     @looks_at("status.phase")
     def _on_pod(self, old: Object | None, new: Object | None) -> None:
-        """A Pod that is gone, or has ended, uses nothing any more."""
+        """Release the volumes of a Pod that has finished or was deleted."""
         if old is None or not self._published or (new is not None and (new.get("status") or {}).get("phase") not in ENDED):
             return
         uid, volumes = old["metadata"]["uid"], old["spec"].get("volumes") or ()

@@ -1,6 +1,6 @@
-"""Which volumes a node has mounted, as its status says it (``volumesInUse``): they are not taken off it before it has let them go.
+"""Maintains each Node's ``status.volumesInUse``, which keeps a mounted volume from being detached.
 
-A node without power says nothing; what it would have said is said when it is back.
+A node that is down or disconnected reports its changes when it is back.
 
 Upstream: pkg/kubelet/nodestatus/setters.go (VolumesInUse).
 """
@@ -19,48 +19,48 @@ Agents = Callable[[str], "NodeAgent | None"]
 
 
 class VolumesInUse:
-    """By node and volume the Pods that have it."""
+    """Tracks which Pods use each volume on each node."""
 
     def __init__(self, factory: InformerFactory, agents: Agents) -> None:
         self._factory = factory
         self._agents = agents
         self._users: dict[str, dict[str, dict[str, None]]] = {}
-        self._unsaid: dict[str, None] = {}  # nodes that could not say it
+        self._unreported: dict[str, None] = {}  # nodes with a change that they could not report yet
         self._is_watched = False
 
     def take(self, node: str, volume: str, uid: str, is_reported: bool = False) -> None:
-        """A Pod begins to use a volume on its node; ``is_reported``: the node's status says so already."""
+        """Record that a Pod uses a volume. With ``is_reported``, the Node's status lists it already."""
         volumes = self._users.setdefault(node, {})
         is_new = volume not in volumes
         volumes.setdefault(volume, {})[uid] = None
         if is_new and not is_reported:
-            self._say(node)
+            self._report(node)
 
     def leave(self, node: str, uid: str) -> None:
-        """A Pod uses nothing any more."""
+        """Release all volumes of a Pod."""
         volumes = self._users.get(node, {})
-        left = {volume: users for volume, users in volumes.items() if users.pop(uid, 0) != 0 and not users}
-        for volume in left:
+        unused = {volume: users for volume, users in volumes.items() if users.pop(uid, 0) != 0 and not users}
+        for volume in unused:
             del volumes[volume]
-        if left:
-            self._say(node)
+        if unused:
+            self._report(node)
 
-    def _say(self, node: str) -> None:
+    def _report(self, node: str) -> None:
         agent = self._agents(node)
         if agent is None:
             self._users.pop(node, None)
         elif agent.alive and agent.connected:
-            self._unsaid.pop(node, None)
+            self._unreported.pop(node, None)
             request = patch("nodes", "", node, {"status": {"volumesInUse": sorted(self._users[node]) or None}}, "merge", "status")
             request.user = agent.user
             self._factory.link.send(request)
         else:
-            self._unsaid[node] = None
+            self._unreported[node] = None
             if not self._is_watched:
                 self._is_watched = True
                 self._factory.informer("nodes").add_handler(self._on_node)
 
     @looks_at("status.conditions")
     def _on_node(self, old: Object | None, new: Object | None) -> None:
-        if new is not None and new["metadata"]["name"] in self._unsaid:
-            self._say(new["metadata"]["name"])
+        if new is not None and new["metadata"]["name"] in self._unreported:
+            self._report(new["metadata"]["name"])

@@ -1,8 +1,8 @@
-"""The simulated container runtime of one node: both CRI services, answered by a behaviour model.
+"""The simulated container runtime of one node. It implements both CRI services, with durations and errors from a ``Model``.
 
-Images are pulled one at a time in the order asked for (serializeImagePulls, upstream's default) or all at once; while an image is on its
-way, a second pull of it only asks the registry again and ends with the first at the earliest, so the transfer is shared. Container ids
-are hashes of (Pod, container, attempt): the same in every run, whatever else happens.
+Images are pulled one at a time in order (serializeImagePulls, upstream's default), or in parallel. A second pull of an image in flight
+shares the transfer: it only resolves the tag, and ends no earlier than the first. A container ID is a hash of the Pod's uid, the
+container's name and the attempt, so it is the same in every run.
 """
 
 from collections.abc import Mapping, Sequence
@@ -29,7 +29,7 @@ _record = lru_cache(RECORDS_MAX)(ImageRecord)  # the nodes of a cluster have the
 
 
 class SimulatedImages:
-    """ImageService: what is on the node and until when the puller is busy."""
+    """The ImageService: the node's images, and its queue of pulls."""
 
     __slots__ = (
         "_busy_until_ns", "_errors", "_last_used_ns", "_model", "_ready_ns", "_records", "_refs", "_serialize", "_stream", "changed",
@@ -43,17 +43,17 @@ class SimulatedImages:
         self._stream = stream
         self._refs = refs  # shared by all nodes of a cluster
         self._serialize = serialize
-        self._errors = {} if errors is None else errors  # by pattern of names; shared too
+        self._errors = {} if errors is None else errors  # injected pull errors by image pattern; also shared
         self.slowness = 1
         self._ready_ns: dict[str, int] = {}
         self._records: dict[str, ImageRecord] = {}
         self._busy_until_ns = 0
         self._last_used_ns: dict[str, int] = {}
-        self.total_bytes = 0  # of the images on the node and of those under way
+        self.total_bytes = 0  # including the images being pulled
         self.changed = False
 
     def has_image(self, image: str, now_ns: int) -> bool:
-        """Whether the image has arrived."""
+        """Whether the image's pull has completed."""
         ready_ns = self._ready_ns.get(image)
         return ready_ns is not None and ready_ns <= now_ns
 
@@ -67,7 +67,7 @@ class SimulatedImages:
         return ref
 
     def pull_image(self, image: str, now_ns: int) -> PullOutcome:
-        """Queue a pull; its result is known from the beginning."""
+        """Queue a pull, and return the outcome that it will have."""
         found = self._model.image(image)
         if self._errors:
             error = next((text for pattern, text in self._errors.items() if fnmatchcase(image, pattern)), "")
@@ -101,11 +101,11 @@ class SimulatedImages:
             self.changed = True
 
     def used(self, image: str, now_ns: int) -> None:
-        """A container of the image is no more: it was used until now."""
+        """Record when an image was last used, because one of its containers was removed."""
         self._last_used_ns[image] = now_ns
 
     def unused(self, now_ns: int) -> list[Unused]:
-        """All images on the node with the times that garbage collection goes by; which of them are in use it must know. O(images)."""
+        """All pulled images, with the times that garbage collection needs. The caller filters out those in use. O(images)."""
         return [
             Unused(name, self._records[name].size_bytes, self._last_used_ns.get(name, 0), ready_ns)
             for name, ready_ns in self._ready_ns.items()
@@ -114,16 +114,16 @@ class SimulatedImages:
 
     @property
     def image_count(self) -> int:
-        """How many images there are, those under way included."""
+        """The number of images, including those being pulled."""
         return len(self._records)
 
     def list_images(self, now_ns: int) -> Sequence[ImageRecord]:
-        """By size, then name."""
+        """The pulled images, largest first and then by name."""
         present = [record for name, record in self._records.items() if self._ready_ns[name] <= now_ns]
         return sorted(present, key=lambda record: (-record.size_bytes, record.name))
 
     def abort(self, now_ns: int) -> None:
-        """The node stopped: pulls under way are lost."""
+        """Drop the pulls in flight, because the node has lost power."""
         self._busy_until_ns = 0
         for image in [name for name, ready_ns in self._ready_ns.items() if ready_ns > now_ns]:
             self.remove_image(image)
@@ -141,7 +141,7 @@ def repository_of(image: str) -> str:
 
 
 class SimulatedRuntime:
-    """RuntimeService: durations from the model, addresses from the CNI plugin."""
+    """The RuntimeService. Durations come from the model, and Pod IPs from the CNI plugin."""
 
     __slots__ = ("_host_ip", "_model", "_network", "_stream", "behaviours", "slowness")
 
@@ -151,17 +151,17 @@ class SimulatedRuntime:
         self._network = network
         self._host_ip = host_ip
         self.slowness = 1
-        self.behaviours: dict[str, PodBehaviour] = {}  # of Pods that have one of their own, by uid
+        self.behaviours: dict[str, PodBehaviour] = {}  # by uid, for the Pods whose behaviour is not the default
 
     def adopt(self, uid: str, behaviour: PodBehaviour) -> None:
-        """Let a Pod's containers behave like this from now on."""
+        """Set the behaviour of a Pod's containers."""
         if behaviour.is_plain:
             self.behaviours.pop(uid, None)
         else:
             self.behaviours[uid] = behaviour
 
     def run_pod_sandbox(self, uid: str, host_network: bool) -> SandboxOutcome:
-        """Take the model's time; the network is asked first, an address is held until the sandbox is removed."""
+        """Create a sandbox. Its IP is allocated now, and held until the sandbox is stopped."""
         duration_ns = round(self._model.sandbox_ns(self._stream) * self.slowness)
         if host_network:
             return self._host_ip, "", duration_ns
@@ -174,18 +174,18 @@ class SimulatedRuntime:
         return "", message, duration_ns
 
     def stop_pod_sandbox(self, uid: str) -> None:
-        """Give the address back."""
+        """Free the sandbox's IP."""
         self._network.delete(uid)
 
     def start_container(self, uid: str, pod: Object, container: ContainerFacts, attempt: int) -> StartOutcome:
-        """Start it; in this runtime that always works."""
+        """Start a container, which never fails in this runtime."""
         behaviour = self.behaviours[uid].of(container.name) if uid in self.behaviours else PLAIN.default
         duration_ns = round(self._model.start_ns(self._stream, behaviour, container) * self.slowness)
         identity = blake2b(f"{uid}/{container.name}/{attempt}".encode(), digest_size=32).hexdigest()
         return f"{RUNTIME_NAME}://{identity}", "", "", duration_ns
 
     def stop_container(self, uid: str, pod: Object, container: ContainerFacts, grace_ns: int) -> StopOutcome:
-        """preStop within the grace period, then TERM; KILL (137) when the rest of it, but at least 2 s, is over."""
+        """Run the preStop hook, then send SIGTERM. SIGKILL (exit code 137) follows after the rest of the grace period, but at least 2 s."""
         behaviour = self.behaviours.get(uid, PLAIN).of(container.name)
         hook_ns, delay_ns, code = self._model.stop(self._stream, behaviour, container)
         hook_ns = min(hook_ns, grace_ns)

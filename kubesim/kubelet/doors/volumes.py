@@ -1,9 +1,10 @@
-"""Volumes that the node serves itself, and the files in an emptyDir.
+"""The volumes that need no driver, and the files in an emptyDir.
 
-emptyDir, hostPath, configMap, secret, projected and downwardAPI need no driver: they are there as soon as what they refer to is there.
-Everything else waits for a plugin of its kind. An emptyDir holds files as long as its Pod: a file is a list of lines with their times,
-written one by one or by a writer that adds a line per period; such lines are only counted when somebody reads, so a container that
-logs for a day costs nothing.
+emptyDir, hostPath, configMap, secret, projected and downwardAPI volumes are mounted as soon as the objects that they refer to exist. All
+other types need a ``VolumePlugin``.
+
+A file is a list of timestamped lines, and lives as long as its Pod. Lines that are written periodically are generated only when the file is
+read, so a container that logs for a day costs nothing.
 
 Upstream: pkg/kubelet/volumemanager, pkg/volume/{emptydir,configmap,secret,projected}.
 """
@@ -26,7 +27,7 @@ class Line(NamedTuple):
 
 
 class _Writer:
-    """Lines ``text`` at start + k * period until it is closed."""
+    """Writes ``text`` at ``start_ns + k * period_ns``, until it is closed."""
 
     __slots__ = ("period_ns", "start_ns", "stop_ns", "text")
 
@@ -48,7 +49,7 @@ class _Writer:
 
 
 class File:
-    """One file: lines written singly and lines of writers, read back in the order of their times."""
+    """A file of single and periodic lines, which are read in time order."""
 
     __slots__ = ("_single", "_writers")
 
@@ -61,7 +62,7 @@ class File:
         self._single.append(Line(now_ns, text))
 
     def stream(self, now_ns: int, period_ns: int, text: str) -> Callable[[int], None]:
-        """Write ``text`` (``%d``: the number of the line) now and every ``period_ns``; returns what stops it at a time."""
+        """Write ``text`` now and every ``period_ns``, with ``%d`` as the line number. Returns a function that takes the time to stop."""
         if period_ns <= 0:
             raise ValueError(f"period_ns: {period_ns}: expected a positive number")
         writer = _Writer(now_ns, period_ns, text)
@@ -85,7 +86,7 @@ class EmptyDirs:
         self._files: dict[tuple[str, str], File] = {}
 
     def file(self, volume: str, path: str) -> File:
-        """The file, made when it is not there."""
+        """Return a file, creating it if needed."""
         key = (volume, path.strip("/"))
         found = self._files.get(key)
         if found is None:
@@ -98,7 +99,7 @@ class EmptyDirs:
 
 
 def locate(container: Object, path: str, volumes: tuple[str, ...]) -> tuple[str, str] | None:
-    """(volume, path inside it) of a path in a container, by the longest mount that covers it; None when it is in none of ``volumes``."""
+    """Resolve a path in a container to (volume, path within it), by the longest matching mount. None unless that is one of ``volumes``."""
     best: Object | None = None
     for mount in container.get("volumeMounts") or ():
         root = mount["mountPath"].rstrip("/")
@@ -111,7 +112,7 @@ def locate(container: Object, path: str, volumes: tuple[str, ...]) -> tuple[str,
 
 
 class Missing(NamedTuple):
-    """Something a Pod waits for: a sentence of upstream's, and the object (``resource`` is empty when it is not an object)."""
+    """A ConfigMap or Secret, or a key in one, that a Pod waits for, with upstream's message."""
 
     message: str
     resource: str
@@ -119,7 +120,7 @@ class Missing(NamedTuple):
 
 
 def missing_of(needs: tuple[Need, ...], namespace: str, caches: Mapping[str, Mapping[str, Object]]) -> list[Missing]:
-    """What is not there yet, in the order of the spec, each thing once. ``caches``: objects by key, per resource."""
+    """The needs that are not met, in spec order and without duplicates. ``caches`` has the objects by resource and key."""
     found: dict[str, Missing] = {}
     for need in needs:
         key = f"{namespace}/{need.name}"
@@ -141,7 +142,7 @@ def missing_of(needs: tuple[Need, ...], namespace: str, caches: Mapping[str, Map
 
 
 def unserved_reason(volume: Object, namespace: str) -> str:
-    """Why a volume of a kind that the node does not serve is not there, for whoever asks what a Pod waits for."""
+    """Say what a volume without a plugin waits for."""
     name = volume["name"]
     claim = volume.get("persistentVolumeClaim")
     if claim is not None:

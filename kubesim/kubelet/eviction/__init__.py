@@ -1,1 +1,1 @@
-"""Eviction under pressure: what is watched, when it is too little, and who has to go."""
+"""Node-pressure eviction, image garbage collection, and the OOM killer."""

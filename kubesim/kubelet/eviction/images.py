@@ -1,7 +1,7 @@
-"""Image garbage collection: which images go when the disk is full. Pure.
+"""Image garbage collection, as pure functions.
 
-Above the high threshold enough is freed to reach the low one: images that no container uses, the longest unused first; one younger than the
-minimum age stays.
+Above the high threshold of disk usage, unused images are removed until the low one is reached, least recently used first. Images younger
+than the minimum age are kept.
 
 Upstream: pkg/kubelet/images/image_gc_manager.go.
 """
@@ -20,7 +20,7 @@ class Unused(NamedTuple):
 
 
 def excess(capacity: int, available: int, high_percent: int, low_percent: int) -> int:
-    """How many bytes are to be freed; 0 while the disk is less full than the high threshold."""
+    """How many bytes to free; 0 while usage is below the high threshold."""
     available = max(min(available, capacity), 0)
     if not capacity or 100 - available * 100 // capacity < high_percent:
         return 0
@@ -28,7 +28,7 @@ def excess(capacity: int, available: int, high_percent: int, low_percent: int) -
 
 
 def choose(images: Iterable[Unused], wanted_bytes: int | None, now_ns: int, age_ns_min: int) -> tuple[Sequence[str], int]:
-    """The images to remove and what that frees; ``None`` wants everything. O(n log n)."""
+    """The images to remove, and the bytes that this frees. With ``wanted_bytes=None``, all that are old enough. O(n log n)."""
     chosen: list[str] = []
     freed = 0
     for image in sorted(images, key=lambda each: (each.last_used_ns, each.pulled_ns, each.name)):

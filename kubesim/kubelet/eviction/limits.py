@@ -1,4 +1,4 @@
-"""Limits of single containers and Pods: of local storage, and what the node's kernel thinks of each when memory is gone. Pure.
+"""The ephemeral-storage limits of containers, Pods and emptyDir volumes, and the OOM score adjustment of a container.
 
 Upstream: pkg/kubelet/eviction/eviction_manager.go (localStorageEviction), qos/policy.go (GetContainerOOMScoreAdjust).
 """
@@ -28,19 +28,19 @@ def limit_of(spec: Object, resource: str) -> str:
 
 
 def oom_score_adjust(running: Running, capacity: int) -> int:
-    """What the kubelet adds to a container's score: by QoS class, and by the share of memory that a Burstable one requests."""
+    """A container's ``oom_score_adj``. It depends on the QoS class, and for Burstable on the share of the node's memory requested."""
     facts = running.worker.state.facts
     is_critical = running.worker.is_static or (running.worker.pod["spec"].get("priority") or 0) >= CRITICAL_PRIORITY
     if is_critical or facts.qos == "Guaranteed":
         return -997
     if facts.qos == "BestEffort":
         return 1000
-    asked = request_of(facts.containers[running.index].spec, MEMORY)
-    return min(max(1000 - 1000 * asked // capacity, 3), 999)
+    requested = request_of(facts.containers[running.index].spec, MEMORY)
+    return min(max(1000 - 1000 * requested // capacity, 3), 999)
 
 
 def has_limits(worker: Worker) -> bool:
-    """Whether a Pod's local storage is limited at all."""
+    """Whether a Pod has any limit on ephemeral storage."""
     volumes = worker.pod["spec"].get("volumes") or ()
     return any((volume.get("emptyDir") or {}).get("sizeLimit") for volume in volumes) or any(
         limit_of(container.spec, DISK) for container in worker.state.facts.containers
@@ -48,7 +48,7 @@ def has_limits(worker: Worker) -> bool:
 
 
 def over_limit(worker: Worker, running: list[Running], time_ns: int) -> str:
-    """The message of an eviction for too much local storage, "" while all is within the limits; upstream's order of checks."""
+    """The eviction message for the first ephemeral-storage limit that is exceeded, in upstream's order; "" if none is."""
     in_volume: dict[str, int] = {}
     for each in running:
         for name, curve in each.volumes.items():
@@ -59,7 +59,7 @@ def over_limit(worker: Worker, running: list[Running], time_ns: int) -> str:
             return EMPTY_DIR % (volume["name"], quantity.canonical(limit))
     containers = worker.state.facts.containers
     limits = {each.index: limit_of(each.spec, DISK) for each in containers if each.kind == APP}
-    if any(limits.values()):  # upstream sums the limits that there are, and holds all containers to it
+    if any(limits.values()):  # upstream compares the usage of all containers with the sum of the limits that are set
         total = sum(quantity.value(text) for text in limits.values() if text)
         if sum(each.used(DISK, time_ns) for each in running) + sum(in_volume.values()) > total:
             return POD_LIMIT % amount(total)

@@ -1,8 +1,8 @@
-"""Watches what a node has left, and acts: images are removed, Pods evicted, conditions reported, containers killed when memory is gone.
+"""A node's eviction manager, image garbage collector and OOM killer.
 
-Upstream looks every 10 s. Here the same marks are used, but only those at which something can be seen: the times at which usage crosses a
-threshold are computed from the curves, so a node whose containers use a steady amount costs nothing. A node without curves, reservations
-or a full disk has no monitor.
+Upstream checks the thresholds every 10 s. Here checks fall on the same ticks, but only on those where something can change: the time at
+which usage crosses a threshold is computed from the usage curves. So steady usage costs nothing, and a node without usage curves,
+reservations or a full disk has no monitor at all.
 
 Upstream: pkg/kubelet/eviction/eviction_manager.go (synchronize), nodestatus/setters.go, oom/oom_watcher_linux.go, qos/policy.go.
 """
@@ -28,14 +28,14 @@ GC_FAILED = "Failed to garbage collect required amount of images. Attempted to f
 
 
 class NodeMonitor:
-    """The eviction manager, the image collector and the OOM killer of one node."""
+    """Tracks the memory and disk usage of one node, and acts on it."""
 
     def __init__(self, agent: Node) -> None:
         self.agent = agent
         self.kernel = agent.kernel
         self.config = agent.kubelets.config
         self.usage = NodeUsage()
-        self.conditions: tuple[str, ...] = ()  # that hold, as the node's status says
+        self.conditions: tuple[str, ...] = ()  # the pressure conditions that are True
         self.ever_held: set[str] = set()  # the conditions that this monitor has set at some time
         self._thresholds = agent.kubelets.thresholds
         self._since: dict[Threshold, int] = {}
@@ -43,60 +43,62 @@ class NodeMonitor:
         self._last_observed_ns: dict[str, int] = {}
         self._evicted: Worker | None = None
         self._evicted_ns = 0
-        self._look = self._oom = self._collect = 0  # handles of the next times
+        self._check_timer = self._oom_timer = self._collect_timer = 0  # kernel handles; 0 if none is set
         self._collect_failed = False
 
-    # News
+    # Changes of usage
 
     def begin(self, worker: Worker, index: int, started_ns: int, curves: dict[str, Curve], volumes: dict[str, Curve]) -> None:
-        """A container that uses something has started."""
+        """Track a container that has started, with its usage curves."""
         self.usage.running[worker.uid, index] = Running(worker, index, started_ns, curves, volumes)
         self.plan()
 
     def end(self, worker: Worker, index: int) -> None:
-        """A container has ended, or what it was going to use is told anew."""
+        """Stop tracking a container, because it has exited or gets new curves."""
         if self.usage.running.pop((worker.uid, index), None) is not None:
             self.plan()
 
     def reserve(self, resource: str, amount: int) -> None:
-        """The system (or a fault) takes this much of ``memory`` or ``ephemeral-storage`` from now on."""
+        """Set how much ``memory`` or ``ephemeral-storage`` is used outside of Pods, by the system or a fault."""
         self.usage.reserved[resource] = amount
         self.plan()
 
     def torn_down(self, worker: Worker) -> None:
-        """A Pod has left the node."""
+        """If this is the evicted Pod, check the thresholds again at the next poll for its cleanup."""
         if worker is self._evicted:
             polls = -(-(self.kernel.now_ns - self._evicted_ns) // CLEANUP_POLL_NS)
-            self._look_at(self._evicted_ns + max(polls, 1) * CLEANUP_POLL_NS)
+            self._check_at(self._evicted_ns + max(polls, 1) * CLEANUP_POLL_NS)
 
     def reset(self) -> None:
-        """The node has stopped: nothing runs, and its kubelet forgets."""
-        for handle in (self._look, self._oom, self._collect):
+        """Drop all state and timers, because the node has lost power."""
+        for handle in (self._check_timer, self._oom_timer, self._collect_timer):
             self.kernel.cancel(handle)
-        self._look = self._oom = self._collect = 0
+        self._check_timer = self._oom_timer = self._collect_timer = 0
         self.usage.running.clear()
         self._since, self._met, self._last_observed_ns, self.conditions, self._evicted = {}, [], {}, (), None
 
-    # When to look
+    # Scheduling the next check
 
     def capacity(self, resource: str) -> int:
-        """What the node has in all; 0 when it does not say."""
+        """The node's capacity of a resource; 0 if its status has none."""
         text = (self.agent.node["status"].get("capacity") or {}).get(resource)
         return 0 if text is None else quantity.value(text)
 
     def observe(self, time_ns: int) -> dict[str, Observation]:
-        """What is left, by signal."""
+        """The available amount and the capacity for each eviction signal."""
         seen = {}
         for signal, resource in RESOURCES.items():
             capacity = self.capacity(resource)
             seen[signal] = Observation(capacity - self.usage.total(resource, time_ns), capacity)
         return seen
 
-    def _counted(self) -> list[Threshold]:
+    def _applicable_thresholds(self) -> list[Threshold]:
         return [threshold for threshold in self._thresholds if self.capacity(RESOURCES[threshold.signal])]
 
     def plan(self) -> None:
-        """Work out anew when to look next. O(containers with a curve * log of the time), so only on changes."""
+        """Schedule the next eviction check, image collection and OOM kill. It is O(containers with a curve * log time), so call it on
+        changes only.
+        """
         if not self.agent.alive:
             return
         self.usage.images_bytes = self.agent.images.total_bytes
@@ -105,7 +107,7 @@ class NodeMonitor:
         self._plan_collection(now_ns)
         if self._evicted is not None:
             return
-        counted = self._counted()
+        counted = self._applicable_thresholds()
         current = thresholds.met(counted, self.observe(now_ns))
         times = [self._crossing(each, now_ns) for each in counted if each not in current]
         times += [self._since[each] + each.grace_ns for each in current if each in self._since and each not in self._met]
@@ -117,21 +119,21 @@ class NodeMonitor:
             times.append(now_ns)
         soonest_ns = min(times, default=NEVER_NS)
         if soonest_ns < NEVER_NS:
-            self._look_at(self._mark(soonest_ns))
+            self._check_at(self._next_tick(soonest_ns))
         elif self._met and self.usage.is_changing(now_ns):
-            self._look_at(self._mark(now_ns + 1), PRIORITY_STANDING)
+            self._check_at(self._next_tick(now_ns + 1), PRIORITY_STANDING)
         else:
-            self.kernel.cancel(self._look)
-            self._look = 0
+            self.kernel.cancel(self._check_timer)
+            self._check_timer = 0
 
-    def _mark(self, time_ns: int) -> int:
-        """The first regular time at or after a time, later than now."""
+    def _next_tick(self, time_ns: int) -> int:
+        """The first tick of the monitoring interval that is at or after a time, and later than now."""
         start_ns, period_ns = self.agent.registered_ns, self.config.eviction_monitor_ns
         return start_ns + -(-(max(time_ns, self.kernel.now_ns + 1) - start_ns) // period_ns) * period_ns
 
-    def _look_at(self, time_ns: int, priority: int = PRIORITY_NORMAL) -> None:
-        self.kernel.cancel(self._look)
-        self._look = self.kernel.at(time_ns, self._synchronize, priority=priority)
+    def _check_at(self, time_ns: int, priority: int = PRIORITY_NORMAL) -> None:
+        self.kernel.cancel(self._check_timer)
+        self._check_timer = self.kernel.at(time_ns, self._synchronize, priority=priority)
 
     def _crossing(self, threshold: Threshold, now_ns: int) -> int:
         resource = RESOURCES[threshold.signal]
@@ -143,30 +145,30 @@ class NodeMonitor:
     # Eviction
 
     def _synchronize(self) -> None:
-        """One look at everything."""
-        self._look = 0
+        """Check all thresholds and limits, update the conditions, and evict at most one Pod."""
+        self._check_timer = 0
         agent, now_ns = self.agent, self.kernel.now_ns
         if not agent.alive:
             return
         self._evicted = None
         self.usage.images_bytes = agent.images.total_bytes
         seen = self.observe(now_ns)
-        counted = self._counted()
+        counted = self._applicable_thresholds()
         current = thresholds.met(counted, seen)
         current += [each for each in thresholds.met(self._met, seen, enforce_reclaim=True) if each not in current]
         self._since = thresholds.first_seen(current, self._since, now_ns)
-        self._hold_conditions({thresholds.CONDITIONS[each.signal] for each in current}, now_ns)
+        self._update_conditions({thresholds.CONDITIONS[each.signal] for each in current}, now_ns)
         self._met = thresholds.due(self._since, now_ns)
         victim = self._evict_by_limit(now_ns) or (self._reclaim(seen, now_ns) if self._met else None)
         if victim is not None:
             self._evicted, self._evicted_ns = victim, now_ns
-            self._look_at(now_ns + CLEANUP_NS_MAX)
+            self._check_at(now_ns + CLEANUP_NS_MAX)
             if victim.state.done:
                 self.torn_down(victim)
         self.plan()
 
-    def _hold_conditions(self, observed: set[str], now_ns: int) -> None:
-        """A condition holds while it was observed within the transition period; a change is reported at once."""
+    def _update_conditions(self, observed: set[str], now_ns: int) -> None:
+        """A pressure condition stays True for the transition period after it was last observed. Changes are reported at once."""
         self._last_observed_ns.update(dict.fromkeys(sorted(observed), now_ns))
         period_ns = self.config.eviction_transition_ns
         self._last_observed_ns = {
@@ -183,14 +185,14 @@ class NodeMonitor:
             self.agent.write_conditions({name: condition_of(name, name in held, now_ns) for name in changed})
 
     def _reclaim(self, seen: dict[str, Observation], now_ns: int) -> Worker | None:
-        """Remove what no Pod needs; when that is not enough, evict the Pod whose turn it is. Returns it."""
+        """Under disk pressure, remove unused images first. If a threshold is still met, evict the top-ranked Pod and return it."""
         threshold = self._met[0]
         resource = RESOURCES[threshold.signal]
         self.agent.event("Warning", "EvictionThresholdMet", f"Attempting to reclaim {resource}")
         if resource == DISK:
             self._remove_images(None, now_ns)
             seen = self.observe(now_ns)
-            if not thresholds.met(self._counted(), seen, enforce_reclaim=True):
+            if not thresholds.met(self._applicable_thresholds(), seen, enforce_reclaim=True):
                 return None
         workers = [worker for worker in self.agent.workers.values() if not worker.state.closing]
         for candidate in ranking.rank(self._candidates(workers, resource, now_ns)):
@@ -211,8 +213,8 @@ class NodeMonitor:
                 for container in facts.containers
                 if (worker.uid, container.index) in self.usage.running
             )
-            asked = facts.memory if resource == MEMORY else facts.ephemeral
-            found.append(Candidate(order, worker.pod["spec"].get("priority") or 0, worker.is_static, usages, asked))
+            requested = facts.memory if resource == MEMORY else facts.ephemeral
+            found.append(Candidate(order, worker.pod["spec"].get("priority") or 0, worker.is_static, usages, requested))
         return found
 
     def _used(self, worker: Worker, index: int, resource: str, now_ns: int) -> int:
@@ -232,7 +234,7 @@ class NodeMonitor:
         return None
 
     def _limit_crossing(self, uid: str, now_ns: int) -> int:
-        """When a Pod will have used more local storage than it may; now if it has."""
+        """When a Pod will first exceed a limit on ephemeral storage; now if it does already."""
         running = self.usage.of_pod(uid)
         worker = running[0].worker
         if worker.state.closing or worker.is_static or not has_limits(worker):
@@ -243,8 +245,8 @@ class NodeMonitor:
     # Images
 
     def _plan_collection(self, now_ns: int) -> None:
-        self.kernel.cancel(self._collect)
-        self._collect = 0
+        self.kernel.cancel(self._collect_timer)
+        self._collect_timer = 0
         capacity = self.capacity(DISK)
         if not capacity:
             return
@@ -253,10 +255,10 @@ class NodeMonitor:
         if full_ns < NEVER_NS and not (self._collect_failed and full_ns == now_ns and not self._unused()):
             start_ns, period_ns = self.agent.registered_ns, self.config.image_gc_period_ns
             time_ns = start_ns + ((max(full_ns - 1, now_ns) - start_ns) // period_ns + 1) * period_ns
-            self._collect = self.kernel.at(time_ns, self._collect_images)
+            self._collect_timer = self.kernel.at(time_ns, self._collect_images)
 
     def _collect_images(self) -> None:
-        self._collect = 0
+        self._collect_timer = 0
         now_ns = self.kernel.now_ns
         capacity, config = self.capacity(DISK), self.config
         available = capacity - self.usage.total(DISK, now_ns)
@@ -286,17 +288,17 @@ class NodeMonitor:
     # Out of memory
 
     def _plan_oom(self, now_ns: int) -> None:
-        self.kernel.cancel(self._oom)
-        self._oom = 0
+        self.kernel.cancel(self._oom_timer)
+        self._oom_timer = 0
         capacity = self.capacity(MEMORY)
         if capacity and self.usage.running:
             time_ns = self.usage.reaches(MEMORY, now_ns, capacity)
             if time_ns < NEVER_NS:
-                self._oom = self.kernel.at(time_ns, self._kill_largest)
+                self._oom_timer = self.kernel.at(time_ns, self._kill_largest)
 
     def _kill_largest(self) -> None:
-        """The kernel of the node kills the container with the highest score, as Linux does."""
-        self._oom = 0
+        """OOM-kill the container with the highest score, as the node's Linux kernel would."""
+        self._oom_timer = 0
         now_ns, capacity = self.kernel.now_ns, self.capacity(MEMORY)
         if not self.agent.alive or self.usage.total(MEMORY, now_ns) < capacity:
             return

@@ -1,4 +1,4 @@
-"""What a node says about pressure, and which Pods it takes while it lasts. Pure.
+"""The conditions MemoryPressure and DiskPressure, and the admission of Pods while they are True.
 
 Upstream: pkg/kubelet/nodestatus/setters.go, eviction/eviction_manager.go (Admit).
 """
@@ -7,7 +7,7 @@ from kubesim.kernel.time import format_time
 from kubesim.kubelet.eviction.ranking import CRITICAL_PRIORITY
 from kubesim.types import Object
 
-REPORTS = {  # condition -> (reason and message, Event) when it holds, and when it does not
+REPORTS = {  # condition -> its (reason, message, Event reason) when True, and when False
     "MemoryPressure": (
         ("KubeletHasInsufficientMemory", "kubelet has insufficient memory available", "NodeHasInsufficientMemory"),
         ("KubeletHasSufficientMemory", "kubelet has sufficient memory available", "NodeHasSufficientMemory"),
@@ -20,7 +20,7 @@ REPORTS = {  # condition -> (reason and message, Event) when it holds, and when 
 
 
 def condition_of(name: str, holds: bool, now_ns: int) -> Object:
-    """A node condition of pressure, upstream's reasons and messages."""
+    """A pressure condition with upstream's reason and message."""
     reason, message, _ = REPORTS[name][0 if holds else 1]
     now = format_time(now_ns)
     status = "True" if holds else "False"
@@ -28,7 +28,7 @@ def condition_of(name: str, holds: bool, now_ns: int) -> Object:
 
 
 def admit_under_pressure(conditions: tuple[str, ...], qos: str, priority: int, is_static: bool, tolerates_memory: bool) -> str:
-    """ "" when a Pod may start on a node with these conditions, else why not. Under memory pressure only BestEffort Pods are refused."""
+    """The message that rejects a Pod under these conditions, or "". Memory pressure alone rejects only BestEffort Pods."""
     if not conditions or is_static or priority >= CRITICAL_PRIORITY:
         return ""
     if conditions == ("MemoryPressure",) and (qos != "BestEffort" or tolerates_memory):

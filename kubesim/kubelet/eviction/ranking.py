@@ -1,6 +1,7 @@
-"""Who is evicted first, and what is said about it. Pure functions of what Pods ask for and use.
+"""The order in which Pods are evicted, and the eviction message.
 
-    order: uses more than it requested, then lower priority, then larger (usage - request); equals in order of arrival
+Pods that use more than they request come first. Within each group, lower priority comes first, then the larger usage minus request, then
+the earlier arrival.
 
 Upstream: pkg/kubelet/eviction/helpers.go (rankMemoryPressure, rankDiskPressureFunc, evictionMessage).
 """
@@ -18,7 +19,7 @@ CONTAINER = "Container %s was using %s, request is %s, has larger consumption of
 
 
 class Usage(NamedTuple):
-    """One container: what it uses and requests of the resource in question, in bytes."""
+    """One container's usage and request of the scarce resource, in bytes."""
 
     container: str
     used: int
@@ -26,7 +27,7 @@ class Usage(NamedTuple):
 
 
 class Candidate(NamedTuple):
-    """One Pod that might be evicted; ``order`` tells it from others and is the order of arrival."""
+    """A Pod that could be evicted. ``order`` is its unique position in order of arrival."""
 
     order: int
     priority: int
@@ -36,22 +37,22 @@ class Candidate(NamedTuple):
 
     @property
     def used(self) -> int:
-        """By all containers."""
+        """The usage of all its containers."""
         return sum(usage.used for usage in self.usages)
 
     @property
     def is_critical(self) -> bool:
-        """Whether it is never evicted: a static Pod, or one of a system priority."""
+        """Whether it is exempt from eviction: a static Pod, or one with a system-critical priority."""
         return self.is_static or self.priority >= CRITICAL_PRIORITY
 
 
 def rank(candidates: Iterable[Candidate]) -> list[Candidate]:
-    """Sort by whose turn it is. O(n log n)."""
+    """Sort Pods into eviction order. O(n log n)."""
     return sorted(candidates, key=lambda each: (each.used <= each.requested, each.priority, each.requested - each.used, each.order))
 
 
 def message(resource: str, candidate: Candidate, thresholds: Sequence[Threshold], seen: Observations) -> str:
-    """The message of an eviction, upstream's words."""
+    """The message of an eviction, as upstream words it."""
     text = LOW % resource
     for threshold in thresholds:
         if RESOURCES[threshold.signal] == resource:
@@ -65,5 +66,5 @@ def message(resource: str, candidate: Candidate, thresholds: Sequence[Threshold]
 
 
 def amount(number: int) -> str:
-    """Bytes as upstream writes them."""
+    """Format bytes as a binary quantity, such as 100Mi."""
     return format_quantity(number * NANO, BINARY)

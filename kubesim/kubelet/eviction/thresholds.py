@@ -1,7 +1,7 @@
-"""Thresholds: how little of a resource may be left, for how long, and which of them are met.
+"""Parses eviction thresholds, and decides which are met.
 
-A threshold is met when less than its amount is available; one that was met stays so until ``reclaim`` more than that is available.
-Hard ones count at once, soft ones after their grace period. Pure functions.
+A threshold is met when less than its amount is available, and stays met until its minimum reclaim is available on top. A hard threshold
+acts at once, and a soft one after its grace period.
 
 Upstream: pkg/kubelet/eviction/helpers.go (ParseThresholdConfig, thresholdsMet, thresholdsFirstObservedAt, thresholdsMetGracePeriod).
 """
@@ -26,12 +26,12 @@ class Amount(NamedTuple):
     millionths: int = 0
 
     def of(self, capacity: int) -> int:
-        """In units, for this capacity."""
+        """The absolute amount for a given capacity."""
         return capacity * self.millionths // 1_000_000 if self.millionths else self.absolute
 
 
 class Threshold(NamedTuple):
-    """One threshold; ``grace_ns`` 0: hard."""
+    """One eviction threshold. A hard one has a ``grace_ns`` of 0."""
 
     signal: str
     least: Amount
@@ -40,7 +40,7 @@ class Threshold(NamedTuple):
 
 
 class Observation(NamedTuple):
-    """What there is of a resource, and what is left of it."""
+    """The available amount and the capacity of a resource."""
 
     available: int
     capacity: int
@@ -86,7 +86,7 @@ def parse_thresholds(
 
 
 def met(thresholds: Iterable[Threshold], seen: Observations, enforce_reclaim: bool = False) -> list[Threshold]:
-    """Those that are met now; with ``enforce_reclaim`` also those whose minimum reclaim is not reached yet."""
+    """The thresholds that are met. With ``enforce_reclaim``, also those whose minimum reclaim is not reached yet."""
     found = []
     for threshold in thresholds:
         observation = seen[threshold.signal]
@@ -99,15 +99,15 @@ def met(thresholds: Iterable[Threshold], seen: Observations, enforce_reclaim: bo
 
 
 def used_at(threshold: Threshold, capacity: int) -> int:
-    """From which usage on the threshold is met."""
+    """The lowest usage at which a threshold is met."""
     return capacity - threshold.least.of(capacity) + 1
 
 
 def first_seen(thresholds: Sequence[Threshold], before: Mapping[Threshold, int], now_ns: int) -> dict[Threshold, int]:
-    """Since when each has been met without a break."""
+    """For each of the met thresholds, the time since which it has been met continuously."""
     return {threshold: before.get(threshold, now_ns) for threshold in thresholds}
 
 
 def due(since: Mapping[Threshold, int], now_ns: int) -> list[Threshold]:
-    """Those that have been met for their grace period."""
+    """The thresholds that have been met for their whole grace period."""
     return [threshold for threshold, since_ns in since.items() if now_ns - since_ns >= threshold.grace_ns]

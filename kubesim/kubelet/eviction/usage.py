@@ -1,7 +1,7 @@
-"""What the containers of one node use, over time: memory and disk as sums of curves, with exact answers to "when does it reach this".
+"""A node's memory and disk usage over time, as the sum of its containers' usage curves. The time at which it reaches a level is exact.
 
-Only containers whose behaviour says that they use something are here; ``images_bytes`` and ``reserved`` (what the system takes, or a
-fault) are added to the sums. Disk is one file system for images, writable layers and emptyDir volumes.
+Only containers with a usage curve are tracked. Images and the ``reserved`` amounts, used by the system or a fault, are added. Images,
+writable layers and emptyDir volumes share one file system.
 """
 
 from collections.abc import Iterator
@@ -10,11 +10,11 @@ from kubesim.api.curve import Curve, first_at_least
 from kubesim.kubelet.contract import Worker
 
 MEMORY, DISK = "memory", "ephemeral-storage"
-PAGE_BYTES = 4096  # of memory and of the disk: nothing smaller is seen from outside
+PAGE_BYTES = 4096  # usage is rounded down to whole pages
 
 
 class Running:
-    """A running container that uses something; ``curves`` by resource, ``volumes`` by the name of an emptyDir."""
+    """A running container with usage curves: ``curves`` by resource, and ``volumes`` by the name of an emptyDir."""
 
     __slots__ = ("curves", "index", "started_ns", "volumes", "worker")
 
@@ -62,7 +62,7 @@ class NodeUsage:
         return first_at_least(lambda time_ns: self.total(resource, time_ns), self.breaks(resource, from_ns), from_ns, level)
 
     def breaks(self, resource: str, from_ns: int) -> list[int]:
-        """The later times at which one of the curves bends."""
+        """The later times at which the slope of any curve changes."""
         found = {
             each.started_ns + offset_ns
             for each in self.running.values()
@@ -72,7 +72,7 @@ class NodeUsage:
         return sorted(found)
 
     def is_changing(self, time_ns: int) -> bool:
-        """Whether anything on the node will use another amount later by itself."""
+        """Whether any usage curve still changes after a time."""
         return any(
             curve.changes_after(time_ns - each.started_ns)
             for each in self.running.values()

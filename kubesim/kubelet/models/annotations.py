@@ -1,7 +1,8 @@
-"""Behaviour by annotation: what a Pod's ``kubesim.dev/SETTING`` annotations ask of its containers (models/settings.py has the table).
+"""Parses a Pod's ``kubesim.dev/SETTING`` annotations into the behaviour of its containers. ``settings.py`` lists the settings.
 
-``SETTING.CONTAINER`` (``kubesim.dev/run-for.app``) is for one container, ``SETTING`` for all; ``usage-...`` without a container is the
-usage of the Pod, and counts for its first ordinary container. What cannot be understood is left out and named in ``problems``.
+``SETTING`` applies to all containers, and ``SETTING.CONTAINER`` (``kubesim.dev/run-for.app``) to one. A ``usage-...`` setting without a
+container is the whole Pod's usage, and is attributed to its first regular container. An invalid value is ignored and listed in
+``problems``.
 """
 
 from collections.abc import Iterable
@@ -15,7 +16,7 @@ PLAIN.is_plain = True
 
 
 def behaviour_of(annotations: dict[str, str] | None, first: str = "") -> PodBehaviour:
-    """The behaviour that a Pod's annotations ask for; PLAIN when there are none of ours. ``first`` names its first ordinary container."""
+    """The behaviour that annotations specify, or PLAIN if none does. ``first`` is the name of the Pod's first regular container."""
     if not annotations:
         return PLAIN
     ours = sorted((key[len(PREFIX) :], text) for key, text in annotations.items() if key.startswith(PREFIX))
@@ -32,7 +33,7 @@ def _split(name: str) -> tuple[str, str]:
 
 
 def behaviour_by(settings: Iterable[tuple[str, str, str]], origin: str) -> PodBehaviour:
-    """The behaviour of (setting, container or "", text), the general ones first; problems begin with ``origin``."""
+    """Build a behaviour from (setting, container or "", value). Container settings override general ones. ``origin`` prefixes problems."""
     default = ContainerBehaviour()
     problems: list[str] = []
     by_container: dict[str, ContainerBehaviour] = {}

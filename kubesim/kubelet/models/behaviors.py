@@ -1,4 +1,4 @@
-"""Behaviour by custom resource: a ``Behavior`` of ``kubesim.dev`` says for many Pods at once what annotations say for one.
+"""The ``Behavior`` custom resource, which applies the settings of ``kubesim.dev`` annotations to all Pods that it selects.
 
     apiVersion: kubesim.dev/v1alpha1
     kind: Behavior
@@ -9,8 +9,8 @@
       crashLoop: always 10s
       usageMemory: 50Mi+1Mi/s
 
-Its fields are the settings (models/settings.py) in camel case, with the same texts. Behaviors count in the order of their names, a later
-one before an earlier one, and a Pod's own annotations before all of them. One that comes, changes or goes counts for Pods that run, too.
+Its fields are the settings of ``settings.py`` in camel case. Of several Behaviors the last by name wins, and a Pod's own annotations
+override them all. Creating, changing or deleting a Behavior also affects running Pods.
 """
 
 import re
@@ -38,7 +38,7 @@ RESOURCE: str = DEFINITION["metadata"]["name"]
 
 
 def check(behavior: Object) -> Iterator[tuple[str, str]]:
-    """What the schema cannot say: (path, what is wrong there) of each setting whose text is not understood."""
+    """The (field path, message) of each setting with an invalid value, which the CRD's schema cannot detect."""
     for field, value in (behavior.get("spec") or {}).items():
         if field in FIELDS:
             try:
@@ -48,10 +48,10 @@ def check(behavior: Object) -> Iterator[tuple[str, str]]:
 
 
 class _Rule(NamedTuple):
-    """A Behavior, read: the annotations that it stands for, of the Pods that it selects."""
+    """A parsed Behavior: its selector, and the annotations that it is equivalent to."""
 
     selector: Selector
-    namespaces: tuple[str, ...]  # none: all
+    namespaces: tuple[str, ...]  # empty for all
     annotations: dict[str, str]
 
     def selects(self, metadata: Object) -> bool:
@@ -73,7 +73,7 @@ def _rule_of(behavior: Object) -> _Rule:
 
 
 class Behaviors:
-    """The Behaviors of a cluster, watched from the moment at which the kind is served."""
+    """The Behaviors of a cluster. They are watched once their CRD is established."""
 
     def __init__(self, factory: InformerFactory, reconsider: Callable[[Callable[[Object], bool]], None]) -> None:
         self._factory = factory
@@ -81,13 +81,13 @@ class Behaviors:
         self._rules: dict[str, _Rule] = {}
 
     def start(self) -> None:
-        """Begin to watch."""
+        """Start the informer."""
         informer = self._factory.informer(RESOURCE)
         informer.add_handler(self._on_change)
         informer.start()
 
     def annotated(self, pod: Object) -> Object:
-        """The Pod with the annotations that the Behaviors which select it stand for; itself when none does. O(Behaviors)."""
+        """The Pod with the annotations of all Behaviors that select it; the same object if none does. O(Behaviors)."""
         metadata = pod["metadata"]
         found: dict[str, str] = {}
         for name in sorted(self._rules):
@@ -97,8 +97,8 @@ class Behaviors:
         if not found:
             return pod
         own: dict[str, Any] = metadata.get("annotations") or {}
-        left = {key: text for key, text in found.items() if _setting(key) not in own}
-        return {**pod, "metadata": {**metadata, "annotations": {**left, **own}}}
+        inherited = {key: text for key, text in found.items() if _setting(key) not in own}
+        return {**pod, "metadata": {**metadata, "annotations": {**inherited, **own}}}
 
     def _on_change(self, old: Object | None, new: Object | None) -> None:
         name = (new or old or {})["metadata"]["name"]
@@ -110,6 +110,6 @@ class Behaviors:
 
 
 def _setting(key: str) -> str:
-    """The annotation for all containers that belongs to one for a single container."""
+    """An annotation's key without its container suffix."""
     prefix, _, setting = key.partition("/")
     return f"{prefix}/{setting.partition('.')[0]}"

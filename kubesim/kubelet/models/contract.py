@@ -1,7 +1,6 @@
-"""What a behaviour model decides: how long everything on a node takes, and how containers behave.
+"""The ``Model`` interface: it decides how long operations on a node take, and how containers behave.
 
-The runtime asks, a model answers with numbers; it may draw from the node's random stream and from nothing else, and changes nothing.
-Durations are ns. A model is shared by all nodes of a cluster.
+All nodes of a cluster share one model. Durations are nanoseconds.
 """
 
 from typing import Any, NamedTuple, Protocol
@@ -55,9 +54,9 @@ class ContainerBehaviour:
     def __init__(self) -> None:
         self.given: tuple[str, ...] = ()  # the settings that annotations made; they take precedence over the container's command
         self.run_for_ns: Drawn | None = None
-        self.exit_codes: tuple[int, ...] | Distribution = (0,)  # by restart, the last one stays; or drawn
+        self.exit_codes: tuple[int, ...] | Distribution = (0,)  # one for each restart, of which the last repeats; or a distribution
         self.crashes: Crashes | None = None
-        self.ready_after_ns: Any = 0  # this and the next three: a number once a node has the Pod (``settled``)
+        self.ready_after_ns: Any = 0  # this and the next three may be distributions until ``settled`` draws them
         self.live_for_ns: Any = None  # its liveness probe fails from then on
         self.start_delay_ns: Any = 0
         self.stop_delay_ns: Any = None  # NEVER_NS: it ignores TERM
@@ -68,14 +67,14 @@ class ContainerBehaviour:
         self.volumes: dict[str, Curve] = {}  # bytes written into emptyDir volumes, by name
 
     def copy(self) -> "ContainerBehaviour":
-        """Another one with the same values, which are never changed in place."""
+        """A shallow copy. The values are never modified in place."""
         copy = ContainerBehaviour()
         for name in self.__slots__:
             setattr(copy, name, getattr(self, name))
         return copy
 
     def settled(self, stream: Stream) -> "ContainerBehaviour":
-        """The same with what is drawn once per Pod drawn; itself when nothing is."""
+        """The behaviour with its per-Pod distributions drawn; the same object if it has none."""
         found = self
         for name in ("ready_after_ns", "live_for_ns", "start_delay_ns", "stop_delay_ns"):
             value = getattr(self, name)
@@ -93,7 +92,7 @@ class PodBehaviour:
     def __init__(self, default: ContainerBehaviour, by_container: dict[str, ContainerBehaviour], problems: tuple[str, ...] = ()) -> None:
         self.default = default
         self.by_container = by_container
-        self.problems = problems  # sentences about what was asked for and cannot be understood
+        self.problems = problems  # one message for each invalid setting
         self.is_plain = False
 
     def of(self, name: str) -> ContainerBehaviour:
@@ -101,11 +100,11 @@ class PodBehaviour:
         return self.by_container.get(name, self.default)
 
     def copy(self) -> "PodBehaviour":
-        """Another one, to be changed."""
+        """A copy that may be modified."""
         return PodBehaviour(self.default.copy(), dict(self.by_container), self.problems)
 
     def settled(self, stream: Stream) -> "PodBehaviour":
-        """The same with what is drawn once per Pod drawn; one that is plain has nothing to draw."""
+        """A copy with the per-Pod distributions of all containers drawn."""
         by_container = {name: behaviour.settled(stream) for name, behaviour in self.by_container.items()}
         return PodBehaviour(self.default.settled(stream), by_container, self.problems)
 

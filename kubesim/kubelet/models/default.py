@@ -1,8 +1,8 @@
-"""The default model: plausible latencies drawn from ranges, images of a size that belongs to their name, well-behaved containers.
+"""The default model: plausible random latencies, an image size derived from the image's name, and well-behaved containers.
 
-Containers of Pods that are restarted always run for ever; of others they work for a while and exit with 0. TERM is obeyed. Probes
-succeed at once. An obvious command such as ``false`` overrides that (commands.py), and annotations override both (models/annotations.py).
-Tables change images.
+A container with restart policy Always runs for ever; any other works for a few seconds and exits with 0. Probes succeed at once, and
+SIGTERM is obeyed. An obvious command such as ``false`` overrides this (``commands.py``), and annotations override both
+(``annotations.py``).
 """
 
 from collections.abc import Mapping
@@ -22,7 +22,7 @@ from kubesim.types import Object
 
 COMMAND_NS = 10 * MILLISECOND  # to start and exit
 MEBIBYTE = 1 << 20
-Range = tuple[int, int]  # from, to; both ends can be drawn
+Range = tuple[int, int]  # (low, high), both inclusive
 SIGTERM = 15
 
 
@@ -58,7 +58,7 @@ class Latencies:
             raise ValueError(f"bandwidth_bytes: {self.bandwidth_bytes}: expected a positive number of bytes per second")
 
 
-# What annotations ask for, by the name of the first container: the Pods of a template share them.
+# Parsed annotations, by their identity and the name of the first container. The Pods of a template share them.
 _known: IdentityMemo[dict[str, PodBehaviour]] = IdentityMemo(lambda annotations: {})
 
 
@@ -78,7 +78,7 @@ class DefaultModel:
     _known: dict[str, Image] = field(default_factory=dict, repr=False)
 
     def behaviour(self, pod: Object) -> PodBehaviour:
-        """By the Pod's annotations."""
+        """Parse the Pod's annotations."""
         annotations = pod["metadata"].get("annotations")
         if not annotations:
             return PLAIN
@@ -88,18 +88,18 @@ class DefaultModel:
         return known[first]
 
     def sandbox_ns(self, stream: Stream) -> int:
-        """Draw from the range."""
+        """Draw from ``latencies.sandbox_ns``."""
         low, high = self.latencies.sandbox_ns
         return stream.between(low, high)
 
     def start_ns(self, stream: Stream, behaviour: ContainerBehaviour, container: ContainerFacts) -> int:
-        """Draw from the range; the postStart hook and the asked-for delay come on top."""
+        """Draw from ``latencies.start_ns``, and add ``start-delay`` and any postStart hook."""
         low, high = self.latencies.start_ns
         delay_ns = stream.between(low, high) + behaviour.start_delay_ns
         return delay_ns + stream.between(*self.latencies.hook_ns) if container.has_post_start else delay_ns
 
     def image(self, image: str) -> Image:
-        """The table's, else an image of 8 to 264 MiB; the same name has the same size everywhere and always."""
+        """The entry in ``images``, or else an image of 8 to 264 MiB whose size depends only on its name and the seed."""
         known = self._known.get(image)
         if known is None:
             known = self._known[image] = self._look_up(image)
@@ -113,7 +113,7 @@ class DefaultModel:
         return Image(8 * MEBIBYTE * (1 << stream.below(6)) + stream.below(8 * MEBIBYTE))
 
     def pull_ns(self, stream: Stream, image: Image, is_present: bool) -> int:
-        """The question to the registry, then size / bandwidth."""
+        """The time to resolve the tag, plus size / bandwidth if the image must be transferred."""
         resolve_ns = stream.between(*self.latencies.resolve_ns)
         if is_present or image.error:
             return resolve_ns
@@ -122,7 +122,8 @@ class DefaultModel:
     def run(
         self, stream: Stream, behaviour: ContainerBehaviour, container: ContainerFacts, restarts: int, stays: bool
     ) -> tuple[int, int] | None:
-        """As asked for; else as its command says; else init containers and Pods that are to end do so after a while."""
+        """Annotations decide first, then an obvious command. Otherwise a container that is expected to finish does so after a random time.
+        """
         crashes, codes = behaviour.crashes, behaviour.exit_codes
         if crashes is not None and restarts < crashes.starts:
             return crashes.after_ns, crashes.code
@@ -144,14 +145,14 @@ class DefaultModel:
         return None if stays else (stream.between(*self.latencies.work_run_ns), code)
 
     def stop(self, stream: Stream, behaviour: ContainerBehaviour, container: ContainerFacts) -> tuple[int, int, int]:
-        """TERM is obeyed within the range, unless asked for otherwise. Work of a stated length that is cut short has failed."""
+        """Exit shortly after SIGTERM with 0, or with 143 if ``run-for`` is set. ``stop-delay`` and ``stop-exit-code`` override this."""
         hook_ns = stream.between(*self.latencies.hook_ns) if container.has_pre_stop else 0
         delay_ns = stream.between(*self.latencies.stop_ns) if behaviour.stop_delay_ns is None else behaviour.stop_delay_ns
         code = 0 if behaviour.run_for_ns is None else 128 + SIGTERM
         return hook_ns, delay_ns, code if behaviour.stop_exit_code is None else behaviour.stop_exit_code
 
     def probe(self, behaviour: ContainerBehaviour, container: ContainerFacts, kind: int, started_ns: int, now_ns: int) -> Answer:
-        """Liveness by ``live_for``, the others by ``ready_after``; success otherwise."""
+        """Liveness follows ``live-for``, and the other probes ``ready-after``. Without these, only a failing exec command fails a probe."""
         probe = container.probes[kind]
         if probe is not None and probe.exit_code and ("live-for" if kind == LIVENESS else "ready-after") not in behaviour.given:
             return Answer(False, f"command exited with code {probe.exit_code}", None)

@@ -1,7 +1,7 @@
-"""Amounts that are drawn: durations and exit codes as distributions, read from text.
+"""Parses and samples the distributions of durations and exit codes. Samples are integers.
 
-``uniform(LOW, HIGH)``, ``normal(MEAN, DEVIATION)`` (never below zero), ``exponential(MEAN)``, ``choice(SHARE: VALUE, ...)`` with shares
-such as ``90%`` that sum to 100 %. Everything is whole numbers once drawn.
+The forms are ``uniform(LOW, HIGH)``, ``normal(MEAN, DEVIATION)`` (clipped at zero), ``exponential(MEAN)``, and
+``choice(SHARE: VALUE, ...)`` with shares such as ``90%`` that sum to 100 %.
 """
 
 from collections.abc import Callable
@@ -43,7 +43,7 @@ Drawn = int | Distribution
 
 
 def drawn(value: Drawn, stream: Stream) -> int:
-    """A number as it is, a distribution drawn once."""
+    """Sample a distribution, or return a plain number unchanged."""
     return value if isinstance(value, int) else value.draw(stream)
 
 

@@ -1,7 +1,7 @@
-"""The model of the recorded runs: fake kubelets that only obey ``fake/...`` annotations and are instant otherwise.
+"""The model of the fake kubelets with which upstream's behaviour was recorded for the tests. Only ``fake/...`` annotations take time.
 
-``fake/start-delay``, ``fake/ready-after`` (seconds or never), ``fake/run-for``, ``fake/exit-code``, ``fake/exit-codes`` (by index,
-else by retry), ``fake/stop-delay`` (seconds from deletion to removal, or never). Containers run for ever unless told otherwise.
+They are ``start-delay``, ``ready-after`` (seconds or never), ``run-for``, ``exit-code``, ``exit-codes`` (by completion index, else by
+restart) and ``stop-delay`` (seconds from deletion to removal, or never). Without ``run-for`` a container runs for ever.
 """
 
 from dataclasses import dataclass
@@ -21,12 +21,12 @@ COMPLETION_INDEX = "batch.kubernetes.io/job-completion-index"
 
 @dataclass
 class RecordedModel(DefaultModel):
-    """Everything takes no time but what the annotations say."""
+    """Operations take no time, unless an annotation gives one."""
 
     latencies: Latencies = INSTANT
 
     def behaviour(self, pod: Object) -> PodBehaviour:
-        """By the ``fake/`` annotations. Raises ValueError for one that cannot be understood: recordings have none."""
+        """Parse the ``fake/`` annotations. Raises ValueError for an invalid one."""
         annotations: dict[str, str] = pod["metadata"].get("annotations") or {}
         ours = {key[5:]: text for key, text in annotations.items() if key.startswith("fake/")}
         if not ours:
@@ -50,13 +50,13 @@ class RecordedModel(DefaultModel):
         return codes if index is None else (codes[min(int(index), len(codes) - 1)],)
 
     def image(self, image: str) -> Image:
-        """Nothing to transfer."""
+        """Every image is empty."""
         return Image(0)
 
     def run(
         self, stream: Stream, behaviour: ContainerBehaviour, container: ContainerFacts, restarts: int, stays: bool
     ) -> tuple[int, int] | None:
-        """For ever, unless there is a ``fake/run-for``."""
+        """A regular container runs for ever, unless it has ``fake/run-for``."""
         if behaviour.run_for_ns is None and container.kind != INIT:
             return None
         return super().run(stream, behaviour, container, restarts, stays)

@@ -1,10 +1,10 @@
-"""The settings of a container's behaviour: one table of names and how their texts are read, for annotations, ContainerBehaviors and Python.
+"""The settings of a container's behaviour and their parsers, shared by annotations, Behavior objects and the Python API.
 
 ======================  ==============================================================================================
 setting                 meaning (a duration is Go's notation: 90s, 5m, 1h30m; a plain number is seconds)
 ======================  ==============================================================================================
 run-for                 the container ends by itself after this time, drawn anew at each start; or "never"
-exit-code               its exit code; "1,1,0" by restart, the last one stays; or a choice, drawn at each end
+exit-code               its exit code; "1,1,0" by restart, the last one repeats; or a choice, drawn at each end
 crash-loop              "COUNT AFTER [CODE]": the first COUNT starts ("always": all) end AFTER that time with CODE (1)
 ready-after             it becomes ready this long after its start, or "never"
 live-for                its liveness probe fails from then on
@@ -116,7 +116,7 @@ SETTINGS: dict[str, tuple[str, Callable[[str], Any]]] = {
 
 
 def apply_setting(behaviour: ContainerBehaviour, setting: str, text: str) -> None:
-    """Set one setting of a behaviour that is the caller's own. Raises ValueError for its text, KeyError for an unknown setting."""
+    """Set one setting in place. Raises ValueError for an invalid value, and KeyError for an unknown setting."""
     field, parse = SETTINGS[setting]
     value = parse(text)
     known = getattr(behaviour, field)

@@ -1,1 +1,1 @@
-"""kwok's Stages: objects that say how other objects go on, played as kwok plays them, so that its users can bring theirs."""
+"""kwok's Stage resources, which script the lifecycle of other objects. They behave as in kwok, so existing Stages work unchanged."""

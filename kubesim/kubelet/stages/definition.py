@@ -1,4 +1,4 @@
-"""The definition of ``Stage``: the fields of kwok's v1alpha1, those of its older and of its newer releases."""
+"""The CRD of ``Stage``: kwok's v1alpha1, with the fields of both its older and its newer releases."""
 
 from kubesim.api.crd.build import FLAG, TEXT, TEXT_BY_TEXT, TEXTS, WHOLE, definition, listing, mapping
 
@@ -16,12 +16,12 @@ PATCH = mapping(
     subresource=TEXT, root=TEXT, template=TEXT, type={**TEXT, "enum": ["json", "merge", "strategic"]}, impersonation=IMPERSONATION
 )
 FINALIZER = listing(mapping(value=TEXT))
-DEED = {
+ACTIONS = {
     "event": mapping(type=TEXT, reason=TEXT, message=TEXT),
     "finalizers": mapping(add=FINALIZER, remove=FINALIZER, empty=FLAG),
     "delete": FLAG,
 }
-NEXT = mapping(**DEED, patches=listing(PATCH), statusTemplate=TEXT, statusSubresource=TEXT, statusPatchAs=IMPERSONATION)
+NEXT = mapping(**ACTIONS, patches=listing(PATCH), statusTemplate=TEXT, statusSubresource=TEXT, statusPatchAs=IMPERSONATION)
 SPEC = mapping(
     ("resourceRef",),
     resourceRef=mapping(("kind",), apiGroup={**TEXT, "default": "v1"}, kind=TEXT),
@@ -30,7 +30,7 @@ SPEC = mapping(
     weightFrom=SOURCE,
     delay=DELAY,
     next=NEXT,
-    steps=listing(mapping(**DEED, patch=PATCH)),
+    steps=listing(mapping(**ACTIONS, patch=PATCH)),
     immediateNextStage=FLAG,
 )
 DEFINITION = definition(

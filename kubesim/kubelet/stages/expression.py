@@ -1,4 +1,4 @@
-"""Values that a Stage takes from the object that it is about: by jq (``expressionFrom``, ``jq``) or CEL (``expression``, ``cel``).
+"""Evaluates a Stage's expressions on an object, in jq (``expressionFrom``, ``jq``) or CEL (``expression``, ``cel``).
 
 Upstream: kwok's pkg/utils/expression and pkg/utils/lifecycle (value_duration_from.go, value_int_from.go).
 """
@@ -11,13 +11,13 @@ from kubesim.api.cel.values import Duration
 from kubesim.kernel.time import parse_duration, parse_time
 from kubesim.types import Object
 
-Outputs = Callable[[Object], list[Any] | None]  # None: the expression could not be asked of this object
+Outputs = Callable[[Object], list[Any] | None]  # None if the evaluation fails
 Test = Callable[[Object], bool]
 OPERATORS = ("In", "NotIn", "Exists", "DoesNotExist")
 
 
 def read_jq(source: str) -> Outputs:
-    """All outputs of a jq expression. Raises ValueError for one that is not understood."""
+    """Compile a jq expression into a function that returns all its outputs. Raises ValueError."""
     query = jq.parse(source)
 
     def run(obj: Object) -> list[Any] | None:
@@ -30,7 +30,7 @@ def read_jq(source: str) -> Outputs:
 
 
 def read_cel(source: str) -> Outputs:
-    """The value of a CEL expression about ``self``. Raises ValueError for one that is not understood."""
+    """Compile a CEL expression, in which ``self`` is the object. Raises ValueError."""
     try:
         program = cel.compile_expression(source, ["self"])
     except cel.CompileError as error:
@@ -69,7 +69,7 @@ def _text(value: Any) -> str | None:
 
 
 def whole_of(outputs: Outputs, obj: Object, default: int | None) -> int | None:
-    """A number from an object: as it is, or read from a text; ``default`` when there is nothing, None when there is no sense in it."""
+    """An integer from an object, parsed if it is a string. ``default`` if there is no value, and None if it is invalid."""
     found = outputs(obj)
     value = found[0] if found else None
     if isinstance(value, str):
@@ -81,7 +81,7 @@ def whole_of(outputs: Outputs, obj: Object, default: int | None) -> int | None:
 
 
 def span_of(outputs: Outputs, obj: Object, default: int | None, now_ns: int) -> int | None:
-    """A span of time from an object: a duration, or a moment, which is so far away from now."""
+    """A duration in ns from an object. A timestamp gives the time from now until then."""
     found = outputs(obj)
     value = found[0] if found else None
     if isinstance(value, Duration):

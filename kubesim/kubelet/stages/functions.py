@@ -1,4 +1,4 @@
-"""What templates of Stages can ask beside Go's and sprig's functions. Upstream: kwok's pkg/utils/gotpl/funcs.go."""
+"""The functions that kwok adds to Go's and sprig's for the templates of Stages. Upstream: kwok's pkg/utils/gotpl/funcs.go."""
 
 import json
 from collections.abc import Callable
@@ -15,13 +15,13 @@ NODE_CONDITIONS = [
 
 
 def quoted(value: Any) -> str:
-    """A value as a text in quotes; what is no text is written as JSON first."""
+    """A value as a quoted string. Anything but a string is first encoded as JSON."""
     text = json.dumps(value, separators=(",", ":"), ensure_ascii=False, sort_keys=True)
     return text if text[0] == '"' else json.dumps(text, ensure_ascii=False)
 
 
 def as_yaml(value: Any, indent: int = 0) -> str:
-    """A value as a block of YAML on lines of its own, ``indent`` levels of two spaces deep; texts in quotes, so that they stay texts."""
+    """A value as block YAML, indented by ``indent`` levels of two spaces. Strings are quoted, so that they keep their type."""
     lines = _lines(value)
     return "\n".join(lines) + "\n" if not indent else "".join(f"\n{'  ' * indent}{line}" for line in lines)
 
@@ -43,7 +43,7 @@ def _lines(value: Any) -> list[str]:
     return [json.dumps(value, ensure_ascii=False)]
 
 
-# Those of the player stand here, too, so that a Stage can be checked without one.
+# The functions that need a cluster have placeholders here, so that a Stage can be validated without one.
 FUNCTIONS: dict[str, Callable[..., Any]] = {
     "Quote": quoted,
     "YAML": as_yaml,

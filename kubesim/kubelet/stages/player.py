@@ -1,7 +1,7 @@
-"""Plays the Stages of a cluster: watches what they are about, waits for the delay of the next one, and does what it says.
+"""The Stage controller: for each watched object it chooses a matching Stage, waits for its delay, and applies its steps.
 
-As soon as a Stage about Pods is there, Pods that come to a node are played and no kubelet has them. Nodes that have no kubelet of this
-cluster get a Lease, as kwok gives its own. A stage that follows on itself (a heartbeat) is a standing event: nothing waits for it.
+While any Stage selects Pods, the kubelets leave new Pods to it. Nodes without a kubelet get a Lease, as from kwok. A Stage that repeats
+itself, such as a heartbeat, uses a background timer, so convergence does not wait for it.
 
 Upstream: kwok's pkg/kwok/controllers (stage_controller.go, pod_controller.go, node_controller.go, node_lease_controller.go).
 """
@@ -34,7 +34,7 @@ Key = tuple[str, str]  # resource and namespace/name
 
 
 class Stages:
-    """The Stages of a cluster and the objects that they are about. ``plays_pods``: the kubelets leave new Pods to them."""
+    """The Stages of a cluster, and the next step that is scheduled for each object."""
 
     def __init__(self, kubelets: "Kubelets") -> None:
         self._kubelets = kubelets
@@ -44,11 +44,11 @@ class Stages:
         self._recorder = EventRecorder(kubelets.link, "kwok_controller")
         self._stages: dict[str, Stage] = {}
         self._by_resource: dict[str, list[Stage]] = {}
-        self._planned: dict[Key, tuple[int, str]] = {}  # the handle of what comes next, and the version that it was chosen for
-        self._played: dict[Key, str] = {}  # the last stage of an object
+        self._planned: dict[Key, tuple[int, str]] = {}  # the timer of the next Stage, and the resourceVersion for which it was chosen
+        self._played: dict[Key, str] = {}  # the name of the Stage that was last applied
         self._networks: dict[str, CniPlugin] = {}  # of nodes without a kubelet
         self._leases: dict[str, Standing] = {}
-        self._subject: Object = {}  # of the template that is being rendered
+        self._subject: Object = {}  # the object for which a template is being rendered
         started = format_time(self._kernel.now_ns)
         self._functions: dict[str, Callable[..., Any]] = {
             **FUNCTIONS,
@@ -66,17 +66,17 @@ class Stages:
         }
 
     def start(self) -> None:
-        """Begin to watch."""
+        """Watch the Stages."""
         self._watch(RESOURCE, self._on_stage)
 
     @property
     def plays_pods(self) -> bool:
-        """Whether there is a Stage about Pods."""
+        """Whether any Stage applies to Pods."""
         return bool(self._by_resource.get("pods"))
 
     @property
     def plays_nodes(self) -> bool:
-        """Whether there is a Stage about Nodes."""
+        """Whether any Stage applies to Nodes."""
         return bool(self._by_resource.get("nodes"))
 
     def _watch(self, resource: str, handler: Callable[[Object | None, Object | None], None]) -> None:
@@ -111,7 +111,7 @@ class Stages:
                     self._consider(resource, subject)
 
     def _resource_of(self, stage: Stage) -> str:
-        """The resource that a Stage is about; nothing for a kind that is not served."""
+        """The resource that a Stage applies to; "" if its kind is not served."""
         kind = KINDS.find_gvk(stage.api_version, stage.kind)
         if kind is not None:
             return kind.resource
@@ -145,7 +145,7 @@ class Stages:
             self._kernel.cancel(planned[0])
 
     def _is_played(self, resource: str, obj: Object) -> bool:
-        """Pods that are on a node, and that no kubelet has started."""
+        """Whether Stages apply to an object. A Pod must be bound to a node, and not be run by a kubelet."""
         if resource != "pods":
             return True
         node_name = obj["spec"].get("nodeName")
@@ -153,7 +153,7 @@ class Stages:
         return bool(node_name) and (agent is None or obj["metadata"]["uid"] not in agent.workers)
 
     def _consider(self, resource: str, obj: Object) -> None:
-        """Choose the next stage of an object as it is now, in place of one that was chosen for another version."""
+        """Schedule the next Stage for an object, replacing one that was chosen for an older version."""
         key, version = _key(resource, obj), obj["metadata"]["resourceVersion"]
         planned = self._planned.get(key)
         if (planned is not None and planned[1] == version) or not self._is_played(resource, obj):
@@ -172,15 +172,15 @@ class Stages:
         result = obj
         for step in stage.steps:
             try:
-                result = self._do(resource, result, step)
+                result = self._apply_step(resource, result, step)
             except (TemplateError, TextError) as error:
                 self._recorder.event(obj, "Warning", "StageFailed", f"{stage.name}: {error}")
                 return
         if stage.is_immediate and result is not obj:
             self._consider(resource, result)
 
-    def _do(self, resource: str, obj: Object, step: Step) -> Object:
-        """One step; returns the object as it is then, as far as the answers have come."""
+    def _apply_step(self, resource: str, obj: Object, step: Step) -> Object:
+        """Apply one step. Returns the updated object if the response is synchronous, and otherwise the given one."""
         metadata = obj["metadata"]
         if step.event is not None:
             type_, reason, message = step.event
@@ -204,7 +204,7 @@ class Stages:
         return text
 
     def _body(self, patch: Patch, obj: Object) -> Any:
-        """The patch that a template makes of an object, under its root."""
+        """Render a patch for an object, nested under the patch's ``root``."""
         documents = [document.value for document in read_documents(self._rendered(patch.template, obj))]
         value = documents[0] if documents else None
         if not patch.root:
@@ -258,7 +258,7 @@ class Stages:
         return known
 
     def _pod_ip(self, node_name: str, host_network: bool, uid: str, *_: str) -> str:
-        """The address of a Pod, the same each time."""
+        """A Pod's IP, which is allocated at the first call."""
         return self._node_ip(node_name) if host_network else self._network(node_name).add(uid)[0]
 
 
@@ -269,8 +269,8 @@ def _key(resource: str, obj: Object) -> Key:
 
 def _finalizer_operations(present: list[str], change: Object) -> list[Object]:
     """The JSON patch that adds and removes finalizers; ``empty`` removes all. Upstream: kwok's finalizers.go."""
-    gone = {each.get("value") for each in change.get("remove") or ()}
-    kept = [] if change.get("empty") else [each for each in present if each not in gone]
+    removed = {each.get("value") for each in change.get("remove") or ()}
+    kept = [] if change.get("empty") else [each for each in present if each not in removed]
     wanted = [*kept, *(each["value"] for each in change.get("add") or () if each.get("value") and each["value"] not in kept)]
     if wanted == present:
         return []

@@ -1,7 +1,8 @@
-"""A Stage, read: of which objects it is the next step, after which time, and what then happens.
+"""Parses a Stage into its selector, weight, delay and steps, and chooses among the Stages that match an object.
 
-Both forms of kwok's v1alpha1 are understood: ``next`` with ``statusTemplate`` or ``patches``, and ``steps``. Upstream: kwok's
-pkg/apis/v1alpha1/stage_types.go, pkg/utils/lifecycle (lifecycle.go: Match, Delay).
+Both forms of kwok's v1alpha1 are accepted: ``next`` with ``statusTemplate`` or ``patches``, and ``steps``.
+
+Upstream: kwok's pkg/apis/v1alpha1/stage_types.go, pkg/utils/lifecycle (lifecycle.go: Match, Delay).
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -27,7 +28,7 @@ class Patch(NamedTuple):
 
 
 class Step(NamedTuple):
-    """What happens, in this order. An event is (type, reason, message); finalizers are what a Stage says of them."""
+    """The actions of one step, applied in the order of these fields. ``event`` is (type, reason, message)."""
 
     event: tuple[str, str, Template] | None = None
     finalizers: Object | None = None
@@ -36,20 +37,20 @@ class Step(NamedTuple):
 
 
 class Stage(NamedTuple):
-    """A Stage that was read without a problem."""
+    """A valid, parsed Stage."""
 
     name: str
     api_version: str
     kind: str
     tests: tuple[Test, ...]
     weight: Callable[[Object], int | None]
-    span: Callable[[Object, int, Stream], int]  # of the object, the time and a stream: how long until then
+    span: Callable[[Object, int, Stream], int]  # (object, now_ns, stream) -> the delay in ns
     steps: tuple[Step, ...]
     is_immediate: bool
 
 
 class _Reader:
-    """Reads one Stage and gathers (path, sentence) of what is wrong."""
+    """Parses one Stage, and collects its errors as (field path, message)."""
 
     def __init__(self, stage: Object, functions: Functions) -> None:
         self.spec: Object = stage["spec"]
@@ -58,7 +59,7 @@ class _Reader:
         self.problems: list[tuple[str, str]] = []
 
     def read(self) -> Stage | None:
-        """The Stage; None for one that selects nothing, or is wrong."""
+        """The Stage; None if it has no selector or is invalid."""
         spec = self.spec
         reference = spec["resourceRef"]
         weight = self.number("spec", spec, "weight", "weightFrom", 1)
@@ -84,7 +85,7 @@ class _Reader:
         return tuple(found)
 
     def source(self, path: str, given: Object | None) -> Outputs | None:
-        """Where a value is taken from: one of ``expressionFrom``, ``jq`` and ``cel``."""
+        """Compile a value's source, which is one of ``expressionFrom``, ``jq`` and ``cel``."""
         if not given:
             return None
         by_cel = (given.get("cel") or {}).get("expression")
@@ -139,12 +140,12 @@ class _Reader:
 
     def step(self, path: str, given: Object, patch: Object | None, name: str) -> Step:
         event = given.get("event")
-        said = None
+        parsed_event = None
         if event:
             message = self.template(f"{path}.event.message", event.get("message") or "")
-            said = None if message is None else (event.get("type") or "Normal", event.get("reason") or "", message)
-        done = None if patch is None or given.get("delete") else self.patch(f"{path}.{name}", patch)
-        return Step(said, given.get("finalizers"), given.get("delete") is True, done)
+            parsed_event = None if message is None else (event.get("type") or "Normal", event.get("reason") or "", message)
+        parsed_patch = None if patch is None or given.get("delete") else self.patch(f"{path}.{name}", patch)
+        return Step(parsed_event, given.get("finalizers"), given.get("delete") is True, parsed_patch)
 
     def patch(self, path: str, given: Object) -> Patch | None:
         template = self.template(path if path.endswith("Template") else f"{path}.template", given.get("template") or "")
@@ -168,7 +169,7 @@ def _has_all(part: str, wanted: Any) -> Test:
 
 
 def _condition(given: Object) -> Test:
-    """One of ``matchExpressions``: a requirement by jq, or a condition in CEL. Raises ValueError."""
+    """Compile one of ``matchExpressions``: a jq requirement or a CEL condition. Raises ValueError."""
     source = given.get("expression") or (given.get("cel") or {}).get("expression")
     if source:
         outputs = read_cel(source)
@@ -178,13 +179,13 @@ def _condition(given: Object) -> Test:
 
 
 def read_stage(stage: Object, functions: Functions) -> tuple[Stage | None, list[tuple[str, str]]]:
-    """The Stage of an object, and what is wrong with it: (path, sentence). One that selects nothing is None and no problem."""
+    """Parse a Stage object. Returns it and its errors as (field path, message). One without a selector is None, without an error."""
     reader = _Reader(stage, functions)
     return reader.read(), reader.problems
 
 
 def choose(stages: Sequence[Stage], obj: Object, stream: Stream) -> Stage | None:
-    """The next stage of an object: one of those that match, drawn by weight; those whose weight makes no sense only if none has one."""
+    """Draw one of the matching Stages by weight. If all weights are zero, draw uniformly, preferring Stages whose weight is valid."""
     matching = [stage for stage in stages if all(test(obj) for test in stage.tests)]
     if len(matching) < 2:
         return matching[0] if matching else None

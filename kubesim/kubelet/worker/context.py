@@ -111,18 +111,18 @@ class PodContext:
             self.node.kubelets.queue(self.write)
 
     def record(self, type_: str, reason: str, message: str, index: int | None = None) -> None:
-        """Record an event about the Pod or one of its containers; a node that cannot reach the apiserver says nothing."""
+        """Record an Event about the Pod or one of its containers. It is dropped while the apiserver is unreachable."""
         if self.node.connected:
             field_path = "" if index is None else self.state.facts.containers[index].field_path
             self.node.recorder.event(self.pod, type_, reason, message, field_path)
 
     def evict(self, message: str, grace_ns: int, disruption: str) -> None:
-        """The node needs what the Pod has: end it. ``disruption`` is the message of its condition DisruptionTarget; "" for none."""
+        """Evict the Pod. ``disruption`` is the message of its DisruptionTarget condition, or "" for none."""
         self.record("Warning", "Evicted", message)
         self.handle((KILL, "Evicted", message, grace_ns, disruption))
 
     def close_files(self, index: int, time_ns: int) -> None:
-        """A container ended: it writes no more."""
+        """Stop the periodic writes of a container that has exited."""
         if self.files is not None:
             for close in self.files.pop(index, ()):
                 close(time_ns)
@@ -144,7 +144,7 @@ class PodContext:
         return self.empty_dirs.file(*place)
 
     def log(self, container: str, now_ns: int) -> list[Line]:
-        """What a container has printed: its own lines and those of the files that it follows, in the order of their times."""
+        """A container's log: its own output and the files that it tails, in time order."""
         lines = self.file(container, STDOUT).read(now_ns)
         for path in self.behaviour.of(container).tails:
             lines += self.file(container, path).read(now_ns)

@@ -24,7 +24,7 @@ def missing_objects(worker: PodContext, needs: Any) -> list[Missing]:
 
 
 def mount(worker: PodContext, call: Call) -> None:
-    """Set up the volumes; what is not there yet is said once, and waited for."""
+    """Mount the Pod's volumes. A missing dependency is reported once, and awaited."""
     if not worker.node.kubelets.knows(worker.state.facts.volume_needs):
         worker.node.kubelets.factory.when_synced(partial(mount, worker, call))
         return
@@ -52,7 +52,7 @@ def _try_mount(worker: PodContext, since_ns: int) -> None:
 
 
 def _set_up(worker: PodContext, volumes: tuple[Object, ...], since_ns: int) -> list[str]:
-    """Ask the plugins; a volume without one waits for ever."""
+    """Call each volume's plugin, and return what they wait for. A volume without a plugin waits for ever."""
     reasons = []
     for volume in volumes:
         plugins = worker.node.kubelets.config.volume_plugins
@@ -65,7 +65,7 @@ def _set_up(worker: PodContext, volumes: tuple[Object, ...], since_ns: int) -> l
 
 
 def _mount_again(worker: PodContext, since_ns: int) -> None:
-    """Something arrived: upstream finds out at its next try, 0.5 s, 1 s, 2 s, ... apart, at most 2 min 2 s."""
+    """A missing object has appeared. Retry when upstream would: its attempts are 0.5 s, 1 s, 2 s and up to 122 s apart."""
     kernel = worker.node.kernel
     try_ns, wait_ns = since_ns, MOUNT_RETRY_FIRST_NS
     while try_ns < kernel.now_ns:

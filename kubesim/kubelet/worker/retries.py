@@ -1,7 +1,7 @@
-"""Decide whether a cluster must wait for a Pod's next try before it counts as idle.
+"""Decides whether convergence must wait for a failing Pod's next retry.
 
-A try after the longest back-off is a background timer, or a crash loop would never converge. That holds only while the try will end as
-the last one did: it is waited for when its cause has changed, or when the model lets a later start succeed.
+A retry after the maximum back-off is a background timer, or a crash loop would never converge. That is right only while the retry will fail
+in the same way. So it is awaited if the cause of the failure has changed, or if the model lets a later start succeed.
 """
 
 from kubesim.kernel.rng import Stream
@@ -14,11 +14,11 @@ from kubesim.kubelet.worker.context import PodContext
 
 
 def cause_changed(worker: PodContext) -> None:
-    """What kept a Pod from starting may be gone: wait for its next try."""
+    """Make convergence wait for the Pod's next retry, because the cause of its failure may be gone."""
     state, kernel = worker.state, worker.node.kernel
     if state.closing:
         return
-    state.awaits_retry = True  # a try that is under way still fails for the old cause
+    state.awaits_retry = True  # an attempt in flight still fails for the old cause
     dues = [each.history.due_ns for each in state.containers if each.history is not None and each.status != RUNNING]
     due_ns = max(due for due in (*dues, state.sandbox_due_ns) if due <= kernel.now_ns + BACKOFF_NS_MAX)
     if due_ns > kernel.now_ns:
@@ -30,7 +30,7 @@ def _keep_busy() -> None:
 
 
 def is_awaited(worker: PodContext) -> bool:
-    """Whether the try that is being scheduled may end differently from the last one."""
+    """Whether the retry that is being scheduled may end differently from the last attempt."""
     state = worker.state
     has_changed, state.awaits_retry = state.awaits_retry, False
     crashing = (each for each in state.containers if each.history is not None and each.history.reason == "CrashLoopBackOff")

@@ -21,7 +21,7 @@ from kubesim.kubelet.worker.context import PodContext
 
 
 def run_container(worker: PodContext, index: int, attempt: int, started_ns: int, stays: bool) -> None:
-    """Have a container do what its behaviour says: end by itself, write to files."""
+    """Schedule what a started container does according to its behaviour: its exit, its usage and its writes to files."""
     container = worker.state.containers[index]
     behaviour = worker.behaviour.of(container.facts.name)
     plan_exit(worker, index, attempt, started_ns, stays)
@@ -73,7 +73,7 @@ def usage_curves(worker: PodContext, container: str) -> Mapping[str, Curve]:
 
 
 def track_usage(worker: PodContext, index: int, attempt: int, started_ns: int) -> None:
-    """Say what a container uses from its start on, and when it will have used more memory than it may."""
+    """Register a container's usage curves with the node, and schedule its OOM kill if it will exceed its memory limit."""
     node = worker.node
     facts = worker.state.facts.containers[index]
     behaviour = worker.behaviour.of(facts.name)
@@ -92,7 +92,7 @@ def track_usage(worker: PodContext, index: int, attempt: int, started_ns: int) -
 
 
 def _out_of_memory(worker: PodContext, index: int, attempt: int, memory: Curve) -> None:
-    """A container needs more memory than its limit: it is killed, unless its behaviour has changed meanwhile."""
+    """OOM-kill a container at its memory limit, unless its usage curve has been replaced meanwhile."""
     container = worker.state.containers[index]
     if container.attempt == attempt and usage_curves(worker, container.facts.name).get(MEMORY) == memory:
         worker.kill_for_memory(index)

@@ -21,7 +21,7 @@ from kubesim.kubelet.worker.context import PodContext
 
 INVALID_NAME, NEVER_PULLED, NOT_CONFIGURED = "InvalidImageName", "ErrImageNeverPull", "CreateContainerConfigError"
 CREATED, STARTED = ("Normal", "Created", "Container created"), ("Normal", "Started", "Container started")
-CONFIG_RETRY_NS = 10 * SECOND  # the kubelet looks again at a container that it could not configure
+CONFIG_RETRY_NS = 10 * SECOND  # the retry interval after CreateContainerConfigError
 
 
 def sync_pod(worker: PodContext, call: Call) -> None:
@@ -46,7 +46,11 @@ def _sandbox_failed(worker: PodContext, sync_id: int, error: str) -> None:
 
 
 def _start_from(worker: PodContext, ip: str | None, due: tuple[int, ...], position: int, time_ns: int, results: list[StartResult]) -> None:
-    """Go on from a container at ``time_ns``; stop where a pull begins later than now, to say so when it does."""
+    """Start the containers from ``due[position]`` on, the first at ``time_ns``.
+
+    The steps are computed ahead, and reported in one event at their end. Only a pull must begin at its real virtual time, so the work is
+    resumed then.
+    """
     node, containers = worker.node, worker.state.facts.containers
     now_ns = node.kernel.now_ns
     while position < len(due):
@@ -58,8 +62,8 @@ def _start_from(worker: PodContext, ip: str | None, due: tuple[int, ...], positi
             node.kubelets.factory.when_synced(again)
             return
         present = node.images.has_image(image, time_ns)
-        if container.is_doubtful and (trouble := _config_error(worker, container, present)):
-            results.append((index, time_ns, "", "", None, *trouble))
+        if container.is_doubtful and (failure := _config_error(worker, container, present)):
+            results.append((index, time_ns, "", "", None, *failure))
             position += 1
             continue
         if not present or container.pull_policy == "Always":
@@ -110,7 +114,7 @@ def _finish(worker: PodContext, sync_id: int, ip: str | None, results: list[Star
 
 
 def _config_error(worker: PodContext, container: Any, present: bool) -> tuple[str, str, int] | None:
-    """Why a container cannot be made: (reason, message, when to try again)."""
+    """Why a container cannot be created, as (reason, message, retry time); None if it can."""
     if container.image_error:
         text = f'couldn\'t parse image name "{container.image}": {container.image_error}'
         return INVALID_NAME, f'Failed to apply default image tag "{container.image}": {text}', NEVER_NS
@@ -123,7 +127,7 @@ def _config_error(worker: PodContext, container: Any, present: bool) -> tuple[st
 
 
 def _retry_when_available(worker: PodContext, container: Any, reason: str) -> None:
-    """Have a container tried again when what it lacks is there; it may have come since the container was looked at."""
+    """Retry a container once the image or object that it lacks exists, which may be the case already."""
     node, since_ns = worker.node, worker.node.kernel.now_ns
 
     def retry() -> None:
@@ -144,7 +148,7 @@ def _retry(worker: PodContext, index: int, time_ns: int) -> None:
 
 
 def _after_start(worker: PodContext, results: list[StartResult]) -> None:
-    """Tell of the containers that were started, and let them live."""
+    """Record the Events of the start attempts, and schedule what the started containers do next."""
     for result in results:
         index, time_ns, _, _, _, reason, message, _ = result
         if reason:
@@ -174,13 +178,13 @@ def _record_failure(worker: PodContext, index: int, reason: str, message: str) -
 
 
 def _pulled(image: str, duration_ns: int, waited_ns: int, size_bytes: int) -> str:
-    took = _shown(duration_ns // MILLISECOND)
-    total = _shown((waited_ns + duration_ns) // MILLISECOND) if waited_ns else took
+    took = _format_milliseconds(duration_ns // MILLISECOND)
+    total = _format_milliseconds((waited_ns + duration_ns) // MILLISECOND) if waited_ns else took
     return f'Successfully pulled image "{image}" in {took} ({total} including waiting). Image size: {size_bytes} bytes.'
 
 
-def _shown(milliseconds: int) -> str:
-    """Go's notation of a duration; the usual ones without the general way."""
+def _format_milliseconds(milliseconds: int) -> str:
+    """Format a duration as Go does, with a fast path below a minute."""
     if not 0 < milliseconds < 60_000:
         return format_duration(milliseconds * MILLISECOND)
     return f"{milliseconds}ms" if milliseconds < 1000 else f"{milliseconds / 1000:g}s"

@@ -16,12 +16,12 @@ WRITE_RETRY_NS = SECOND
 
 
 class StatusWriter(PodContext):
-    """Sends at most one update per instant and one at a time; after a conflict it gets the Pod and sends again."""
+    """Sends at most one status update per instant, and one at a time. After a conflict it gets the Pod and retries."""
 
     __slots__ = ()
 
     def write(self) -> None:
-        """Report the status, unless a report is under way: then its answer asks again."""
+        """Send the status. If an update is in flight, this is called again after its response."""
         self.queued = False
         state, node = self.state, self.node
         if self.in_flight or not state.dirty or not node.connected:
@@ -30,9 +30,9 @@ class StatusWriter(PodContext):
         self.in_flight = True
         body = {**self.pod, "status": status}
         request = Request("update", "pods", self.namespace, self.name, body, "status", NO_OPTIONS, node.user)
-        node.link.send(request, self._written)
+        node.link.send(request, self._on_written)
 
-    def _written(self, outcome: Any) -> None:
+    def _on_written(self, outcome: Any) -> None:
         self.in_flight = False
         if isinstance(outcome, ApiError):
             self._write_failed(outcome)
@@ -69,7 +69,7 @@ class StatusWriter(PodContext):
             self.queue_status()
 
     def _reconcile(self, new: Object) -> None:
-        """Somebody else wrote the status: what is the kubelet's to say is said again (needsReconcile in status_manager.go)."""
+        """Mark the status as dirty if another component has changed the kubelet's conditions (needsReconcile in status_manager.go)."""
         own = self.state.conditions
         if own is None or self.state.rejected:
             return
@@ -89,7 +89,7 @@ class StatusWriter(PodContext):
         self.node.link.send(Request("delete", "pods", self.namespace, self.name, None, "", options, self.node.user))
 
     def reconnect(self) -> None:
-        """The apiserver can be reached again: say what was held back."""
+        """Send the status update or the delete that was held back while the apiserver was unreachable."""
         if self.state.dirty:
             self.queue_status()
         elif self.wants_delete:
