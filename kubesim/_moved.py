@@ -12,6 +12,7 @@ from typing import Any
 
 MOVED = {
     "kubesim.server.operators.loop": "kubesim.process.loop",
+    "kubesim.kubelet.doors": "kubesim.kubelet.interfaces",
     "kubesim.drive.collector": "kubesim.collector",
     "kubesim.drive.http_door": "kubesim.drive.extender_http",
     "kubesim.testing.bugs": "kubesim.selftest.bugs",

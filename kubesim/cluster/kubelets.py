@@ -7,14 +7,14 @@ from kubesim.client.informer import InformerFactory
 from kubesim.cluster.config import ClusterConfig
 from kubesim.kernel.loop import Kernel
 from kubesim.kubelet.config import KubeletConfig
-from kubesim.kubelet.doors.csi import CsiDoor
+from kubesim.kubelet.interfaces.csi import CsiPlugin
 from kubesim.kubelet.kubelets import Kubelets
 
 
 def make_kubelets(config: ClusterConfig, kernel: Kernel, link: Link) -> Kubelets:
     """Kubelets that are not started yet, and have no nodes."""
     factory = InformerFactory(link)
-    volumes = CsiDoor(kernel, factory, lambda node: kubelets.nodes.get(node)).plugins  # noqa: PLW0108 - they are made below
+    volumes = CsiPlugin(kernel, factory, lambda node: kubelets.nodes.get(node)).plugins  # noqa: PLW0108 - they are made below
     settings = config.kubelet or KubeletConfig()
     settings = replace(settings, model=config.model or settings.model, volume_plugins={**volumes, **settings.volume_plugins})
     kubelets = Kubelets(kernel, link, settings, factory)

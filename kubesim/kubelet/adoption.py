@@ -10,7 +10,7 @@ from typing import Any
 from kubesim.api.meta import uid_of, with_annotations
 from kubesim.api.resizes import held_spec
 from kubesim.kubelet import recovery
-from kubesim.kubelet.doors.csi import SOURCES, CsiDoor
+from kubesim.kubelet.interfaces.csi import SOURCES, CsiPlugin
 from kubesim.kubelet.node_agent import TERMINAL, NodeAgent
 from kubesim.kubelet.pod_state import RESUME, RUNNING, UPDATE
 from kubesim.kubelet.pod_worker import PodWorker
@@ -87,7 +87,7 @@ class AdoptingAgent(NodeAgent):
         for volume in pod["spec"].get("volumes", ()):
             for source in _SOURCES.intersection(volume):
                 plugin = self.kubelets.config.volume_plugins.get(source)
-                if isinstance(plugin, CsiDoor) and "podIP" in pod["status"]:
+                if isinstance(plugin, CsiPlugin) and "podIP" in pod["status"]:
                     plugin.adopt(pod, volume, self.name)
 
     def _resume(self, worker: PodWorker) -> None:

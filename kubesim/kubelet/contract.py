@@ -5,8 +5,8 @@ from typing import Protocol
 
 from kubesim.client.events import EventRecorder
 from kubesim.kernel.loop import Kernel
-from kubesim.kubelet.doors.simulated import SimulatedImages
 from kubesim.kubelet.facts import TemplateFacts
+from kubesim.kubelet.interfaces.simulated import SimulatedImages
 from kubesim.kubelet.pod_state import Event, PodState
 from kubesim.kubelet.shared import Shared
 from kubesim.types import Object

@@ -20,9 +20,9 @@ from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import SECOND
 from kubesim.kubelet.adoption import AdoptingAgent
 from kubesim.kubelet.config import KubeletConfig
-from kubesim.kubelet.doors.cni import NODE_COUNT_MAX, pod_cidr
-from kubesim.kubelet.doors.volumes import File, Line
 from kubesim.kubelet.exec_rules import ExecRule
+from kubesim.kubelet.interfaces.cni import NODE_COUNT_MAX, pod_cidr
+from kubesim.kubelet.interfaces.volumes import File, Line
 from kubesim.kubelet.models.behaviors import RESOURCE as BEHAVIORS
 from kubesim.kubelet.models.behaviors import Behaviors
 from kubesim.kubelet.node_agent import NodeAgent

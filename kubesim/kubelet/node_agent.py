@@ -18,12 +18,12 @@ from kubesim.client.contract import Standing
 from kubesim.client.events import EventRecorder
 from kubesim.kubelet.admission import NodeResources, Refusal, admit, tolerates
 from kubesim.kubelet.contract import Worker
-from kubesim.kubelet.doors.cni import CniPlugin
-from kubesim.kubelet.doors.cri import PullOutcome
-from kubesim.kubelet.doors.simulated import SimulatedImages, SimulatedRuntime
 from kubesim.kubelet.eviction.monitor import NodeMonitor
 from kubesim.kubelet.eviction.pressure import admit_under_pressure, condition_of
 from kubesim.kubelet.facts import TemplateFacts
+from kubesim.kubelet.interfaces.cni import CniPlugin
+from kubesim.kubelet.interfaces.cri import PullOutcome
+from kubesim.kubelet.interfaces.simulated import SimulatedImages, SimulatedRuntime
 from kubesim.kubelet.models.annotations import PLAIN
 from kubesim.kubelet.models.contract import PodBehaviour
 from kubesim.kubelet.pod_state import GONE, REBOOT, REJECT, UPDATE

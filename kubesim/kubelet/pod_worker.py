@@ -8,7 +8,7 @@ from collections.abc import Callable
 from kubesim.kernel.loop import PRIORITY_NORMAL, PRIORITY_STANDING
 from kubesim.kernel.time import format_time
 from kubesim.kubelet import resizing
-from kubesim.kubelet.doors.simulated import KILLED
+from kubesim.kubelet.interfaces.simulated import KILLED
 from kubesim.kubelet.models.contract import ContainerBehaviour
 from kubesim.kubelet.pod_machine import step
 from kubesim.kubelet.pod_state import (

@@ -7,9 +7,9 @@ from kubesim.client.informer import InformerFactory
 from kubesim.kernel.loop import PRIORITY_LATE, Kernel
 from kubesim.kernel.wake import Wakeup
 from kubesim.kubelet.config import KubeletConfig
-from kubesim.kubelet.doors.volumes import Missing
 from kubesim.kubelet.eviction.thresholds import parse_thresholds
 from kubesim.kubelet.facts import FactsCache, Need
+from kubesim.kubelet.interfaces.volumes import Missing
 from kubesim.kubelet.models.behaviors import Behaviors
 from kubesim.kubelet.models.contract import Model, PodBehaviour
 from kubesim.kubelet.models.default import DefaultModel

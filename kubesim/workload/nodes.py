@@ -12,7 +12,7 @@ from kubesim.api import schema
 from kubesim.api.checker import Record, check, whole
 from kubesim.api.conditions import is_down
 from kubesim.api.problems import ManifestError, Problem
-from kubesim.kubelet.doors.cni import NODE_COUNT_MAX
+from kubesim.kubelet.interfaces.cni import NODE_COUNT_MAX
 from kubesim.types import Object
 from kubesim.workload.exported import SERVER_FIELDS, without
 from kubesim.workload.fields import field_problems

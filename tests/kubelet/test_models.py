@@ -7,8 +7,8 @@ import pytest
 from kubesim.api.curve import Curve
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import MILLISECOND, SECOND
-from kubesim.kubelet.doors.simulated import SimulatedImages, repository_of
-from kubesim.kubelet.doors.volumes import NEVER_NS
+from kubesim.kubelet.interfaces.simulated import SimulatedImages, repository_of
+from kubesim.kubelet.interfaces.volumes import NEVER_NS
 from kubesim.kubelet.models.annotations import PLAIN, behaviour_of
 from kubesim.kubelet.models.contract import Crashes, Image, Writes
 from kubesim.kubelet.models.default import DefaultModel, Latencies

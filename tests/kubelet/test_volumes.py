@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from kubesim.apiserver.requests import get, update
-from kubesim.kubelet.doors.volumes import File, locate
+from kubesim.kubelet.interfaces.volumes import File, locate
 from kubesim.kubelet.models.contract import Image
 from tests.kubelet.world import World, container, pod
 

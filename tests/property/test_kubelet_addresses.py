@@ -5,7 +5,7 @@ import ipaddress
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kubesim.kubelet.doors.cni import NODE_COUNT_MAX, CniPlugin, node_address, pod_cidr
+from kubesim.kubelet.interfaces.cni import NODE_COUNT_MAX, CniPlugin, node_address, pod_cidr
 
 owners = st.sampled_from([f"pod-{index}" for index in range(10)])
 

@@ -7,8 +7,8 @@ restart) and ``stop-delay`` (seconds from deletion to removal, or never). Withou
 from dataclasses import dataclass
 
 from kubesim.kernel.rng import Stream
-from kubesim.kubelet.doors.volumes import NEVER_NS
 from kubesim.kubelet.facts import INIT, ContainerFacts
+from kubesim.kubelet.interfaces.volumes import NEVER_NS
 from kubesim.kubelet.models.annotations import PLAIN
 from kubesim.kubelet.models.contract import ContainerBehaviour, Image, PodBehaviour
 from kubesim.kubelet.models.default import DefaultModel, Latencies

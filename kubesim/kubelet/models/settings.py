@@ -29,7 +29,7 @@ from typing import Any
 
 from kubesim.api.curve import parse_curve
 from kubesim.kernel.time import read_duration
-from kubesim.kubelet.doors.volumes import NEVER_NS
+from kubesim.kubelet.interfaces.volumes import NEVER_NS
 from kubesim.kubelet.models.contract import ContainerBehaviour, Crashes, Writes
 from kubesim.kubelet.models.distribution import Distribution, Drawn, parse_distribution
 

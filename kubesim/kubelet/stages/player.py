@@ -19,7 +19,7 @@ from kubesim.client.contract import Standing
 from kubesim.client.events import EventRecorder
 from kubesim.kernel.loop import PRIORITY_NORMAL, PRIORITY_STANDING
 from kubesim.kernel.time import format_time
-from kubesim.kubelet.doors.cni import CniPlugin, node_address, pod_cidr
+from kubesim.kubelet.interfaces.cni import CniPlugin, node_address, pod_cidr
 from kubesim.kubelet.registration import address_of, lease_of
 from kubesim.kubelet.stages.definition import RESOURCE
 from kubesim.kubelet.stages.functions import FUNCTIONS

@@ -8,11 +8,11 @@ from kubesim.client.contract import Link
 from kubesim.kernel.rng import Stream
 from kubesim.kubelet.admission import NodeResources
 from kubesim.kubelet.contract import Node, Worker
-from kubesim.kubelet.doors.cri import PullOutcome
-from kubesim.kubelet.doors.simulated import SimulatedRuntime
-from kubesim.kubelet.doors.volumes import EmptyDirs, File, Line, locate
 from kubesim.kubelet.eviction.monitor import NodeMonitor
 from kubesim.kubelet.facts import TemplateFacts
+from kubesim.kubelet.interfaces.cri import PullOutcome
+from kubesim.kubelet.interfaces.simulated import SimulatedRuntime
+from kubesim.kubelet.interfaces.volumes import EmptyDirs, File, Line, locate
 from kubesim.kubelet.models.contract import Model, PodBehaviour
 from kubesim.kubelet.pod_state import (
     KILL,

@@ -5,7 +5,7 @@ from typing import Any
 
 from kubesim.kernel.loop import PRIORITY_STANDING
 from kubesim.kernel.time import MILLISECOND, SECOND
-from kubesim.kubelet.doors.volumes import Missing, missing_of, unserved_reason
+from kubesim.kubelet.interfaces.volumes import Missing, missing_of, unserved_reason
 from kubesim.kubelet.pod_state import (
     VOLUMES,
     Call,

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator, Mapping
 from kubesim.api import quantity
 from kubesim.apiserver.server import ApiServer
 from kubesim.kubelet.container_config import expand
-from kubesim.kubelet.doors.volumes import EmptyDirs, locate
+from kubesim.kubelet.interfaces.volumes import EmptyDirs, locate
 from kubesim.kubelet.kubelets import Kubelets
 from kubesim.types import Object
 

@@ -12,7 +12,7 @@ from kubesim.api import field
 from kubesim.api.errors import ApiError, bad_request, invalid, not_found
 from kubesim.apiserver.server import ApiServer
 from kubesim.kernel.time import SECOND, format_time, parse_time
-from kubesim.kubelet.doors.volumes import Line
+from kubesim.kubelet.interfaces.volumes import Line
 from kubesim.kubelet.kubelets import Kubelets
 from kubesim.server.apiserver.exec.container_files import Files, Written
 from kubesim.server.apiserver.exec.container_shell import Shell

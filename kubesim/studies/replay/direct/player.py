@@ -10,7 +10,7 @@ from kubesim.drive import virtual
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import MILLISECOND
 from kubesim.kubelet.config import KubeletConfig
-from kubesim.kubelet.doors.cni import NODE_COUNT_MAX
+from kubesim.kubelet.interfaces.cni import NODE_COUNT_MAX
 from kubesim.kubelet.registration import complete_node, with_identity
 from kubesim.observe.recorder import NodeState, traits
 from kubesim.results import Results

@@ -12,10 +12,10 @@ from hashlib import blake2b
 
 from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import SECOND
-from kubesim.kubelet.doors.cni import CniPlugin
-from kubesim.kubelet.doors.cri import ImageRecord, PullOutcome, SandboxOutcome, StartOutcome, StopOutcome
 from kubesim.kubelet.eviction.images import Unused
 from kubesim.kubelet.facts import ContainerFacts
+from kubesim.kubelet.interfaces.cni import CniPlugin
+from kubesim.kubelet.interfaces.cri import ImageRecord, PullOutcome, SandboxOutcome, StartOutcome, StopOutcome
 from kubesim.kubelet.models.annotations import PLAIN
 from kubesim.kubelet.models.contract import Model, PodBehaviour
 from kubesim.types import Object

@@ -7,7 +7,7 @@ from kubesim.apiserver.requests import update
 from kubesim.client.informer import InformerFactory
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.time import MILLISECOND
-from kubesim.kubelet.doors.csi_in_use import Agents
+from kubesim.kubelet.interfaces.csi_in_use import Agents
 from kubesim.types import Object
 
 CLAIMS, VOLUMES = "persistentvolumeclaims", "persistentvolumes"

@@ -13,8 +13,8 @@ from kubesim.api.csi import ATTACHMENTS, MIGRATED, CsiVolume, attachment_name, c
 from kubesim.api.storage_driver import DRIVERS, storage_driver
 from kubesim.client.informer import InformerFactory, looks_at
 from kubesim.kernel.loop import Kernel
-from kubesim.kubelet.doors.csi_in_use import Agents, VolumesInUse
-from kubesim.kubelet.doors.csi_resize import FileSystems, claim_key
+from kubesim.kubelet.interfaces.csi_in_use import Agents, VolumesInUse
+from kubesim.kubelet.interfaces.csi_resize import FileSystems, claim_key
 from kubesim.types import Object
 
 CLAIMS, VOLUMES = "persistentvolumeclaims", "persistentvolumes"
@@ -23,7 +23,7 @@ ENDED = ("Succeeded", "Failed")
 UNATTACHED_SOURCES = ("cephfs", "fc", "glusterfs", "iscsi", "nfs", "rbd", "azureFile")
 
 
-class CsiDoor:
+class CsiPlugin:
     """The cluster's one ``VolumePlugin``. Pass its ``plugins`` as ``KubeletConfig.volume_plugins``."""
 
     def __init__(self, kernel: Kernel, factory: InformerFactory, agents: Agents) -> None:
@@ -37,7 +37,7 @@ class CsiDoor:
         self._started = False
 
     @property
-    def plugins(self) -> dict[str, "CsiDoor"]:
+    def plugins(self) -> dict[str, "CsiPlugin"]:
         """This plugin under the name of each volume source that it handles."""
         return dict.fromkeys((*SOURCES, *UNATTACHED_SOURCES), self)
 
@@ -143,3 +143,6 @@ class CsiDoor:
             self._in_use.leave(old["spec"]["nodeName"], uid)
             for volume in volumes:
                 self._published.pop((uid, volume["name"]), None)
+
+
+CsiDoor = CsiPlugin  # its name until 0.3.0
