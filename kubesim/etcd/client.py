@@ -24,9 +24,11 @@ from kubesim.kernel.timer import Timer
 REPEATABLE = frozenset(("get", "range", "count", "grant", "keep_alive", "revoke", "time_to_live", "member_list", "status"))
 RETRIES_MAX = 100
 BACKOFF_NS = 25 * MILLISECOND  # after each round of all members
+BACKOFF_FACTOR_MAX = 16  # the pause doubles up to this factor while connections are refused
 
 AVOIDED_NS = 1 * SECOND  # gRPC waits so long before it connects again
 PROBE = ("status",)
+DISCONNECTS = (ConnectionRefused, ConnectionLost)
 
 Done = Callable[[Any, Exception | None], object]
 
@@ -40,14 +42,13 @@ class _Call:
     serializable: bool
     deadline_handle: int = 0
     attempt_count: int = 0
+    backoff_factor: int = 1
     attempt: int = 0  # its number on the wire: an answer to an earlier attempt is none
     endpoint: str = ""
 
 
 class Watch:
     """One watch: ``on_changes(changes, revision)`` gets every change of the range once, in order; ``on_end(error)`` that it is over."""
-
-    __slots__ = ("_client", "endpoint", "heard", "key", "next_revision", "number", "on_changes", "on_end", "range_end", "stream", "timer")
 
     def __init__(
         self,
@@ -68,6 +69,7 @@ class Watch:
         self.stream = 0
         self.number = 0  # of the last message of the stream
         self.heard = False  # since the last look
+        self.backoff_factor = 1
         self.timer = Timer(client.kernel)  # until the next look
 
     def cancel(self) -> None:
@@ -157,15 +159,21 @@ class EtcdClient:
         call = self._calls.pop(attempt, None)
         if call is None:
             return
-        if isinstance(error, ConnectionRefused | ConnectionLost):
+        if isinstance(error, DISCONNECTS):
             self._avoid(call.endpoint)
         if error is not None and call.attempt_count <= RETRIES_MAX and self.is_repeatable(call.request, error):
             if call.attempt_count % len(self.endpoints):
                 self._attempt(call)
             else:
-                self.kernel.after(BACKOFF_NS, self._attempt, call, priority=PRIORITY_STANDING)
+                self._back_off(call, error)
             return
         self._finish(call, answer, error)
+
+    def _back_off(self, call: _Call, error: Exception) -> None:
+        factor = call.backoff_factor if isinstance(error, ConnectionRefused) else 1
+        call.backoff_factor = min(2 * factor, BACKOFF_FACTOR_MAX)
+        call.attempt_count += (factor - 1) * len(self.endpoints)  # a longer pause counts as the rounds that it replaces
+        self.kernel.after(factor * BACKOFF_NS, self._attempt, call, priority=PRIORITY_STANDING)
 
     @staticmethod
     def is_repeatable(request: Request, error: Exception) -> bool:
@@ -247,7 +255,9 @@ class EtcdClient:
     def _heard(self, watch: Watch, kind: str, message: tuple[Any, ...]) -> None:
         if kind in ("reset", "watch_refused"):
             self._avoid(watch.endpoint)
-            self.kernel.after(BACKOFF_NS, self._reopen, watch, watch.stream, priority=PRIORITY_STANDING)
+            self.kernel.after(watch.backoff_factor * BACKOFF_NS, self._reopen, watch, watch.stream, priority=PRIORITY_STANDING)
+            if len(self._avoided) >= len(self.endpoints):
+                watch.backoff_factor = min(2 * watch.backoff_factor, BACKOFF_FACTOR_MAX)
             return
         _, _, number, what, more = message
         if number <= watch.number:
@@ -255,7 +265,7 @@ class EtcdClient:
         if number != watch.number + 1:
             self._open(watch)  # something was lost
             return
-        watch.number, watch.heard = number, True
+        watch.number, watch.heard, watch.backoff_factor = number, True, 1
         if kind == "watched":
             if watch.next_revision == 0 or more >= watch.next_revision:
                 watch.next_revision = more + 1

@@ -22,20 +22,20 @@ class MemberClock:
     1000000
     """
 
-    __slots__ = ("_base_ns", "_kernel", "_since_ns", "before_skew", "offset_ns", "rate_ppm")
+    __slots__ = ("_kernel", "_lead_ns", "_since_ns", "before_skew", "offset_ns", "rate_ppm")
 
     def __init__(self, kernel: Kernel) -> None:
         self._kernel = kernel
         self.before_skew: Callable[[], object] = lambda: None
         self._since_ns = kernel.now_ns  # the kernel's time when the rate was last set
-        self._base_ns = kernel.now_ns  # this clock's time then
+        self._lead_ns = 0  # how far this clock was ahead of it then
         self.rate_ppm = 0
         self.offset_ns = 0
 
     @property
     def now_ns(self) -> int:
         """The monotonic clock."""
-        return self.reading_ns(self._kernel.now_ns)
+        return self.reading_ns(self._kernel.now_ns) if self.rate_ppm else self._kernel.now_ns + self._lead_ns
 
     @property
     def wall_ns(self) -> int:
@@ -44,15 +44,14 @@ class MemberClock:
 
     def reading_ns(self, kernel_ns: int) -> int:
         """Return what the monotonic clock reads at a time of the kernel since the last ``skew``."""
-        passed_ns = kernel_ns - self._since_ns
-        return self._base_ns + passed_ns + (passed_ns * self.rate_ppm // PARTS if self.rate_ppm else 0)
+        return kernel_ns + self._lead_ns + (kernel_ns - self._since_ns) * self.rate_ppm // PARTS
 
     def skew(self, rate_ppm: int = 0, offset_ns: int = 0) -> None:
         """Set rate and offset from now on; the monotonic clock does not jump. Raises ValueError for a rate beyond 50 %."""
         if abs(rate_ppm) > RATE_PPM_MAX:
             raise ValueError(f"rate_ppm is {rate_ppm}; expected -{RATE_PPM_MAX} to {RATE_PPM_MAX}")
         self.before_skew()
-        self._base_ns = self.now_ns
+        self._lead_ns = self.now_ns - self._kernel.now_ns
         self._since_ns = self._kernel.now_ns
         self.rate_ppm = rate_ppm
         self.offset_ns = offset_ns

@@ -35,7 +35,6 @@ from kubesim.etcd.raft import (
     Ready,
     Settings,
     Snapshot,
-    messages,
 )
 from kubesim.etcd.raft.merging import merged
 from kubesim.etcd.reads import Reads
@@ -178,6 +177,7 @@ class Member:
         self._stream = kernel.rng(f"etcd/{self.name}/election")
         self._backlog: list[tuple[Callable[..., object], tuple[Any, ...]]] = []  # calls that wait while it is paused
         self._is_writing = False  # a Ready waits for the disk
+        self._unwritten: tuple[Ready, bool]  # that Ready, and whether the member was the leader when it took it
         self._is_working = False  # inside ``_work``
         self._ticker = Timer(kernel)
         self._tick_owed = False  # a tick came during a disk write
@@ -221,6 +221,7 @@ class Member:
         self.epoch += 1
         self.is_running = self._is_trusted = True
         self.is_paused = self._is_writing = self._is_working = self._tick_owed = False
+        self._on_written = partial(self._enter, self.epoch, self._written, ())
         self.begun_term = 0
         self.on_apply = {}
         self._backlog = []
@@ -515,14 +516,14 @@ class Member:
             self._apply(committed)
         if self.is_running:
             has_records = must_sync or snapshot is not None or hard_state is not None
-            written = partial(self._enter, self.epoch, self._written, (ready, is_leader))
-            if not (has_records and self.disk.write(snapshot, entries, hard_state, must_sync, written)):
+            self._unwritten = (ready, is_leader)
+            if not (has_records and self.disk.write(snapshot, entries, hard_state, must_sync, self._on_written)):
                 self._finish(ready, is_leader)
         for read in read_states:
             self.reads.confirmed(read.context, read.index)
 
-    def _written(self, ready: Ready, was_leader: bool) -> None:
-        self._finish(ready, was_leader)
+    def _written(self) -> None:
+        self._finish(*self._unwritten)
         if self._tick_owed:
             self._tick_owed = False
             self._tick_raft(self.clock.now_ns)
@@ -531,7 +532,7 @@ class Member:
     def _finish(self, ready: Ready, was_leader: bool) -> None:
         """Do what had to wait until the Ready was durable."""
         self._is_writing = False
-        if not was_leader:
+        if not was_leader and ready.messages:
             self._send_all(ready.messages)
         if ready.snapshot is not None:
             self._restore(ready.snapshot)
@@ -550,7 +551,7 @@ class Member:
             if self.observer is not None:
                 self.observer.sending(self, message)
             self.send(host, message)
-            if message.type == messages.SNAPSHOT:
+            if message.snapshot is not None:
                 self._await_snapshot(message.to)
 
     def _note_leader(self, has_new_leader: bool) -> None:

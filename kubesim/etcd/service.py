@@ -11,6 +11,7 @@ Upstream: etcd ``server/etcdserver/v3_server.go``, ``server.go``.
 """
 
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from kubesim._core.store.revision_store import Compacted, FutureRevision
@@ -180,7 +181,7 @@ class Service:
         number = (member.member_id, member.epoch, self._number)
         handle = member.after_standing(member.settings.request_timeout_ns, self._timed_out, number, member.clock.now_ns)
         self._waiting[number] = (done, handle)
-        member.on_apply[number] = lambda answer, error: self._end(number, answer, error)
+        member.on_apply[number] = partial(self._end, number)
         return number
 
     def _propose(self, number: tuple[int, int, int], data: Any, size_bytes: int) -> None:
