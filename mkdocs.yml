@@ -57,12 +57,14 @@ nav:
   - guides/embed.md
   - guides/load.md
   - guides/serve.md
+  - guides/etcd-library.md
   - guides/etcd.md
 - Concepts:
   - concepts/simulation.md
   - concepts/workloads.md
   - concepts/apiserver.md
   - concepts/scheduler.md
+  - concepts/revisions.md
   - concepts/quorum.md
 - Reference:
   - reference/python.md

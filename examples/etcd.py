@@ -1,9 +1,7 @@
 """etcd quorum: how many failures a cluster of 1 to 7 members tolerates, and what happens when the leader is partitioned."""
 
-from typing import Any
-
-from kubesim.etcd.cluster import EtcdCluster
-from kubesim.kernel import SECOND, Kernel, Network
+from kubesim import Quorum
+from kubesim.etcd import OutcomeUnknown, Unavailable
 
 
 def main() -> None:
@@ -18,47 +16,33 @@ def main() -> None:
 
 def measured(member_count: int) -> int:
     """Kill members one by one, and return how many were down at the last successful put."""
-    kernel = Kernel(seed=member_count)
-    cluster = EtcdCluster(kernel, Network(kernel), member_count)
-    client = cluster.client("app")
-    for gone, host in enumerate([*cluster.hosts, None]):
-        answers = [put(kernel, client, gone), put(kernel, client, gone)]  # the first may have gone to the killed leader
-        if "error" in answers[1] or host is None:
-            return gone - 1
-        cluster.kill(host)
+    quorum = Quorum(members=member_count)
+    client = quorum.client()
+    for down, name in enumerate(quorum.members):
+        quorum.kill(name)
+        quorum.run_for("5s")  # for an election
+        try:
+            client.put("key", "value")
+        except Unavailable:
+            return down
     raise AssertionError("a put succeeded without members")
 
 
 def partition() -> None:
-    """Isolate the leader. Its writes fail, the others elect a new leader, and all members agree once the partition heals."""
-    kernel = Kernel(seed=1)
-    cluster = EtcdCluster(kernel, Network(kernel), 3)
-    kernel.run_due(kernel.now_ns + 3 * SECOND)
-    leader = cluster.leader
-    assert leader is not None
-    alone = cluster.client("alone", [leader.name])
-    others = cluster.client("others", [host for host in cluster.hosts if host != leader.name])
-    cluster.partition([leader.name, "alone"])
-    print(f"{leader.name} is the leader and is isolated: {put(kernel, alone, 'lost')}")
-    print(f"the others, with {cluster.leader.name} in term {cluster.leader.node.raft.term}: {put(kernel, others, 'kept')}")
-    cluster.network.heal()
-    kernel.run_due(kernel.now_ns + 3 * SECOND)
-    values = {host: cluster.member(host).state.store.get(b"key").value for host in cluster.hosts}
+    """Cut the leader off. Its writes fail, the others elect a new leader, and all members agree once the partition heals."""
+    quorum = Quorum(members=3, seed=1)
+    old = quorum.leader
+    quorum.partition([old])
+    try:
+        quorum.client(members=old).put("key", "lost")
+    except OutcomeUnknown as error:
+        print(f"{old} was the leader and is cut off: {error}")
+    print(f"{quorum.leader} leads the others, and writes revision {quorum.client().put('key', 'kept')}")
+    quorum.heal()
+    values = {name: quorum.client(members=name).get("key").value for name in quorum.members}
     print(f"healed: {values}")
-    assert set(values.values()) == {"kept"}
-
-
-def put(kernel: Kernel, client: Any, value: Any) -> dict[str, Any]:
-    """Write a key and run until the response arrives."""
-    found: dict[str, Any] = {}
-
-    def done(revision: int | None, error: Exception | None) -> None:
-        found.update({"revision": revision} if error is None else {"error": str(error)})
-
-    client.submit(("put", b"key", value), done)
-    while not found:
-        kernel.run_due(kernel.now_ns + SECOND // 10)
-    return found
+    assert set(values.values()) == {b"kept"}
+    quorum.check()
 
 
 if __name__ == "__main__":

@@ -32,13 +32,6 @@ class TimeoutLeaderFailure(RequestTimeout):
     message = "etcdserver: request timed out, possibly due to previous leader failure"
 
 
-class Stopped(ClusterError):
-    """The member stopped while the request was under way."""
-
-    message = "etcdserver: server stopped"
-    is_unknown = True
-
-
 class ConnectionLost(ClusterError):
     """The connection broke while the request was under way: whether it was executed is not known."""
 

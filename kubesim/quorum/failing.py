@@ -39,11 +39,7 @@ def name_of(host: Where | None) -> str:
 
 
 class Failing:
-    """The faults of a quorum.
-
-    A ``host`` is a member's name, or a client or spawned function or its name. A fault begins at once, and lasts for its ``duration``
-    or until it is ended. Each method returns the fault's number, for ``heal``, and raises ``ScenarioError`` for an invalid argument.
-    """
+    """The faults of a quorum."""
 
     _environment: Environment
 

@@ -20,14 +20,16 @@ class MemberStatus(NamedTuple):
     """What a member believes at present.
 
     Attributes:
-        state: ``"leader"``, ``"follower"``, ``"candidate"``, ``"learner"``, ``"paused"``, ``"down"`` or ``"removed"``.
+        state: ``"leader"``, ``"follower"``, ``"candidate"``, ``"paused"``, ``"down"`` or ``"removed"``.
         term: Its Raft term.
         revision: The revision of its store.
+        is_learner: Whether it has no vote, according to the member that has come furthest.
     """
 
     state: str
     term: int
     revision: int
+    is_learner: bool
 
 
 class Membership:
@@ -54,13 +56,15 @@ class Membership:
         """Look into a member, without a request. Raises ValueError for an unknown name."""
         found = self._environment.member(member)
         raft = found.node.raft
-        role = "learner" if raft.learner else "leader" if raft.role == LEADER else "follower" if raft.role == FOLLOWER else "candidate"
-        state = "removed" if member not in self.members else "down" if not found.is_running else "paused" if found.is_paused else role
-        return MemberStatus(state, raft.term, found.state.store.revision)
+        role = "leader" if raft.role == LEADER else "follower" if raft.role == FOLLOWER else "candidate"
+        info = self._configuration().get(found.name)
+        state = "removed" if info is None else "down" if not found.is_running else "paused" if found.is_paused else role
+        return MemberStatus(state, raft.term, found.state.store.revision, info is not None and info.is_learner)
 
     def _configuration(self) -> dict[str, MemberInfo]:
         """The members by place. One that restarts applies its log again, so additions and removals are collected from all."""
         members = [machine.member for machine in self._environment.etcd.machines.values()]
+        members.sort(key=lambda member: member.applied_index)
         removed = {member_id for member in members for member_id in member.members.removed}
         known = (info for member in members for info in member.members.by_id.values())
         return {info.host: info for info in known if info.member_id not in removed}

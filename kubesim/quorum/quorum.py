@@ -29,6 +29,9 @@ class Quorum(Serving, Failing, Branching):
     Time is virtual: it passes in ``run_for`` and ``run_until``, and while a call waits for a response. The same seed and calls give
     the same run. ``close``, or the end of a ``with`` block, ends the spawned functions.
 
+    In the methods of faults, a ``host`` is a member's name, or a client or spawned function or its name. A fault begins at once, and
+    lasts for its ``duration`` or until it is ended. Each returns its number, for ``heal``, and raises ``ScenarioError`` if it is invalid.
+
     Args:
         members: How many, 1 to 9. They are called ``etcd-1``, ``etcd-2`` and so on.
         seed: Seeds all random choices.
@@ -152,6 +155,11 @@ class Quorum(Serving, Failing, Branching):
             process.kill()
             raise
         return process
+
+    @property
+    def processes(self) -> list[Process]:
+        """The spawned functions, oldest first, also those that have ended."""
+        return [host.program for host in list(self._environment.client_hosts.values()) if host.program is not None]
 
     # -- time
 

@@ -1,6 +1,6 @@
 """Tools for testing controllers, operators and scheduler plugins.
 
-pytest imports this package at every start, so a public name is imported when it is first used. Only ``ClusterMachine`` needs hypothesis.
+pytest imports this package at every start, so a public name is imported when it is first used. Only the state machines need hypothesis.
 """
 
 from importlib import import_module
@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from kubesim.testing.exploration.report import Coverage as Coverage
     from kubesim.testing.exploration.report import Violation as Violation
     from kubesim.testing.machine import ClusterMachine as ClusterMachine
+    from kubesim.testing.quorum_machine import QuorumMachine as QuorumMachine
 
 _HOMES = {
     "Client": "kubesim.cluster.custom.client",
@@ -23,6 +24,7 @@ _HOMES = {
     "ExecCall": "kubesim.kubelet.exec_rules",
     "ExecResult": "kubesim.kubelet.exec_rules",
     "OperatorError": "kubesim.cluster.custom.contract",
+    "QuorumMachine": "kubesim.testing.quorum_machine",
     "Violation": "kubesim.testing.exploration.report",
     "explore": "kubesim.testing.exploration.explorer",
 }

@@ -1,14 +1,11 @@
 """A hypothesis state machine over a cluster: faults and time in any order, then healing, then checks."""
 
-import sys
 from collections.abc import Collection, Mapping, Sequence
 from functools import cached_property
 from typing import Any
 
 from hypothesis import strategies as st
-from hypothesis.control import current_build_context
-from hypothesis.internal.conjecture.data import Status
-from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule
+from hypothesis.stateful import initialize, precondition, rule
 
 from kubesim.api import meta
 from kubesim.apiserver.server import ApiServer
@@ -17,17 +14,17 @@ from kubesim.cluster.config import Nodes
 from kubesim.faults.registry import all_kinds
 from kubesim.testing import invariants, strategies
 from kubesim.testing.generate.requests import RequestFault, RequestFaults, request_faults
+from kubesim.testing.lengths import HealingMachine
 from kubesim.testing.watchdog import Watchdog
 from kubesim.types import Object
 
 ADDED_NODES_MAX = 3
 FIRST_FAULTS_MAX = 3
-LENGTHS = (2, 3, 5, 8, 12, 20, 32, None, None, None, None)  # in steps; None leaves it to stateful_step_count
 _REQUEST_FAULTS = st.runner().flatmap(lambda machine: request_faults(machine.fault_kinds))
 _FIRST_FAULTS = st.runner().flatmap(lambda machine: st.lists(request_faults(machine.fault_kinds), max_size=machine._first_faults_max))
 
 
-class ClusterMachine(RuleBasedStateMachine):
+class ClusterMachine(HealingMachine):
     """Subclass it, add rules that change ``self.cluster``, and run ``YourMachine.TestCase``.
 
     The inherited rules let time pass, inject faults (quorum loss included), make requests of the controllers fail, and add and remove
@@ -55,9 +52,6 @@ class ClusterMachine(RuleBasedStateMachine):
         self._added: list[str] = []
         self._added_count = 0
         self._first_faults_max = 0 if request_faults(self.fault_kinds).is_empty else FIRST_FAULTS_MAX
-        self._steps_left: int | None = None
-        self._is_begun = False
-        self._outer_error = sys.exception()
 
     @cached_property
     def cluster(self) -> Cluster:
@@ -146,26 +140,7 @@ class ClusterMachine(RuleBasedStateMachine):
             cluster.patch("CronJob", meta.name_of(each), {"spec": {"suspend": True}}, meta.namespace_of(each))
         cluster.run_until_converged("2h")
 
-    def check_invariants(self, *arguments: Any, **options: Any) -> None:
-        """Run the invariants; hypothesis calls this before the first step and after each. It also ends an example that has its length.
-
-        hypothesis makes every example as long as it may, and tries each choice of a failing one before it drops steps, which takes
-        minutes on a cluster. The length is the first choice here, so a failure is cut to its first steps in a few runs.
-        """
-        super().check_invariants(*arguments, **options)
-        data = current_build_context().data
-        if not self._is_begun:
-            self._is_begun, self._steps_left = True, data.draw(st.sampled_from(LENGTHS))
-        elif self._steps_left is not None:
-            self._steps_left -= 1
-            if not self._steps_left:
-                self.heal()
-                self.check_converged()
-                data.conclude_test(Status.VALID)
-
     def teardown(self) -> None:
         """Heal and check, unless the example has failed or ended already; then close the cluster."""
         with self.cluster:
-            if sys.exception() is self._outer_error:
-                self.heal()
-                self.check_converged()
+            self._finish_unless_ended()

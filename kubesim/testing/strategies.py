@@ -28,12 +28,14 @@ from kubesim.testing.generate.objects import (
     stateful_sets,
     workloads,
 )
+from kubesim.testing.generate.quorum_faults import process_faults, quorum_faults
 from kubesim.testing.generate.requests import RequestFault
 from kubesim.testing.scripts import set_image
 
 __all__ = [
     "IMAGES", "PAUSES", "STRATEGIES", "RequestFault", "Step", "cron_jobs", "custom_objects", "daemon_sets", "deployments", "faults",
-    "histories", "jobs", "nodes", "play", "pods", "replica_sets", "replication_controllers", "rollouts", "stateful_sets", "workloads",
+    "histories", "jobs", "nodes", "play", "pods", "process_faults", "quorum_faults", "replica_sets", "replication_controllers", "rollouts",
+    "stateful_sets", "workloads",
 ]  # fmt: skip
 
 NAMES = ("a", "b", "c")

@@ -151,7 +151,7 @@ def test_a_paused_leader_is_replaced_and_follows_when_it_resumes(quorum):
     revision = quorum.client().put("a", "1")
     assert quorum.status(old).state == "paused"
     quorum.resume(old)
-    assert quorum.run_for("1s").status(old) == ("follower", quorum.status(quorum.leader).term, revision)
+    assert quorum.run_for("1s").status(old) == ("follower", quorum.status(quorum.leader).term, revision, False)
 
 
 def test_a_fault_can_begin_later(quorum):
@@ -168,7 +168,7 @@ def test_every_member_can_be_replaced_and_new_ones_get_a_snapshot():
         for _ in range(5):
             client.put(f"key-{number}", "x")
         new = quorum.add_member(learner=True)
-        assert quorum.run_for("1s").status(new).state == "learner"
+        assert quorum.run_for("1s").status(new).is_learner
         quorum.promote(new)
         quorum.run_for("1s").move_leader(new)
         quorum.remove_member(old)

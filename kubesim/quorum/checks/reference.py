@@ -15,6 +15,8 @@ from kubesim.etcd.requests import Request, execute
 from kubesim.etcd.state import State
 from kubesim.quorum.checks.rules import Broken, require
 
+SCALARS = frozenset((int, bool, bytes, str, type(None)))
+
 
 def plain(record: KeyValue | None) -> tuple[Any, ...] | None:
     """Return a record as a tuple that compares by content."""
@@ -31,7 +33,7 @@ def plain_state(state: State) -> tuple[Any, ...]:
 
 def plain_response(response: Any) -> Any:
     """Return a response or an error in a form that compares by content."""
-    if type(response) is int or response is None:
+    if type(response) in SCALARS:
         return response
     if isinstance(response, KeyValue):
         return plain(response)

@@ -1,74 +1,11 @@
 """Operations and faults in any order: safety after every step of every member, liveness once the faults have ended, and true histories."""
 
-from contextlib import suppress
 
 import pytest
-from hypothesis import HealthCheck, Phase, settings
-from hypothesis import strategies as st
-from hypothesis.stateful import RuleBasedStateMachine, initialize, rule
 
-from kubesim.kernel.time import MICROSECOND, MILLISECOND
-from kubesim.selftest.etcd.actions import FAULTS, OPERATIONS
 from kubesim.selftest.etcd.bugs import BUGS
 from kubesim.selftest.etcd.drawing import draw_schedule, shrink, try_schedule
-from kubesim.selftest.etcd.schedules import PACES_NS, Knobs, Run, Schedule, Step, Undecided, run_schedule
-
-TARGETS = st.integers(0, 5)
-KEYS = st.integers(0, 7)
-PACES = st.integers(0, len(PACES_NS) - 1)
-KNOBS = st.builds(
-    Knobs,
-    snapshot_count=st.sampled_from((10_000, 5, 15)),
-    catch_up_count=st.sampled_from((5_000, 0, 3)),
-    message_bytes_max=st.sampled_from((1 << 20, 200)),
-    loss_percent=st.sampled_from((0, 3, 15)),
-    duplication_percent=st.sampled_from((0, 20)),
-    reorder_percent=st.sampled_from((0, 20)),
-    jitter_ns=st.sampled_from((250 * MICROSECOND, 40 * MILLISECOND)),
-    in_turns=st.booleans(),
-)
-
-
-class Schedules(RuleBasedStateMachine):
-    """A cluster under a list of steps; the end of the list is the end of the faults."""
-
-    run: Run | None = None
-
-    @initialize(member_count=st.sampled_from((3, 1, 2, 4, 5)), knobs=KNOBS, seed=st.integers(0, 999))
-    def begin(self, member_count: int, knobs: Knobs, seed: int) -> None:
-        self.run = Run(Schedule(seed, member_count, knobs, ()))
-
-    @rule(kind=st.sampled_from(OPERATIONS), where=TARGETS, key=KEYS, pace=PACES)
-    def ask(self, kind: str, where: int, key: int, pace: int) -> None:
-        self.take(Step(kind, where, key, pace))
-
-    @rule(kind=st.sampled_from(FAULTS), where=TARGETS, key=KEYS, pace=PACES)
-    def harm(self, kind: str, where: int, key: int, pace: int) -> None:
-        self.take(Step(kind, where, key, pace))
-
-    def take(self, step: Step) -> None:
-        if self.run is not None:
-            try:
-                self.run.take(step)
-            except Undecided:
-                self.run = None
-
-    def teardown(self) -> None:
-        if self.run is not None:
-            with suppress(Undecided):
-                self.run.finish()
-
-
-Schedules.TestCase.settings = settings(
-    max_examples=25,
-    stateful_step_count=25,
-    deadline=None,
-    derandomize=True,
-    suppress_health_check=list(HealthCheck),
-    phases=(Phase.explicit, Phase.reuse, Phase.generate),  # a schedule is shrunk faster by ``drawing.shrink``
-    report_multiple_bugs=False,
-)
-TestSchedules = Schedules.TestCase
+from kubesim.selftest.etcd.schedules import Knobs, Schedule, Step, run_schedule
 
 
 def test_drawn_schedules_break_nothing() -> None:

@@ -1,0 +1,152 @@
+"""A hypothesis state machine over a quorum: faults and time in any order, then healing, then checks."""
+
+from collections.abc import Callable, Collection, Mapping
+from functools import cached_property
+from typing import Any
+
+from hypothesis import strategies as st
+from hypothesis.stateful import initialize, precondition, rule
+
+from kubesim.errors import Error
+from kubesim.kernel.durations import Duration, Nanoseconds
+from kubesim.kernel.time import SECOND, read_duration
+from kubesim.quorum import Broken, Quorum
+from kubesim.testing.generate.quorum_faults import KINDS, process_faults, quorum_faults
+from kubesim.testing.lengths import HealingMachine
+from kubesim.types import Object
+
+PAUSES = ("1s", "100ms", "2ms", "4s")
+START = "100ms"  # before the first step, so that the first fault finds the functions at work
+SEED_MAX = 255  # a seed changes only small delays, and shrinking a large one takes many runs
+RECOVERY = "1m"  # after the faults, for a leader and for every member to catch up
+MACHINE = "quorum-machine"  # the host of its own client
+VOTERS_MIN = 3  # for a removal: of two, the one that stays may never learn of it, and then waits for a majority for ever
+
+
+class QuorumMachine(HealingMachine):
+    """Subclass it, spawn functions in ``setup``, add invariants or rules, and run ``YourMachine.TestCase``.
+
+    The inherited rules let time pass, and inject faults into the members, the network and the spawned functions. An example fails when
+    a function raises or an invariant does not hold. Each ends with ``heal``, ``quorum.check`` and ``check_converged``.
+
+    Attributes:
+        members: As for ``Quorum``.
+        quorum_options: Further arguments of ``Quorum``, such as ``snapshot_count``.
+        fault_kinds: The kinds of faults to draw; None for all that ``strategies.quorum_faults`` has.
+        changes_members: Whether members are added and removed.
+        compacts: Whether the history is compacted, which ends the watches that lag.
+        settle_time: How long the functions run on after the quorum has recovered.
+    """
+
+    members = 3
+    quorum_options: Mapping[str, Any] = {}
+    fault_kinds: Collection[str] | None = None
+    changes_members = False
+    compacts = False
+    settle_time: Duration = "5s"
+
+    def __init__(self) -> None:
+        super().__init__()
+        for kind in self.fault_kinds or ():
+            if kind not in KINDS:
+                raise ValueError(f"fault_kinds has {kind!r}; expected some of {', '.join(KINDS)}")
+        self._seed = 0
+        self._faults_end_ns = 0  # when the last drawn fault ends
+
+    @cached_property
+    def quorum(self) -> Quorum:
+        """The quorum of this example."""
+        options = {"members": self.members, "seed": self._seed, **self.quorum_options}
+        quorum = vars(self)["quorum"] = Quorum(**options)
+        self.setup()
+        return quorum
+
+    def setup(self) -> None:
+        """Override it to write the first keys and spawn functions."""
+
+    def check_converged(self) -> None:
+        """Override it with what must hold after the faults, such as progress. By itself it checks nothing."""
+
+    @initialize(seed=st.integers(0, SEED_MAX))
+    def choose_seed(self, seed: int) -> None:
+        """Build the quorum with this seed, unless it is in use already, and let the functions start."""
+        self._seed = seed
+        self.quorum.run_for(START)
+
+    @rule(duration=st.sampled_from(PAUSES))
+    def pass_time(self, duration: str) -> None:
+        """Run the quorum and the functions for a while."""
+        self.quorum.run_for(duration)
+
+    @precondition(lambda self: not quorum_faults(self.quorum, self.fault_kinds).is_empty)
+    @rule(fault=st.runner().flatmap(lambda self: quorum_faults(self.quorum, self.fault_kinds)))
+    def inject(self, fault: Object) -> None:
+        """Start a fault of the members or the network. It ends by itself."""
+        self.quorum.inject(**fault)
+        self._faults_end_ns = max(self._faults_end_ns, self._now_ns() + read_duration(fault["duration"]))
+
+    @precondition(lambda self: not process_faults(self.quorum, self.fault_kinds).is_empty)
+    @rule(fault=st.runner().flatmap(lambda self: process_faults(self.quorum, self.fault_kinds)))
+    def disturb(self, fault: Object) -> None:
+        """Pause, kill, isolate or slow down a spawned function for a while."""
+        self.inject(fault)
+
+    def _now_ns(self) -> int:
+        return round(self.quorum.virtual_seconds * SECOND)
+
+    @precondition(lambda self: self.compacts)
+    @rule()
+    def compact(self) -> None:
+        """Try to compact up to the current revision."""
+        client = self.quorum.client(MACHINE, timeout="1s")
+        self._attempt(lambda: client.compact(client.revision))
+
+    @precondition(lambda self: self.changes_members)
+    @rule(index=st.integers(0, 8))
+    def change_members(self, index: int) -> None:
+        """Try the next step of a replacement: add a learner, promote it, or remove a member."""
+        quorum = self.quorum
+        members = quorum.members
+        learners = [name for name in members if quorum.status(name).is_learner]
+        if learners:
+            self._attempt(lambda: quorum.promote(learners[0]))
+        elif len(members) <= max(self.members, VOTERS_MIN - 1):
+            self._attempt(lambda: quorum.add_member(learner=True))
+        else:
+            self._attempt(lambda: quorum.remove_member(members[index % len(members)]))
+
+    def _attempt(self, call: Callable[[], object]) -> None:
+        """Under faults a request may fail. The exception of a spawned function comes out of the same call, and must not be lost."""
+        try:
+            call()
+        except Error as error:
+            if isinstance(error, Broken) or any(error is process.error for process in self.quorum.processes):
+                raise
+
+    def heal(self) -> None:
+        """Let the drawn faults run out and end all others; require that all members catch up with a leader; run for ``settle_time``."""
+        quorum = self.quorum
+        quorum.run_for(Nanoseconds(max(self._faults_end_ns - self._now_ns(), 0)))
+        quorum.heal()
+        revision = max(quorum.status(name).revision for name in quorum.members)
+
+        def has_recovered(quorum: Quorum) -> bool:
+            statuses = [quorum.status(name) for name in quorum.members]
+            return quorum.leader is not None and all(each.revision >= revision for each in statuses)
+
+        quorum.run_until(has_recovered, RECOVERY)
+        quorum.run_for(self.settle_time)
+
+    def _finish(self) -> None:
+        self.heal()
+        if self.quorum_options.get("record", True):
+            self.quorum.check()
+        self.check_converged()
+
+    def teardown(self) -> None:
+        """Heal and check, unless the example has failed or ended already; then close the quorum."""
+        try:
+            self._finish_unless_ended()
+        finally:
+            if "quorum" in vars(self):
+                self.quorum.close()
