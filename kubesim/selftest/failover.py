@@ -14,7 +14,7 @@ UNDO = {"kill": "restart", "pause": "resume", "isolate": "rejoin"}
 
 
 class Prober:
-    """A client that creates one ConfigMap after the other, each once, and remembers what it was told."""
+    """A client that creates ConfigMaps, each with one request, and records the responses."""
 
     def __init__(self, cluster: Cluster, name: str = "prober") -> None:
         assert isinstance(cluster.parts, HAControlPlane), "expected a multi-host control plane"
@@ -22,11 +22,11 @@ class Prober:
         self.name = name
         self.link = cluster.parts.link(name)
         self.tried_count = self.acknowledged_count = self.failed_count = 0
-        self.acknowledged: dict[str, int] = {}  # name -> when
+        self.acknowledged: dict[str, int] = {}  # the time of the response, by name
         self.sent_ns: list[int] = []
 
     def write(self) -> None:
-        """Send one more."""
+        """Create the next ConfigMap."""
         name = f"{self.name}-{self.tried_count}"
         self.tried_count += 1
         self.sent_ns.append(self.cluster.kernel.now_ns)
@@ -42,13 +42,13 @@ class Prober:
         self.link.ask(Request("create", "configmaps", "default", name, body), done)
 
     def run(self, count: int, pause_ns: int) -> None:
-        """Send ``count`` at this pace."""
+        """Create ``count`` ConfigMaps, with a pause after each."""
         for _ in range(count):
             self.write()
             self.cluster.run_for(Nanoseconds(pause_ns))
 
     def recovery_ns(self, begin_ns: int, end_ns: int) -> int:
-        """From ``begin_ns`` to the first answer after which no write that was sent until ``end_ns`` failed; all of it if there is none."""
+        """The time from ``begin_ns`` until writes succeed for good, of those sent before ``end_ns``; the whole span if they never do."""
         recovered_ns = end_ns
         for number in reversed(range(self.tried_count)):
             if begin_ns <= self.sent_ns[number] < end_ns:
@@ -58,13 +58,13 @@ class Prober:
         return recovered_ns - begin_ns
 
     def lost(self) -> list[str]:
-        """What was acknowledged and is not there."""
+        """The ConfigMaps that were acknowledged and do not exist."""
         there = {obj["metadata"]["name"] for obj in self.cluster.list("ConfigMap", "default")}
         return sorted(self.acknowledged.keys() - there)
 
 
 class KillRow(NamedTuple):
-    """One row of the kill table: ``recovery_ns`` until writes succeed again under the fault, ``return_ns`` once more when it has ended."""
+    """One row of the kill table: the time until writes succeed after the fault begins (``recovery_ns``) and ends (``return_ns``)."""
 
     fault: str
     host: str
@@ -79,7 +79,7 @@ class KillRow(NamedTuple):
 
 
 def kill_row(cluster: Cluster, fault: str, host: str, down_seconds: float = 30.0, requests: int = 600) -> KillRow:
-    """Write all the time, let ``fault`` (kill, pause, isolate) befall a host, undo it, and count."""
+    """Write steadily while ``fault`` (kill, pause or isolate) is injected into a host and ended, and count the outcomes."""
     prober = Prober(cluster)
     pace_ns = int(down_seconds * 1.5 * SECOND) // requests
     prober.run(requests // 6, pace_ns)
@@ -106,7 +106,7 @@ def kill_row(cluster: Cluster, fault: str, host: str, down_seconds: float = 30.0
 
 
 def print_table(seed: int = 0) -> int:
-    """Print the kill table of three masters; return how many writes were lost."""
+    """Print the kill table of three control plane nodes; return how many writes were lost."""
     hosts = ("master-1", "master-2", "master-3", "lb-1", "lb-2")
     rows = [kill_row(Cluster(nodes=2, control_planes=3, seed=seed), fault, host) for fault in UNDO for host in hosts]
     columns = ("fault", "host", "down s", "tried", "acked", "failed", "retried", "lost", "recovered", "after return")

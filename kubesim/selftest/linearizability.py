@@ -4,6 +4,8 @@ The algorithm is that of Wing and Gong with Lowe's memory of visited configurati
 operations are lifted from a doubly linked list of calls and returns, and a configuration (which operations took effect, and the
 state after them) is explored once. An operation whose outcome is unknown returns at infinity: it may take effect at any later
 time, or never. Deciding is exponential at worst; a model's ``partition`` (by key) is what keeps real histories small.
+
+It needs no revisions, so the tests use it as the reference of ``Quorum.check``.
 """
 
 from collections.abc import Callable, Generator, Hashable, Iterable, Sequence
@@ -34,7 +36,7 @@ REFUSED = object()
 
 
 class Verdict(NamedTuple):
-    """``ok`` tells; if not, ``stuck`` is the longest order of operations that was found, and ``rest`` what did not fit behind it."""
+    """Unless ``ok``, ``stuck`` is the longest valid order that was found, and ``rest`` has the operations that cannot follow it."""
 
     ok: bool
     stuck: tuple[Operation, ...] = ()
@@ -139,8 +141,8 @@ def _explore(model: Model, operations: Sequence[Operation]) -> Generator[None, N
 def check(model: Model, operations: Sequence[Operation], slices_max: int = 0) -> Verdict:
     """Decide whether the history is linearizable under ``model``.
 
-    The parts take turns: one bad part decides, and it is often found fast while another would take for ever. With ``slices_max`` a part
-    that explores more than so many times ``SLICE`` configurations is taken for linearizable: nothing was found against it.
+    The partitions are searched in turn, since one that fails fast decides while another may take very long. With ``slices_max``,
+    one that explores more than so many times ``SLICE`` configurations counts as linearizable.
     """
     parts = model.partition(operations) if model.partition else (operations,)
     searches = [_explore(model, part) for part in parts]

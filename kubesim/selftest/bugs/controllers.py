@@ -63,7 +63,7 @@ class _Unpinned(Template):
 
 
 class _UnpinnedDaemons(DaemonSetController):
-    """Makes Pods that nobody finds on the node they were made for."""
+    """Creates Pods that are not tied to their node, so it never finds them there."""
 
     def template(self, daemon_set: Object, hash_: str) -> Template:
         """The template that forgets the node."""
@@ -87,7 +87,7 @@ def nameless_daemons(faulty: bool) -> list[str]:
 
 
 class _ForgetfulJobs(JobController):
-    """Never looks after the Pods of a Job that is gone."""
+    """Ignores the Pods of a deleted Job."""
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Leave orphans alone."""
@@ -107,13 +107,13 @@ def leaked_finalizers(faulty: bool) -> list[str]:
 
 
 class _CarelessCollector(GarbageCollector):
-    """Takes the word of an owner reference without asking the apiserver whether such an owner is there."""
+    """Deletes a dependent without asking the apiserver whether its owner exists."""
 
     def _ask(self, reference: Object, request: Request) -> Burst:
         found = super()._ask(reference, request)
         missing = found.on_failure
         assert missing is not None
-        # The answer is made up: "no such object", as a cache would say that looks in the wrong place.
+        # Pretend that the owner was not found, as a cache that looks in the wrong namespace would.
         return Burst(
             [request], on_success=lambda _: missing(ApiError(404, "NotFound", "not found")), on_failure=missing, expected=found.expected
         )
@@ -134,7 +134,7 @@ def careless_collector(faulty: bool) -> list[str]:
 
 
 class _BlindBudgets(DisruptionController):
-    """Reads the budget anew before it writes what it had counted before, so it takes back what an eviction has spent."""
+    """Writes an old count onto the newest PodDisruptionBudget, which undoes the decrement of an eviction."""
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Put the status that was counted onto whatever version is there."""
@@ -194,7 +194,7 @@ def stuck_on_a_dead_node(faulty: bool) -> list[str]:
     (pod,) = lab.living()
     lab.cluster.fail_node(pod["spec"]["nodeName"])
     lab.run(8 * 60)
-    if not faulty:  # fenced: somebody knows that the node is gone, and takes it away
+    if not faulty:  # fencing: an administrator deletes the node
         lab.kubelets.remove(pod["spec"]["nodeName"])
         lab.run(3 * 60)
     ready = [each for each in lab.living() if each.get("status", {}).get("phase") == "Running"]
@@ -265,7 +265,7 @@ def _is_ready(pod: Object) -> bool:
 
 
 class _HastySets(ReplicaSetController):
-    """Creates without looking how many are on their way."""
+    """Creates Pods without counting those in flight."""
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """Every burst is sent twice."""
@@ -278,7 +278,7 @@ class _HastySets(ReplicaSetController):
 
 @scenario("rs-overshoot", "a ReplicaSet makes more Pods than it wants and deletes them again", SURPLUS, "bug")
 def overshoot(faulty: bool) -> list[str]:
-    """Counted at every write."""
+    """The Pods are counted at every write."""
     lab = Lab(faulty=[_HastySets()] if faulty else [])
     most = [0]
     lab.server.audit.append(lambda *_: most.__setitem__(0, max(most[0], len(lab.server.peek_all("pods", "default")))))
@@ -310,7 +310,7 @@ def restless(faulty: bool) -> list[str]:
 
 
 class _ScanningJobs(JobController):
-    """Counts the Pods that it sees instead of those that it has counted: completions fall when Pods vanish."""
+    """Counts the Pods that exist in place of those that have finished: completions fall when Pods vanish."""
 
     def reconcile(self, key: str, view: View, now_ns: int) -> Result:
         """After the sync, write the number of succeeded Pods that are there."""

@@ -1,6 +1,4 @@
-"""Bugs of stale caches: a controller acts on what it has not seen yet. Before v1.36 by design, in v1.36 mended by reading one's own
-writes.
-"""
+"""Bugs of stale caches. Before v1.36 a controller could act before it saw its own writes; since then it waits for them."""
 
 from kubesim.selftest.bugs import scenario
 from kubesim.selftest.lab import Lab, job, workload
@@ -13,7 +11,7 @@ def _mode(faulty: bool) -> str:
 
 @scenario("k8s-129795", "expectations expire while the watch of Pods lags, and the ReplicaSet makes its Pods again", SURPLUS, "pre-1.36")
 def expired_expectations(faulty: bool) -> list[str]:
-    """The watch of Pods stands still for six minutes; a change of the ReplicaSet wakes its controller."""
+    """The watch of Pods stalls for six minutes; a change of the ReplicaSet wakes its controller."""
     lab = Lab(_mode(faulty))
     lab.hold("pods")
     lab.create(workload("ReplicaSet", "web", replicas=3))
@@ -59,7 +57,7 @@ def job_makes_one_more(faulty: bool) -> list[str]:
 
 @scenario("sieve-stale-statefulset", "a StatefulSet that does not see its Pods tries to make them for ever", IDLE, "pre-1.36")
 def statefulset_storm(faulty: bool) -> list[str]:
-    """The watch of Pods lags; every try meets AlreadyExists."""
+    """The watch of Pods lags; every attempt gets AlreadyExists."""
     lab = Lab(_mode(faulty))
     lab.hold("pods")
     lab.create(workload("StatefulSet", "db", replicas=1, serviceName="db"))

@@ -1,4 +1,4 @@
-"""What a step of a schedule does: an operation of a client, a fault of a member, link, disk or clock, a change of membership.
+"""The steps of a schedule: operations of clients, faults of members, links, disks and clocks, and changes of membership.
 
 ``ACTIONS`` maps the kind of a step to its function; every function takes any target and key, so that a schedule can be drawn, cut and
 changed freely. ``OPERATIONS`` are the kinds that are not faults.
@@ -76,7 +76,7 @@ def _grant(run: Run, step: Step) -> None:
 
 
 def _put_leased(run: Run, step: Step) -> None:
-    """Which key by the lowest bit of ``key``, which lease by the others: a lease has both keys sometimes."""
+    """The lowest bit of ``key`` chooses the key and the others the lease, so that a lease sometimes has both keys."""
     run.send(step.target, "put", LEASED_KEYS[step.key % len(LEASED_KEYS)], run.new_value(), run.lease(step))
 
 
@@ -145,18 +145,18 @@ def _resume(run: Run, step: Step) -> None:
 
 
 def _freeze(run: Run, step: Step) -> None:
-    """Stop a member and lose what it is sent, as when a virtual machine is moved; its own client reaches it once it goes on."""
+    """Pause and isolate a member, as during the migration of a virtual machine. Its own client reaches it once it resumes."""
     _isolate(run, step)
     _pause(run, step)
 
 
 def _isolate(run: Run, step: Step) -> None:
-    """Alone, with its own client."""
+    """Cut off a member with its own client."""
     _cut_off(run, [run.host(step.target)])
 
 
 def _minority(run: Run, step: Step) -> None:
-    """The leader and the n-th member, with their own clients."""
+    """Cut off the leader and the n-th member, with their own clients."""
     _cut_off(run, [run.host(0), run.host(step.target)])
 
 
@@ -246,7 +246,7 @@ def _promote(run: Run, step: Step) -> None:
 
 
 def _remove(run: Run, step: Step) -> None:
-    """Not one of two: when the other has not heard that its removal is committed, it waits for a majority of two for ever, as in etcd."""
+    """Never one of two members: if the other does not learn that the removal is committed, it waits for ever, as in etcd."""
     leader = run.cluster.leader
     if leader is None or len(leader.node.raft.tracker.config.incoming) < 3:
         return

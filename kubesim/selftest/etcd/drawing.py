@@ -1,10 +1,9 @@
-"""Draw schedules from a seed, and shrink one that breaks a rule to what is needed for it.
+"""Draws schedules from a seed, and shrinks one that breaks a rule. ``tools/soak.py`` and the tests use it.
 
-A schedule is a swarm (Groce et al., 2012): each draws which kinds of operations and faults it uses at all, how often faults come, how long
-it waits between steps and what is unusual about its cluster, so that rare combinations are tried often and no fault hides another. Most
-of them also play scenes (``scenes.SCENES``) between their steps.
+Drawing is swarm testing (Groce et al., 2012): each schedule chooses which operations and faults it uses at all, their frequency, its
+pace and its cluster's settings. So rare combinations are tried often, and no fault hides another. Most schedules also contain scenes.
 
-Shrinking is delta debugging (Zeller, 2002) on the list of steps, then smaller numbers in what is left. It keeps the rule that is broken.
+Shrinking is delta debugging (Zeller, 2002) on the list of steps, followed by smaller numbers. The same rule must stay broken.
 """
 
 from collections.abc import Callable, Iterator
@@ -74,14 +73,14 @@ def _draw_knobs(stream: Stream) -> Knobs:
 
 
 def try_schedule(schedule: Schedule) -> tuple[Outcome | None, Found | None]:
-    """Run a schedule and return what it was, or what it broke; neither when it was given up."""
+    """Run a schedule and return its outcome or the rule that it broke; neither if it was abandoned."""
     try:
         return run_schedule(schedule), None
     except Undecided:
         return None, None
     except Broken as broken:
         return None, Found(broken.rule, str(broken), schedule)
-    except Exception as failed:  # the library's own assertions, and whatever else should not come out of it
+    except Exception as failed:  # an assertion of the members, or any other exception
         return None, Found(type(failed).__name__, str(failed), schedule)
 
 
@@ -110,7 +109,7 @@ def shrink(found: Found, runs_max: int = RUNS_MAX) -> Found:
 
 
 def _drop_steps(found: Found, is_broken: Callable[[Schedule], bool]) -> None:
-    """Take out halves, quarters, ... and single steps as long as that works."""
+    """Remove halves, quarters and at last single steps, as long as the rule stays broken."""
     schedule = found.schedule
     size = max(len(schedule.steps) // 2, 1)
     while True:

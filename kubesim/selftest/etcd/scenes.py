@@ -1,9 +1,8 @@
-"""Scenes: short runs of steps that belong together, drawn into a schedule as a whole.
+"""Scenes: short sequences of related steps, which are drawn into a schedule as a whole.
 
-Steps drawn one by one seldom form what history's bugs needed: a compaction *at* a delete and a watch *from* it, a vote while a disk hangs,
-a power cut while the commit index is known to one member only. A scene draws its own targets and keys, and the steps around it are drawn
-as ever; so it makes such situations frequent and demands nothing of them. Each is a class of faults, none
-is about one bug.
+Independent steps seldom form what known bugs needed: a compaction at a delete and a watch from that revision, a vote while a disk hangs,
+a power cut while only one member knows the commit index. A scene makes one class of such situations frequent. It draws its own targets
+and keys, and asserts nothing.
 """
 
 from __future__ import annotations
@@ -22,7 +21,7 @@ KEYS = 8
 
 
 def _tombstone(stream: Stream) -> Iterator[Step]:
-    """Compaction at, or just around, the newest delete; watches that begin there; members that start from what is left."""
+    """A compaction at or near the newest delete, watches that start there, and a restart from the compacted state."""
     key, client = stream.below(KEYS), stream.below(TARGETS)
     if stream.below(2):
         yield Step("watch", stream.below(TARGETS), 2 + stream.below(3), SOON)
@@ -38,7 +37,7 @@ def _tombstone(stream: Stream) -> Iterator[Step]:
 
 
 def _leased(stream: Stream) -> Iterator[Step]:
-    """A lease with several keys that lives on, ends or is ended while its leader is in trouble."""
+    """A lease with two keys, which may be renewed while the leader is paused, cut off or replaced."""
     lease = 2 * stream.below(4)
     yield Step("grant", 0, stream.below(KEYS), A_WHILE)
     yield Step("put_leased", 0, lease, SOON)
@@ -52,7 +51,7 @@ def _leased(stream: Stream) -> Iterator[Step]:
 
 
 def _minority(stream: Stream) -> Iterator[Step]:
-    """A leader that is cut off with some of the others, and asked meanwhile, as are the rest; disks may hang through the election."""
+    """The leader is cut off with a minority while both sides get requests. A disk may hang through the election."""
     other = 1 + stream.below(TARGETS - 1)
     if stream.below(2):
         yield Step("stall_disk", other, 4 + stream.below(4), AT_ONCE)
@@ -67,7 +66,7 @@ def _minority(stream: Stream) -> Iterator[Step]:
 
 
 def _power_cut(stream: Stream) -> Iterator[Step]:
-    """All members lose power, and what each knew to be committed; then links are bad and most disks slow, and clients ask all the while."""
+    """All members lose power and their commit index. Clients then read while links are lossy and most disks are slow."""
     key, fast, slow, links = stream.below(3), stream.below(TARGETS), 1 + stream.below(3), stream.below(3)
     yield Step("put", stream.below(TARGETS), key, stream.choice((A_WHILE, ELECTION)))
     for member in range(1, TARGETS):
@@ -83,7 +82,7 @@ def _power_cut(stream: Stream) -> Iterator[Step]:
 
 
 def _killed_in_flight(stream: Stream) -> Iterator[Step]:
-    """Members that die with requests in their hands, whose clients ask others, while those requests may live on."""
+    """Members die with writes in flight, which may still commit while the clients turn to other members."""
     slow = stream.below(3)
     for member in range(1, TARGETS):
         yield Step("slow_disk", member, slow, AT_ONCE)
@@ -97,7 +96,7 @@ def _killed_in_flight(stream: Stream) -> Iterator[Step]:
 
 
 def _lagging(stream: Stream) -> Iterator[Step]:
-    """A member that misses enough to need a snapshot, with watches that go on over it; some of what it missed may be compacted."""
+    """A member with an open watch falls so far behind that it needs a snapshot. Some of what it missed may be compacted."""
     member = 1 + stream.below(TARGETS - 1)
     yield Step("watch", member, stream.below(KEYS), SOON)
     yield Step(stream.choice(("isolate", "kill", "power_off", "pause")), member, 0, AT_ONCE)

@@ -114,7 +114,7 @@ class Run:
     # -- the two phases
 
     def run(self) -> Outcome:
-        """Run it to the end. Raises Broken, or any AssertionError of the library, at the first thing that is wrong."""
+        """Run it to the end. Raises Broken, or an AssertionError of the members, at the first violation."""
         for step in self.schedule.steps:
             self.take(step)
         return self.finish()
@@ -127,7 +127,7 @@ class Run:
             self.run_for(wait_ns)
 
     def run_for(self, duration_ns: int) -> None:
-        """Let time pass. Raises Undecided when a storm of messages would take for ever."""
+        """Let time pass. Raises Undecided if the messages multiply without end."""
         if self.kernel.run_due(self.kernel.now_ns + duration_ns, EVENTS_MAX) >= EVENTS_MAX:
             raise Undecided(f"more than {EVENTS_MAX} events in {duration_ns / SECOND} s")
 
@@ -175,7 +175,7 @@ class Run:
         return member is not None and (member.is_removed or self._is_removed(member))
 
     def _is_removed(self, member: Member) -> bool:
-        """Whether the cluster has removed it, though it may not have heard."""
+        """Whether the cluster has removed it, even if it has not learned of that."""
         return self._is_removed_id(member.member_id)
 
     def _is_removed_id(self, member_id: int) -> bool:

@@ -1,7 +1,6 @@
-"""Known bugs as switches: each replaces one function by what it was before somebody found out.
+"""Planted bugs: each switch replaces functions of the members or clients by faulty versions.
 
-The properties must find every one of them and be silent without. Origins: issues of etcd (``etcd-<number>``), Raft's paper, and the T
-rows of the robustness tests. ``raft``, ``members`` and ``watches`` hold them, by where they are.
+The checks must find every one, and report nothing without. They come from etcd's issues (``etcd-<number>``), Raft's paper and our rules.
 """
 
 from kubesim.selftest.etcd.bugs.members import MEMBER_BUGS

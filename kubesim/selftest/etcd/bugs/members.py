@@ -1,4 +1,4 @@
-"""Bugs of members and clients: what is applied, kept in snapshots, expired, forwarded and asked again."""
+"""Bugs of members and clients: applying entries, snapshots, lease expiry, forwarded proposals and retries."""
 
 from typing import Any
 

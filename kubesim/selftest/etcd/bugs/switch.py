@@ -1,4 +1,4 @@
-"""What a known bug is: a name, where it is from, the rules that may catch it, and what it replaces while it is on."""
+"""A planted bug: its name, its origin, the rules that may catch it, and the functions that it replaces."""
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -14,7 +14,7 @@ class Patch(NamedTuple):
 
 
 class Bug(NamedTuple):
-    """A known bug. ``rules`` are those that may trip first; the schedule decides which."""
+    """A known bug. One of ``rules`` breaks first, depending on the schedule."""
 
     name: str
     origin: str
@@ -24,7 +24,7 @@ class Bug(NamedTuple):
 
     @contextmanager
     def switched_on(self) -> Iterator[None]:
-        """Have the bug inside of the block."""
+        """Apply the patches inside the block."""
         originals = [_get(patch) for patch in self.patches]
         try:
             for patch, original in zip(self.patches, originals, strict=True):
@@ -36,7 +36,7 @@ class Bug(NamedTuple):
 
 
 def _get(patch: Patch) -> Any:
-    # Not getattr: a staticmethod or a property has to come back as what it was.
+    # Not getattr: a staticmethod or a property must be restored unchanged.
     return patch.owner[patch.name] if isinstance(patch.owner, dict) else vars(patch.owner)[patch.name]
 
 
