@@ -1,11 +1,11 @@
 """One life of a process: its threads, their scheduling, and what has to end with it."""
 
 import os
-import queue
 import random
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
+from queue import Empty, SimpleQueue  # bound before the patches replace it
 from typing import Any
 
 from kubesim.kernel.loop import Kernel
@@ -64,7 +64,7 @@ class Runtime:
         self.error: BaseException | None = None
         self.is_dead = self.is_suspended = self.is_in_round = self.has_helpers = False
         self._random_state = random.Random(seed + 1).getstate()
-        self._signals: queue.SimpleQueue[None] = queue.SimpleQueue()
+        self._signals: SimpleQueue[None] = SimpleQueue()
         self._is_serving_beside = self._must_close = False
         self.after_close = ExitStack()
         self.after_close.enter_context(patched())
@@ -193,7 +193,7 @@ class Runtime:
         while thread.is_running and not (until_real_wait and thread.waits_outside):
             try:
                 self._signals.get(timeout=max(end - real_seconds(), 0))
-            except queue.Empty:
+            except Empty:
                 return
 
     def _serve_beside(self, thread: ProcessThread, deadline: float) -> None:

@@ -145,6 +145,15 @@ def test_join_runs_callbacks_and_waits_through_a_crash():
         assert (process.join(), cluster.virtual_seconds) == (["late"], 18)
 
 
+def test_a_name_is_free_again_once_its_function_has_ended():
+    with Cluster(nodes=1) as cluster:
+        first = cluster.spawn(time.sleep, 1, name="job")
+        with pytest.raises(ValueError, match="no other component"):
+            cluster.spawn(time.sleep, 1, name="job")
+        first.join()
+        assert cluster.spawn(lambda: "again", name="job").join() == "again"
+
+
 def test_the_api_service_has_a_name():
     def look_up():
         canonical = socket.getaddrinfo("kubernetes.default.svc", 443, flags=socket.AI_CANONNAME)[0][3]

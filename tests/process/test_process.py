@@ -94,6 +94,15 @@ def test_an_event_wakes_a_process_from_the_test_and_from_another_process(process
     assert waiter.join() == (True, 51)
 
 
+def test_a_simple_queue_waits_for_a_timer_thread(processes):
+    def main():
+        results = queue.SimpleQueue()
+        threading.Timer(5, results.put, ["late"]).start()
+        return results.get(), monotonic(), isinstance(results, queue.SimpleQueue)
+
+    assert processes.spawn(main).join() == ("late", 5, True)
+
+
 def test_the_same_seed_gives_the_same_interleaving_and_numbers():
     def history(seed):
         processes, log = Processes(Kernel(seed)), []

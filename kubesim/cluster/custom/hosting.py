@@ -43,6 +43,9 @@ class Hosting:
         call = bind(function, arguments)
         if self._closed:
             raise RuntimeError("the cluster is closed; spawn inside its with block")
+        previous = self.supervisor.controllers.get(name or "")
+        if isinstance(previous, SpawnedFunction) and not previous.process.is_alive and not previous.process.is_crashed:
+            self.supervisor.remove(previous.name)
         name = self.supervisor.free_name(name, default_name(function))
         process = ClusterProcess(self.supervisor, call, name, timeout, self.run_until)
         self.journal.abandon("a function was spawned in it")

@@ -4,6 +4,7 @@
 Replacing that lock therefore covers them all, wherever they were created.
 """
 
+import _queue
 import _thread
 import math
 import queue
@@ -11,7 +12,6 @@ import sys
 import threading
 import traceback
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from functools import partial
 from itertools import islice
@@ -105,6 +105,24 @@ class Lock(metaclass=_LockFactory):
     """Takes the place of ``threading.Lock``."""
 
 
+class _SimpleQueueFactory(type):
+    """The C implementation of ``SimpleQueue``, on which idle workers of a thread pool block, does not use ``Condition``."""
+
+    def __call__(cls, *arguments: Any, **options: Any) -> Any:
+        if cls is not SimpleQueue:  # a subclass
+            return super().__call__(*arguments, **options)
+        return vars(queue)["_PySimpleQueue"]() if _adopts_threads() else _queue.SimpleQueue()
+
+    def __instancecheck__(cls, instance: object) -> bool:
+        if cls is not SimpleQueue:
+            return super().__instancecheck__(instance)
+        return isinstance(instance, _queue.SimpleQueue | vars(queue)["_PySimpleQueue"])
+
+
+class SimpleQueue(_queue.SimpleQueue, metaclass=_SimpleQueueFactory):
+    """Takes the place of ``queue.SimpleQueue``."""
+
+
 def _new_reentrant_lock(thread: ProcessThread, real: Function) -> Any:
     return vars(threading)["_PyRLock"]() if thread.runtime.adopts_threads else real()
 
@@ -144,13 +162,6 @@ def _join_thread(thread: ProcessThread, real: Function, other: threading.Thread,
         real(other)
 
 
-def _new_executor(thread: ProcessThread, real: Function, executor: ThreadPoolExecutor, *arguments: Any, **options: Any) -> None:
-    """Idle workers block on a ``SimpleQueue``, and its C implementation does not use ``Condition``."""
-    real(executor, *arguments, **options)
-    if thread.runtime.adopts_threads:
-        executor._work_queue = vars(queue)["_PySimpleQueue"]()
-
-
 REPLACEMENTS: list[Replacement] = [
     (threading, "_allocate_lock", lambda thread, real: ProcessLock()),
     (threading, "RLock", _new_reentrant_lock),
@@ -158,12 +169,11 @@ REPLACEMENTS: list[Replacement] = [
     (queue, "time", _timeout_clock),
     (threading.Thread, "start", _start_thread),
     (threading.Thread, "join", _join_thread),
-    (ThreadPoolExecutor, "__init__", _new_executor),
 ]
 
 
 @contextmanager
 def installed() -> Iterator[None]:
     """Redirect threads and locks."""
-    with assigned([(threading, "Lock", Lock)]), redirected(REPLACEMENTS):
+    with assigned([(threading, "Lock", Lock), (queue, "SimpleQueue", SimpleQueue)]), redirected(REPLACEMENTS):
         yield

@@ -56,6 +56,7 @@ class Endpoint:
         }
 
 
+FREE_ENDPOINTS_MAX = 16
 _free_endpoints: list[Endpoint] = []
 
 
@@ -77,7 +78,10 @@ def reused_endpoint() -> Iterator[Endpoint]:
     try:
         yield endpoint
     finally:
-        _free_endpoints.append(endpoint)
+        if len(_free_endpoints) < FREE_ENDPOINTS_MAX:
+            _free_endpoints.append(endpoint)
+        else:
+            endpoint.close()
 
 
 def _remove(listener: socket.socket, home: Path) -> None:

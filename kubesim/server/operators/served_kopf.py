@@ -140,7 +140,7 @@ class ServedKopf(KopfOperator):
         try:
             if not self.is_stopping:
                 super().turn()
-        except OperatorError as error:  # the turn may have been the server's own doing, where nobody would see it
+        except OperatorError as error:  # the server's own loop may be running this turn, so ``check`` raises it for the test
             self.error = error
 
     def check(self) -> None:
