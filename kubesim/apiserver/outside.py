@@ -1,9 +1,9 @@
-"""What the apiserver asks of others: admission and conversion webhooks and aggregated APIs, by HTTP or as Python functions.
+"""The apiserver's outbound calls, to admission webhooks, conversion webhooks and aggregated APIs.
 
-Below the drivers there are no sockets, so a verb that needs an answer from outside yields ``("ask", Question)``, as it yields requests for
-etcd, and whoever drives it asks its ``Outside``: the HTTP door fills in a client, a cluster in process has ``Callables``, which are
-answered in virtual time. An answer that takes time suspends the verb: ``ApiServer.call`` raises ``Suspended``, and who called goes on
-with ``then``.
+Request handlers use no sockets. A handler yields ``("ask", Question)``, just as it yields etcd requests, and the driver passes that to its
+``Outside``. For a served cluster this is an HTTP client. In process it is ``Callables``: Python functions that respond in virtual time.
+
+A response that takes time suspends the handler: ``ApiServer.call`` raises ``Suspended``, and the caller continues with its ``then``.
 
 Upstream: apiserver/pkg/util/webhook (client.go, serviceresolver.go).
 """
@@ -28,9 +28,12 @@ HANDLERS_MAX = 1024
 
 
 class Question(NamedTuple):
-    """A JSON document posted to a URL. ``service`` is (namespace, name, port) when the URL names a Service; ``authority`` is PEM.
+    """An outbound HTTP request with a JSON body.
 
-    With a ``user`` (a UserInfo) it is a request that is handed on to an aggregated API, by any method and perhaps without a document.
+    Attributes:
+        service: The (namespace, name, port) if the URL names a Service.
+        authority: The CA bundle, as PEM.
+        user: The client's UserInfo, if this request is forwarded to an aggregated API. It may then have any method, and no body.
     """
 
     url: str
@@ -41,11 +44,11 @@ class Question(NamedTuple):
     user: Mapping[str, Any] | None = None
     method: str = "POST"
     content_type: str = "application/json"
-    is_insecure: bool = False  # whoever answers is believed to be the right one
+    is_insecure: bool = False  # skip the verification of the server's certificate
 
 
 class Reply(NamedTuple):
-    """What came back: a status and bytes, or the ``failure`` of the connection in Go's words."""
+    """An HTTP response, or the ``failure`` of the connection with Go's message."""
 
     status: int = 200
     body: bytes = b""
@@ -53,25 +56,25 @@ class Reply(NamedTuple):
 
 
 Done = Callable[[Reply], object]
-Asked = Question | list[Question | Reply]  # several are asked at once, and answered by a list in the same order
+Asked = Question | list[Question | Reply]  # a list is sent in parallel, and gets a list of replies in the same order
 DEADLINE = "context deadline exceeded"
 
 
 class Outside(Protocol):
-    """Who answers questions."""
+    """Makes the outbound calls."""
 
     def ask(self, question: Question) -> Reply | None:
-        """The answer if it is there at once, None when it takes time."""
+        """Return the reply if it is available synchronously, and None if it takes time."""
 
     def ask_later(self, question: Question, done: Done) -> None:
-        """Ask; ``done`` gets the answer, not before this returns."""
+        """Send a request. ``done`` gets the reply, always after this has returned."""
 
     def knows(self, question: Question) -> bool:
-        """Whether a Python function answers."""
+        """Whether a Python function is registered for the request."""
 
     @property
     def functions(self) -> "Callables":
-        """The Python functions that answer."""
+        """The registered Python functions."""
 
 
 def is_skipped(outside: Outside, cluster: Policy, question: Question) -> bool:
@@ -82,7 +85,9 @@ def is_skipped(outside: Outside, cluster: Policy, question: Question) -> bool:
 
 
 def answer(outside: Outside, asked: Asked) -> Any:
-    """The answer if it is there at once, or None; what one of several has answered stands in its place then."""
+    """Return the reply, or all replies, if available synchronously. Otherwise return None; replies so far replace their questions in the
+    list.
+    """
     if not isinstance(asked, list):
         return outside.ask(asked)
     for index, question in enumerate(asked):
@@ -92,7 +97,7 @@ def answer(outside: Outside, asked: Asked) -> Any:
 
 
 def answer_later(outside: Outside, asked: Asked, done: Callable[[Any], object]) -> None:
-    """Ask; ``done`` gets the answer, that of several when the last has come."""
+    """Send the outstanding requests. ``done`` gets the reply, or the list of them once it is complete."""
     if not isinstance(asked, list):
         outside.ask_later(asked, done)
         return
@@ -113,17 +118,17 @@ def answer_later(outside: Outside, asked: Asked, done: Callable[[Any], object]) 
 
 
 class Handler(NamedTuple):
-    """A function that answers for a URL or a Service, and how long it takes."""
+    """A registered function, and its latency."""
 
     function: Callable[[Object], Any]
     latency_ns: int
 
 
 class Callables:
-    """Python functions as webhooks. A function gets the posted document and returns one; what it raises is a dropped connection.
+    """Python functions as webhooks and aggregated APIs.
 
-    A function that serves an aggregated API gets each request as ``{"method", "path", "query", "user", "object"}``. What it returns is the
-    answer, an ApiError that it raises is one, too.
+    A webhook gets the posted document and returns the response. An ApiError that it raises becomes an HTTP error, and any other exception a
+    dropped connection. A function for an aggregated API gets each request as ``{"method", "path", "query", "user", "object"}``.
     """
 
     def __init__(self, kernel: Kernel) -> None:
@@ -133,24 +138,22 @@ class Callables:
 
     @property
     def functions(self) -> Self:
-        """These."""
+        """This object, as the ``Outside`` interface requires."""
         return self
 
     def paths(self) -> set[str]:
-        """Where functions are registered."""
+        """The URL prefixes, paths and Services that have a function."""
         return set(self._handlers)
 
     def knows(self, question: Question) -> bool:
-        """Whether a function answers."""
+        """Whether a function is registered for the request."""
         return self._find(question) is not None
 
     def register(self, where: str, function: Callable[[Object], Any], latency_ns: int = 0) -> None:
-        """Answer for ``where``: the beginning of a URL, or ``namespace/name`` of a Service. ``latency_ns`` of 0 answers at once.
+        """Register a function for ``where``: a URL prefix, the ``namespace/name`` of a Service, or the path prefix of an aggregated API.
 
-        The beginning of a path is the aggregated API below it, whichever Service it is behind; one for the Service goes first.
-
-        A cluster of one master does not wait for an answer (its requests are answered in place): there a latency is only compared with
-        the timeout of the webhook. Raises ValueError for a negative latency or too many functions.
+        A function for a Service takes precedence over one for a path. A cluster with one control plane handles requests synchronously, so
+        there ``latency_ns`` is only compared with the webhook's timeout. Raises ValueError for a negative latency or too many functions.
         """
         check_plain("the function", function)
         if latency_ns < 0:
@@ -160,7 +163,7 @@ class Callables:
         self._handlers[where] = Handler(function, latency_ns)
 
     def forget(self, where: str) -> None:
-        """Answer for ``where`` no longer."""
+        """Remove the function for ``where``, if there is one."""
         self._handlers.pop(where, None)
 
     def _find(self, question: Question) -> Handler | None:
@@ -174,7 +177,7 @@ class Callables:
         return self._handlers[max(fitting, key=len)] if fitting else None
 
     def ask(self, question: Question) -> Reply:
-        """Answer in place."""
+        """Call the function now, and return its reply."""
         handler = self._find(question)
         if handler is None:
             return Reply(failure=unreachable(question))
@@ -185,25 +188,25 @@ class Callables:
             return Reply(body=orjson.dumps(handler.function(document)))
         except ApiError as error:
             return Reply(error.code, orjson.dumps(error.status))
-        except Exception as error:  # whatever the user's function does is an answer of the other side
+        except Exception as error:  # to the apiserver, a crash of the user's function is a failure of the remote server
             return Reply(failure=f"EOF ({type(error).__name__}: {error})")
 
     def ask_later(self, question: Question, done: Done) -> None:
-        """Answer after the function's latency, or when the time is over."""
+        """Reply after the function's latency, or at the timeout if that is earlier."""
         handler = self._find(question)
         latency_ns = 0 if handler is None else min(handler.latency_ns, question.timeout_ns)
         self._kernel.after(latency_ns, lambda: done(self.ask(question)))
 
 
 def handed_on(question: Question) -> Object:
-    """A request to an aggregated API as a function gets it."""
+    """A forwarded request in the form that a function for an aggregated API gets."""
     parts = urlsplit(question.url)
     query = dict(parse_qsl(parts.query, keep_blank_values=True))
     return {"method": question.method, "path": unquote(parts.path), "query": query, "user": question.user, "object": question.body}
 
 
 def unreachable(question: Question) -> str:
-    """What Go says of a place where nobody listens."""
+    """Go's error message for a request to an address without a server."""
     if question.service is not None and question.user is None:
         return f'service "{question.service[1]}" not found'
     parts = urlsplit(question.url)
