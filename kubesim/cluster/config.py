@@ -20,7 +20,7 @@ from kubesim.kubelet.models.contract import Model
 from kubesim.proxy.modes import all_modes
 from kubesim.scheduler import Plugin, SchedulerConfig
 from kubesim.scheduler.config.settings import SchedulerSource, Transport, configure_scheduler, scheduler_warnings
-from kubesim.scheduler.framework.extender import nobody
+from kubesim.scheduler.framework.extender import no_transport
 from kubesim.types import Object
 from kubesim.workload.node_sources import Nodes, make_nodes
 from kubesim.workload.nodes import NODES_MAX, not_ready_warnings, with_zones
@@ -65,7 +65,7 @@ class ClusterConfig:
     debug: bool = False
     scheduler: SchedulerConfig | None = None
     scheduler_plugins: tuple[type[Plugin], ...] = ()
-    scheduler_door: Transport = nobody
+    scheduler_door: Transport = no_transport
     record: bool = True
     start_ns: int = EPOCH_NS
     snapshot: Snapshot | None = None

@@ -29,7 +29,7 @@ from kubesim.scheduler.config.settings import SchedulerSource, Transport, config
 from kubesim.scheduler.copying import copy_contents
 from kubesim.scheduler.framework.contract import CycleError, Handle, Plugin, Rejection
 from kubesim.scheduler.framework.diagnosis import FITS
-from kubesim.scheduler.framework.extender import named_plugin, nobody
+from kubesim.scheduler.framework.extender import named_plugin, no_transport
 from kubesim.scheduler.placement.placer import Placer
 from kubesim.scheduler.placement.runs import is_alike
 from kubesim.scheduler.placement.sampling import ALL, Sampler
@@ -85,7 +85,7 @@ class SchedulingEngine:
         stream: Stream | None = None,
         copies_input: bool = True,
         plugins: Iterable[type[Plugin]] = (),
-        door: Transport = nobody,
+        door: Transport = no_transport,
     ) -> None:
         if config is not None and scheduler_config is not None:
             raise TypeError("the configuration is given twice; pass it by position or as scheduler_config")

@@ -15,7 +15,7 @@ from kubesim.client.informer import ADDED, FIRST_SIGNAL, GONE, Informer, Informe
 from kubesim.kernel.loop import Kernel
 from kubesim.scheduler.config.profile import SchedulerConfig
 from kubesim.scheduler.framework.contract import ASSIGNED_POD_ADD, ASSIGNED_POD_DELETE, POD_ADD, ClusterEvent, Plugin
-from kubesim.scheduler.framework.extender import Door, nobody
+from kubesim.scheduler.framework.extender import Transport, no_transport
 from kubesim.scheduler.loop.changes import assigned_pod_changes, waiting_pod_changes
 from kubesim.scheduler.loop.publisher import ApiPublisher
 from kubesim.scheduler.loop.scheduling_loop import SchedulingLoop
@@ -61,14 +61,14 @@ class Scheduler(SchedulingLoop):
         config: SchedulerConfig | None = None,
         *,
         plugins: Iterable[type[Plugin]] = (),
-        door: Door = nobody,
+        door: Transport = no_transport,
         name: str = "kube-scheduler",
-        extender_transport: Door | None = None,
+        extender_transport: Transport | None = None,
     ) -> None:
         plugins = tuple(plugins)
         self._has_own_plugins = bool(plugins)
         publisher = ApiPublisher(kernel, link)
-        super().__init__(kernel, link, publisher, config, plugins=plugins, door=extender_transport or door, name=name)
+        super().__init__(kernel, link, publisher, config, plugins=plugins, transport=extender_transport or door, name=name)
         self.link: Link = link
         self._factory = InformerFactory(link)
         self._watched = reduce(or_, [found for plugin, found in WATCHED_FOR.items() if self.config.enables(plugin)], WATCHED)

@@ -20,7 +20,7 @@ from kubesim.autoscaler.records import READY, UNREADY, Pod
 from kubesim.autoscaler.view import View
 from kubesim.kernel.rng import Stream
 from kubesim.scheduler.state.affinity_terms import REQUIRED_ANTI, as_own, own_required
-from kubesim.scheduler.state.pod_index import AffinityTerm, GroupKey, PodSelector, Question, only
+from kubesim.scheduler.state.pod_index import AffinityTerm, GroupKey, PodQuery, PodSelector, only
 from kubesim.scheduler.state.spread_constraints import HARD, compiled
 
 
@@ -179,7 +179,7 @@ class Topology:
     def _count_N(self, selector: PodSelector) -> Counts:
         """The selected Pods of each node, without terminating ones and those of the batch."""
         if selector not in self._counts:
-            question = Question((selector,), counts_terminating=False)
+            question = PodQuery((selector,), counts_terminating=False)
             moving = (pod for key, pods in self._alike.items() if question.matches(key) for pod in pods)
             self._counts[selector] = self._without(self._view.table.index_of_pods.counter(question).dense(self._row_count), moving)
         return self._counts[selector]

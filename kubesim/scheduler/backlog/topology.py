@@ -13,7 +13,7 @@ from kubesim.api.selectors import Selector
 from kubesim.scheduler.framework.contract import Handle, Plugin
 from kubesim.scheduler.runtime.profile_filters import POD_AFFINITY, SPREAD, Filters, passes
 from kubesim.scheduler.state.affinity_terms import REQUIRED_ANTI, own_required
-from kubesim.scheduler.state.arrays import grown
+from kubesim.scheduler.state.arrays import Bools, grown
 from kubesim.scheduler.state.pod_facts import PodInfo
 from kubesim.scheduler.state.pod_index import AffinityTerm
 from kubesim.scheduler.state.spread_constraints import HARD, compiled
@@ -91,7 +91,7 @@ class Topology:
         repels = any(term in self.repelling for term in other.facts.terms(other.namespace))
         return repels or any(selector.matches(other.labels) for selector in self._blocking)
 
-    def _close_nominated(self, open_N: Any) -> None:
+    def _close_nominated(self, open_N: Bools) -> None:
         """A nominated Pod of at least this priority counts as present, on its own node only."""
         table, nominator = self._handle.table, self._handle.nominated
         assert nominator is not None

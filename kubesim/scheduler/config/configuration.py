@@ -33,10 +33,10 @@ _PATH = re.compile(r'unknown field "([^"]+)"|^([\w.\[\]]+): ')
 
 
 class ConfigurationError(Error, ValueError):
-    """What is wrong with a configuration, one sentence per line."""
+    """The problems of a configuration, one per line."""
 
     def at_lines(self, source: str, line_of: Callable[[str], int]) -> "ConfigurationError":
-        """The same with the place in front of each sentence; ``line_of`` knows the line of a field, 0 where it does not."""
+        """Return this error with file and line before each problem. ``line_of`` gives a field's line, or 0."""
         placed = []
         for text in str(self).splitlines():
             found = _PATH.search(text)
@@ -102,7 +102,7 @@ def _profile(profile: ReadOnlyObject, known: Known, ignored: Sequence[str]) -> P
 
 
 def merged(custom: ReadOnlyObject) -> list[ReadOnlyObject]:
-    """The default multi-point plugins with a user's own set: replaced in place, disabled, or appended."""
+    """Merge a profile's multiPoint plugins into the defaults: each replaces a default, disables it, or is appended."""
     disabled = {entry["name"] for entry in custom.get("disabled") or ()}
     own = {entry["name"]: entry for entry in custom.get("enabled") or ()}
     replaced: set[str] = set()
@@ -117,7 +117,9 @@ def merged(custom: ReadOnlyObject) -> list[ReadOnlyObject]:
 
 
 def expanded(multi_point: Sequence[ReadOnlyObject], point: ReadOnlyObject) -> tuple[str, ...]:
-    """The plugins of one extension point: explicit ones that are multi-point too, the other multi-point ones, the other explicit ones."""
+    """Return the plugins of one extension point in upstream's order: those named there and in multiPoint, the other multiPoint ones, the
+    rest.
+    """
     explicit = [entry["name"] for entry in point.get("enabled") or ()]
     disabled = {entry["name"] for entry in point.get("disabled") or ()}
     if ALL in disabled:

@@ -1,4 +1,4 @@
-"""What upstream says of wrong plugin arguments in a KubeSchedulerConfiguration; a field that is not there has its default.
+"""Validate the arguments of built-in plugins, with upstream's messages. A missing field has its default.
 
 Upstream: pkg/scheduler/apis/config/validation/validation_pluginargs.go.
 """
@@ -116,7 +116,7 @@ def _strategy(strategy: ReadOnlyObject, path: str) -> Iterable[str]:
         supported = ", ".join(f'"{name}"' for name in STRATEGIES)
         yield f'{path}.type: Unsupported value: "{kind}": supported values: {supported}'
     for index, entry in enumerate(strategy.get("resources") or ()):
-        weight = entry.get("weight") or 1  # 0 is the default's place
+        weight = entry.get("weight") or 1  # 0 means the default
         if _outside(weight, 1, 100):
             yield (
                 f"{path}.resources[{index}].weight: Invalid value: {weight}: "

@@ -1,4 +1,4 @@
-"""What is configured: profiles (which plugins, in which order, with which weights and arguments) and the scheduler around them.
+"""The scheduler's settings, and its profiles: the enabled plugins with their order, weights and arguments.
 
 The default profile is upstream's at v1.36.
 """

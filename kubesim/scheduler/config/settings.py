@@ -11,11 +11,10 @@ from kubesim.api.problems import ManifestError, Problem
 from kubesim.scheduler.config.configuration import ConfigurationError, read_configuration
 from kubesim.scheduler.config.profile import PluginConfig, Profile, SchedulerConfig
 from kubesim.scheduler.framework.contract import Plugin
-from kubesim.scheduler.framework.extender import Door, nobody
+from kubesim.scheduler.framework.extender import Transport, no_transport
 from kubesim.scheduler.framework.plugin_checks import unused_parts
 
 SchedulerSource = SchedulerConfig | Mapping[str, Any] | str | Path
-Transport = Door  # (url, body, timeout_ns) -> the decoded response; raises OSError
 _DEFAULT = SchedulerConfig()
 
 
@@ -60,7 +59,7 @@ def scheduler_warnings(config: SchedulerConfig, plugins: Sequence[type[Plugin]],
     advice = "does not run, because the scheduler configuration does not enable it; add it to plugins.multiPoint.enabled"
     found = [Problem(f"plugin {plugin.name}", advice) for plugin in plugins if not config.enables(plugin.name)]
     found += [Problem(f"plugin {plugin.name}", text) for plugin in plugins for text in unused_parts(plugin)]
-    if bool(config.extenders) != (transport not in (None, nobody)):
+    if bool(config.extenders) != (transport not in (None, no_transport)):
         text = "is missing, so every call to an extender fails" if config.extenders else "has no effect, because there is no extender"
         found.append(Problem("extender_transport", text))
     return found

@@ -1,14 +1,14 @@
-"""What a scheduler plugin is: any of upstream's extension points, vectorised over the node table, each with a scalar twin.
+"""The scheduler plugin interface: upstream's extension points, vectorised over the node table.
 
-A plugin is a file ``plugins/<name>.py`` that exports a ``Plugin`` subclass as ``PLUGIN``. It is made once per profile and once per
-node table; it keeps nothing about a Pod: what it derives from a Pod it returns from ``pre_filter`` or ``pre_score`` and gets back.
-Pods of equal ``signature`` share those states, and with them masks and scores (row_answers.py).
+A built-in plugin is a file ``plugins/<name>.py`` that exports a ``Plugin`` subclass as ``PLUGIN``. Each profile has one instance. It stores
+nothing per Pod: ``pre_filter`` and ``pre_score`` return a state, which the other methods receive. Pods with equal ``signature`` share those
+states and their results (row_answers.py).
 
 Dimension key: N rows of the node table, ``rows`` an int64 array of row numbers (None: every row up to ``table.row_count``), K its
-length. A filter answers a reason code per row, int64 (K,), 0 = fits; a score int64 (K,) in upstream's integer arithmetic.
-Every vectorised method has its twin for one row beside it (``filter_row``, ``score_row``): the oracle of the tests.
+length. A filter returns a reason code per row, int64 (K,), 0 = fits; a score int64 (K,) in upstream's integer arithmetic.
+``filter_row`` and ``score_row`` compute the same for one row, and are the reference in the tests.
 
-Upstream: pkg/scheduler/framework/interface.go and the guide's sections 1 and 2.
+Upstream: pkg/scheduler/framework/interface.go.
 """
 
 from collections.abc import Callable, Generator, Hashable, Mapping, Sequence
@@ -22,6 +22,7 @@ from kubesim._core.scheduler.placement import FitKernel
 from kubesim._core.scheduler.room import Rooms
 from kubesim._core.scheduler.scan import Step
 from kubesim.apiserver.requests import Request
+from kubesim.scheduler.state.arrays import Ints, RowsOrAll
 from kubesim.scheduler.state.gangs import Gangs
 from kubesim.scheduler.state.objects import Objects
 from kubesim.scheduler.state.waiting_pods import WaitingPods
@@ -35,7 +36,7 @@ if TYPE_CHECKING:
 SCORE_MAX = 100
 UNSCHEDULABLE = "Unschedulable"
 UNRESOLVABLE = "UnschedulableAndUnresolvable"
-ERROR = "Error"  # of Reserve, Permit, PreBind and Bind: something went wrong, nobody said no; the Pod is tried again after back-off
+ERROR = "Error"  # Reserve, Permit, PreBind or Bind failed without rejecting the Pod; it is retried after back-off
 
 
 class Scope(Enum):
@@ -81,7 +82,7 @@ class Rejection(NamedTuple):
 
 
 class CycleError(ValueError):
-    """A plugin failed, so the cycle has no verdict about the Pod. ``plugins``: it fails alike until one of their events."""
+    """A plugin failed, so the cycle has no result. If ``plugins`` are given, the Pod waits for one of their events."""
 
     def __init__(self, message: str, plugins: tuple[str, ...] = ()) -> None:
         super().__init__(message)
@@ -96,7 +97,7 @@ class UntilPodUpdate(str):
 
 
 class Skip:
-    """A plugin's answer that it has nothing to say about this Pod."""
+    """The type of ``SKIP``, which a plugin returns from PreFilter or PreScore when it does not apply to a Pod."""
 
     def __repr__(self) -> str:
         return "SKIP"
@@ -122,15 +123,15 @@ class Prepared(NamedTuple):
 
 
 class Wait(NamedTuple):
-    """A Permit's answer: hold the Pod until ``handle.waiting`` is told to let it go, or to reject it; at most so long."""
+    """A result of Permit: hold the Pod until ``handle.waiting`` allows or rejects it, for at most ``timeout_ns``."""
 
     timeout_ns: int
 
 
 class Until(NamedTuple):
-    """What a PreBind waits for: asked when it says so and after every change of an object that the scheduler watches.
+    """A condition that PreBind waits for. It is checked at once, and after each change of a watched object.
 
-    ``about``: only after changes of these objects, (resource, key) each.
+    ``about`` limits the checks to changes of these objects, each given as (resource, key).
     """
 
     holds: Callable[[], bool]
@@ -144,7 +145,7 @@ Steps = Generator[Request | Until, Any, Rejection | None]
 
 
 class ClusterEvent(NamedTuple):
-    """Something that happened to an object and may make a Pod schedulable."""
+    """A change of an object that may make a Pod schedulable."""
 
     resource: str
     action: str
@@ -184,13 +185,13 @@ def always(_pod: "PodInfo", _old: Any, _new: Any) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Handle:
-    """What a plugin may look at beside the Pod."""
+    """The scheduler's state, as plugins can read it."""
 
     table: "NodeTable"
     objects: Objects = field(default_factory=Objects)
     nominated: "Nominator | None" = None
     tries_all_nodes: bool = True  # preemption looks at every node that it may help, not at a tenth of them
-    below: Callable[[int], int] | None = None  # draws among n: where preemption begins to look
+    below: Callable[[int], int] | None = None  # draws a number below n: the first node that preemption tries
     gangs: Gangs = field(default_factory=Gangs)
     extenders: list[Any] = field(default_factory=list)  # every framework's, as plugins (extender.py)
     waiting: WaitingPods = field(default_factory=WaitingPods)  # the Pods that a Permit holds back
@@ -228,7 +229,7 @@ class Plugin:
     score_reads_pods: ClassVar[bool] = True  # has no effect; kept for plugins written against 0.1.0
     repeats_errors: ClassVar[bool] = False  # after an ERROR of its Filter the Pod waits for one of its events, not for a back-off
     may_fail: ClassVar[bool] = False  # a rejection of its Filter may be an ERROR, which ends the cycle, whatever other nodes say
-    post_filter_is_shared: ClassVar[bool] = False  # Pods of one kind get one answer, as long as nothing changes
+    post_filter_is_shared: ClassVar[bool] = False  # equal Pods share one result until something changes
 
     checks: Any = None  # the ``PluginChecks`` of a custom plugin
 
@@ -265,7 +266,7 @@ class Plugin:
         """Compute the state for ``filter``, reject the Pod, or return ``SKIP`` to skip this plugin's filter."""
         return Prepared(None)
 
-    def filter(self, state: Any, rows: Any) -> Any:
+    def filter(self, state: Any, rows: RowsOrAll) -> Ints:
         """Return an int64 array of K reason codes; 0 means that the Pod fits."""
         raise NotImplementedError(f"{self.name}: filter")
 
@@ -274,7 +275,7 @@ class Plugin:
         raise NotImplementedError(f"{self.name}: filter_row")
 
     def row_counts(self, state: Any, row: int) -> Any:
-        """What a CLUSTER-scoped filter has to remember of a row before Pods on it are changed for a trial."""
+        """Return what a CLUSTER-scoped filter must save of a row before a trial changes its Pods."""
         return None
 
     def filter_changed(self, state: Any, row: int, before: Any) -> int:
@@ -293,11 +294,11 @@ class Plugin:
         """Return the rejection for a non-zero reason code."""
         raise NotImplementedError(f"{self.name}: rejection")
 
-    def pre_score(self, pod: "PodInfo", feasible_rows: Any) -> Any:
+    def pre_score(self, pod: "PodInfo", feasible_rows: Ints) -> Any:
         """Return the state for ``score``, or ``SKIP``. Only a ``CLUSTER``-scoped score may read ``feasible_rows``."""
         return None
 
-    def score(self, state: Any, rows: Any) -> Any:
+    def score(self, state: Any, rows: RowsOrAll) -> Ints:
         """Return an int64 array of K raw scores."""
         raise NotImplementedError(f"{self.name}: score")
 
@@ -312,7 +313,7 @@ class Plugin:
         """The normalized and weighted score as compiled steps, as in ``group_filters``."""
         return None
 
-    def normalize(self, state: Any, scores: Any) -> Any:
+    def normalize(self, state: Any, scores: Ints) -> Ints:
         """Scale the raw scores of the feasible rows to 0 to 100. Called only with ``Normalization.CUSTOM``."""
         raise NotImplementedError(f"{self.name}: normalize")
 
@@ -352,16 +353,16 @@ class Plugin:
 
 
 class PostFilterResult(NamedTuple):
-    """A PostFilter's outcome: its words, and the node to be cleared for the Pod ("" = none) of its victims.
+    """The result of PostFilter: a message, and the node to nominate, or "".
 
-    ``clears_nomination``: an earlier nomination of the Pod means nothing any more. ``preemption`` says how the node was found.
+    ``clears_nomination`` drops the Pod's earlier nomination. ``preemption`` holds the candidates and the victims.
     """
 
     message: str
     node_name: str = ""
     code: str = UNSCHEDULABLE
     clears_nomination: bool = False
-    requests: tuple[Request, ...] = ()  # to be sent when the Pod is told
+    requests: tuple[Request, ...] = ()  # sent together with the Pod's status update
     preemption: Any = None
 
 

@@ -1,6 +1,6 @@
-"""Why a Pod fits nowhere: per node the first plugin that rejected it and its reasons, and upstream's one-line summary.
+"""Why a Pod fits nowhere: the first rejecting plugin and its reasons for each node, and upstream's one-line summary.
 
-Made on demand, from arrays: nothing is kept about a Pod that was placed, and nothing is written into objects.
+A diagnosis is computed on demand. Nothing is kept for a Pod that was placed.
 
 Dimension key: N rows. Upstream: pkg/scheduler/framework/types.go (Diagnosis, FitError).
 """
@@ -12,6 +12,7 @@ import numpy as np
 
 from kubesim._core.scheduler.verdicts import record
 from kubesim.scheduler.framework.contract import ERROR, UNRESOLVABLE, CycleError, Plugin, Rejection
+from kubesim.scheduler.state.arrays import Ints
 
 if TYPE_CHECKING:
     from kubesim.scheduler.state.node_table import NodeTable
@@ -49,9 +50,9 @@ class Diagnosis:
         node_names: frozenset[str] | None,
         names_plugins: tuple[str, ...],
         pre_filter: tuple[str, Rejection] | None,
-        known_codes: Mapping[int, Any],
+        known_codes: Mapping[int, Ints],
     ) -> None:
-        self.memo: dict[Any, Any] = {}  # what PostFilter plugins worked out from it, for the next Pod of the same signature
+        self.memo: dict[Any, Any] = {}  # results of PostFilter, reused for the next Pod of the same signature
         self._counts: dict[tuple[int, int], int] = {}  # (filter, code) -> rows, in this order
         self._counted: list[tuple[Rejection, int]] | None = None
         self._messages: dict[str, str] = {}
@@ -71,7 +72,7 @@ class Diagnosis:
                 self._counts[OUTSIDE, 0] = outside_count
         self._run(known_codes)
 
-    def _run(self, known_codes: Mapping[int, Any]) -> None:
+    def _run(self, known_codes: Mapping[int, Ints]) -> None:
         """Apply the filters in order to the rows that every earlier one let pass."""
         for index, (plugin, state) in enumerate(self._filters):
             if sum(self._counts.values()) == self._table.node_count:
@@ -84,8 +85,7 @@ class Diagnosis:
                 self._counts[index, code] = count
 
     def changed(self, verdicts: Mapping[int, tuple[int, int]]) -> "Diagnosis":
-        """The diagnosis after some rows' verdicts, (filter or FITS, code), became others. O(verdicts) when none did, else O(N) copies;
-        nobody is asked."""
+        """Return a diagnosis with new verdicts, (filter or FITS, code), for some rows. No plugin is called. O(N) if any differs."""
         counts = self._counts
         after = Diagnosis.__new__(Diagnosis)
         after.memo, after._counted = {}, None
@@ -111,7 +111,7 @@ class Diagnosis:
 
     @property
     def unschedulable_plugins(self) -> tuple[str, ...]:
-        """Who rejected the Pod, or a node, by name."""
+        """The names of the plugins that rejected the Pod on any node."""
         if self._plugins is None:
             names = dict.fromkeys(self._names_plugins)
             if self.pre_filter is not None:
@@ -130,47 +130,47 @@ class Diagnosis:
             return self.pre_filter
         if index == OUTSIDE:
             return PRE_FILTER_RESULT, outside(self._names_plugins)
-        return self._filters[index][0].name, self._meaning(index, int(self.code_N[row]))
+        return self._filters[index][0].name, self._rejection_of(index, int(self.code_N[row]))
 
     def counted(self) -> list[tuple[Rejection, int]]:
         """(rejection, how many rows) of every different verdict. O(verdicts)."""
         if self.pre_filter is not None:
             return [(self.pre_filter[1], int((self.filter_N != GONE).sum()))]
         if self._counted is None:
-            self._counted = [(self._meaning(index, code), count) for (index, code), count in self._counts.items()]
+            self._counted = [(self._rejection_of(index, code), count) for (index, code), count in self._counts.items()]
         return list(self._counted)
 
     def failure(self) -> CycleError | None:
-        """What went wrong where a filter could not say whether a node will do, None when nothing did. O(verdicts)."""
+        """Return the error of a filter that failed on some node, or None. O(verdicts)."""
         for (index, code), _ in self._counts.items() if self.pre_filter is None else ():
-            if index >= 0 and (meaning := self._meaning(index, code)).code == ERROR:
+            if index >= 0 and (rejection := self._rejection_of(index, code)).code == ERROR:
                 plugin = self._filters[index][0]
-                message = f'running "{plugin.name}" filter plugin: {", ".join(meaning.reasons)}'
+                message = f'running "{plugin.name}" filter plugin: {", ".join(rejection.reasons)}'
                 return CycleError(message, (plugin.name,) if plugin.repeats_errors else ())
         return None
 
-    def resolvable_rows(self) -> Any:
-        """The rows that were rejected for something that removing Pods may cure, ascending. O(N) the first time."""
+    def resolvable_rows(self) -> Ints:
+        """Return the rows where preemption may help, ascending. O(N) the first time."""
         if self._resolvable is None:
             self._resolvable = self._find_resolvable()
         return self._resolvable
 
-    def _find_resolvable(self) -> Any:
+    def _find_resolvable(self) -> Ints:
         if self.pre_filter is not None:
             return np.flatnonzero(self.filter_N != GONE) if self.pre_filter[1].is_resolvable else np.zeros(0, np.int64)
         found_N = np.zeros(len(self.filter_N), bool)
         for index, code in self._counts:
-            if self._meaning(index, code).is_resolvable:
+            if self._rejection_of(index, code).is_resolvable:
                 found_N |= (self.filter_N == index) & (self.code_N == code)
         return np.flatnonzero(found_N)
 
-    def _meaning(self, index: int, code: int) -> Rejection:
+    def _rejection_of(self, index: int, code: int) -> Rejection:
         if index == OUTSIDE:
             return outside(self._names_plugins)
         plugin, state = self._filters[index]
         return plugin.rejection(state, code)
 
-    def feasible_rows(self) -> Any:
+    def feasible_rows(self) -> Ints:
         """The rows that passed, ascending."""
         return np.flatnonzero(self.filter_N == FITS)
 

@@ -1,7 +1,7 @@
-"""HTTP extenders: another process that filters nodes, gives them points, has a word in preemption, or binds; a plugin after all others.
+"""HTTP extenders: external services that filter, score, take part in preemption, or bind. They run as plugins after all others.
 
-The call itself goes through a door, ``(url, body, timeout in ns) -> answer``: a function in a simulation, HTTP on floor 7
-(drive/extender_http.py). One that binds does so itself, at the apiserver; preemption asks through extender_preemption.py.
+Calls go through a transport, ``(url, body, timeout_ns) -> response``: a Python function, or real HTTP (drive/extender_http.py). An extender
+that binds writes to the apiserver itself. preemption/extenders.py calls the preempt verb.
 
 Upstream: pkg/scheduler/extender.go, k8s.io/kube-scheduler/extender/v1.
 """
@@ -26,10 +26,11 @@ from kubesim.scheduler.framework.contract import (
     Scope,
     Skip,
 )
+from kubesim.scheduler.state.arrays import Ints, RowsOrAll
 from kubesim.scheduler.state.pod_facts import PodInfo
 from kubesim.types import Object
 
-Door = Callable[[str, Object, int], Any]  # raises OSError when nobody answers
+Transport = Callable[[str, Object, int], Any]  # (url, body, timeout_ns) -> the decoded response; raises OSError
 TIMEOUT_NS = 5 * SECOND
 POINTS_SCALE = 10  # an extender gives 0 to 10
 
@@ -47,34 +48,34 @@ class Extender:
     timeout_ns: int = TIMEOUT_NS
     knows_nodes: bool = False  # names are enough (nodeCacheCapable)
     is_ignorable: bool = False
-    resources: tuple[str, ...] = ()  # only Pods that ask for one of them are its business
+    resources: tuple[str, ...] = ()  # it sees only Pods that request one of these
 
 
 class ExtenderPlugin(Plugin):
-    """An extender as a plugin of one framework. Its answers hold for one Pod: nothing is shared."""
+    """An extender as a plugin. Its results are never shared between Pods."""
 
     extends = frozenset({"preFilter", "filter", "preScore", "score"})
     filter_scope = score_scope = Scope.CLUSTER
 
-    def __init__(self, extender: Extender, door: Door, handle: Handle) -> None:
+    def __init__(self, extender: Extender, transport: Transport, handle: Handle) -> None:
         super().__init__({}, handle)
         self.extender = extender
-        self._door = door
+        self._transport = transport
         self._rejections: list[Rejection] = []
 
     def signature(self, pod: PodInfo) -> Hashable:
         return UNSIGNABLE if self.is_interested(pod) else None
 
     def is_interested(self, pod: PodInfo) -> bool:
-        """Whether the Pod asks for what the extender manages, or it manages everything."""
+        """Return whether the Pod requests a resource that the extender manages. Without such resources it sees all Pods."""
         wanted = self.extender.resources
         return not wanted or any(name in pod.facts.requests.real for name in wanted)
 
     def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
         return Prepared(pod.obj) if self.extender.filter_verb and self.is_interested(pod) else SKIP
 
-    def filter(self, state: Object, rows: Any) -> Any:
-        """Ask about all these nodes at once."""
+    def filter(self, state: Object, rows: RowsOrAll) -> Ints:
+        """Send all these nodes in one request."""
         index = self.table.index(rows).tolist()
         named = {self.table.names[row] or "": row for row in index if self.table.nodes[row] is not None}
         try:
@@ -104,7 +105,7 @@ class ExtenderPlugin(Plugin):
         return int(self.filter(state, np.array([row], np.int64))[0])
 
     def filter_changed(self, state: Object, row: int, before: Any) -> int:
-        """Nobody asks an extender what it would say without these or those Pods."""
+        """Pass the row: as upstream, extenders do not filter during a preemption dry run."""
         return 0
 
     def _code(self, rejection: Rejection) -> int:
@@ -115,25 +116,25 @@ class ExtenderPlugin(Plugin):
     def rejection(self, state: Any, code: int) -> Rejection:
         return self._rejections[code - 1]
 
-    def pre_score(self, pod: PodInfo, feasible_rows: Any) -> Any:
-        """The points of the feasible nodes, by name."""
+    def pre_score(self, pod: PodInfo, feasible_rows: Ints) -> Any:
+        """Request the scores of the feasible nodes; return them by node name."""
         if not self.extender.prioritize_verb or not self.is_interested(pod):
             return SKIP
         named = {self.table.names[row] or "": row for row in feasible_rows.tolist()}
         try:
             answer = self._call(self.extender.prioritize_verb, pod.obj, named)
         except OSError:
-            return SKIP  # upstream goes on without the points
+            return SKIP  # upstream goes on without these scores
         return {entry["host"]: int(entry["score"]) for entry in answer}
 
-    def score(self, state: Mapping[str, int], rows: Any) -> Any:
+    def score(self, state: Mapping[str, int], rows: RowsOrAll) -> Ints:
         return np.array([self.score_row(state, row) for row in self.table.index(rows).tolist()], np.int64)
 
     def score_row(self, state: Mapping[str, int], row: int) -> int:
         return POINTS_SCALE * state.get(self.table.names[row] or "", 0)
 
     def bind_by_itself(self, pod: PodInfo, node_name: str) -> str | None:
-        """Let the extender bind the Pod: what went wrong, "" when nothing did; None: it does not bind this one, or need not."""
+        """Call the bind verb. Return "" on success, the error on failure, and None if this extender does not bind the Pod."""
         if not self.extender.bind_verb or not self.is_interested(pod):
             return None
         body = {"podName": pod.obj["metadata"]["name"], "podNamespace": pod.namespace, "podUID": pod.uid, "node": node_name}
@@ -143,8 +144,8 @@ class ExtenderPlugin(Plugin):
             return None if self.extender.is_ignorable else str(error)
 
     def post(self, verb: str, body: Object) -> Any:
-        """The answer to a verb. Raises OSError."""
-        return self._door(f"{self.extender.url.rstrip('/')}/{verb}", copy(body), self.extender.timeout_ns)
+        """Call a verb and return the response. Raises OSError."""
+        return self._transport(f"{self.extender.url.rstrip('/')}/{verb}", copy(body), self.extender.timeout_ns)
 
     def _call(self, verb: str, pod: Object, named: Mapping[str, int]) -> Any:
         body: Object = {"pod": pod}
@@ -156,10 +157,10 @@ class ExtenderPlugin(Plugin):
 
 
 def named_plugin(number: int, extender: Extender) -> type[ExtenderPlugin]:
-    """A plugin class with a name of its own: weights and reasons are kept by name."""
+    """Return a plugin class with a unique name, since weights and reasons are kept by name."""
     return type("NumberedExtender", (ExtenderPlugin,), {"name": f"Extender {number} {extender.url}"})
 
 
-def nobody(url: str, body: Object, timeout_ns: int) -> Any:
-    """The door where none was given."""
+def no_transport(url: str, body: Object, timeout_ns: int) -> Any:
+    """The default transport, with which every call fails."""
     raise OSError(f'Post "{url}": no extender transport is configured')

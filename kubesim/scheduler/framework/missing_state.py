@@ -8,6 +8,7 @@ from typing import Any
 import numpy as np
 
 from kubesim.scheduler.framework.contract import ERROR, CycleError, Plugin, Rejection, Scope
+from kubesim.scheduler.state.arrays import Ints, RowsOrAll
 
 FILTER_ERRORS = {
     "DynamicResources": "not found",
@@ -31,13 +32,13 @@ class MissingState(Plugin):
     may_fail = True
     score_scope = Scope.CLUSTER
 
-    def filter(self, state: Any, rows: Any) -> Any:
+    def filter(self, state: Any, rows: RowsOrAll) -> Ints:
         return np.ones(len(self.table.index(rows)), np.int64)
 
     def rejection(self, state: Any, code: int) -> Rejection:
         return Rejection(ERROR, (FILTER_ERRORS[self.name],))
 
-    def score(self, state: Any, rows: Any) -> Any:
+    def score(self, state: Any, rows: RowsOrAll) -> Ints:
         if len(self.table.index(rows)) > 1:  # a single feasible node is taken without scoring
             raise CycleError(f'running Score plugins: plugin "{self.name}" failed with: {SCORE_ERRORS[self.name]}')
         return np.zeros(1, np.int64)

@@ -18,6 +18,7 @@ from kubesim.apiserver.requests import Request
 from kubesim.errors import PluginError
 from kubesim.scheduler.framework.contract import SCORE_MAX, Normalization, Plugin, PostFilterResult, Prepared, Rejection, Skip, Wait
 from kubesim.scheduler.framework.scalar_plugin import ScalarPlugin
+from kubesim.scheduler.state.arrays import Ints, RowsOrAll
 
 RETURNS: dict[str, tuple[tuple[type, ...], str]] = {
     "pre_enqueue": ((str, NoneType), "None to admit the Pod, or a message"),
@@ -83,7 +84,7 @@ class PluginChecks:
 
         return checked
 
-    def _array(self, method: str, result: Any, rows: Any, kinds: str, what: str) -> Any:
+    def _array(self, method: str, result: Any, rows: RowsOrAll, kinds: str, what: str) -> Any:
         values_K, count = np.asarray(result), self._plugin.table.row_count if rows is None else len(rows)
         if values_K.dtype.kind not in kinds and count:
             raise self._error(method, f"{result!r:.60}", f"an array of {what}")
@@ -96,7 +97,7 @@ class PluginChecks:
         return np.full(count, values_K)
 
     def _codes(self, method: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
-        def checked(state: Any, rows: Any) -> Any:
+        def checked(state: Any, rows: RowsOrAll) -> Any:
             codes_K = self._array("filter", method(state, rows), rows, "iubf", "reason codes, 0 where the Pod fits")
             if codes_K.dtype.kind == "f" and (is_broken_K := ~np.isfinite(codes_K) | (codes_K != np.floor(codes_K))).any():
                 raise self._error("filter", str(codes_K[is_broken_K][0]), "whole reason codes or flags, 0 where the Pod fits")
@@ -110,7 +111,7 @@ class PluginChecks:
         )
 
     def _scores(self, method: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
-        def checked(state: Any, rows: Any) -> Any:
+        def checked(state: Any, rows: RowsOrAll) -> Any:
             scores_K = self._array("score", method(state, rows), rows, "iubf", "numbers")
             if scores_K.dtype.kind == "f":
                 scores_K = self._whole(scores_K)
@@ -139,7 +140,7 @@ class PluginChecks:
             self.warning = f"the plugin {self._plugin.name} {span}, but scores are cut to whole numbers; scale them to 100"
             warnings.warn(self.warning, RuntimeWarning, stacklevel=1)
 
-    def check_range(self, raw_F: Any, scores_F: Any) -> None:
+    def check_range(self, raw_F: Ints, scores_F: Ints) -> None:
         """Raise PluginError unless the raw and the normalized scores of the feasible rows are in range."""
         is_custom = self._plugin.normalization is Normalization.CUSTOM
         if self.left_range and (raw_F == NOT_FINITE).any():

@@ -12,6 +12,7 @@ import numpy as np
 
 from kubesim.api.memo import make_room
 from kubesim.scheduler.framework.contract import UNSIGNABLE, Plugin, Scope
+from kubesim.scheduler.state.arrays import Ints, RowsOrAll
 from kubesim.scheduler.state.node_table import NodeTable
 from kubesim.scheduler.state.pod_facts import PodInfo
 
@@ -20,12 +21,12 @@ ALL_ROWS_SHARE = 8  # more changed rows than one in this many: compute all
 
 
 class RowAnswers:
-    """The results of ``ask(state, rows)`` in ``values_N``, which has the table's capacity."""
+    """The results of ``compute(state, rows)`` in ``values_N``, which has the table's capacity."""
 
-    __slots__ = ("_ask", "_positions", "state", "values_N", "version")
+    __slots__ = ("_compute", "_positions", "state", "values_N", "version")
 
-    def __init__(self, ask: Callable[[Any, Any], Any], state: Any, values_N: Any, version: Hashable) -> None:
-        self._ask = ask
+    def __init__(self, compute: Callable[[Any, Any], Any], state: Any, values_N: Any, version: Hashable) -> None:
+        self._compute = compute
         self._positions = (-1, -1)  # in the logs of nodes and Pods
         self.state = state
         self.values_N = values_N
@@ -37,10 +38,10 @@ class RowAnswers:
         if positions != self._positions:
             rows = table.changed_rows(*self._positions) if reads_pods else table.node_log.since(self._positions[0])
             if rows is None or len(rows) * ALL_ROWS_SHARE > table.row_count:
-                self.values_N[: table.row_count] = self._ask(self.state, None)
+                self.values_N[: table.row_count] = self._compute(self.state, None)
             else:
                 index = np.array(rows, np.int64)
-                self.values_N[index] = self._ask(self.state, index)
+                self.values_N[index] = self._compute(self.state, index)
             self._positions = positions
 
 
@@ -57,9 +58,13 @@ class SharedAnswers:
 
     def scores(self, plugin: Plugin, pod: PodInfo, state: Any) -> RowAnswers:
         """A plugin's current raw scores (whole numbers in float64)."""
-        return self._get(plugin, pod, state, lambda *asked: np.asarray(plugin.score(*asked), np.int64), plugin.score_scope, np.float64)
 
-    def _get(self, plugin: Plugin, pod: PodInfo, state: Any, ask: Callable[[Any, Any], Any], scope: Scope, dtype: type) -> RowAnswers:
+        def whole_scores(state: Any, rows: RowsOrAll) -> Ints:
+            return np.asarray(plugin.score(state, rows), np.int64)
+
+        return self._get(plugin, pod, state, whole_scores, plugin.score_scope, np.float64)
+
+    def _get(self, plugin: Plugin, pod: PodInfo, state: Any, compute: Callable[[Any, Any], Any], scope: Scope, dtype: type) -> RowAnswers:
         table, signature = self._table, plugin.signature(pod)
         version: Hashable = table.layout
         if scope is Scope.CLUSTER:
@@ -69,11 +74,11 @@ class SharedAnswers:
         key = (plugin.name, dtype, signature)
         found = self._known.get(key)
         if found is None or found.version != version:
-            found = RowAnswers(ask, state, np.zeros(table.capacity, dtype), version)
+            found = RowAnswers(compute, state, np.zeros(table.capacity, dtype), version)
             if signature is not UNSIGNABLE:
                 make_room(self._known, ANSWERS_MAX)
                 self._known[key] = found
         found.refresh(table, scope is Scope.ROW)
         if found.state is not state and plugin.signature(pod) != signature:
-            return self._get(plugin, pod, state, ask, scope, dtype)  # a ScalarPlugin read one more field of the other Pod just now
+            return self._get(plugin, pod, state, compute, scope, dtype)  # a ScalarPlugin read one more field of the other Pod just now
         return found

@@ -25,6 +25,7 @@ from kubesim.scheduler.framework.contract import (
     Skip,
     always,
 )
+from kubesim.scheduler.state.arrays import Ints, RowsOrAll
 from kubesim.scheduler.state.node_table import NodeTable
 from kubesim.scheduler.state.pod_facts import PodInfo
 from kubesim.types import Object
@@ -152,7 +153,7 @@ class ScalarPlugin(Plugin):
     def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
         return Prepared(self._observed(pod))
 
-    def filter(self, state: Object, rows: Any) -> Any:
+    def filter(self, state: Object, rows: RowsOrAll) -> Ints:
         return np.array([self.filter_row(state, row) for row in self.table.index(rows).tolist()], np.int64)
 
     def filter_row(self, state: Object, row: int) -> int:
@@ -169,10 +170,10 @@ class ScalarPlugin(Plugin):
     def rejection(self, state: Object, code: int) -> Rejection:
         return self._rejections[code - 1]
 
-    def pre_score(self, pod: PodInfo, feasible_rows: Any) -> Any:
+    def pre_score(self, pod: PodInfo, feasible_rows: Ints) -> Any:
         return self._observed(pod)
 
-    def score(self, state: Object, rows: Any) -> Any:
+    def score(self, state: Object, rows: RowsOrAll) -> Ints:
         return np.array([self._raw_score(state, row) for row in self.table.index(rows).tolist()])
 
     def score_row(self, state: Object, row: int) -> int:

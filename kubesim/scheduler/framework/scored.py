@@ -9,10 +9,11 @@ import numpy as np
 
 from kubesim.scheduler.framework.contract import SCORE_MAX, Normalization, Plugin, Skip
 from kubesim.scheduler.framework.row_answers import SharedAnswers
+from kubesim.scheduler.state.arrays import Ints
 from kubesim.scheduler.state.pod_facts import PodInfo
 
 
-def scores_of(plugin: Plugin, pod: PodInfo, feasible_rows: Any, cache: SharedAnswers | None = None) -> Any:
+def scores_of(plugin: Plugin, pod: PodInfo, feasible_rows: Ints, cache: SharedAnswers | None = None) -> Ints | None:
     """Normalized scores, int64 (F,); None when the plugin skips the Pod."""
     state = plugin.pre_score(pod, feasible_rows) if "preScore" in plugin.extends else None
     if isinstance(state, Skip):
@@ -29,7 +30,7 @@ def scores_of(plugin: Plugin, pod: PodInfo, feasible_rows: Any, cache: SharedAns
     return scores_F
 
 
-def _scaled(plugin: Plugin, state: Any, raw_F: Any) -> Any:
+def _scaled(plugin: Plugin, state: Any, raw_F: Ints) -> Ints:
     if plugin.normalization is Normalization.NONE:
         return raw_F
     if plugin.normalization is Normalization.CUSTOM:
@@ -37,7 +38,7 @@ def _scaled(plugin: Plugin, state: Any, raw_F: Any) -> Any:
     return normalized(raw_F, int(raw_F.max()), plugin.normalization)
 
 
-def normalized(raw_F: Any, raw_max: int, kind: Normalization) -> Any:
+def normalized(raw_F: Ints, raw_max: int, kind: Normalization) -> Ints:
     """Upstream's DefaultNormalizeScore: 100 * s / max, reversed 100 - that; with max 0 all 0, reversed all 100."""
     scaled = SCORE_MAX * raw_F // raw_max if raw_max else np.zeros_like(raw_F)
     return SCORE_MAX - scaled if kind is Normalization.REVERSED else scaled

@@ -18,7 +18,7 @@ from kubesim.scheduler.backlog import Screen
 from kubesim.scheduler.config.profile import SCREENED, SchedulerConfig
 from kubesim.scheduler.engine import FAILED, SCHEDULED, Decision, SchedulingEngine
 from kubesim.scheduler.framework.contract import ASSIGNED_POD_DELETE, NODE_ADD, NODE_DELETE, ClusterEvent, Plugin
-from kubesim.scheduler.framework.extender import Door, nobody
+from kubesim.scheduler.framework.extender import Transport, no_transport
 from kubesim.scheduler.loop.binding_cycle import BindingCycles, Sender
 from kubesim.scheduler.loop.changes import node_changes
 from kubesim.scheduler.loop.gang_cycle import GangTrial, missing_count
@@ -41,7 +41,7 @@ class SchedulingLoop:
         publisher: Makes outcomes visible.
         config: By default, upstream's.
         plugins: Custom plugin classes.
-        door: The transport of extenders.
+        transport: The transport of extenders.
         name: Names the random stream that breaks ties.
         has_whole_gangs: All Pods of a gang are created, bound and ended together, so no plugin needs to count them.
 
@@ -58,12 +58,14 @@ class SchedulingLoop:
         config: SchedulerConfig | None = None,
         *,
         plugins: Iterable[type[Plugin]] = (),
-        door: Door = nobody,
+        transport: Transport = no_transport,
         name: str = "kube-scheduler",
         has_whole_gangs: bool = False,
     ) -> None:
         self.kernel, self.link, self.publisher = kernel, link, publisher
-        self.engine = engine = SchedulingEngine(config, stream=kernel.rng(f"{name}/ties"), plugins=plugins, door=door, copies_input=False)
+        self.engine = engine = SchedulingEngine(
+            config, stream=kernel.rng(f"{name}/ties"), scheduler_plugins=plugins, extender_transport=transport, copies_input=False
+        )
         self.config = engine.config
         self._has_whole_gangs = has_whole_gangs
         # When a cycle takes time, futile attempts delay other Pods, so none can be skipped.

@@ -9,7 +9,7 @@ from kubesim.scheduler.state.pod_facts import PodInfo
 
 
 class DefaultBinder(Plugin):
-    """See the module."""
+    """Binds a Pod through the ``binding`` subresource."""
 
     name = "DefaultBinder"
     extends = frozenset({"bind"})

@@ -122,7 +122,7 @@ class DefaultPreemption(Plugin):
         return runs, runs.search(wanted)
 
     def _message(self, diagnosis: Diagnosis, tried: list[tuple[Rejection, int]] | None) -> str:
-        """Why no node helps: what each says without its Pods of lower priority; where nothing was tried, none has any."""
+        """Word the failure to preempt. A node that was not tried has no Pods of lower priority."""
         counted = list(tried or ())
         for rejection, count in diagnosis.counted():
             if not rejection.is_resolvable:

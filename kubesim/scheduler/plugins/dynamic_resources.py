@@ -43,6 +43,7 @@ from kubesim.scheduler.framework.contract import (
 from kubesim.scheduler.plugins.devices.allocation import Allocator, devices_in_use
 from kubesim.scheduler.plugins.devices.inventory import FAILED, DeviceInventory, classes_of, preference
 from kubesim.scheduler.plugins.devices.slices import DeviceError, NodeFailure, pools_of
+from kubesim.scheduler.state.arrays import Ints, RowsOrAll
 from kubesim.scheduler.state.node_selector import compile_terms, term_matches, term_matches_rows
 from kubesim.scheduler.state.pod_facts import DEVICES, PodInfo
 from kubesim.types import Object
@@ -57,7 +58,7 @@ NOTHING_TO_DEALLOCATE = "no new claims to deallocate"
 
 
 class Claims:
-    """A Pod's claims, those of them that need devices, and where the others can be used."""
+    """A Pod's claims, those that are not allocated yet, and the nodes that can use the allocated ones."""
 
     def __init__(self, pod: PodInfo, claims: tuple[Object, ...]) -> None:
         self.pod = pod
@@ -69,14 +70,14 @@ class Claims:
 
 
 class Reserved(NamedTuple):
-    """What a Pod's claims become: (claim as it was, its allocation or None for one that had it)."""
+    """Each claim of a reserved Pod with its new allocation, or None if it was allocated already."""
 
     claims: tuple[tuple[Object, Object | None], ...]
     assumed: tuple[Object, ...]
 
 
 class DynamicResources(Plugin):
-    """See the module."""
+    """Allocates devices to a Pod's ResourceClaims."""
 
     name = "DynamicResources"
     extends = frozenset({"preEnqueue", "preFilter", "filter", "preScore", "score", "postFilter", "reserve", "preBind"})
@@ -141,7 +142,7 @@ class DynamicResources(Plugin):
         return found
 
     def _problem(self, pod: PodInfo, claim: Object) -> str:
-        """Why no node can do, or ""."""
+        """Return why the claim rules out every node, or ""."""
         if _allocation(claim):
             reservations = (claim.get("status") or {}).get("reservedFor") or ()
             return "resourceclaim in use" if len(reservations) >= RESERVATIONS_MAX and not _is_reserved(claim, pod) else ""
@@ -159,7 +160,7 @@ class DynamicResources(Plugin):
     def _inventory(self) -> DeviceInventory:
         return DeviceInventory(self.table, self.objects)
 
-    def filter(self, state: Claims, rows: Any) -> Any:
+    def filter(self, state: Claims, rows: RowsOrAll) -> Ints:
         table, index = self.table, self.table.index(rows)
         scores_K = self._inventory.scores(state.open)[index] if state.open else np.zeros(len(index), np.int64)
         codes_K = np.where(scores_K < 0, NO_DEVICES, 0)
@@ -201,11 +202,11 @@ class DynamicResources(Plugin):
 
     # ---- score ---------------------------------------------------------------------------------------------------------------
 
-    def pre_score(self, pod: PodInfo, feasible_rows: Any) -> Any:
+    def pre_score(self, pod: PodInfo, feasible_rows: Ints) -> Any:
         prepared = self.pre_filter(pod) if pod.facts.spec.get("resourceClaims") else SKIP
         return prepared.state if isinstance(prepared, Prepared) else None
 
-    def score(self, state: Claims | None, rows: Any) -> Any:
+    def score(self, state: Claims | None, rows: RowsOrAll) -> Ints:
         index = self.table.index(rows)
         if state is None or not state.open:
             return np.zeros(len(index), np.int64)
@@ -270,7 +271,7 @@ class DynamicResources(Plugin):
         return self._steps(pod, reserved) if reserved is not None else None
 
     def _steps(self, pod: PodInfo, reserved: Reserved) -> Steps:
-        """Finalizer, then allocation and reservation, claim by claim."""
+        """Write each claim: first its finalizer, then its allocation and ``reservedFor``."""
         for claim, allocation in reserved.claims:
             if _is_reserved(claim, pod):
                 continue
@@ -306,7 +307,7 @@ class DynamicResources(Plugin):
         }
 
     def _may_serve(self, pod: PodInfo, old: Object | None, new: Object) -> bool:
-        """The claim gave its devices back, took some after the Pod's search failed, or is the Pod's and new or changed."""
+        """Queueing hint: a claim released devices, got some after the Pod's search failed, or is the Pod's own and changed."""
         found = self._claims_of(pod)
         if isinstance(found, str):
             return False

@@ -1,7 +1,7 @@
 """GangScheduling: the Pods of a PodGroup with the policy ``gang`` are bound when ``minCount`` of them have a node, and not before.
 
 A Pod stays out of the queue until its group and ``minCount`` Pods of it exist. The scheduling loop then decides on them in one cycle
-(gang_cycle.py), and Permit holds each until all have their nodes. Alpha in v1.36: no default plugin; to enable it in a profile is its gate.
+(gang_cycle.py), and Permit holds each until all have their nodes. Alpha in v1.36: it runs only where a profile enables it.
 
 Upstream: plugins/gangscheduling/gangscheduling.go.
 """
@@ -19,7 +19,7 @@ GROUP_ADD, GROUP_UPDATE = ClusterEvent(GROUPS, "Add"), ClusterEvent(GROUPS, "Upd
 
 
 class GangScheduling(Plugin):
-    """See the module."""
+    """Gates and holds the Pods of a gang until ``minCount`` of them can be bound."""
 
     name = "GangScheduling"
     extends = frozenset({"preEnqueue", "reserve", "permit"})
@@ -75,18 +75,18 @@ def min_count_of(group: Mapping[str, Any]) -> int:
 
 
 def is_companion(pod: PodInfo, old: Any, new: Any) -> bool:
-    """Whether the Pod that came is of the same group."""
+    """Queueing hint: the new Pod is in the same group."""
     group = (new["spec"].get("schedulingGroup") or {}).get("podGroupName")
     return bool(group) and group == pod.facts.group and (new["metadata"].get("namespace") or "default") == pod.namespace
 
 
 def is_its_group(pod: PodInfo, old: Any, new: Any) -> bool:
-    """Whether the group is the Pod's."""
+    """Queueing hint: the PodGroup is the waiting Pod's."""
     return (new["metadata"]["namespace"], new["metadata"]["name"]) == (pod.namespace, pod.facts.group)
 
 
 def has_become_smaller(pod: PodInfo, old: Any, new: Any) -> bool:
-    """Whether the Pod's group asks for fewer Pods now."""
+    """Queueing hint: the Pod's group needs fewer Pods now."""
     if not is_its_group(pod, old, new):
         return False
     before, after = min_count_of(old), min_count_of(new)

@@ -11,6 +11,7 @@ import numpy as np
 from kubesim._core.scheduler.scan import Step
 from kubesim._core.scheduler.steps import Locality
 from kubesim.scheduler.framework.contract import SCORE_MAX, Plugin, Scope
+from kubesim.scheduler.state.arrays import Ints, RowsOrAll
 from kubesim.scheduler.state.domains import Domains
 from kubesim.scheduler.state.pod_facts import IMAGES, PodInfo
 
@@ -37,12 +38,12 @@ def images_of(spec: Mapping[str, Any]) -> Images:
 
 
 def normalized(image: str) -> str:
-    """``:latest`` is added when no ``:`` stands after the last ``/``."""
+    """Return an image name with ``:latest`` added if it has no tag or digest."""
     return image if image.rfind(":") > image.rfind("/") else f"{image}:latest"
 
 
 class ImageLocality(Plugin):
-    """See the module."""
+    """Scores nodes by the size of the Pod's images that they have."""
 
     name = "ImageLocality"
     extends = frozenset({"preScore", "score"})
@@ -57,10 +58,10 @@ class ImageLocality(Plugin):
         versions = [table.images.version(name) for name in state.names]
         return (*versions, table.node_count) if any(versions) else 0
 
-    def pre_score(self, pod: PodInfo, feasible_rows: Any) -> Images:
+    def pre_score(self, pod: PodInfo, feasible_rows: Ints) -> Images:
         return images_of(pod.facts.spec)
 
-    def score(self, state: Images, rows: Any) -> Any:
+    def score(self, state: Images, rows: RowsOrAll) -> Ints:
         table = self.table
         sums = np.zeros(table.row_count, np.int64)
         if not any(table.images.get(name) for name in state.names):

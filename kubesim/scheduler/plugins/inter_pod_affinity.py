@@ -1,6 +1,6 @@
-"""InterPodAffinity: Pods near, or away from, other Pods, by domain; existing Pods' anti-affinity holds against those that come.
+"""InterPodAffinity: place a Pod in or away from the topology domains of other Pods. The terms of existing Pods apply to it too.
 
-Pods are counted per row by the table's index: those that match a term (``Counter``) and those that carry one (``Carrier``).
+The table's index counts Pods per row: those that match a term (``Counter``) and those that have one (``Carrier``).
 
 Dimension key: N rows, K asked rows, V values of a topology key (0: absent).
 Upstream: plugins/interpodaffinity/{filtering,scoring,plugin}.go.
@@ -45,9 +45,10 @@ from kubesim.scheduler.state.affinity_terms import (
     as_own,
     carried_terms,
 )
+from kubesim.scheduler.state.arrays import Bools, Ids, Ints, RowsOrAll
 from kubesim.scheduler.state.domains import Domains
 from kubesim.scheduler.state.pod_facts import NO_LABELS, POD_TERMS, PodInfo
-from kubesim.scheduler.state.pod_index import AffinityTerm, Question
+from kubesim.scheduler.state.pod_index import AffinityTerm, PodQuery
 from kubesim.types import ReadOnlyObject
 
 AFFINITY, ANTI, EXISTING = 1, 2, 3
@@ -73,7 +74,7 @@ NO_OWN_TERMS = OwnTerms()
 
 
 class Required(NamedTuple):
-    """What a filter looks at: own terms with their counters (affinity: one, of the Pods that match all) and carried anti-affinity."""
+    """The filter's state: the Pod's required terms with their counters, and the anti-affinity of existing Pods against it."""
 
     pod: PodInfo
     affinity: tuple[OwnTerm, ...]
@@ -84,7 +85,7 @@ class Required(NamedTuple):
     term_epoch: int  # the index's, when ``carried`` was looked up
 
     def counted(self) -> Iterable[Counter | Carrier]:
-        """Everything whose counts decide."""
+        """Return all counters and carriers that the filter reads."""
         if self.affinity_counter is not None:
             yield self.affinity_counter
         yield from (counter for _, counter in self.anti)
@@ -92,14 +93,14 @@ class Required(NamedTuple):
 
 
 class Weighted(NamedTuple):
-    """What a score looks at: (topology key, weight, who is counted)."""
+    """The score's state: (topology key, weight, counter or carrier) for each term."""
 
     pod: PodInfo
     parts: tuple[tuple[str, int, Counter | Carrier], ...]
 
 
 class InterPodAffinity(Plugin):
-    """See the module."""
+    """Filters by required terms and scores by preferred ones."""
 
     name = "InterPodAffinity"
     extends = frozenset({"preFilter", "filter", "preScore", "score"})
@@ -143,14 +144,14 @@ class InterPodAffinity(Plugin):
             if carried.kind == REQUIRED_AFFINITY:
                 affinity.append(term)
             elif carried.kind == REQUIRED_ANTI:
-                anti.append((term, counter(Question((term.selector,)))))
+                anti.append((term, counter(PodQuery((term.selector,)))))
             else:
-                preferred.append((term, counter(Question((term.selector,)))))
-        everyone = counter(Question(tuple(term.selector for term in affinity))) if affinity else None
+                preferred.append((term, counter(PodQuery((term.selector,)))))
+        everyone = counter(PodQuery(tuple(term.selector for term in affinity))) if affinity else None
         return OwnTerms(tuple(affinity), everyone, tuple(anti), tuple(preferred))
 
     def _carriers(self, pod: PodInfo) -> list[Carrier]:
-        """The terms of existing Pods that mean this one."""
+        """Return the terms of existing Pods that select this one."""
         index = self.table.index_of_pods
         if not index.carriers:
             return []
@@ -170,10 +171,10 @@ class InterPodAffinity(Plugin):
         carried = self._repelling(pod)
         return (self.table.label_epoch, *[carrier.version for carrier in carried]) if carried else None
 
-    def _ids(self, key: str, rows: Any = None) -> Any:
+    def _ids(self, key: str, rows: RowsOrAll = None) -> Ids:
         return self.table.take(self.table.label_column(key).ids_N, rows)
 
-    def _domain_counts(self, key: str, counted: Counter | Carrier) -> Any:
+    def _domain_counts(self, key: str, counted: Counter | Carrier) -> Ints:
         """Pods per value of a key, int64 (V,); those on nodes without the key do not count."""
         size = len(self.table.label_column(key).values)
         count_V = np.bincount(self._ids(key), counted.dense(self.table.row_count), size).astype(np.int64)
@@ -210,7 +211,7 @@ class InterPodAffinity(Plugin):
     def _matches_itself(self, terms: tuple[OwnTerm, ...], pod: PodInfo) -> bool:
         return all(term.selector.matches(pod.namespace, pod.labels) for term in terms)
 
-    def filter(self, state: Required, rows: Any) -> Any:
+    def filter(self, state: Required, rows: RowsOrAll) -> Ints:
         codes = np.zeros(len(self.table.index(rows)), np.int64)
         for carrier in state.carried:
             codes[self._taken(carrier.term.topology_key, carrier, rows)] = EXISTING
@@ -221,16 +222,16 @@ class InterPodAffinity(Plugin):
         return codes
 
     def filter_changed(self, state: Required, row: int, before: Any) -> int:
-        """A Pod that was put there for a trial may carry a term that nobody carried before."""
+        """Also look up the carriers again, since a Pod added in a trial may bring a new term."""
         epoch = self.table.index_of_pods.term_epoch
         if epoch != state.term_epoch:
             state = state._replace(carried=self._repelling(state.pod), term_epoch=epoch)
         return super().filter_changed(state, row, before)
 
-    def _taken(self, key: str, counted: Counter | Carrier, rows: Any) -> Any:
+    def _taken(self, key: str, counted: Counter | Carrier, rows: RowsOrAll) -> Bools:
         return (self._domain_counts(key, counted) > 0)[self._ids(key, rows)]
 
-    def _satisfied(self, state: Required, rows: Any) -> Any:
+    def _satisfied(self, state: Required, rows: RowsOrAll) -> Bools:
         assert state.affinity_counter is not None
         labelled = np.ones(len(self.table.index(rows)), bool)
         found = labelled.copy()
@@ -274,7 +275,7 @@ class InterPodAffinity(Plugin):
         )
 
     def _plain_terms(self, pod: PodInfo, labels: Mapping[str, str]) -> list[AffinityTerm]:
-        """The terms of existing Pods that mean this one on a node with these labels, from the objects alone; once per Pod."""
+        """Reference: the terms of existing Pods that select this one on a node with these labels, once per existing Pod."""
         namespace_labels = self.objects.namespace_labels(pod.namespace)
         return [
             term
@@ -291,14 +292,14 @@ class InterPodAffinity(Plugin):
 
     # ---- score ---------------------------------------------------------------------------------------------------------------
 
-    def pre_score(self, pod: PodInfo, feasible_rows: Any) -> Weighted | Skip:
+    def pre_score(self, pod: PodInfo, feasible_rows: Ints) -> Weighted | Skip:
         parts = self._pulls(pod)
         if not any(self._domain_counts(key, counted).any() for key, _, counted in parts):
             return SKIP
         return Weighted(pod, tuple(parts))
 
     def _pulls(self, pod: PodInfo) -> list[tuple[str, int, Counter | Carrier]]:
-        """(topology key, weight of each Pod, who is counted) of everything that draws the Pod somewhere, or away."""
+        """Return (topology key, weight per Pod, counter or carrier) for each term that adds to the score."""
         preferred = self._own(pod).preferred
         parts: list[tuple[str, int, Counter | Carrier]] = []
         if self._ignores_existing and not preferred:
@@ -318,7 +319,7 @@ class InterPodAffinity(Plugin):
             return ()
         return [Attraction(weight, [(counted, domains.of_key(key), pull) for key, pull, counted in parts])]
 
-    def score(self, state: Weighted, rows: Any) -> Any:
+    def score(self, state: Weighted, rows: RowsOrAll) -> Ints:
         scores = np.zeros(len(self.table.index(rows)), np.int64)
         for key, weight, counted in state.parts:
             scores += weight * self._domain_counts(key, counted)[self._ids(key, rows)]
@@ -333,7 +334,7 @@ class InterPodAffinity(Plugin):
             total += carried.weight if carried.kind == WEIGHTED else self._hard_weight * (carried.kind == REQUIRED_AFFINITY)
         return total
 
-    def normalize(self, state: Weighted, scores: Any) -> Any:
+    def normalize(self, state: Weighted, scores: Ints) -> Ints:
         lowest, highest = int(scores.min()), int(scores.max())
         if highest == lowest:
             return np.zeros_like(scores)
@@ -343,23 +344,23 @@ class InterPodAffinity(Plugin):
 
     def events(self) -> Mapping[ClusterEvent, Hint]:
         pods = (ASSIGNED_POD_ADD, ASSIGNED_POD_LABEL, ASSIGNED_POD_DELETE)
-        return {**dict.fromkeys(pods, self._is_welcome), **dict.fromkeys((NODE_ADD, NODE_LABEL), self._has_moved), POD_LABEL: always}
+        return {**dict.fromkeys(pods, self._hint_for_pod), **dict.fromkeys((NODE_ADD, NODE_LABEL), self._hint_for_node), POD_LABEL: always}
 
-    def _is_welcome(self, pod: PodInfo, old: ReadOnlyObject | None, new: ReadOnlyObject | None) -> bool:
-        """A Pod that this one wants to be near is there now, or one that it cannot be near is not any more."""
+    def _hint_for_pod(self, pod: PodInfo, old: ReadOnlyObject | None, new: ReadOnlyObject | None) -> bool:
+        """Queueing hint: a Pod that satisfies this one's affinity appeared, or one that conflicts with it is gone."""
         near, away = _required_terms(pod)
-        is_near, was_near = (bool(near) and obj is not None and all(_means(term, obj) for term in near) for obj in (new, old))
+        is_near, was_near = (bool(near) and obj is not None and all(_selects(term, obj) for term in near) for obj in (new, old))
         if old is None or (is_near and not was_near):
             return is_near
-        if any(_means(term, old) for term in away) and not (new is not None and any(_means(term, new) for term in away)):
+        if any(_selects(term, old) for term in away) and not (new is not None and any(_selects(term, new) for term in away)):
             return True
         carried = carried_terms(old["spec"], old["metadata"].get("namespace") or "default") if new is None else ()
-        return any(term.kind == REQUIRED_ANTI and _means(term, pod.obj) for term in carried)
+        return any(term.kind == REQUIRED_ANTI and _selects(term, pod.obj) for term in carried)
 
-    def _has_moved(self, pod: PodInfo, old: ReadOnlyObject | None, new: ReadOnlyObject) -> bool:
-        """The node came into a domain of a required term, or left one of anti-affinity; a new node may do where nothing is to be near.
+    def _hint_for_node(self, pod: PodInfo, old: ReadOnlyObject | None, new: ReadOnlyObject) -> bool:
+        """Queueing hint: a node joined a domain of a required term or left one of anti-affinity, or is new and no affinity is needed.
 
-        Upstream does not ask again for a new node when only other Pods' anti-affinity is in the way: the flush after five minutes does.
+        As upstream, a new node does not requeue a Pod that only other Pods' anti-affinity blocks; the periodic flush does.
         """
         near, away = _required_terms(pod)
         after = new["metadata"].get("labels") or {}
@@ -372,13 +373,13 @@ class InterPodAffinity(Plugin):
 
 
 def _required_terms(pod: PodInfo) -> tuple[list[AffinityTerm], list[AffinityTerm]]:
-    """The required terms of a Pod that waits: of affinity, and of anti-affinity."""
+    """Return a waiting Pod's required affinity terms and its required anti-affinity terms."""
     terms = pod.facts.terms(pod.namespace)
     return [term for term in terms if term.kind == REQUIRED_AFFINITY], [term for term in terms if term.kind == REQUIRED_ANTI]
 
 
-def _means(term: AffinityTerm, obj: ReadOnlyObject) -> bool:
-    """Whether a term is about a Pod, for a hint: those do not know the labels of namespaces, upstream's neither."""
+def _selects(term: AffinityTerm, obj: ReadOnlyObject) -> bool:
+    """Return whether a term selects a Pod. As upstream, queueing hints ignore namespace labels."""
     metadata = obj["metadata"]
     return term.matches(metadata.get("namespace") or "default", metadata.get("labels") or NO_LABELS, NO_LABELS)
 

@@ -22,6 +22,7 @@ from kubesim.scheduler.framework.contract import (
     Rejection,
     Skip,
 )
+from kubesim.scheduler.state.arrays import Ints, RowsOrAll
 from kubesim.scheduler.state.node_rules import REQUIRED, Preferred, Required, preferred_of
 from kubesim.scheduler.state.node_selector import (
     NAME_FIELD,
@@ -42,7 +43,7 @@ CONFLICT = Rejection(UNRESOLVABLE, ("pod affinity terms conflict",))
 
 
 class NodeAffinity(Plugin):
-    """See the module."""
+    """Filters by ``nodeSelector`` and required node affinity, and scores by preferred terms."""
 
     name = "NodeAffinity"
     extends = frozenset({"preFilter", "filter", "preScore", "score"})
@@ -66,7 +67,7 @@ class NodeAffinity(Plugin):
             return CONFLICT
         return Prepared(required, names)
 
-    def filter(self, state: Required, rows: Any) -> Any:
+    def filter(self, state: Required, rows: RowsOrAll) -> Ints:
         codes = np.where(state.match_rows(self.table, rows), 0, POD)
         if self._added.terms is not None:
             codes = np.where(self._added.match_rows(self.table, rows), codes, ENFORCED)
@@ -81,10 +82,10 @@ class NodeAffinity(Plugin):
     def rejection(self, state: Any, code: int) -> Rejection:
         return REJECTIONS[code]
 
-    def pre_score(self, pod: PodInfo, feasible_rows: Any) -> Preferred | Skip:
+    def pre_score(self, pod: PodInfo, feasible_rows: Ints) -> Preferred | Skip:
         return (*self._added_preferred, *pod.facts.node_rules.preferred) or SKIP
 
-    def score(self, state: Preferred, rows: Any) -> Any:
+    def score(self, state: Preferred, rows: RowsOrAll) -> Ints:
         scores = np.zeros(len(self.table.index(rows)), np.int64)
         for weight, term in state:
             scores += weight * term_matches_rows(term, self.table, rows)
@@ -98,7 +99,7 @@ class NodeAffinity(Plugin):
         return {NODE_ADD: self._is_matched, NODE_LABEL: self._is_matched}
 
     def _is_matched(self, pod: PodInfo, old: Object | None, new: Object) -> bool:
-        """The node matches now and did not before."""
+        """Queueing hint: the node matches now and did not before."""
         required = pod.facts.node_rules.required
         return self._matches(required, new) and not (old is not None and self._matches(required, old))
 
@@ -108,7 +109,7 @@ class NodeAffinity(Plugin):
 
 
 def _node_names(terms: tuple[Term, ...] | None) -> frozenset[str] | None:
-    """The only names that can match, when every term names some; empty when the terms contradict themselves."""
+    """Return the only node names that can match, if every term selects by name; empty if the terms conflict."""
     if not terms:
         return None
     union: frozenset[str] = frozenset()

@@ -9,13 +9,14 @@ from typing import Any
 import numpy as np
 
 from kubesim.scheduler.framework.contract import NODE_ADD, SKIP, UNRESOLVABLE, ClusterEvent, Hint, Plugin, Prepared, Rejection, Skip
+from kubesim.scheduler.state.arrays import Ints, RowsOrAll
 from kubesim.scheduler.state.pod_facts import NODE_NAME, PodInfo
 
 REJECTION = Rejection(UNRESOLVABLE, ("node(s) didn't match the requested node name",))
 
 
 class NodeName(Plugin):
-    """See the module. The state is the wanted name."""
+    """Filters by ``spec.nodeName``, which is its state."""
 
     name = "NodeName"
     extends = frozenset({"preFilter", "filter"})
@@ -27,7 +28,7 @@ class NodeName(Plugin):
     def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
         return Prepared(pod.node_name) if pod.node_name else SKIP
 
-    def filter(self, state: str, rows: Any) -> Any:
+    def filter(self, state: str, rows: RowsOrAll) -> Ints:
         return (self.table.index(rows) != self.table.find(state)).astype(np.int64)
 
     def filter_row(self, state: str, row: int) -> int:

@@ -24,6 +24,7 @@ from kubesim.scheduler.framework.contract import (
     Skip,
     always,
 )
+from kubesim.scheduler.state.arrays import Ints, RowsOrAll
 from kubesim.scheduler.state.domains import Domains
 from kubesim.scheduler.state.node_columns import collides
 from kubesim.scheduler.state.pod_facts import HOST_PORTS, PodInfo, PortKey, host_ports
@@ -34,7 +35,7 @@ Ports = tuple[PortKey, ...]
 
 
 class NodePorts(Plugin):
-    """See the module. The state is the Pod's ports."""
+    """Rejects nodes where a host port is in use. Its state is the Pod's ports."""
 
     name = "NodePorts"
     extends = frozenset({"preFilter", "filter"})
@@ -47,7 +48,7 @@ class NodePorts(Plugin):
     def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
         return Prepared(pod.facts.host_ports) if pod.facts.host_ports else SKIP
 
-    def filter(self, state: Ports, rows: Any) -> Any:
+    def filter(self, state: Ports, rows: RowsOrAll) -> Ints:
         taken = np.zeros(len(self.table.index(rows)), np.int64)
         for counts in self.table.ports.conflicts(state):
             taken += self.table.take(counts.dense(self.table.row_count), rows)
@@ -73,7 +74,7 @@ def collide(one: PortKey, other: PortKey) -> bool:
 
 
 def _frees_a_port(pod: PodInfo, old: Object, new: None) -> bool:
-    """The Pod that went held a port that this one wants."""
+    """Queueing hint: the deleted Pod held a port that this one needs."""
     freed = host_ports(old["spec"])
     return any(collide(port, other) for port in pod.facts.host_ports for other in freed)
 

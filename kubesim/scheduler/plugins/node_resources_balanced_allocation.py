@@ -10,12 +10,13 @@ from typing import Any
 import numpy as np
 
 from kubesim.scheduler.framework.contract import SCORE_MAX, SKIP, Handle, Plugin, Scope, Skip
+from kubesim.scheduler.state.arrays import Ints, RowsOrAll
 from kubesim.scheduler.state.pod_facts import PodInfo
 from kubesim.scheduler.state.resource_columns import ResourceColumns, columns_for, use_after, use_of_rows, weighted_resources
 
 
 class NodeResourcesBalancedAllocation(Plugin):
-    """See the module. Real requests on both sides; weights are not used."""
+    """Scores the change in balance. It uses real requests, and ignores the resources' weights."""
 
     name = "NodeResourcesBalancedAllocation"
     extends = frozenset({"preScore", "score"})
@@ -28,11 +29,11 @@ class NodeResourcesBalancedAllocation(Plugin):
     def signature(self, pod: PodInfo) -> Hashable:
         return tuple(pod.facts.requests.real.get(name, 0) for name, _ in self.resources)
 
-    def pre_score(self, pod: PodInfo, feasible_rows: Any) -> ResourceColumns | Skip:
+    def pre_score(self, pod: PodInfo, feasible_rows: Ints) -> ResourceColumns | Skip:
         state = columns_for(pod, self.resources, self.table, is_nominal=False)
         return state if any(state.requests) else SKIP
 
-    def score(self, state: ResourceColumns, rows: Any) -> Any:
+    def score(self, state: ResourceColumns, rows: RowsOrAll) -> Ints:
         before = _balance_of_rows(use_of_rows(state, self.table, rows, with_request=False))
         after = _balance_of_rows(use_of_rows(state, self.table, rows))
         return SCORE_MAX // 2 + (SCORE_MAX // 2 + after - before) // 2
@@ -44,7 +45,7 @@ class NodeResourcesBalancedAllocation(Plugin):
         return SCORE_MAX // 2 + (SCORE_MAX // 2 + after - before) // 2
 
 
-def _balance_of_rows(use: list[tuple[Any, Any, int]]) -> Any:
+def _balance_of_rows(use: list[tuple[Ints, Ints, int]]) -> Ints:
     """``_balance`` for K rows, over the R resources that each has."""
     has_RK = np.array([allocatable > 0 for _, allocatable, _ in use])
     fractions_RK = has_RK * np.array([np.minimum(1.0, used / np.maximum(allocatable, 1)) for used, allocatable, _ in use])

@@ -31,6 +31,7 @@ from kubesim.scheduler.framework.contract import (
     Skip,
     always,
 )
+from kubesim.scheduler.state.arrays import Ints, RowsOrAll
 from kubesim.scheduler.state.pod_facts import PodInfo
 from kubesim.scheduler.state.requests import PODS, amounts_of, requests_of
 from kubesim.scheduler.state.resource_columns import ResourceColumns, columns_for, use_after, use_of_rows, weighted_resources
@@ -41,7 +42,7 @@ SHAPE_SCORE_SCALE = 10  # a shape's scores go from 0 to 10
 
 
 class NodeResourcesFit(Plugin):
-    """See the module. The filter's state is the Pod's demand, the score's the columns it looks at."""
+    """Filters by free resources and scores by utilization. The filter's state is the Pod's demand, the score's its columns."""
 
     name = "NodeResourcesFit"
     extends = frozenset({"preFilter", "filter", "preScore", "score"})
@@ -89,7 +90,7 @@ class NodeResourcesFit(Plugin):
         group, slash, _ = resource.partition("/")
         return bool(slash) and (resource in self._ignored or group in self._ignored_groups)
 
-    def filter(self, state: Demand, rows: Any) -> Any:
+    def filter(self, state: Demand, rows: RowsOrAll) -> Ints:
         return FitKernel(self.table.rows, state).codes(self.table.index(rows))
 
     def filter_kernel(self, state: Demand) -> FitKernel:
@@ -115,10 +116,10 @@ class NodeResourcesFit(Plugin):
 
     # ---- score ---------------------------------------------------------------------------------------------------------------
 
-    def pre_score(self, pod: PodInfo, feasible_rows: Any) -> ResourceColumns:
+    def pre_score(self, pod: PodInfo, feasible_rows: Ints) -> ResourceColumns:
         return columns_for(pod, self.resources, self.table, is_nominal=True)
 
-    def score(self, state: ResourceColumns, rows: Any) -> Any:
+    def score(self, state: ResourceColumns, rows: RowsOrAll) -> Ints:
         score_sum, weight_sum = np.zeros((2, len(self.table.index(rows))), np.int64)
         for requested, allocatable, weight in use_of_rows(state, self.table, rows):
             used = np.minimum(requested, allocatable)
@@ -173,7 +174,7 @@ class NodeResourcesFit(Plugin):
         }
 
     def _has_room(self, pod: PodInfo, old: Object | None, new: Object) -> bool:
-        """The empty node would do now, and did not before or has more now of something that the Pod asks for."""
+        """Queueing hint: the Pod fits the empty node, which is new or has more of a resource that the Pod requests."""
         requested = self._requested(pod)
         room = _allocatable(new)
         if not _holds(room, requested):
@@ -188,7 +189,7 @@ class NodeResourcesFit(Plugin):
 
 
 def _gives_back(pod: PodInfo, old: Object, new: Object) -> bool:
-    """The other Pod asks for less of something that this one asks for."""
+    """Queueing hint: another Pod lowered its request for a resource that this one needs."""
     before, after = requests_of(old["spec"]).real, requests_of(new["spec"]).real
     return any(amount and before.get(name, 0) > after.get(name, 0) for name, amount in pod.facts.requests.real.items())
 

@@ -22,6 +22,7 @@ from kubesim.scheduler.framework.contract import (
     Rejection,
     Skip,
 )
+from kubesim.scheduler.state.arrays import Ints, RowsOrAll
 from kubesim.scheduler.state.pod_facts import FACTS_MAX, PodInfo
 from kubesim.scheduler.state.toleration import UNSCHEDULABLE_TAINT, tolerated
 from kubesim.types import Object
@@ -41,7 +42,7 @@ def _tolerates(pod: PodInfo) -> bool:
 
 
 class NodeUnschedulable(Plugin):
-    """See the module. Without a toleration the codes are the table's own column."""
+    """Rejects cordoned nodes, unless the Pod tolerates that."""
 
     name = "NodeUnschedulable"
     extends = frozenset({"preFilter", "filter"})
@@ -52,7 +53,7 @@ class NodeUnschedulable(Plugin):
     def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
         return SKIP if _tolerates(pod) else Prepared(None)
 
-    def filter(self, state: Any, rows: Any) -> Any:
+    def filter(self, state: Any, rows: RowsOrAll) -> Ints:
         return self.table.take(self.table.unschedulable_N, rows).astype(np.int64)
 
     def filter_row(self, state: Any, row: int) -> int:
@@ -67,7 +68,7 @@ class NodeUnschedulable(Plugin):
 
 
 def _is_open(pod: PodInfo, old: Object | None, new: Object) -> bool:
-    """The node takes the Pod now and did not before."""
+    """Queueing hint: the node accepts the Pod now and did not before."""
     was_closed = old is None or bool((old.get("spec") or {}).get("unschedulable"))
     return was_closed and (not (new.get("spec") or {}).get("unschedulable") or _tolerates(pod))
 

@@ -31,6 +31,7 @@ from kubesim.scheduler.framework.contract import (
     always,
 )
 from kubesim.scheduler.plugins.volumes.claims import claim_of, claim_uses, handles_of, has_storage, migrated, not_found, uses_claim
+from kubesim.scheduler.state.arrays import Bools, Ints, RowsOrAll
 from kubesim.scheduler.state.domains import Domains
 from kubesim.scheduler.state.objects import NOTHING
 from kubesim.scheduler.state.pod_facts import STORAGE, PodInfo
@@ -41,7 +42,7 @@ REJECTION = Rejection(UNSCHEDULABLE, ("node(s) exceed max volume count",))
 
 
 class NodeVolumeLimits(Plugin):
-    """See the module. The state is the Pod."""
+    """Rejects nodes where the Pod's volumes would exceed a driver's limit. Its state is the Pod."""
 
     name = "NodeVolumeLimits"
     extends = frozenset({"preFilter", "filter"})
@@ -59,7 +60,7 @@ class NodeVolumeLimits(Plugin):
     def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
         return Prepared(pod) if _is_attached(pod.facts.spec) else SKIP
 
-    def filter(self, state: PodInfo, rows: Any) -> Any:
+    def filter(self, state: PodInfo, rows: RowsOrAll) -> Ints:
         missing = self._missing(state)
         if missing:
             return np.full(len(self.table.index(rows)), 1 + missing, np.int64)
@@ -78,8 +79,8 @@ class NodeVolumeLimits(Plugin):
         new = dict.fromkeys(handles_of(pod, self.objects)) if self.objects.version("csinodes") else {}
         return None if new and self._crowded(new).any() else ()
 
-    def _crowded(self, new: Mapping[tuple[str, str], None]) -> Any:
-        """The rows that are above a limit if all volumes and attachments there are different ones of its driver: bool (row_count,)."""
+    def _crowded(self, new: Mapping[tuple[str, str], None]) -> Bools:
+        """Return the rows that may exceed a limit, counting every volume and attachment there as distinct: bool (row_count,)."""
         limits = [limit_N for driver, _ in new if (limit_N := self._limits_of(driver)) is not None]
         if not limits:
             return np.zeros(self.table.row_count, bool)
@@ -170,7 +171,7 @@ def _is_attached(spec: Mapping[str, Any]) -> bool:
 
 
 def _may_free(pod: PodInfo, old: Mapping[str, Any], new: None) -> bool:
-    """The attachment that went was one of a driver that the Pod needs; of a claim's driver nobody asks."""
+    """Queueing hint: the deleted VolumeAttachment may be of a driver that the Pod needs. A claim's driver is not looked up."""
     drivers = [found[0] for volume in pod.facts.spec.get("volumes") or () if (found := migrated(volume)) is not None]
     return bool(pod.facts.claims) or (old.get("spec") or {}).get("attacher") in drivers
 

@@ -41,9 +41,10 @@ from kubesim.scheduler.framework.contract import (
     Skip,
 )
 from kubesim.scheduler.plugins.taint_toleration import REJECTING, taints_of
+from kubesim.scheduler.state.arrays import Bools, Ids, Ints, RowsOrAll
 from kubesim.scheduler.state.domains import Domains
 from kubesim.scheduler.state.pod_facts import SPREAD, PodInfo
-from kubesim.scheduler.state.pod_index import PodSelector, Question
+from kubesim.scheduler.state.pod_index import PodQuery, PodSelector
 from kubesim.scheduler.state.spread_constraints import HARD, OWNERS, SOFT, SYSTEM_DEFAULTS, Constraint, compiled, defaults
 from kubesim.scheduler.state.spread_steps import HOSTNAME, Counted, eligible_N, filter_steps, score_step, with_keys_N
 from kubesim.scheduler.state.toleration import first_untolerated
@@ -63,10 +64,10 @@ class HardDomains(NamedTuple):
 
     constraint: Constraint
     counter: Counts
-    count_V: Any
-    counted_V: Any
+    count_V: Ints
+    counted_V: Bools
     minimum: int
-    eligible_N: Any
+    eligible_N: Bools
 
 
 class HardState(NamedTuple):
@@ -85,11 +86,11 @@ class SoftState(NamedTuple):
     count_CV: tuple[Any, ...]
     weights: tuple[float, ...]
     requires_all_keys: bool
-    feasible_rows: Any
+    feasible_rows: Ints
 
 
 class PodTopologySpread(Plugin):
-    """See the module."""
+    """Filters by DoNotSchedule constraints and scores by ScheduleAnyway ones."""
 
     name = "PodTopologySpread"
     extends = frozenset({"preFilter", "filter", "preScore", "score"})
@@ -142,7 +143,7 @@ class PodTopologySpread(Plugin):
             return tuple(counter.version for counter in state.counters)
         return None
 
-    def _ids(self, key: str, rows: Any = None) -> Any:
+    def _ids(self, key: str, rows: RowsOrAll = None) -> Ids:
         return self.table.take(self.table.label_column(key).ids_N, rows)
 
     # ---- filter --------------------------------------------------------------------------------------------------------------
@@ -155,7 +156,7 @@ class PodTopologySpread(Plugin):
         domains = [self._domains(each, counter, eligible_N(self.table, each, hard.keys, pod)) for each, counter in pairs]
         return Prepared(HardState(pod, tuple(domains)))
 
-    def _domains(self, constraint: Constraint, counter: Counts, counted_N: Any) -> HardDomains:
+    def _domains(self, constraint: Constraint, counter: Counts, counted_N: Bools) -> HardDomains:
         size = len(self.table.label_column(constraint.key).values)
         ids = self._ids(constraint.key)[counted_N]
         counted_V = np.zeros(size, bool)
@@ -165,7 +166,7 @@ class PodTopologySpread(Plugin):
         minimum = int(count_V[counted_V].min()) if enough else 0
         return HardDomains(constraint, counter, count_V, counted_V, minimum, counted_N)
 
-    def filter(self, state: HardState, rows: Any) -> Any:
+    def filter(self, state: HardState, rows: RowsOrAll) -> Ints:
         codes = np.zeros(len(self.table.index(rows)), np.int64)
         for constraint, _, count_V, _, minimum, _ in state.domains:
             ids = self._ids(constraint.key, rows)
@@ -220,8 +221,8 @@ class PodTopologySpread(Plugin):
         return tuple(self._moved(domains.constraint, state.pod.namespace, row) for domains in state.domains)
 
     def _moved(self, constraint: Constraint, namespace: str, row: int) -> int:
-        """The Pods on a row that count when they go: as upstream's, terminating ones too, and all of them for an empty selector."""
-        question = Question((PodSelector(frozenset((namespace,)), constraint.requirements),))
+        """Count a row's Pods as upstream's RemovePod does: terminating ones too, and all for an empty selector."""
+        question = PodQuery((PodSelector(frozenset((namespace,)), constraint.requirements),))
         return self.table.index_of_pods.counter(question).at(row)
 
     def filter_changed(self, state: HardState, row: int, before: tuple[int, ...]) -> int:
@@ -245,7 +246,7 @@ class PodTopologySpread(Plugin):
 
     # ---- score ---------------------------------------------------------------------------------------------------------------
 
-    def pre_score(self, pod: PodInfo, feasible_rows: Any) -> SoftState | Skip:
+    def pre_score(self, pod: PodInfo, feasible_rows: Ints) -> SoftState | Skip:
         constraints, counters, keys = self._parse(pod)[1]
         if not constraints:
             return SKIP
@@ -256,7 +257,7 @@ class PodTopologySpread(Plugin):
         return SoftState(pod, constraints, counters, counts, weights, bool(keys), feasible_rows)
 
     def _soft_domains(
-        self, constraint: Constraint, counter: Counts, pod: PodInfo, keys: tuple[str, ...], scored_rows: Any
+        self, constraint: Constraint, counter: Counts, pod: PodInfo, keys: tuple[str, ...], scored_rows: Ints
     ) -> tuple[int, Any]:
         """How many domains the feasible nodes have, and the Pods in each (None for host names: each node's own)."""
         if constraint.key == HOSTNAME:
@@ -273,7 +274,7 @@ class PodTopologySpread(Plugin):
             count_V[empty] = count_V[0]
         return size, count_V
 
-    def score(self, state: SoftState, rows: Any) -> Any:
+    def score(self, state: SoftState, rows: RowsOrAll) -> Ints:
         index = self.table.index(rows)
         total = np.zeros(len(index), np.float64)
         lacks_key = np.zeros(len(index), bool)
@@ -317,7 +318,7 @@ class PodTopologySpread(Plugin):
         soft = self._parse(pod)[1]
         return (score_step(soft, pod, domains, weight),) if soft.constraints else ()
 
-    def normalize(self, state: SoftState, scores: Any) -> Any:
+    def normalize(self, state: SoftState, scores: Ints) -> Ints:
         counted = scores[scores != IGNORED]
         if not len(counted):
             return np.zeros_like(scores)
@@ -337,11 +338,11 @@ class PodTopologySpread(Plugin):
         }
 
     def _is_counted(self, pod: PodInfo, old: Any, new: Any) -> bool:
-        """The Pod that came or went is one that a hard constraint counts."""
+        """Queueing hint: a hard constraint selects the added or deleted Pod."""
         return any(self._counts_of(pod, old or new))
 
     def _is_counted_otherwise(self, pod: PodInfo, old: Any, new: Any) -> bool:
-        """By its new labels the Pod is one that a hard constraint counts, or is not any more."""
+        """Queueing hint: new labels change whether a hard constraint selects the Pod."""
         return self._counts_of(pod, old) != self._counts_of(pod, new)
 
     def _counts_of(self, pod: PodInfo, other: Any) -> list[bool]:
@@ -351,7 +352,7 @@ class PodTopologySpread(Plugin):
         return [is_near and Selector(constraint.requirements).matches(labels) for constraint in self._hard(pod)]
 
     def _moves_domains(self, pod: PodInfo, old: Any, new: Any) -> bool:
-        """A node with all keys came or went, or one got other values or taints."""
+        """Queueing hint: a node with all topology keys was added or deleted, or its values or taints changed."""
         keys = [constraint.key for constraint in self._hard(pod)]
         before, after = (tuple((((node or {}).get("metadata") or {}).get("labels") or {}).get(key) for key in keys) for node in (old, new))
         had, has = old is not None and None not in before, new is not None and None not in after

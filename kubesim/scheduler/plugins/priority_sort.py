@@ -1,4 +1,4 @@
-"""PrioritySort: Pods of higher priority are tried first; among equals, who has waited longer.
+"""PrioritySort: Pods are tried by priority, then by the time when they were queued.
 
 Upstream: plugins/queuesort/priority_sort.go.
 """
@@ -10,7 +10,7 @@ from kubesim.scheduler.state.pod_facts import PodInfo
 
 
 class PrioritySort(Plugin):
-    """See the module."""
+    """The default order of the active queue."""
 
     name = "PrioritySort"
     extends = frozenset({"queueSort"})

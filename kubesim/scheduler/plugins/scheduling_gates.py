@@ -10,7 +10,7 @@ from kubesim.scheduler.state.pod_facts import PodInfo
 
 
 class SchedulingGates(Plugin):
-    """See the module."""
+    """Keeps a Pod out of the queue while it has ``spec.schedulingGates``."""
 
     name = "SchedulingGates"
     extends = frozenset({"preEnqueue"})

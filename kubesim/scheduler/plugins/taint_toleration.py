@@ -25,6 +25,7 @@ from kubesim.scheduler.framework.contract import (
     Skip,
     always,
 )
+from kubesim.scheduler.state.arrays import Ints, RowsOrAll
 from kubesim.scheduler.state.pod_facts import FACTS_MAX, PodInfo
 from kubesim.scheduler.state.toleration import (
     NO_EXECUTE,
@@ -75,7 +76,7 @@ def taints_of(node: Object) -> tuple[Taint, ...]:
 
 
 class TaintToleration(Plugin):
-    """See the module."""
+    """Filters and scores nodes by the taints that the Pod does not tolerate."""
 
     name = "TaintToleration"
     extends = frozenset({"preFilter", "filter", "preScore", "score"})
@@ -87,7 +88,7 @@ class TaintToleration(Plugin):
     def pre_filter(self, pod: PodInfo) -> Prepared | Rejection | Skip:
         return Prepared(_tolerations(pod))
 
-    def filter(self, state: Tolerations, rows: Any) -> Any:
+    def filter(self, state: Tolerations, rows: RowsOrAll) -> Ints:
         return self._by_set(state.code, rows)
 
     def filter_row(self, state: Tolerations, row: int) -> int:
@@ -97,18 +98,18 @@ class TaintToleration(Plugin):
     def rejection(self, state: Any, code: int) -> Rejection:
         return REJECTION
 
-    def pre_score(self, pod: PodInfo, feasible_rows: Any) -> Tolerations:
+    def pre_score(self, pod: PodInfo, feasible_rows: Ints) -> Tolerations:
         return _tolerations(pod)
 
-    def score(self, state: Tolerations, rows: Any) -> Any:
+    def score(self, state: Tolerations, rows: RowsOrAll) -> Ints:
         return self._by_set(state.intolerable_count, rows)
 
     def score_row(self, state: Tolerations, row: int) -> int:
         node = self.table.nodes[row]
         return state.intolerable_count(taints_of(node)) if node is not None else 0
 
-    def _by_set(self, judge: Callable[[tuple[Taint, ...]], int], rows: Any) -> Any:
-        """Only the sets in use are judged: taints with times in their values leave many others behind."""
+    def _by_set(self, judge: Callable[[tuple[Taint, ...]], int], rows: RowsOrAll) -> Ints:
+        """Evaluate only the taint sets in use. Taints with timestamps in their values leave many unused ones behind."""
         sets, ids = self.table.taint_sets, self.table.take(self.table.taint_set_N, rows)
         judged = np.bincount(ids, minlength=1)
         for number in judged.nonzero()[0].tolist():
@@ -120,7 +121,7 @@ class TaintToleration(Plugin):
 
 
 def _is_tolerated(pod: PodInfo, old: Object | None, new: Object) -> bool:
-    """The node is tolerated now and was not before."""
+    """Queueing hint: the Pod tolerates the node's taints now and did not before."""
     tolerations = _tolerations(pod)
     if old is not None and not tolerations.code(taints_of(old)):
         return False

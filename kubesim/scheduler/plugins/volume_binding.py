@@ -1,4 +1,5 @@
-"""VolumeBinding: bound claims keep a Pod where their volumes are; claims that wait for it find a volume, or a provisioner, for the node.
+"""VolumeBinding: a bound claim limits a Pod to the nodes that can use its volume. A WaitForFirstConsumer claim needs a matching volume or a
+provisioner there.
 
 Upstream: plugins/volumebinding/{volume_binding,binder}.go.
 """
@@ -58,6 +59,7 @@ from kubesim.scheduler.plugins.volumes.claims import (
     waits_for_consumer,
 )
 from kubesim.scheduler.plugins.volumes.writes import VolumeWrites
+from kubesim.scheduler.state.arrays import Bools, Ints, RowsOrAll
 from kubesim.scheduler.state.domains import Domains
 from kubesim.scheduler.state.node_selector import requirements_match_rows
 from kubesim.scheduler.state.pod_facts import STORAGE, PodInfo
@@ -84,7 +86,7 @@ class Claims(NamedTuple):
 
 
 class Bindings(NamedTuple):
-    """What a node would give: (claim, volume) pairs, claims to be provisioned, and a code (0: all claims are served)."""
+    """The result for one node: matched (claim, volume) pairs, claims to provision, and a reason code, 0 if all claims are served."""
 
     matched: tuple[tuple[Object, Object], ...]
     provisioned: tuple[Object, ...]
@@ -92,7 +94,7 @@ class Bindings(NamedTuple):
 
 
 class VolumeBinding(Plugin):
-    """See the module."""
+    """Filters by volume topology, assumes the bindings in Reserve, and writes them in PreBind."""
 
     name = "VolumeBinding"
     extends = frozenset({"preFilter", "filter", "preScore", "score", "reserve", "preBind"})
@@ -125,12 +127,12 @@ class VolumeBinding(Plugin):
             return Rejection(UNRESOLVABLE, (IMMEDIATE,))
         return Prepared(Claims(tuple(bound), tuple(sorted(unbound, key=requested_bytes))))
 
-    def filter(self, state: Claims, rows: Any) -> Any:
+    def filter(self, state: Claims, rows: RowsOrAll) -> Ints:
         codes_K = self._bound_codes(state, rows) | self._waiting_codes(state, rows)
         return np.where(self.table.take(self.table.alive_N, rows), codes_K, NO_VOLUME)
 
     def group_filters(self, pod: PodInfo, domains: Domains) -> Sequence[Step] | None:
-        """Claims that are bound, or can only be provisioned, each confine the Pod to a reach, and equal reaches share a mask."""
+        """Return one mask per volume topology, if each claim is bound or can only be provisioned."""
         outcome = self.pre_filter(pod)
         if not isinstance(outcome, Prepared):
             return () if isinstance(outcome, Skip) else None
@@ -146,15 +148,15 @@ class VolumeBinding(Plugin):
     def _unreached(self, reach: Reach) -> Any:
         return ~self._reached(reach, None)
 
-    def _reached(self, reach: Reach, rows: Any) -> Any:
+    def _reached(self, reach: Reach, rows: RowsOrAll) -> Bools:
         """``reaches`` for many rows: bool (K,)."""
         reached_K = np.zeros(len(self.table.index(rows)), bool)
         for term in reach:
             reached_K |= requirements_match_rows(term, self.table, rows)
         return reached_K
 
-    def _bound_codes(self, state: Claims, rows: Any) -> Any:
-        """``_bound_code`` for many rows: int64 (K,). The first claim has the last word."""
+    def _bound_codes(self, state: Claims, rows: RowsOrAll) -> Ints:
+        """``_bound_code`` for many rows: int64 (K,). The first claim that fails gives the code."""
         codes_K = np.zeros(len(self.table.index(rows)), np.int64)
         for claim in reversed(state.bound):
             volume = self.objects.get("persistentvolumes", claim["spec"]["volumeName"])
@@ -164,7 +166,7 @@ class VolumeBinding(Plugin):
                 codes_K[~self._reached(reach_of(volume), rows)] = CONFLICT
         return codes_K
 
-    def _waiting_codes(self, state: Claims, rows: Any) -> Any:
+    def _waiting_codes(self, state: Claims, rows: RowsOrAll) -> Ints:
         """The code of ``bindings`` for many rows: int64 (K,). O(K) for each volume that a claim could have."""
         index = self.table.index(rows)
         codes_K = np.zeros(len(index), np.int64)
@@ -199,7 +201,7 @@ class VolumeBinding(Plugin):
         return 0
 
     def bindings(self, state: Claims, row: int) -> Bindings:
-        """What one node would give to the claims that wait."""
+        """Match or provision the unbound claims on one node."""
         labels, name = self.table.labels[row], self.table.names[row] or ""
         matched: list[tuple[Object, Object]] = []
         chosen = [(claim, _selected_node(claim)) for claim in state.waiting]
@@ -231,14 +233,14 @@ class VolumeBinding(Plugin):
         return Rejection(UNRESOLVABLE, tuple(text for bit, text in TEXTS.items() if code & bit))
 
     def bindings_for(self, pod: PodInfo, row: int) -> Bindings:
-        """What the chosen node gives to the Pod's claims; nothing for a Pod without any that wait."""
+        """Return ``bindings`` for the chosen node; empty if the Pod has no unbound claim."""
         prepared = self.pre_filter(pod)
         if not isinstance(prepared, Prepared) or not prepared.state.waiting:
             return Bindings((), (), 0)
         return self.bindings(prepared.state, row)
 
-    def pre_score(self, pod: PodInfo, feasible_rows: Any) -> Skip:
-        """A score by the capacity of storage is behind a gate (StorageCapacityScoring), which is off."""
+    def pre_score(self, pod: PodInfo, feasible_rows: Ints) -> Skip:
+        """Skip scoring: upstream's feature gate StorageCapacityScoring is off."""
         return SKIP
 
     # ---- after the choice ----------------------------------------------------------------------------------------------------
@@ -292,13 +294,13 @@ def _selected_node(claim: Object) -> str:
 
 
 def _has_grown(pod: PodInfo, old: Object, new: Object) -> bool:
-    """The driver can provision a larger volume than before."""
+    """Queueing hint: the driver can provision a larger volume than before."""
     before, after = largest_volume(old), largest_volume(new)
     return after is not None and (before is None or after > before)
 
 
 def _no_longer_measured(pod: PodInfo, old: Object, new: Object) -> bool:
-    """The driver of an inline volume of the Pod does not tell its capacity any more."""
+    """Queueing hint: the driver of one of the Pod's inline volumes stopped reporting its capacity."""
     drivers = [volume["csi"]["driver"] for volume in pod.facts.spec.get("volumes") or () if "csi" in volume]
     was, now = ((driver.get("spec") or {}).get("storageCapacity") for driver in (old, new))
     return new["metadata"]["name"] in drivers and bool(was) and not now

@@ -26,6 +26,7 @@ from kubesim.scheduler.framework.contract import (
     always,
 )
 from kubesim.scheduler.plugins.volumes.claims import EXCLUSIVE, claim_of, claim_uses, has_storage, names_claim, not_found
+from kubesim.scheduler.state.arrays import Ints, RowsOrAll
 from kubesim.scheduler.state.pod_facts import STORAGE, PodInfo
 
 DISK, CLAIM = 1, 2
@@ -36,14 +37,14 @@ Volume = Mapping[str, Any]
 
 
 class Restricted(NamedTuple):
-    """A Pod's inline disks, and its claims ("namespace/name") that nobody else may use."""
+    """A Pod's inline disks, and its ReadWriteOncePod claims as "namespace/name"."""
 
     disks: tuple[Volume, ...]
     exclusive: tuple[str, ...]
 
 
 class VolumeRestrictions(Plugin):
-    """See the module."""
+    """Rejects a Pod whose inline disk or ReadWriteOncePod claim another Pod uses."""
 
     name = "VolumeRestrictions"
     extends = frozenset({"preFilter", "filter"})
@@ -68,7 +69,7 @@ class VolumeRestrictions(Plugin):
             return SKIP
         return Prepared(Restricted(disks, tuple(exclusive)))
 
-    def filter(self, state: Restricted, rows: Any) -> Any:
+    def filter(self, state: Restricted, rows: RowsOrAll) -> Ints:
         index = self.table.index(rows)
         code = CLAIM if any(self.table.claims.count(claim) for claim in state.exclusive) else 0
         codes = np.full(len(index), code, np.int64)
@@ -85,7 +86,7 @@ class VolumeRestrictions(Plugin):
         return sum(self.table.claims.count(claim) > 0 for claim in state.exclusive), self._named(state, row)
 
     def filter_changed(self, state: Restricted, row: int, before: tuple[int, int]) -> int:
-        """As upstream counts: a claim in use is one conflict, each Pod less that names it one conflict less, in any namespace."""
+        """Count as upstream does: each claim in use is a conflict, and each removed Pod that names it, in any namespace, cancels one."""
         if self._has_conflict(state, row):
             return DISK
         used, named = before
@@ -119,7 +120,7 @@ class VolumeRestrictions(Plugin):
 
 
 def _shares_a_disk(pod: PodInfo, old: Volume, new: None) -> bool:
-    """The Pod that went held a disk that this one could not have beside it, or a claim of this one."""
+    """Queueing hint: the deleted Pod held a conflicting disk, or a claim of this Pod."""
     if (old["metadata"].get("namespace") or "default") != pod.namespace:
         return False
     mine, its = (spec.get("volumes") or () for spec in (pod.facts.spec, old["spec"]))

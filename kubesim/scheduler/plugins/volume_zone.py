@@ -39,6 +39,7 @@ from kubesim.scheduler.plugins.volumes.claims import (
     not_found,
     waits_for_consumer,
 )
+from kubesim.scheduler.state.arrays import Ints, RowsOrAll
 from kubesim.scheduler.state.domains import Domains
 from kubesim.scheduler.state.node_selector import Requirement, requirements_match_rows
 from kubesim.scheduler.state.pod_facts import STORAGE, PodInfo
@@ -53,7 +54,7 @@ Demand = tuple[str, frozenset[str]]
 
 
 class VolumeZone(Plugin):
-    """See the module. The state is (key, values) per zone label of the Pod's volumes."""
+    """Filters by the zone and region labels of bound volumes. Its state is (key, values) per label."""
 
     name = "VolumeZone"
     extends = frozenset({"preFilter", "filter"})
@@ -84,7 +85,7 @@ class VolumeZone(Plugin):
         return Prepared(tuple(demands)) if demands else SKIP
 
     def _unbound(self, claim: Mapping[str, Any]) -> str:
-        """What is wrong with a claim that names no volume, "" when it waits for its consumer."""
+        """Return the rejection message for an unbound claim, or "" if its class is WaitForFirstConsumer."""
         name = class_name_of(claim)
         if not name:
             return "PersistentVolumeClaim had no pv name and storageClass name"
@@ -92,7 +93,7 @@ class VolumeZone(Plugin):
             return not_found("storageclass.storage.k8s.io", name)
         return "" if waits_for_consumer(self.objects, claim) else "PersistentVolume had no name"
 
-    def filter(self, state: tuple[Demand, ...], rows: Any) -> Any:
+    def filter(self, state: tuple[Demand, ...], rows: RowsOrAll) -> Ints:
         def having(key: str, operator: str, values: Iterable[str] = ()) -> Any:
             return requirements_match_rows((Requirement(key, operator, tuple(sorted(values))),), self.table, rows)
 
@@ -126,7 +127,7 @@ class VolumeZone(Plugin):
 
 
 def demands_of(volume: Mapping[str, Any]) -> list[Demand]:
-    """The zone labels of a volume; a value may list several, joined by ``__``. One with an empty part says nothing."""
+    """Return a volume's zone labels. A value may list several zones, joined by ``__``; one with an empty part is ignored."""
     labels = volume["metadata"].get("labels") or {}
     demands = [(key, frozenset(part.strip() for part in labels[key].split("__"))) for key in KEYS if key in labels]
     return [(key, values) for key, values in demands if "" not in values]

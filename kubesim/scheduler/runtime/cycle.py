@@ -17,6 +17,7 @@ from kubesim.scheduler.framework.contract import UNRESOLVABLE, UNSIGNABLE, Cycle
 from kubesim.scheduler.framework.diagnosis import FITS, Diagnosis
 from kubesim.scheduler.framework.scored import scores_of
 from kubesim.scheduler.runtime.framework import Framework
+from kubesim.scheduler.state.arrays import Ints
 from kubesim.scheduler.state.pod_facts import PodInfo
 
 STATES_MAX = 128
@@ -158,7 +159,7 @@ class SignatureState:
 
     # ---- scores --------------------------------------------------------------------------------------------------------------
 
-    def scores(self) -> dict[str, Any]:
+    def scores(self) -> dict[str, Ints]:
         """Plugin -> normalized and weighted scores, int64 (row_count,), 0 on infeasible rows. O(N) per plugin."""
         feasible = self.diagnosis().feasible_rows()
         found: dict[str, Any] = {}

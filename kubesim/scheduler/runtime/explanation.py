@@ -1,7 +1,6 @@
-"""Why a Pod is, or would be, where: for every node the rejecting plugin and its reasons, or every plugin's points.
+"""Explain a scheduling decision: for each node, the plugin that rejects it, or each plugin's score.
 
-Made from the arrays of one cycle, out of band: nothing about it is kept, written or counted. A bound Pod is taken off its node for the
-moment, so that it is seen as the scheduler would see it now if it came anew.
+An explanation runs one cycle and changes nothing. A bound Pod is first taken off its node, so that it is judged as a new Pod would be.
 """
 
 from collections.abc import Iterator

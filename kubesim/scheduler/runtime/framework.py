@@ -1,4 +1,4 @@
-"""A profile made real: its plugins over one node table, sorted by extension point, and the signatures of Pods.
+"""The plugin instances of one profile, ordered by extension point, and the functions that run them.
 
 Upstream: pkg/scheduler/framework/runtime/framework.go.
 """
@@ -41,7 +41,7 @@ PERMIT_TIMEOUT_NS_MAX = 15 * MINUTE
 
 
 class ActivePlugins(NamedTuple):
-    """The plugins that may have something to say about a Pod; ``after`` are those with Reserve, Permit or PreBind."""
+    """The plugins that may apply to a Pod. ``after`` are those with Reserve, Permit or PreBind."""
 
     pre_filter: list[Plugin]
     filter: list[Plugin]
@@ -96,7 +96,7 @@ class Framework:
         self.pre_bind = self._of("preBind")
         self.bind = self._of("bind")
         self.post_bind = self._of("postBind")
-        for extender in extenders:  # after everybody else
+        for extender in extenders:  # extenders run after all plugins
             self.plugins.append(extender)
             self.weights[extender.name] = extender.extender.weight
             for plugins_of_point in (self.pre_filter, self.filter, self.pre_score, self.score):
@@ -142,7 +142,7 @@ class Framework:
         return [by_name[name] for name in names if name in by_name]
 
     def signature(self, pod: PodInfo) -> Hashable | None:
-        """What decides this Pod's masks and scores; None when it must not share them. O(plugins)."""
+        """Return the key under which Pods share masks and scores; None if this Pod cannot share them. O(plugins)."""
         parts: list[Hashable] = [self.features(pod)]
         for plugin in self.plugins_for(pod).signing:
             parts.append(plugin.signature(pod))
@@ -173,7 +173,7 @@ class Framework:
         return False
 
     def only_row(self, pod: PodInfo) -> int:
-        """The row of the one node that PreFilter leaves, if every filter lets the Pod in there; else -1. O(plugins)."""
+        """If PreFilter leaves one node and all filters pass there, return its row; else -1. O(plugins)."""
         states: dict[str, Any] = {}
         names: frozenset[str] | None = None
         active = self.plugins_for(pod)
@@ -219,7 +219,7 @@ class Framework:
         return BindingHooks(self, self.table.gpus if reserves_gpus else None, has_plugins, binds_itself)
 
     def run_reserve(self, pod: PodInfo, row: int) -> tuple[str, Rejection] | None:
-        """Reserve with every plugin; after a rejection all are unreserved, the last first, and (plugin, rejection) is the answer."""
+        """Run Reserve. If a plugin rejects the Pod, run Unreserve and return (plugin, rejection)."""
         for plugin in self._after(pod).reserve:
             rejection = plugin.reserve(pod, row)
             if rejection is not None:
@@ -233,12 +233,12 @@ class Framework:
             plugin.reserve(pod, pod.row)
 
     def run_unreserve(self, pod: PodInfo, row: int) -> None:
-        """Give everything back, the last plugin first."""
+        """Run Unreserve, in reverse order."""
         for plugin in reversed(self._after(pod).reserve):
             plugin.unreserve(pod, row)
 
     def run_permit(self, pod: PodInfo, row: int, now_ns: int) -> tuple[str, Rejection] | dict[str, int]:
-        """The first (plugin, rejection), or the plugins that hold the Pod back with the times when they give up ({}: nobody does)."""
+        """Run Permit. Return the first (plugin, rejection), or else the deadline of each plugin that holds the Pod."""
         waits: dict[str, int] = {}
         for plugin in self.permit:
             outcome = plugin.permit(pod, row)
@@ -262,7 +262,7 @@ class Framework:
         raise AssertionError(f"profile {self.profile.scheduler_name!r}: no bind plugin binds pod {pod.key}")
 
     def bind_by_extender(self, pod: PodInfo, node_name: str) -> str | None:
-        """Let the first extender that binds do so: what went wrong, "" when nothing did; None when none does."""
+        """Let the first interested extender bind the Pod. Return "" on success, the error on failure, and None without one."""
         outcomes = (extender.bind_by_itself(pod, node_name) for extender in self.extenders)
         return next((outcome for outcome in outcomes if outcome is not None), None)
 

@@ -1,7 +1,9 @@
-"""What the filters and scores that read only node rules and Node objects say about each row, for one set of rules.
+"""Cached results of the filters and scores that read only Node objects, for one set of tolerations, selectors and node affinity.
 
-A changed node is judged alone, so a cluster whose nodes come and go does not pay for all of them each time. ``Placer.check`` compares
-the result with the plugins' numpy methods. Dimension key: N rows of the node table, up to its capacity.
+Only changed nodes are evaluated again, so adding or removing a node costs no pass over all of them. ``Placer.check`` compares the result
+with the plugins' numpy methods.
+
+Dimension key: N rows of the node table, up to its capacity.
 """
 
 from collections import Counter
@@ -18,6 +20,7 @@ from kubesim.scheduler.framework.contract import Normalization, Plugin, Prepared
 from kubesim.scheduler.plugins.node_affinity import NodeAffinity
 from kubesim.scheduler.plugins.node_unschedulable import NodeUnschedulable
 from kubesim.scheduler.plugins.taint_toleration import TaintToleration
+from kubesim.scheduler.state.arrays import Bools
 from kubesim.scheduler.state.node_table import NodeTable
 from kubesim.scheduler.state.pod_facts import PodInfo
 
@@ -60,28 +63,28 @@ class NodeVerdicts(Mask):
         prepared = [(plugin, plugin.pre_filter(pod)) for plugin in filters]
         self._filters = [(plugin, outcome.state) for plugin, outcome in prepared if isinstance(outcome, Prepared)]
         self._is_refused = any(isinstance(outcome, Rejection) for _, outcome in prepared)
-        self._judge_all()
+        self._evaluate_all()
         self.position = table.node_log.end
 
     def refresh(self) -> None:
-        """Ask again about the nodes that changed."""
+        """Evaluate the nodes that changed."""
         table = self._table
         rows = table.node_log.since(self.position)
         self.position = table.node_log.end
         if rows is None or len(rows) > CHANGED_ROWS_MAX or len(self._verdicts) != table.capacity:
-            self._judge_all()
+            self._evaluate_all()
             return
         for row in set(rows):
             for scores in self._scores:
                 scores.update(row)
-            old, new = self._verdicts[row], self._judge(row)
+            old, new = self._verdicts[row], self._evaluate(row)
             if old != new:
                 self._verdicts[row], self.open_N[row], self._closed_N[row] = new, new == OPEN, new != OPEN
                 self._counts[old] -= 1
                 self._counts[new] += 1
                 self.closed_count += (new > OPEN) - (old > OPEN)
 
-    def _judge(self, row: int) -> int:
+    def _evaluate(self, row: int) -> int:
         if self._table.nodes[row] is None or self._is_refused:
             return NO_NODE
         for index, (plugin, state) in enumerate(self._filters):
@@ -89,7 +92,7 @@ class NodeVerdicts(Mask):
                 return CODES * index + code
         return OPEN
 
-    def _judge_all(self) -> None:
+    def _evaluate_all(self) -> None:
         table = self._table
         verdict_N = np.where(table.alive_N & (not self._is_refused), OPEN, NO_NODE)
         in_use = verdict_N[: table.row_count]
@@ -97,7 +100,7 @@ class NodeVerdicts(Mask):
             if (code_N := plugin.filter(state, None)).any():
                 np.copyto(in_use, CODES * index + code_N, where=(in_use == OPEN) & (code_N != 0))
         self._verdicts: list[int] = verdict_N.tolist()
-        self.open_N: Any = verdict_N == OPEN
+        self.open_N: Bools = verdict_N == OPEN
         self._closed_N = ~self.open_N
         closed = verdict_N[verdict_N > OPEN].tolist()
         self._counts, self.closed_count = Counter(closed), len(closed)

@@ -1,7 +1,6 @@
 """The filter plugins of a profile, sorted by what their verdicts depend on."""
 
 from collections.abc import Iterable
-from typing import Any
 
 import numpy as np
 
@@ -10,6 +9,7 @@ from kubesim.scheduler.framework.contract import UNSIGNABLE, Plugin, Prepared, R
 from kubesim.scheduler.plugins import registry
 from kubesim.scheduler.plugins.node_resources_fit import NodeResourcesFit
 from kubesim.scheduler.runtime.framework import Framework
+from kubesim.scheduler.state.arrays import Bools, Ints
 from kubesim.scheduler.state.pod_facts import PodInfo
 
 FIT, PREEMPTION, GPU_DEVICES = "NodeResourcesFit", "DefaultPreemption", "GpuDevices"
@@ -54,7 +54,7 @@ class Filters:
         return None if self.fit is None else self.fit.without_ignored(self.fit.table.demand(pod.facts))
 
 
-def passes(plugins: Iterable[Plugin], pod: PodInfo, rows: Any) -> Any:
+def passes(plugins: Iterable[Plugin], pod: PodInfo, rows: Ints) -> Bools:
     """Whether every plugin's PreFilter and Filter accept the Pod on each of ``rows``: a bool array."""
     passed = np.ones(len(rows), bool)
     for plugin in plugins:

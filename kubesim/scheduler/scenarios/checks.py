@@ -1,6 +1,6 @@
-"""What is wrong with a scenario, before anything of it runs: shapes, unknown fields, values that the apiserver would refuse.
+"""Validate a scenario before it runs: types, unknown fields, and values that the apiserver would refuse.
 
-Each problem is one sentence: where in the scenario, which object, field, value, what was expected.
+Each message names the place, the field, the value and what was expected.
 """
 
 from collections.abc import Iterator, Mapping
@@ -84,7 +84,7 @@ def _object_problems(obj: Any, kind: Kind | None) -> Iterator[str]:
 
 
 def pod_problems(pod: Object, field: str, index: int) -> list[str]:
-    """What the apiserver's validation says of a Pod after admission."""
+    """Return the apiserver's validation errors for an admitted Pod."""
     kind = KINDS.by_resource("pods")
     name = pod["metadata"]["name"]
     return [f'{field}[{index}] (Pod "{name}").{error.field}: {error.message}' for error in kind.validate(pod)]

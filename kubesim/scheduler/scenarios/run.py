@@ -1,8 +1,7 @@
-"""Scenarios of the recordings' format: a cluster and the Pods to schedule in, every decision out.
+"""Run a scenario in the format of tests/recordings/scheduler.
 
-One scenario is a JSON object (nodes, pods, pending, storage, configuration ...); the answer has for every pending Pod what was rejected
-and why, every score, the choice, preemption and volume bindings. Pods are scheduled strictly in their order, one attempt each, and
-bound at once; so are their volumes.
+A scenario is a JSON object with nodes, bound Pods, pending Pods, storage and a configuration. Each pending Pod gets one attempt, in order,
+and is bound at once with its volumes. The result has each Pod's rejections, scores, node, victims and volume bindings.
 """
 
 from collections.abc import Iterable
@@ -61,7 +60,7 @@ def run_scenario(scenario: Object) -> Object:
 
 
 class ScenarioRun:
-    """One scenario in an engine; ``plugins`` take the place of those of their names."""
+    """One scenario on its own engine. ``plugins`` replace the built-in ones of the same name."""
 
     def __init__(self, scenario: Object, plugins: Iterable[type[Plugin]] = ()) -> None:
         self._scenario = scenario
@@ -165,7 +164,7 @@ class ScenarioRun:
         return record
 
     def _nominate(self, info: PodInfo, node_name: str) -> None:
-        """Promise the node; Pods of lower priority lose their promises there."""
+        """Nominate a Pod to a node, and clear the nominations of lower priority there."""
         nominator = self.engine.nominator
         for other in nominator.on(node_name):
             if other.facts.priority < info.facts.priority:

@@ -1,7 +1,4 @@
-"""Volumes in a scenario are bound at once with their Pod: matched ones are promised to each other, the others provisioned.
-
-What the volume controllers and a CSI provisioner would do, without their time.
-"""
+"""Bind and provision a scenario's volumes at once, as the PersistentVolume controller and a CSI provisioner would in time."""
 
 
 from kubesim.scheduler.engine import SchedulingEngine

@@ -1,7 +1,7 @@
-"""The PodAffinityTerms of a Pod, compiled: as what it asks of others when it comes, and as what it means for those that come later.
+"""A Pod's PodAffinityTerms, compiled in two forms: for scheduling the Pod itself, and for their effect on later Pods.
 
-The two differ (upstream too): for its own terms the namespace selector is expanded to names, but also still applied to an empty set of
-labels, so a selector that matches no labels at all means every namespace.
+The forms differ as they do upstream. For the incoming Pod, the namespace selector is expanded to names but is also matched against empty
+labels, so a selector that matches empty labels selects every namespace.
 
 Upstream: staging/src/k8s.io/kube-scheduler/framework/types.go (AffinityTerm), plugins/interpodaffinity/plugin.go.
 """
@@ -29,7 +29,7 @@ class OwnTerm(NamedTuple):
 
 
 def has_pod_terms(spec: ReadOnlyObject) -> bool:
-    """Whether a spec has any term about other Pods."""
+    """Return whether a spec has Pod affinity or anti-affinity."""
     affinity = spec.get("affinity")
     return bool(affinity) and bool(affinity.get("podAffinity") or affinity.get("podAntiAffinity"))  # type: ignore[union-attr]
 
@@ -39,7 +39,7 @@ def _terms(spec: ReadOnlyObject, kind: str, when: str) -> Sequence[ReadOnlyObjec
 
 
 def carried_terms(spec: ReadOnlyObject, namespace: str) -> tuple[AffinityTerm, ...]:
-    """What an existing Pod's terms mean for Pods that come later."""
+    """Return a Pod's terms in the form that applies to later Pods."""
     found = [_carried(term, namespace, REQUIRED_ANTI, 0) for term in _terms(spec, "podAntiAffinity", REQUIRED)]
     found += [_carried(term, namespace, REQUIRED_AFFINITY, 0) for term in _terms(spec, "podAffinity", REQUIRED)]
     for kind, sign in (("podAffinity", 1), ("podAntiAffinity", -1)):
@@ -52,14 +52,14 @@ def _carried(term: ReadOnlyObject, namespace: str, kind: str, weight: int) -> Af
     return AffinityTerm(
         kind,
         term.get("topologyKey") or "",
-        _named(term, namespace),
+        _namespaces(term, namespace),
         selectors.from_object(term.get("namespaceSelector")).requirements,
         selectors.from_object(term.get("labelSelector")).requirements,
         weight,
     )
 
 
-def _named(term: ReadOnlyObject, namespace: str) -> frozenset[str]:
+def _namespaces(term: ReadOnlyObject, namespace: str) -> frozenset[str]:
     names = term.get("namespaces") or ()
     return only(namespace) if not names and term.get("namespaceSelector") is None else frozenset(names)
 

@@ -12,7 +12,7 @@ from kubesim._core.scheduler.counts import Topology
 from kubesim._core.scheduler.scan import Step
 from kubesim._core.scheduler.steps import Reject
 from kubesim.api.memo import make_room
-from kubesim.scheduler.state.arrays import grown
+from kubesim.scheduler.state.arrays import Bools, Ints, grown
 from kubesim.scheduler.state.node_table import NodeTable
 
 ENTRIES_MAX = 256  # of at most about 20 bytes a node
@@ -46,11 +46,11 @@ class Domains:
             found = self._entries[key] = compute(*arguments)
         return found
 
-    def mask(self, key: Hashable, codes: Callable[[], Any]) -> tuple[Step, ...]:
+    def mask(self, key: Hashable, codes: Callable[[], Ints | Bools]) -> tuple[Step, ...]:
         """The cached step that closes the rows where ``codes()`` is not zero; no step if there are none."""
         return self.cached(key, self._mask, codes)
 
-    def _mask(self, codes: Callable[[], Any]) -> tuple[Step, ...]:
+    def _mask(self, codes: Callable[[], Ints | Bools]) -> tuple[Step, ...]:
         codes_N = codes()
         return (Reject(grown(codes_N != 0, self.table.capacity)),) if codes_N.any() else ()
 
@@ -63,7 +63,7 @@ class Domains:
         capacity = self.table.capacity
         return self.cached(Topology, lambda: Topology(np.arange(capacity), np.ones(capacity, bool), None))
 
-    def build(self, key: str, ids_N: Any = None, counted_N: Any = None) -> Topology:
+    def build(self, key: str, ids_N: Any = None, counted_N: Bools | None = None) -> Topology:
         """New domains of a topology key. O(N).
 
         Args:

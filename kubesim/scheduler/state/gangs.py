@@ -1,6 +1,6 @@
-"""Which Pods belong to which PodGroup (``spec.schedulingGroup``), and which of them have a node, bound or assumed.
+"""The Pods of each PodGroup (``spec.schedulingGroup``), and which of them are bound or assumed.
 
-The shell reports Pods as it sees them, GangScheduling those that it reserves. Pods without a group cost nothing.
+The scheduler reports the Pods that it sees, and GangScheduling those that it reserves. Pods without a group cost nothing.
 
 Upstream: pkg/scheduler/backend/podgroupmanager.
 """
@@ -24,7 +24,7 @@ class Gang:
 
 
 class Gangs:
-    """The gangs of a cluster; every operation is O(1). ``activate`` is told of Pods that should be tried now."""
+    """The gangs of a cluster; every operation is O(1). ``activate`` moves Pods to the active queue."""
 
     def __init__(self) -> None:
         self.by_name: dict[GroupName, Gang] = {}
@@ -60,7 +60,7 @@ class Gangs:
         self.by_name = deepcopy(other.by_name)
 
     def saw(self, pod: PodInfo) -> None:
-        """A Pod exists."""
+        """Register a Pod, pending or bound, with its gang."""
         if pod.facts.group:
             gang = self.of(pod)
             gang.members[pod.uid] = None
@@ -68,18 +68,18 @@ class Gangs:
                 gang.placed[pod.uid] = None
 
     def place(self, pod: PodInfo) -> None:
-        """A Pod is going to have a node."""
+        """Mark a Pod as placed."""
         if pod.facts.group:
             gang = self.of(pod)
             gang.members[pod.uid] = gang.placed[pod.uid] = None
 
     def take_back(self, pod: PodInfo) -> None:
-        """It is not, after all."""
+        """Undo ``place``."""
         if pod.facts.group:
             self.of(pod).placed.pop(pod.uid, None)
 
     def lost(self, pod: PodInfo) -> None:
-        """A Pod is gone, or has ended."""
+        """Remove a deleted or finished Pod from its gang."""
         if pod.facts.group:
             gang = self.of(pod)
             gang.members.pop(pod.uid, None)

@@ -1,6 +1,6 @@
-"""Values as small integers, in the order they were first seen.
+"""Number distinct values in order of appearance.
 
-Tables hold the integer; whatever is true of a value is worked out once per value and looked up per row.
+The node table stores the numbers, so a property of a value is computed once and looked up per row.
 """
 
 from collections.abc import Hashable, Iterator

@@ -1,6 +1,6 @@
-"""What a node table keeps beside resources: labels by key, host ports in use, images. All keyed by row.
+"""The node table's data beside resources, by row: labels, host ports in use, claims in use and images.
 
-Label columns exist for the keys that somebody asked about, so a label that no selector names costs nothing.
+A label column is built when its key is first used, so a label that no selector names costs nothing.
 """
 
 from collections.abc import Mapping
@@ -27,12 +27,12 @@ class LabelColumn:
         self.values: Interner[str | None] = Interner([None])
 
     def set(self, row: int, labels: Mapping[str, str]) -> None:
-        """Put the row's value."""
+        """Store a row's value of this label."""
         self.ids_N[row] = self.values.intern(labels.get(self.key))
 
 
 class LabelColumns:
-    """The label columns that were asked for."""
+    """The label columns that have been used, by key."""
 
     __slots__ = ("_columns",)
 
@@ -75,7 +75,7 @@ class PortTable:
         self._in_use: dict[tuple[str, int], dict[str, Counts]] = {}
 
     def add(self, row: int, ports: tuple[PortKey, ...], sign: int = 1) -> None:
-        """A Pod with these ports came to the row, or left it with ``sign=-1``."""
+        """Count a Pod's host ports on a row, or release them with ``sign=-1``."""
         for address, protocol, port in ports:
             addresses = self._in_use.setdefault((protocol, port), {})
             addresses.setdefault(address, Counts()).add(row, sign)
@@ -115,7 +115,7 @@ class ClaimTable:
         self._count: dict[str, int] = {}
 
     def add(self, namespace: str, names: tuple[str, ...], sign: int = 1) -> None:
-        """A Pod with these claims came, or went with ``sign=-1``."""
+        """Count a Pod's claims, or release them with ``sign=-1``."""
         for name in names:
             key = f"{namespace}/{name}"
             count = self._count.get(key, 0) + sign
@@ -125,7 +125,7 @@ class ClaimTable:
                 del self._count[key]
 
     def count(self, key: str) -> int:
-        """How many volumes of bound Pods are this claim."""
+        """Return how many volumes of bound Pods refer to a claim."""
         return self._count.get(key, 0)
 
 
@@ -137,7 +137,7 @@ class Image:
     def __init__(self, size: int, version: int) -> None:
         self.size = size
         self.rows = Counts()
-        self.version = version  # moves when size or rows change; never the same twice, also if the name comes back
+        self.version = version  # changes with size or rows; never reused, even if the image is removed and added again
 
 
 class ImageTable:
@@ -155,12 +155,12 @@ class ImageTable:
         return self._images.get(name)
 
     def version(self, name: str) -> int:
-        """A number that moves with everything ``get(name)`` would show."""
+        """Return a number that changes whenever the image's size or nodes do."""
         image = self._images.get(name)
         return image.version if image is not None else 0
 
     def set(self, row: int, images: list[dict[str, Any]] | None) -> None:
-        """Put a row's images (``status.images``); O(names that differ)."""
+        """Replace a row's images by those of ``status.images``."""
         new = {name: image.get("sizeBytes") or 0 for image in images or () for name in image.get("names") or ()}
         old = self._by_row.get(row, {})
         if new == old:
@@ -174,7 +174,7 @@ class ImageTable:
                 image = self._images[name] = Image(size, 0)
             if not image.rows.at(row):
                 image.rows.add(row, 1)
-                self._moved(image)
+                self._bump_version(image)
         if new:
             self._by_row[row] = new
         else:
@@ -183,11 +183,11 @@ class ImageTable:
     def _remove(self, row: int, name: str) -> None:
         image = self._images[name]
         image.rows.add(row, -1)
-        self._moved(image)
+        self._bump_version(image)
         if not image.rows.size:
             del self._images[name]
 
-    def _moved(self, image: Image) -> None:
+    def _bump_version(self, image: Image) -> None:
         self._version += 1
         image.version = self._version
 

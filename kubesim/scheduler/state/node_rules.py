@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
+from kubesim.scheduler.state.arrays import Bools, RowsOrAll
 from kubesim.scheduler.state.node_selector import (
     LabelledRows,
     Term,
@@ -37,7 +38,7 @@ class Required(NamedTuple):
             return False
         return self.terms is None or any(term_matches(term, labels, name) for term in self.terms)
 
-    def match_rows(self, table: LabelledRows, rows: Any) -> Any:
+    def match_rows(self, table: LabelledRows, rows: RowsOrAll) -> Bools:
         """``match`` for many rows: a bool array."""
         matched = requirements_match_rows(self.labels, table, rows)
         if self.terms is not None:

@@ -1,6 +1,6 @@
-"""Node selector terms, compiled once: ORed terms of ANDed requirements over labels and the node's name.
+"""Compiled node selectors: terms are ORed, and their requirements on labels and the node's name are ANDed.
 
-The scalar ``Requirement.matches`` is the rule; ``match_rows`` says the same for many rows by asking it once per distinct value.
+``Requirement.matches`` is the reference. The ``*_rows`` functions give the same result for many rows of the node table.
 
 Upstream: k8s.io/component-helpers/scheduling/corev1/nodeaffinity, apimachinery/pkg/labels/selector.go.
 """
@@ -9,6 +9,9 @@ from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple, Protocol
 
 import numpy as np
+from numpy.typing import NDArray
+
+from kubesim.scheduler.state.arrays import Bools, Ints, RowsOrAll, Scalar
 
 NAME_FIELD = "metadata.name"
 INT64_MAX = 2**63 - 1
@@ -19,10 +22,10 @@ class LabelledRows(Protocol):
 
     names: list[str | None]
 
-    def index(self, rows: Any) -> Any:
+    def index(self, rows: RowsOrAll) -> Ints:
         """``rows`` as an array; None means all."""
 
-    def take(self, array: Any, rows: Any) -> Any:
+    def take(self, array: NDArray[Scalar], rows: RowsOrAll) -> NDArray[Scalar]:
         """These rows of an array."""
 
     def find(self, name: str) -> int:
@@ -41,7 +44,7 @@ class Requirement(NamedTuple):
     is_field: bool = False
 
     def matches(self, value: str | None) -> bool:
-        """Whether a value matches, None being no such label."""
+        """Return whether a label value matches; None stands for a missing label."""
         operator = self.operator
         if operator == "In":
             return value in self.values
@@ -66,7 +69,7 @@ Term = tuple[Requirement, ...]  # ANDed; an empty term matches nothing
 
 
 def as_int64(text: str | None) -> int | None:
-    """The number of a text as Go's ParseInt reads it, or None."""
+    """Parse a string as Go's ParseInt does; None if it fails."""
     if not text or not text.lstrip("+-").isascii() or not text.lstrip("+-").isdigit() or len(text) - len(text.lstrip("+-")) > 1:
         return None
     number = int(text)
@@ -97,18 +100,18 @@ def term_matches(term: Term, labels: Mapping[str, str], name: str) -> bool:
 
 
 def requirements_match(requirements: Term, labels: Mapping[str, str], name: str) -> bool:
-    """Whether every requirement does; true of none at all."""
+    """Return whether all requirements match one node; an empty list matches."""
     return all(r.matches((name if r.key == NAME_FIELD else None) if r.is_field else labels.get(r.key)) for r in requirements)
 
 
-def term_matches_rows(term: Term, table: LabelledRows, rows: Any) -> Any:
+def term_matches_rows(term: Term, table: LabelledRows, rows: RowsOrAll) -> Bools:
     """``term_matches`` for many rows: bool (K,)."""
     if not term:
         return np.zeros(len(table.index(rows)), bool)
     return requirements_match_rows(term, table, rows)
 
 
-def requirements_match_rows(requirements: Term, table: LabelledRows, rows: Any) -> Any:
+def requirements_match_rows(requirements: Term, table: LabelledRows, rows: RowsOrAll) -> Bools:
     """``requirements_match`` for many rows: bool (K,). O(K) per requirement plus O(distinct values) for Gt and Lt."""
     matched = np.ones(len(table.index(rows)), bool)
     for requirement in requirements:
@@ -116,7 +119,7 @@ def requirements_match_rows(requirements: Term, table: LabelledRows, rows: Any) 
     return matched
 
 
-def _label_rows(requirement: Requirement, table: LabelledRows, rows: Any) -> Any:
+def _label_rows(requirement: Requirement, table: LabelledRows, rows: RowsOrAll) -> Bools:
     column = table.label_column(requirement.key)
     ids = table.take(column.ids_N, rows)
     operator = requirement.operator
@@ -131,7 +134,7 @@ def _label_rows(requirement: Requirement, table: LabelledRows, rows: Any) -> Any
     return np.array([requirement.matches(value) for value in column.values])[ids]
 
 
-def _field_rows(requirement: Requirement, table: LabelledRows, rows: Any) -> Any:
+def _field_rows(requirement: Requirement, table: LabelledRows, rows: RowsOrAll) -> Bools:
     index = table.index(rows)
     if requirement.key != NAME_FIELD:
         return np.full(len(index), requirement.matches(None))

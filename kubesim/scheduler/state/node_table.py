@@ -1,8 +1,7 @@
-"""The nodes of a cluster as arrays: what each has, what is used of it, and what plugins ask about.
+"""The nodes of a cluster as numpy arrays, one row per node: allocatable and used amounts, taints, labels and Pods.
 
-A row belongs to a node name from the time a node or a Pod of that name is first seen until both are gone; then the lowest free
-row is the next one given out. A Pod may be there before its node (``alive_N`` 0), as in upstream's cache. Every change is
-written into a log (of nodes or of Pods), so that whoever derived something from a row asks again about the changed rows only.
+A node name has a row while its Node or any of its Pods exists; a new name gets the lowest free row. As in upstream's cache, a Pod can
+arrive before its Node (``alive_N`` is 0 then). ``node_log`` and ``pod_log`` record the rows that change, so that caches update only those.
 
 Dimension key: N rows (``capacity``, of which ``row_count`` were ever used), R resource columns. int64 except where said. cpu in
 millicores, everything else in units. Upstream: pkg/scheduler/framework/types.go (NodeInfo), backend/cache/cache.go.
@@ -14,6 +13,7 @@ from contextlib import contextmanager
 from typing import Any
 
 import numpy as np
+from numpy.typing import NDArray
 
 from kubesim._core.scheduler.gpus import GpuColumns
 from kubesim._core.scheduler.placement import Demand, Rows
@@ -23,7 +23,7 @@ from kubesim._core.scheduler.undo import UndoLog
 from kubesim.api.gpus import GPU, devices_of, share_of
 from kubesim.api.resources import node_amounts
 from kubesim.scheduler.state.affinity_terms import NO_TERMS
-from kubesim.scheduler.state.arrays import Ints, RowsOrAll, grown
+from kubesim.scheduler.state.arrays import Bools, Ints, RowsOrAll, Scalar, grown
 from kubesim.scheduler.state.change_log import ChangeLog
 from kubesim.scheduler.state.intern import Interner
 from kubesim.scheduler.state.node_columns import ClaimTable, ImageTable, LabelColumn, LabelColumns, PortTable
@@ -43,15 +43,15 @@ _NO_TAINTS: tuple[Taint, ...] = ()
 
 
 class NodeTable:
-    """See the module. Public arrays are read-only to everybody else."""
+    """The scheduler's nodes and their Pods. Other code may read the public arrays, and must not write them."""
 
     def __init__(self, capacity: int = CAPACITY_FIRST) -> None:
         self.capacity = _whole_blocks(max(1, capacity))
         self.row_count = 0
         self.node_count = 0
-        self.node_epoch = 0  # moves with every change of a node that anybody looks at
-        self.label_epoch = 0  # moves when a node comes, goes or gets other labels
-        self.layout = 0  # moves when the arrays were replaced by longer ones
+        self.node_epoch = 0  # grows with each change of a node that plugins read
+        self.label_epoch = 0  # grows when a node is added, removed or relabelled
+        self.layout = 0  # grows when the arrays are replaced by longer ones
         self.columns: Interner[str] = Interner(FIXED_COLUMNS)
         self.alive_N = np.zeros(self.capacity, np.uint8)
         self.allocatable_NR = np.zeros((self.capacity, COLUMNS_FIRST), np.int64)
@@ -105,7 +105,7 @@ class NodeTable:
         """The rows of the nodes that exist, ascending."""
         return (row for row, node in enumerate(self.nodes) if node is not None)
 
-    def named_N(self, names: frozenset[str] | None) -> Any:
+    def named_N(self, names: frozenset[str] | None) -> Bools:
         """The nodes with these names (None: all nodes): a new bool array (row_count,)."""
         if names is None:
             return self.alive_N[: self.row_count].astype(bool)
@@ -114,7 +114,7 @@ class NodeTable:
         return named_N
 
     def changed_rows(self, node_position: int, pod_position: int) -> list[int] | None:
-        """The rows, each once, whose node or Pods changed since these positions in the logs; None: any may have. Not to be changed."""
+        """Return the distinct rows that changed since these log positions, or None if all may have. Do not modify the list."""
         asked = (node_position, pod_position, self.node_log.end, self.pod_log.end)
         if asked != self._asked:  # filter and score of one plugin ask the same
             nodes, pods = self.node_log.since(node_position), self.pod_log.since(pod_position)
@@ -122,12 +122,12 @@ class NodeTable:
             self._changed = None if nodes is None or pods is None else list(dict.fromkeys(nodes + pods))
         return self._changed
 
-    def take(self, array: Any, rows: Any) -> Any:
+    def take(self, array: NDArray[Scalar], rows: RowsOrAll) -> NDArray[Scalar]:
         """The rows of an array: a view of all ``row_count`` when ``rows`` is None, else a copy of those."""
         return array[: self.row_count] if rows is None else array[rows]
 
-    def index(self, rows: Any) -> Any:
-        """``rows`` as an int64 array, also when it is None (all); not to be changed."""
+    def index(self, rows: RowsOrAll) -> Ints:
+        """Return ``rows``, or all row numbers for None. Do not modify the array."""
         if rows is not None:
             return rows
         if len(self._index) != self.row_count:
@@ -147,7 +147,7 @@ class NodeTable:
         return self._label_columns.column(key, self.labels, self.capacity)
 
     def demand(self, facts: PodFacts) -> Demand:
-        """What a Pod takes, by column: cpu, memory, ephemeral storage, then the others by name. Remembered in ``facts``."""
+        """Return a Pod's requests by column: cpu, memory, ephemeral storage, then the others by name. Cached in ``facts``."""
         demand = facts.demand
         if demand is None and facts.like is not None:
             demand = facts.demand = self.demand(facts.like)
@@ -207,7 +207,7 @@ class NodeTable:
                 self._release(row)
 
     def remove_node(self, name: str) -> None:
-        """Take a node away; its Pods stay until they are removed. Unknown names are ignored."""
+        """Remove a node. Its Pods stay until they are removed. Unknown names are ignored."""
         row = self.find(name)
         if row < 0:
             return
@@ -276,7 +276,7 @@ class NodeTable:
     # ---- Pods ----------------------------------------------------------------------------------------------------------------
 
     def add_pod(self, info: PodInfo, node_name: str) -> int:
-        """Put a Pod on a node; the row. O(its resources and ports)."""
+        """Add a Pod to a node and return the row. O(its resources and ports)."""
         row = self.row_of.get(node_name, -1)
         if row < 0:
             row = self._row(node_name)
@@ -293,7 +293,7 @@ class NodeTable:
         return row
 
     def regroup(self, info: PodInfo) -> None:
-        """Count a Pod by the labels and the deletion timestamp that it has now."""
+        """Update the Pod index after a Pod's labels or deletion timestamp changed."""
         key = info.group_key()
         if info.counted_as is not None and key != info.counted_as:
             self.index_of_pods.add(info.row, info.counted_as, NO_TERMS, -1)
@@ -302,7 +302,7 @@ class NodeTable:
             self.pod_log.append(info.row)
 
     def remove_pod(self, info: PodInfo) -> None:
-        """Take a Pod from its node. Raises KeyError if it is not there."""
+        """Remove a Pod from its node. Raises KeyError if it is not there."""
         row = info.row
         self.residents.leave(info)
         if info.facts.host_ports:
@@ -420,7 +420,7 @@ class NodeTable:
     def _bind(self) -> None:
         self.rows.bind(self.allocatable_NR, self.used_NR, self.nominal_used_N2, self.pod_count_N, self.pod_count_max_N, self.alive_N)
 
-    # ---- the oracle ----------------------------------------------------------------------------------------------------------
+    # ---- self-check ----------------------------------------------------------------------------------------------------------
 
     def check(self) -> None:
         """Compare every array with one rebuilt from the nodes and the Pods. Raises AssertionError. O(everything)."""
@@ -459,7 +459,7 @@ class NodeTable:
 
 
 def plain_row(node: Object | None, pods: list[PodInfo]) -> dict[str, Any]:
-    """What a row must hold, from the objects alone and without any array."""
+    """Compute from the objects alone what a row must hold. This is the reference for ``NodeTable.check``."""
     source: Object = node or {"metadata": {}}
     spec = source.get("spec") or {}
     allocatable = amounts_of((source.get("status") or {}).get("allocatable"))
@@ -486,7 +486,7 @@ def _whole_blocks(row_count: int) -> int:
     return -(-row_count // ROWS_PER_BLOCK) * ROWS_PER_BLOCK
 
 
-def _wider(array: Any) -> Any:
+def _wider(array: Ints) -> Ints:
     """A copy with twice the columns, zeros behind."""
     wider = np.zeros((array.shape[0], array.shape[1] * 2), array.dtype)
     wider[:, : array.shape[1]] = array

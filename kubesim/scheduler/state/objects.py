@@ -1,6 +1,6 @@
-"""The objects beside nodes and Pods that plugins look at: namespaces, Services and the like, storage, disruption budgets.
+"""The objects beside nodes and Pods that plugins read: namespaces, Services, controllers, storage, devices and PodDisruptionBudgets.
 
-Kept as they came, by resource and key; a version per resource tells who derived something that it must look again.
+Each resource has a version, which tells a cache when its results are stale.
 """
 
 from collections.abc import Callable, Hashable, Iterator, Mapping
@@ -44,7 +44,7 @@ class Objects:
         self._groups: dict[str, dict[Callable[[Object], Hashable], Groups]] = {}  # by resource, and what they are grouped by
         self.observers: dict[str, list[Callable[[Object | None, Object | None], None]]] = {}  # by resource; called with (old, new)
         self.selectors: dict[str, SelectorIndex[str]] = {resource: SelectorIndex() for resource in SELECTING}  # of Pods, by key
-        self.signature_version = 0  # moves when a Pod's signature may have changed
+        self.signature_version = 0  # grows when a Pod's signature may have changed
 
     def set(self, resource: str, obj: Object) -> None:
         """Add an object or replace it. Raises ValueError for a resource that no plugin looks at."""
@@ -55,11 +55,11 @@ class Objects:
         before = known.get(key)
         known[key] = obj
         self._index(resource, key, before, obj)
-        if before is None or _seen(resource, before) != _seen(resource, obj):
-            self._moved(resource)
+        if before is None or _relevant_part(resource, before) != _relevant_part(resource, obj):
+            self._bump_version(resource)
 
     def assume(self, resource: str, obj: Object) -> None:
-        """Show an object as it is going to be, until the watch brings another state of it or ``restore`` takes it back."""
+        """Store an object ahead of its write, until the watch delivers a newer state or ``restore`` is called."""
         key = key_of(resource, obj)
         known = self._by_resource.get(resource, NOTHING).get(key)
         if known is not None:
@@ -67,19 +67,19 @@ class Objects:
         self.set(resource, obj)
 
     def restore(self, resource: str, obj: Object) -> None:
-        """Take an assumption back, unless the watch has brought another state since."""
+        """Undo ``assume``, unless the watch has delivered a newer state."""
         key = key_of(resource, obj)
         assumed, before = self._assumed.pop((resource, key), (None, None))
         if assumed is obj and before is not None and self.get(resource, key) is obj:
             self.set(resource, before)
 
     def remove(self, resource: str, obj: Object) -> None:
-        """Take an object away; unknown ones are ignored."""
+        """Remove an object; an unknown one is ignored."""
         key = key_of(resource, obj)
         before = self._by_resource.get(resource, {}).pop(key, None)
         if before is not None:
             self._index(resource, key, before, None)
-            self._moved(resource)
+            self._bump_version(resource)
 
     def _index(self, resource: str, key: str, old: Object | None, new: Object | None) -> None:
         for group_of, groups in self._groups.get(resource, {}).items():
@@ -96,7 +96,7 @@ class Objects:
         for observe in self.observers.get(resource, ()):
             observe(old, new)
 
-    def _moved(self, resource: str) -> None:
+    def _bump_version(self, resource: str) -> None:
         self._version[resource] = self._version.get(resource, 0) + 1
         if resource in SIGNATURE_RESOURCES:
             self.signature_version += 1
@@ -110,7 +110,7 @@ class Objects:
         return iter(self._by_resource.get(resource, NOTHING).values())
 
     def grouped(self, resource: str, group_of: Callable[[Object], Hashable]) -> Mapping[Hashable, Mapping[str, Object]]:
-        """The objects of a resource by what a function says of them. O(objects) the first time; from then on it is kept by difference."""
+        """Return a resource's objects grouped by a key function. O(objects) the first time, then updated incrementally."""
         known = self._groups.setdefault(resource, {})
         if group_of not in known:
             groups = known[group_of] = {}
@@ -119,7 +119,7 @@ class Objects:
         return known[group_of]
 
     def version(self, resource: str) -> int:
-        """A number that moves with every change of the resource."""
+        """Return a number that grows with each change of the resource."""
         return self._version.get(resource, 0)
 
     def namespace_labels(self, name: str) -> dict[str, str]:
@@ -128,8 +128,8 @@ class Objects:
         return (namespace["metadata"].get("labels") or {}) if namespace is not None else {}
 
 
-def _seen(resource: str, obj: Object) -> Any:
-    """What of an object decides signatures: a status that changes, for one, is of no interest there."""
+def _relevant_part(resource: str, obj: Object) -> Any:
+    """Return the part of an object whose change invalidates caches. A Service's status, for example, does not."""
     if resource == "namespaces":
         return obj["metadata"].get("labels") or {}
     return (obj.get("spec") or {}).get("selector") if resource in SIGNATURE_RESOURCES else obj

@@ -1,7 +1,7 @@
-"""What the scheduler knows of a Pod: facts of its spec, shared by every Pod of one template, and the Pod itself.
+"""The parsed Pod spec (``PodFacts``), which all Pods of one template share, and its cache.
 
-Facts are cached by the identity of the spec's parts. Input is interned at the public boundary, so equal parts are identical, also when
-each Pod has a spec of its own around them.
+The cache is keyed by the identity of the spec's parts. Input is interned at the public boundary, so equal parts are the same object even
+where each Pod has its own spec.
 """
 
 from collections.abc import Mapping
@@ -43,13 +43,13 @@ PARTS = (
     "schedulingGroup",
 )
 
-ASKING = PARTS[:4]  # what the Pod asks for; a Pod of a DaemonSet has an affinity of its own, one of a StatefulSet volumes
+ASKING = PARTS[:4]  # these decide the requests; Pods of a DaemonSet or StatefulSet differ only in other parts
 SCALARS = ("priority", "preemptionPolicy", "schedulerName", "hostNetwork")
 _NO_TERMS_YET = ("", NO_TERMS)
 
 
 class PodFacts(Facts):
-    """What follows from a Pod's spec alone. ``like``: the facts of another spec, which asks for the same."""
+    """A parsed Pod spec. ``like`` is another one with the same containers, whose requests and host ports are reused."""
 
     __slots__ = ()
 
@@ -65,7 +65,7 @@ class PodFacts(Facts):
         gates, group, volumes = spec.get("schedulingGates"), spec.get("schedulingGroup"), spec.get("volumes")
         self.gates: tuple[str, ...] = tuple(gate["name"] for gate in gates) if gates else ()
         self.group: str = (group and group.get("podGroupName")) or ""
-        self.demand: Demand | None = None  # set by the node table, whose columns it speaks of
+        self.demand: Demand | None = None  # set by the node table, since it holds column numbers
         self.volume_count = sum(map(NEVER_ATTACHED.isdisjoint, volumes)) if volumes else 0  # those that a driver may have to attach
         self.features = (HOST_PORTS if self.host_ports else 0) | (DEVICES if spec.get("resourceClaims") else 0)
         self.claims: tuple[str, ...] = ()
@@ -89,7 +89,7 @@ class PodFacts(Facts):
 
 
 class FactsMemo:
-    """Facts by the identity of a spec's parts; at most ``FACTS_MAX``, the oldest go first."""
+    """Parsed specs by the identity of their parts. Beyond ``FACTS_MAX`` entries the oldest are dropped."""
 
     __slots__ = ("_by_asking", "_by_parts", "_by_spec", "_rules")
 
@@ -136,7 +136,7 @@ def _rule_parts(spec: Object) -> tuple[Any, Any, Any]:
 
 
 def is_terminal(obj: Object) -> bool:
-    """Whether the Pod's containers have all stopped for good."""
+    """Return whether the Pod's phase is Succeeded or Failed."""
     return (obj.get("status") or {}).get("phase") in TERMINAL_PHASES
 
 

@@ -1,11 +1,10 @@
-"""How many Pods of a kind are on each node: counters that follow every Pod that comes and goes, by difference.
+"""Pod counts per node for topology spread and Pod affinity, updated as Pods are added and removed.
 
-A ``PodGroup`` is all Pods that no selector can tell apart (namespace, labels, whether terminating). A ``Counter`` counts the Pods that
-match one question per row; which counters a group feeds is worked out once per group. A ``Carrier`` counts the Pods per row that
-carry one affinity term themselves: what those Pods want of a Pod that comes.
+A ``PodGroup`` holds the Pods that no selector can tell apart: same namespace, labels and terminating state. A ``Counter`` counts, per row,
+the Pods that match a ``PodQuery``; each group knows the counters that it matches. A ``Carrier`` counts, per row, the Pods that have one
+affinity term, which may attract or repel an incoming Pod.
 
-Counts are sparse (``_core/scheduler/counts``). Upstream counts anew in each cycle (PreFilter of PodTopologySpread and
-InterPodAffinity); these are the same numbers.
+Counts are sparse (``_core/scheduler/counts``). They equal those that upstream computes in each PreFilter.
 """
 
 from collections.abc import Mapping
@@ -30,19 +29,19 @@ def only(namespace: str) -> frozenset[str]:
 
 
 class PodSelector(NamedTuple):
-    """A question about a Pod: ``namespaces`` None means any. Hashable: two Pods with one template ask one question."""
+    """A label selector with its namespaces; None stands for all. Hashable, so Pods of one template share counters."""
 
     namespaces: frozenset[str] | None
     requirements: Requirements
 
     def matches(self, namespace: str, labels: Labels) -> bool:
-        """Whether a Pod of these labels is meant."""
+        """Return whether a Pod with this namespace and these labels is selected."""
         if self.namespaces is not None and namespace not in self.namespaces:
             return False
         return selector_of(self.requirements).matches(labels)
 
 
-class Question(NamedTuple):
+class PodQuery(NamedTuple):
     """What a counter counts: the Pods that match every selector."""
 
     selectors: tuple[PodSelector, ...]
@@ -56,7 +55,7 @@ class Question(NamedTuple):
 
 
 class AffinityTerm(NamedTuple):
-    """One PodAffinityTerm of an existing Pod; ``kind`` says what it means, ``weight`` (signed) how much."""
+    """One PodAffinityTerm of an existing Pod. ``kind`` is required affinity, required anti-affinity or preferred; ``weight`` is signed."""
 
     kind: str
     topology_key: str
@@ -66,34 +65,34 @@ class AffinityTerm(NamedTuple):
     weight: int = 0
 
     def matches(self, namespace: str, labels: Labels, namespace_labels: Labels) -> bool:
-        """Whether a Pod, in a namespace with these labels, is meant."""
+        """Return whether the term selects a Pod."""
         return self.reaches(namespace, namespace_labels) and selector_of(self.requirements).matches(labels)
 
     def reaches(self, namespace: str, namespace_labels: Labels) -> bool:
-        """Whether Pods of a namespace with these labels may be meant."""
+        """Return whether the term applies to a namespace."""
         return namespace in self.namespaces or selector_of(self.namespace_requirements).matches(namespace_labels)
 
 
 class PodIndex:
     """All groups, counters and carriers of one node table.
 
-    Counters, carriers and groups find each other by a label that both name, so that a workload more does not look at all others.
+    They are indexed by label, so adding a workload does not cost a pass over all others.
     """
 
     def __init__(self) -> None:
-        self.term_epoch = 0  # moves when ``carriers`` changes
-        self.generation = 0  # moves when counters and carriers were dropped: a cache must look its own up again
+        self.term_epoch = 0  # grows when ``carriers`` changes
+        self.generation = 0  # grows when counters and carriers were dropped, so caches must look theirs up again
         self.has_questions = False  # until the first counter, a group is only an entry of ``groups``, which ``Residents`` then keeps
         self._sweep_at = SWEEP_MIN
         self.carriers: dict[AffinityTerm, Carrier] = {}
         self.groups: dict[GroupKey, PodGroup] = {}
         self._groups_by_label: dict[str, dict[str, dict[GroupKey, PodGroup]]] = {}  # key -> value, for the keys that questions name
-        self._counters: dict[Question, Counter] = {}
-        self._asking: SelectorIndex[Counter] = SelectorIndex()  # by the first selector of their question
-        self._meaning: SelectorIndex[Carrier] = SelectorIndex()
+        self._counters: dict[PodQuery, Counter] = {}
+        self._counters_by_selector: SelectorIndex[Counter] = SelectorIndex()  # by their first selector
+        self._carriers_by_selector: SelectorIndex[Carrier] = SelectorIndex()
 
     def add(self, row: int, key: GroupKey, terms: tuple[AffinityTerm, ...], sign: int = 1) -> None:
-        """A Pod came to a row, or left it with ``sign=-1``. O(counters it feeds + its terms)."""
+        """Count a Pod on a row, or remove it with ``sign=-1``. O(matching counters + its terms)."""
         group = self.groups.get(key) or self._new_group(key)
         group.add(row, sign)
         for counter in group.counters:
@@ -106,7 +105,7 @@ class PodIndex:
     def _new_group(self, key: GroupKey) -> PodGroup:
         group = self.groups[key] = PodGroup()
         if self._counters:
-            for counter in self._asking.selecting(key[0], dict(key[1])):
+            for counter in self._counters_by_selector.selecting(key[0], dict(key[1])):
                 if (len(counter.question.selectors) == 1 and not key[2]) or counter.question.matches(key):  # the first selector matches
                     group.counters += (counter,)
             for label, value in key[1]:
@@ -136,27 +135,29 @@ class PodIndex:
         carrier = self.carriers.get(term)
         if carrier is None:
             carrier = self.carriers[term] = Carrier(term)
-            self._meaning.set(carrier, selector_of(term.requirements), term.namespaces if term.namespace_requirements is None else None)
+            namespaces = term.namespaces if term.namespace_requirements is None else None
+            self._carriers_by_selector.set(carrier, selector_of(term.requirements), namespaces)
             self.term_epoch += 1
         return carrier
 
     def term_count(self, namespace: str, labels: Labels) -> int:
-        """A number that grows with each new term that may mean such a Pod."""
-        return len(self._meaning.candidates(namespace, labels))
+        """Return a number that grows with each new term that may select such a Pod."""
+        return len(self._carriers_by_selector.candidates(namespace, labels))
 
     def meaning(self, namespace: str, labels: Labels, namespace_labels: Labels) -> list[Carrier]:
-        """The carriers of the terms that mean a Pod, the oldest first."""
-        return [each for each in self._meaning.selecting(namespace, labels) if each.term.reaches(namespace, namespace_labels)]
+        """Return the carriers whose term selects a Pod, oldest first."""
+        selecting = self._carriers_by_selector.selecting(namespace, labels)
+        return [each for each in selecting if each.term.reaches(namespace, namespace_labels)]
 
-    def counter(self, question: Question) -> Counter:
-        """The counter of a question; O(groups with the rarest label that it needs, and their rows) the first time, else O(1)."""
+    def counter(self, question: PodQuery) -> Counter:
+        """Return the counter of a query. The first call visits the groups that have the query's rarest label; later ones are O(1)."""
         counter = self._counters.get(question)
         if counter is None:
             counter = self._counters[question] = Counter(question)
             self.has_questions = True
             namespaces, requirements = question.selectors[0]
             selector = selector_of(requirements)
-            self._asking.set(counter, selector, namespaces)
+            self._counters_by_selector.set(counter, selector, namespaces)
             for key, group in min([self.groups, *[self._groups_with(*pair) for pair in selector.pairs]], key=len).items():
                 if question.matches(key):
                     group.counters += (counter,)
@@ -172,9 +173,9 @@ class PodIndex:
         terms = [term for term, carrier in self.carriers.items() if not carrier.size]
         if 2 * (len(questions) + len(terms)) > total:
             for question in questions:
-                self._asking.remove(self._counters.pop(question))
+                self._counters_by_selector.remove(self._counters.pop(question))
             for term in terms:
-                self._meaning.remove(self.carriers.pop(term))
+                self._carriers_by_selector.remove(self.carriers.pop(term))
             self.generation += 1
             self.term_epoch += 1
         self._sweep_at = max(SWEEP_MIN, 2 * (len(self._counters) + len(self.carriers)))

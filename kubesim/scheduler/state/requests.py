@@ -1,7 +1,8 @@
-"""What a Pod asks of a node, as the scheduler counts it: the real request and two nominal ones (``api.resources`` has the rules).
+"""A Pod's resource requests as the scheduler counts them. ``api.resources`` has the rules.
 
-The nominal request of a bound Pod, which its node adds up, differs from that of a Pod being scored where the Pod has pod-level requests
-(guide, section 3): those count there, and a container gets a default only for what neither the Pod nor any container asks for.
+Filters use the real requests. Scores use nominal ones (upstream's NonZeroRequested), where a container without a cpu or memory request gets
+a default. With pod-level requests there are two nominal values: one that a bound Pod adds to its node, in which a default applies only if
+neither the Pod nor any container requests the resource, and one for the Pod being scored.
 
 Upstream: pkg/scheduler/framework/types.go (calculateResource), plugins/noderesources/resource_allocation.go.
 """
@@ -44,7 +45,7 @@ def is_sidecar(container: Object) -> bool:
 
 
 def requests_of(spec: Object) -> PodRequests:
-    """All three; O(containers)."""
+    """Return the real and both nominal requests of a spec; O(containers)."""
     if not (spec.get("initContainers") or spec.get("overhead") or spec.get("resources")):
         real, nominal = summed_requests(spec.get("containers") or (), amount_of, CPU_DEFAULT_MILLICORES, MEMORY_DEFAULT_BYTES)
         return PodRequests(real, nominal, nominal)

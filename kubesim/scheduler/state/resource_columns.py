@@ -6,6 +6,7 @@ Shared by NodeResourcesFit and NodeResourcesBalancedAllocation. Upstream: plugin
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from kubesim.scheduler.state.arrays import Ints, RowsOrAll
 from kubesim.scheduler.state.pod_facts import PodInfo
 from kubesim.scheduler.state.requests import CPU, EPHEMERAL_STORAGE, MEMORY
 
@@ -50,7 +51,7 @@ def columns_for(pod: PodInfo, resources: Iterable[tuple[str, int]], table: "Node
     return found
 
 
-def use_of_rows(wanted: ResourceColumns, table: "NodeTable", rows: Any, with_request: bool = True) -> list[tuple[Any, Any, int]]:
+def use_of_rows(wanted: ResourceColumns, table: "NodeTable", rows: RowsOrAll, with_request: bool = True) -> list[tuple[Ints, Ints, int]]:
     """(use with the Pod, allocatable, weight) of each resource: int64 arrays over ``rows``."""
     found = []
     for column, request, weight, nominal in zip(*wanted):
@@ -60,7 +61,7 @@ def use_of_rows(wanted: ResourceColumns, table: "NodeTable", rows: Any, with_req
 
 
 def use_after(wanted: ResourceColumns, table: "NodeTable", row: int, with_request: bool = True) -> list[tuple[int, int, int]]:
-    """(use with the Pod, allocatable, weight) of each resource that one row has any of: for the scalar twins."""
+    """(use with the Pod, allocatable, weight) of each resource that one row has any of: for the reference methods."""
     found = []
     for column, request, weight, nominal in zip(*wanted):
         allocatable = int(table.allocatable_NR[row, column])

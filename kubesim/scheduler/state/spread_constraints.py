@@ -10,7 +10,7 @@ from kubesim.api import selectors
 from kubesim.api.selectors import EQUALS, IN, Requirement, selector_of
 from kubesim.scheduler.state.objects import Objects
 from kubesim.scheduler.state.pod_facts import PodInfo
-from kubesim.scheduler.state.pod_index import PodSelector, Question, Requirements, only
+from kubesim.scheduler.state.pod_index import PodQuery, PodSelector, Requirements, only
 
 HARD, SOFT = "DoNotSchedule", "ScheduleAnyway"
 HONOR = "Honor"
@@ -32,11 +32,11 @@ class Constraint(NamedTuple):
     honors_affinity: bool
     honors_taints: bool
 
-    def question(self, namespace: str) -> Question | None:
+    def question(self, namespace: str) -> PodQuery | None:
         """What to count; None when nothing counts, as for an empty selector."""
         if not self.requirements:
             return None
-        return Question((PodSelector(only(namespace), self.requirements),), counts_terminating=False)
+        return PodQuery((PodSelector(only(namespace), self.requirements),), counts_terminating=False)
 
 
 def compiled(constraints: Sequence[Mapping[str, Any]], action: str, labels: Mapping[str, str]) -> tuple[Constraint, ...]:

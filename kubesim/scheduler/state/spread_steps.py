@@ -3,13 +3,14 @@
 Dimension key: N rows. Upstream: plugins/podtopologyspread/common.go (matchNodeInclusionPolicies).
 """
 
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import numpy as np
 
 from kubesim._core.scheduler.counts import Counts, Topology
 from kubesim._core.scheduler.scan import Step
 from kubesim._core.scheduler.steps import Evenness, Skew
+from kubesim.scheduler.state.arrays import Bools
 from kubesim.scheduler.state.domains import Domains
 from kubesim.scheduler.state.node_table import NodeTable
 from kubesim.scheduler.state.pod_facts import PodInfo
@@ -27,7 +28,7 @@ class Counted(NamedTuple):
     keys: tuple[str, ...] = ()
 
 
-def with_keys_N(table: NodeTable, keys: tuple[str, ...]) -> Any:
+def with_keys_N(table: NodeTable, keys: tuple[str, ...]) -> Bools:
     """The nodes that have all these labels: bool (row_count,)."""
     found_N = table.named_N(None)
     for key in keys:
@@ -35,7 +36,7 @@ def with_keys_N(table: NodeTable, keys: tuple[str, ...]) -> Any:
     return found_N
 
 
-def eligible_N(table: NodeTable, constraint: Constraint, keys: tuple[str, ...], pod: PodInfo) -> Any:
+def eligible_N(table: NodeTable, constraint: Constraint, keys: tuple[str, ...], pod: PodInfo) -> Bools:
     """The nodes that have all keys and that the constraint's inclusion policies admit: bool (row_count,)."""
     found_N = with_keys_N(table, keys)
     if constraint.honors_affinity:

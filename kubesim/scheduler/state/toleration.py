@@ -1,4 +1,4 @@
-"""Does a Pod tolerate a taint? Taints are (key, value, effect); tolerations are the objects of ``spec.tolerations``.
+"""Match tolerations against taints. A taint is (key, value, effect); a toleration is an entry of ``spec.tolerations``.
 
 Upstream: k8s.io/component-helpers/scheduling/corev1/helpers.go, api/core/v1/toleration.go.
 """
@@ -47,5 +47,5 @@ def first_untolerated(taints: Iterable[Taint], tolerations: Sequence[Toleration]
 
 
 def as_signature(tolerations: Iterable[Toleration]) -> tuple[tuple[str, str, str, str], ...]:
-    """What of the tolerations matters, hashable; tolerationSeconds does not."""
+    """Return the tolerations in hashable form, without tolerationSeconds, which scheduling ignores."""
     return tuple((t.get("key") or "", t.get("operator") or "", t.get("value") or "", t.get("effect") or "") for t in tolerations)

@@ -1,7 +1,7 @@
-"""Pods that a Permit plugin holds back between their placement and their bind: they keep their place until somebody decides.
+"""Pods that a Permit plugin holds between Reserve and Bind. They keep their node meanwhile.
 
-A plugin lets a Pod go with ``allow`` (when every plugin that holds it has done so, it is bound) or ends it with ``reject``. Who drives
-the Pods (binding_cycle.py, or the user of the library) sets ``on_settled``.
+A Pod is bound once every plugin that holds it has called ``allow``, and fails when one calls ``reject``. The binding cycle, or a user of
+the engine, sets ``on_settled`` to learn of either.
 
 Upstream: pkg/scheduler/framework/runtime/waiting_pods_map.go.
 """
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 class WaitingPod:
-    """One Pod, placed on a row and held back by ``plugins`` (name -> the time when it gives up)."""
+    """An assumed Pod. ``plugins`` maps the name of each plugin that holds it to the time when the wait expires."""
 
     __slots__ = ("info", "plugins", "refusal", "row")
 
@@ -26,7 +26,7 @@ class WaitingPod:
 
     @property
     def deadline_ns(self) -> int:
-        """When the first plugin gives up."""
+        """The earliest timeout."""
         return min(self.plugins.values())
 
     def __repr__(self) -> str:
@@ -57,7 +57,7 @@ class WaitingPods:
         self._pods[pod.info.uid] = pod
 
     def remove(self, uid: str) -> WaitingPod | None:
-        """Forget a Pod without deciding; what waited, or None."""
+        """Remove and return a waiting Pod without calling ``on_settled``; None if it does not wait."""
         return self._pods.pop(uid, None)
 
     def snapshot(self) -> list[WaitingPod]:
@@ -69,14 +69,14 @@ class WaitingPods:
         self._pods = {pod.info.uid: pod for pod in snapshot}
 
     def allow(self, uid: str, plugin: str) -> None:
-        """A plugin lets the Pod go; Pods that do not wait for it are left alone."""
+        """Release one plugin's hold on a Pod. Does nothing if that plugin does not hold it."""
         pod = self._pods.get(uid)
         if pod is not None and pod.plugins.pop(plugin, None) is not None and not pod.plugins:
             del self._pods[uid]
             self.on_settled(pod)
 
     def reject(self, uid: str, plugin: str, why: str) -> None:
-        """A plugin ends the wait: the Pod gives its place back and is tried again later."""
+        """Fail a waiting Pod. It loses its node and is queued again."""
         pod = self._pods.pop(uid, None)
         if pod is not None:
             pod.refusal = (plugin, why)

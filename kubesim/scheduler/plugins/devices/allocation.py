@@ -1,10 +1,10 @@
-"""Which devices a Pod's claims get on one node: the first solution of an exhaustive search, as upstream's.
+"""Allocate devices to a Pod's claims on one node. As upstream, the result is the first solution of a backtracking search.
 
-One claim after the other, one request after the other, one device after the other in the order of pools and slices; within a request only
-combinations are tried, not their permutations. ``firstAvailable`` takes the first sub-request that leads to a solution. Once a device
-has led nowhere, those that no request or constraint can tell from it are skipped, which changes no result.
+The search goes through claims, requests and devices in order, and tries combinations, not permutations. ``firstAvailable`` takes the first
+sub-request that leads to a solution. After a device fails, equivalent devices are skipped, which changes no result.
 
-A device that allows it is shared by amounts of its capacity (device_capacity.py). Left out: binding conditions.
+A device may be shared by capacity (capacity.py). Binding conditions are not modelled.
+
 Upstream: k8s.io/dynamic-resource-allocation/structured/internal/incubating/allocator_incubating.go.
 """
 
@@ -24,7 +24,7 @@ ALL = "All"
 
 @dataclass(slots=True)
 class Wanted:
-    """A request, or one sub-request of it: what it asks for, and the devices of an ``All``."""
+    """A device request or sub-request. For the allocation mode ``All`` it also holds the matching devices."""
 
     name: str  # "request", or "request/sub-request"
     base: str  # the request's own
@@ -35,7 +35,7 @@ class Wanted:
 
     @property
     def has_admin_access(self) -> bool:
-        """Whether devices in use are fine."""
+        """Whether the request may use devices that are allocated already."""
         return bool(self.body.get("adminAccess"))
 
     @property
@@ -54,14 +54,14 @@ class Chosen:
 
 
 class InUse(NamedTuple):
-    """The ids of devices that claims have for themselves, and what is taken of those that are shared."""
+    """The ids of exclusively allocated devices, and the consumed capacity of shared ones."""
 
     whole: Sequence[str] = ()
     shares: Mapping[str, Sequence[Amounts]] = {}
 
 
 class Constraint:
-    """matchAttribute: all devices of the named requests (none named: of all) have one value; distinctAttribute: each another one."""
+    """A matchAttribute or distinctAttribute constraint on the named requests, or on all if none is named."""
 
     def __init__(self, body: Mapping[str, Any], owner: str, index: int) -> None:
         self.requests = body.get("requests") or ()
@@ -76,7 +76,7 @@ class Constraint:
         return not self.requests or wanted.base in self.requests or wanted.name in self.requests
 
     def add(self, wanted: Wanted, device: Device) -> bool:
-        """Take a device in; false when it does not go with the others."""
+        """Add a device; return False if it violates the constraint."""
         if not self.concerns(wanted):
             return True
         value = attribute(device, self.name)
@@ -86,7 +86,7 @@ class Constraint:
         return True
 
     def remove(self, wanted: Wanted) -> None:
-        """Take the last one out."""
+        """Undo the last ``add``."""
         if self.concerns(wanted):
             self.values.pop()
 
@@ -106,7 +106,7 @@ class Allocator:
         self._node_name = node_name
         self._taken: dict[str, list[int]] = {}  # device -> the claims of this Pod that take it now
         self._claims: list[Object] = []
-        self._wanted: list[list[list[Wanted]]] = []  # claim -> request -> the ways to serve it
+        self._wanted: list[list[list[Wanted]]] = []  # by claim and request: the alternatives
         self._constraints: list[list[Constraint]] = []
         self._chosen: list[list[Chosen]] = []
 
@@ -186,7 +186,7 @@ class Allocator:
         return any(self._next_device(claim_index, request_index, wanted, 0, 0) for wanted in self._wanted[claim_index][request_index])
 
     def _next_device(self, claim_index: int, request_index: int, wanted: Wanted, number: int, start: int) -> bool:
-        """Find the device of this number and everything after it; devices before ``start`` were tried for the one before."""
+        """Choose a request's device of this number, and all later ones. Devices before ``start`` were tried for the previous number."""
         if wanted.takes_all and not wanted.every:
             return False
         if number >= wanted.count:
@@ -234,7 +234,7 @@ class Allocator:
         return claim_index not in taken if wanted.has_admin_access else device.id not in self._in_use and not taken
 
     def _try(self, claim_index: int, request_index: int, wanted: Wanted, number: int, start: int, device: Device) -> bool:
-        """Take a device and go on; give it back when that leads nowhere."""
+        """Take a device and continue the search; release it if no solution follows."""
         self._try_count += 1
         if self._try_count > TRIES_MAX:
             raise NodeFailure("timed out trying to allocate devices")

@@ -1,7 +1,7 @@
-"""Consumable capacity: a device that several claims share, each by an amount of every capacity that the device has.
+"""Consumable capacity: several claims share a device, and each consumes an amount of every capacity that it has.
 
-What a request consumes is what it asks for, rounded up by the device's policy; where it asks for nothing, the policy's default, else all
-there is. Amounts are quantities in nanos.
+A request consumes its amount, rounded up by the device's policy. Without an amount it consumes the policy's default, or else the whole
+capacity. Amounts are in units of 10^-9.
 
 Upstream: k8s.io/dynamic-resource-allocation/structured/internal/incubating (consumable capacity).
 """
@@ -39,7 +39,7 @@ def consumed(device: Device, body: ReadOnlyObject) -> Amounts | None:
 
 
 def fits(device: Device, amounts: Amounts, taken: Iterable[Amounts]) -> bool:
-    """Whether a device still has these amounts, beside what is taken of it."""
+    """Return whether a device has these amounts left."""
     left = {name: _nanos(capacity["value"]) - amounts[name] for name, capacity in (device.obj.get("capacity") or {}).items()}
     for other in taken:
         for name, amount in other.items():
@@ -60,13 +60,14 @@ def shares_in_use(claims: Iterable[ReadOnlyObject]) -> dict[str, list[Amounts]]:
 
 
 def texts(device: Device, amounts: Amounts) -> dict[str, str]:
-    """The amounts as quantities, each written as the device's capacity is."""
+    """Format amounts as quantities, in the format of the device's capacities."""
     capacities = device.obj.get("capacity") or {}
     return {name: quantity.format_quantity(amount, _parse(capacities[name]["value"]).format) for name, amount in amounts.items()}
 
 
 def share_id(claim: ReadOnlyObject, request: str, device: Device) -> str:
-    """A uid of one share. Upstream draws one; here it follows from what it is of, so that the order of trying nodes changes none."""
+    """Return the uid of one share. Upstream's is random; this one is derived, so it does not depend on the order in which nodes are tried.
+    """
     text = hashlib.sha256(f"{claim['metadata'].get('uid')}/{request}/{device.id}".encode()).hexdigest()
     return f"{text[:8]}-{text[8:12]}-4{text[13:16]}-8{text[17:20]}-{text[20:32]}"
 

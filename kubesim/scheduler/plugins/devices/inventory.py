@@ -15,6 +15,7 @@ import numpy as np
 from kubesim.api.memo import make_room
 from kubesim.scheduler.plugins.devices.allocation import Allocator, devices_in_use
 from kubesim.scheduler.plugins.devices.slices import DeviceError, Pool, pools_of
+from kubesim.scheduler.state.arrays import Ints
 from kubesim.scheduler.state.change_log import ChangeLog
 from kubesim.scheduler.state.node_table import NodeTable
 from kubesim.scheduler.state.objects import DEVICE_RESOURCES, Objects, key_of
@@ -30,7 +31,7 @@ ANY_NODE = ""  # the node name of a slice that selects its nodes
 class Verdicts:
     """Per row the score of the claims' allocation, ``NO_SOLUTION`` or ``FAILED``; ``position`` is how much of the log it has seen."""
 
-    scores_N: Any = field(default_factory=lambda: np.zeros(0, np.int64))
+    scores_N: Ints = field(default_factory=lambda: np.zeros(0, np.int64))
     position: int = -1
 
 

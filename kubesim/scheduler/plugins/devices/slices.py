@@ -18,11 +18,11 @@ NO_LABELS: Mapping[str, str] = {}
 
 
 class DeviceError(ValueError):
-    """A claim, class or device with which nothing can be allocated: upstream's text."""
+    """An invalid claim, class or device, with upstream's message."""
 
 
 class NodeFailure(DeviceError):
-    """The search on one node was given up; other nodes may still do."""
+    """The search failed on one node; others may still succeed."""
 
 
 class Device(NamedTuple):
@@ -86,7 +86,7 @@ def current_slices(specs: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]
 
 
 def pool_mistake(specs: Sequence[Mapping[str, Any]]) -> str:
-    """Why the slices of a pool contradict each other, or ""."""
+    """Return why the slices of a pool conflict, or ""."""
     sets = [each for spec in specs for each in spec.get("sharedCounters") or ()]
     devices = [each for spec in specs for each in spec.get("devices") or ()]
     for what, items in (("device", devices), ("counter set", sets)):
@@ -188,7 +188,7 @@ def selected(device: Device, view: Mapping[str, Any] | None, selectors: Iterable
 
 
 def is_tolerated(device: Device, tolerations: Iterable[Mapping[str, Any]]) -> bool:
-    """Whether every taint that keeps claims away is tolerated."""
+    """Return whether the tolerations cover all of a device's taints that block allocation."""
     taints = [taint for taint in device.obj.get("taints") or () if taint.get("effect") in ("NoSchedule", "NoExecute")]
     return all(any(_tolerates(toleration, taint) for toleration in tolerations) for taint in taints)
 

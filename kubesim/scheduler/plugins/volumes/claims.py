@@ -1,4 +1,6 @@
-"""Claims, volumes and classes as the volume plugins see them: which claims a Pod has, whether they are bound, what a volume fits.
+"""Helpers of the volume plugins: a Pod's claims, whether they are bound, and which volumes and nodes can serve them.
+
+A *reach* is the set of nodes that can use a volume, as node selector terms.
 
 Upstream: component-helpers/storage/{volume,ephemeral}, pkg/scheduler/framework/plugins/volumebinding.
 """
@@ -12,7 +14,7 @@ from kubesim.scheduler.state.objects import Objects, key_of
 from kubesim.scheduler.state.pod_facts import PodInfo
 from kubesim.types import Object
 
-Reach = tuple[Term, ...]  # some nodes: those whose labels fulfil all requirements of one of the terms
+Reach = tuple[Term, ...]  # the nodes that match any of these terms
 EVERYWHERE: Reach = ((),)
 BIND_COMPLETED = "pv.kubernetes.io/bind-completed"
 SELECTED_NODE = "volume.kubernetes.io/selected-node"
@@ -21,7 +23,7 @@ WAIT_FOR_CONSUMER = "WaitForFirstConsumer"
 NO_PROVISIONER = "kubernetes.io/no-provisioner"
 EXCLUSIVE = "ReadWriteOncePod"
 EBS = "awsElasticBlockStore"
-# Volumes that a CSI driver serves under their old names: source -> (the old provisioner, the driver, the field with the volume's id).
+# In-tree volumes that are migrated to CSI: source -> (the in-tree provisioner, the driver, the field with the volume's id).
 MIGRATED = {
     EBS: ("kubernetes.io/aws-ebs", "ebs.csi.aws.com", "volumeID"),
     "azureDisk": ("kubernetes.io/azure-disk", "disk.csi.azure.com", "diskURI"),
@@ -34,7 +36,7 @@ DRIVER_OF = {provisioner: driver for provisioner, driver, _ in MIGRATED.values()
 
 
 class ClaimUse(NamedTuple):
-    """A volume of a Pod that is a claim; an ephemeral one is made for the Pod by its own controller."""
+    """A Pod's volume that refers to a claim. The claim of an ephemeral volume is generated for the Pod."""
 
     name: str
     is_ephemeral: bool
@@ -52,12 +54,12 @@ def claim_uses(pod: PodInfo) -> list[ClaimUse]:
 
 
 def uses_claim(pod: PodInfo, old: Any, new: Object) -> bool:
-    """A hint: the claim that came or changed is one of the Pod's."""
+    """Queueing hint: the added or changed claim is one of the Pod's."""
     return key_of("persistentvolumeclaims", new) in claim_keys(pod)
 
 
 def names_claim(pod: PodInfo, old: Any, new: Object) -> bool:
-    """The same, but not for those that are made for the Pod."""
+    """Like ``uses_claim``, without the claims of ephemeral volumes."""
     return new["metadata"]["name"] in pod.facts.claims and uses_claim(pod, old, new)
 
 
@@ -80,7 +82,7 @@ def claim_of(objects: Objects, namespace: str, name: str) -> Object | None:
 
 
 def not_found(kind: str, name: str) -> str:
-    """The apiserver's words."""
+    """Return the apiserver's message for a missing object."""
     return f'{kind} "{name}" not found'
 
 
@@ -97,7 +99,7 @@ def class_of(objects: Objects, claim: Mapping[str, Any]) -> Object | None:
 
 
 def is_bound(claim: Mapping[str, Any]) -> bool:
-    """Whether a claim is bound for good: it names a volume and the binder says that it is done."""
+    """Return whether a claim names a volume and has the bind-completed annotation."""
     return bool(claim["spec"].get("volumeName")) and BIND_COMPLETED in (claim["metadata"].get("annotations") or {})
 
 
@@ -123,7 +125,7 @@ def reaches(reach: Reach, labels: Mapping[str, str]) -> bool:
 
 
 def reach_of(volume: Mapping[str, Any]) -> Reach:
-    """Where a volume can be used. A node's name is never asked for: it counts as empty."""
+    """Return the nodes that can use a volume. As upstream, its node affinity sees an empty node name."""
     terms = compile_terms((volume["spec"].get("nodeAffinity") or {}).get("required"))
     if terms is None:
         return EVERYWHERE
@@ -143,15 +145,15 @@ def is_promised_to(volume: Mapping[str, Any], claim: Mapping[str, Any]) -> bool:
 
 
 def _offer_of(volume: Object) -> tuple[str, str, str]:
-    """Who may have a volume: its class, and the namespace and name of the claim that it names, if any."""
+    """Return a volume's index key: its class, and the namespace and name in its ``claimRef``, if any."""
     reference = volume["spec"].get("claimRef") or {}
     return class_name_of(volume), reference.get("namespace") or "", reference.get("name") or ""
 
 
 def volumes_for(objects: Objects, claim: Mapping[str, Any]) -> list[Object]:
-    """The volumes of its class that a claim can have if a node reaches them: the one promised to it, else the free ones that suit it.
+    """Return the volumes that a claim can bind, ignoring topology: the one pre-bound to it, or else the matching free ones.
 
-    The smallest first, of equals the one that has been free for longest. O(free volumes of its class).
+    They are sorted by size, then by how long they have been free. O(free volumes of its class).
     """
     offers, class_name, metadata = objects.grouped("persistentvolumes", _offer_of), class_name_of(claim), claim["metadata"]
     for volume in offers.get((class_name, metadata.get("namespace") or "default", metadata["name"]), {}).values():
@@ -166,7 +168,7 @@ def _size_bytes(volume: Mapping[str, Any]) -> int:
 
 
 def _holds(volume: Mapping[str, Any], claim: Mapping[str, Any]) -> bool:
-    """What is asked even of a promised volume."""
+    """Return whether a volume meets the conditions that apply even to a pre-bound one."""
     has, wants = volume["spec"], claim["spec"]
     if _size_bytes(volume) < requested_bytes(claim) or _mode(has) != _mode(wants) or volume["metadata"].get("deletionTimestamp"):
         return False
@@ -178,7 +180,7 @@ def _mode(spec: Mapping[str, Any]) -> str:
 
 
 def _suits(volume: Mapping[str, Any], claim: Mapping[str, Any]) -> bool:
-    """Whether a free volume has what the claim wants beside size and node."""
+    """Return whether a free volume meets the claim's conditions other than size and topology."""
     spec = claim["spec"]
     if (volume.get("status") or {}).get("phase") != "Available":
         return False
@@ -199,7 +201,7 @@ def provisioning_reach(storage_class: Mapping[str, Any] | None) -> Reach:
 
 
 def capacity_reach(objects: Objects, claim: Mapping[str, Any]) -> Reach:
-    """For which nodes the driver says that it can provision a claim; for all where it does not say. O(capacities)."""
+    """Return the nodes whose CSIStorageCapacity suffices for a claim; all if the driver reports none. O(capacities)."""
     driver = objects.get("csidrivers", (class_of(objects, claim) or {}).get("provisioner") or "")
     if driver is None or not (driver.get("spec") or {}).get("storageCapacity"):
         return EVERYWHERE
@@ -243,7 +245,7 @@ def handles_of(pod: PodInfo, objects: Objects) -> Iterator[tuple[str, str]]:
 
 
 def migrated(source: Mapping[str, Any]) -> tuple[str, str] | None:
-    """(driver, handle) of a volume, or of a PersistentVolume's spec, that a CSI driver serves under its old name; None for any other."""
+    """Return (driver, handle) of an in-tree volume source that is migrated to CSI; None for any other."""
     for kind in source:
         if kind in MIGRATED:
             _, driver, field = MIGRATED[kind]
@@ -253,7 +255,7 @@ def migrated(source: Mapping[str, Any]) -> tuple[str, str] | None:
 
 
 def driver_and_handle(claim: Mapping[str, Any], namespace: str, objects: Objects) -> tuple[str, str] | None:
-    """Of one claim; None when no CSI driver is behind it."""
+    """Return the CSI (driver, handle) of a claim, or None."""
     volume = objects.get("persistentvolumes", claim["spec"].get("volumeName") or "")
     if volume is not None:
         source = volume["spec"].get("csi")

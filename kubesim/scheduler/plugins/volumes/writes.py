@@ -1,7 +1,7 @@
-"""What PreBind writes so that a Pod's claims are bound, and how it tells that they are.
+"""The writes with which PreBind binds a Pod's claims, and the wait for their effect.
 
-A matched volume gets the claim's name (``claimRef``); a claim to be provisioned gets the node's name (an annotation). The volume controller
-and the provisioner do the rest.
+A matched volume gets a ``claimRef``, and a claim to be provisioned gets the selected-node annotation. The PersistentVolume controller and
+the provisioner do the rest.
 
 Upstream: plugins/volumebinding/binder.go (bindAPIUpdate, checkBindings).
 """
@@ -20,7 +20,7 @@ BOUND_BY_CONTROLLER = "pv.kubernetes.io/bound-by-controller"
 
 
 def promised(volume: Object, claim: Object) -> Object:
-    """The volume, promised to the claim."""
+    """Return the volume, pre-bound to the claim."""
     metadata = claim["metadata"]
     reference = {"kind": "PersistentVolumeClaim", "apiVersion": "v1", "namespace": metadata.get("namespace") or "default"}
     reference |= {"name": metadata["name"], "uid": metadata.get("uid", "")}
@@ -31,7 +31,7 @@ def promised(volume: Object, claim: Object) -> Object:
 
 
 def for_node(claim: Object, node_name: str) -> Object:
-    """The claim, to be provisioned where the node can reach it."""
+    """Return the claim with the selected-node annotation."""
     annotations = {**(claim["metadata"].get("annotations") or {}), SELECTED_NODE: node_name}
     return {**claim, "metadata": {**claim["metadata"], "annotations": annotations}}
 
@@ -50,12 +50,12 @@ class VolumeWrites:
         self._problem = ""
 
     def match(self, claim: Object, volume: Object) -> None:
-        """Promise a volume to a claim."""
+        """Assume that a volume is pre-bound to a claim."""
         self._take("persistentvolumes", promised(volume, claim))
         self.claims.append(_key(claim))
 
     def provision(self, claim: Object) -> None:
-        """Ask for a volume."""
+        """Assume that a claim is to be provisioned for this node."""
         self._take("persistentvolumeclaims", for_node(claim, self._node_name))
         self.claims.append(_key(claim))
         self._provisioned.append(_key(claim))
@@ -65,7 +65,7 @@ class VolumeWrites:
         self._objects.assume(resource, obj)
 
     def restore(self) -> None:
-        """Take everything back that was not written."""
+        """Undo the assumptions that were not written."""
         for resource, obj in reversed(self.writes):
             self._objects.restore(resource, obj)
 
