@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from kubesim.quorum.quorum import Quorum as Quorum
     from kubesim.results import Results as Results
     from kubesim.results import Table as Table
-    from kubesim.scheduler.engine import SchedulingEngine as SchedulingEngine
+    from kubesim.scheduler import SchedulingEngine as SchedulingEngine
     from kubesim.snapshot.model import SnapshotError as SnapshotError
     from kubesim.studies.compare.comparison import Comparison as Comparison
     from kubesim.studies.compare.run import compare as compare
@@ -71,7 +71,7 @@ _HOMES = {
     "Process": "kubesim.process",
     "ProcessError": "kubesim.process",
     "ScenarioError": "kubesim.faults.scenario",
-    "SchedulingEngine": "kubesim.scheduler.engine",
+    "SchedulingEngine": "kubesim.scheduler",
     "SnapshotError": "kubesim.snapshot.model",
     "Quorum": "kubesim.quorum.quorum",
     "Store": "kubesim.etcd.library.store",

@@ -25,8 +25,7 @@ from kubesim.client.events import EventRecorder
 from kubesim.client.informer import Informer, InformerFactory, looks_at
 from kubesim.kubelet.kubelets import Kubelets
 from kubesim.scheduler import Plugin, SchedulerConfig
-from kubesim.scheduler.state.pod_facts import is_terminal
-from kubesim.scheduler.state.toleration import UNSCHEDULABLE_TAINT
+from kubesim.scheduler.state import UNSCHEDULABLE_TAINT, is_terminal
 from kubesim.types import Object
 
 DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"

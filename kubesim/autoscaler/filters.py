@@ -9,15 +9,9 @@ from dataclasses import replace
 from typing import Any
 
 from kubesim.autoscaler.records import Pod
-from kubesim.scheduler.config.profile import SchedulerConfig
-from kubesim.scheduler.engine import SchedulingEngine
-from kubesim.scheduler.framework.contract import CycleError
-from kubesim.scheduler.framework.diagnosis import FITS, Diagnosis
-from kubesim.scheduler.runtime.cycle import States
-from kubesim.scheduler.runtime.framework import Framework
-from kubesim.scheduler.runtime.node_verdicts import NodeVerdicts
-from kubesim.scheduler.state.affinity_terms import REQUIRED_ANTI
-from kubesim.scheduler.state.pod_facts import DEVICES
+from kubesim.scheduler import FITS, CycleError, Diagnosis, SchedulerConfig, SchedulingEngine
+from kubesim.scheduler.runtime import Framework, NodeVerdicts, States
+from kubesim.scheduler.state import DEVICES, REQUIRED_ANTI
 
 UNUSUAL_ARGUMENTS = frozenset(("ignoredResources", "ignoredResourceGroups", "defaultConstraints"))
 

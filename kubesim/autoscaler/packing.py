@@ -14,7 +14,7 @@ from kubesim.autoscaler.records import READY, UPCOMING, Node, Pod
 from kubesim.autoscaler.trial import Trial, summed
 from kubesim.autoscaler.view import View
 from kubesim.kernel.rng import Stream
-from kubesim.scheduler.state.pod_facts import SPREAD
+from kubesim.scheduler.state import SPREAD
 from kubesim.types import Object
 
 SPREAD_PLUGIN = "PodTopologySpread"

@@ -13,7 +13,8 @@ from kubesim.api.gpus import DEVICES_ANNOTATION
 from kubesim.api.meta import annotations_of, controller_of, with_annotations, without_field
 from kubesim.api.node_template import MIRROR
 from kubesim.kernel.time import parse_time
-from kubesim.scheduler.state.pod_facts import PodFacts, PodInfo
+from kubesim.scheduler import PodInfo
+from kubesim.scheduler.state import PodFacts
 from kubesim.types import Object
 
 if TYPE_CHECKING:

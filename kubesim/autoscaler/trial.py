@@ -11,7 +11,7 @@ from kubesim._core.autoscaler.search import Search
 from kubesim.api.node_template import NodeTemplate
 from kubesim.autoscaler.records import Pod
 from kubesim.autoscaler.view import View
-from kubesim.scheduler.scheduler import WATCHED
+from kubesim.scheduler import WATCHED
 from kubesim.types import Object
 
 

@@ -13,12 +13,8 @@ from kubesim.api.selector_index import SelectorIndex
 from kubesim.autoscaler.daemons import Daemons
 from kubesim.autoscaler.filters import Filters, filters_only
 from kubesim.autoscaler.records import DELETING, DO_NOT_DISRUPT, PROBE, READY, UNREADY, UPCOMING, Columns, Node, Pod
-from kubesim.scheduler.config.profile import SchedulerConfig
-from kubesim.scheduler.engine import SchedulingEngine
-from kubesim.scheduler.framework.contract import Plugin
-from kubesim.scheduler.scheduler import WATCHED
-from kubesim.scheduler.state.node_table import NodeTable
-from kubesim.scheduler.state.pod_facts import is_terminal
+from kubesim.scheduler import WATCHED, NodeTable, Plugin, SchedulerConfig, SchedulingEngine
+from kubesim.scheduler.state import is_terminal
 from kubesim.types import Object
 
 BUDGETS, DAEMON_SETS = "poddisruptionbudgets.policy", "daemonsets.apps"

@@ -28,8 +28,7 @@ def schedule(path: str) -> None:
     """
     import orjson
 
-    from kubesim.scheduler.scenarios.checks import ignored_fields
-    from kubesim.scheduler.scenarios.run import run_scenario
+    from kubesim.scheduler.scenarios import ignored_fields, run_scenario
 
     wrong: list[str] = []
     for number, scenario in _scenarios(path):

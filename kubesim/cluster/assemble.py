@@ -25,7 +25,7 @@ from kubesim.faults.holds import Holds
 from kubesim.faults.scenario import ScenarioError
 from kubesim.kernel.loop import Kernel
 from kubesim.kubelet.kubelets import Kubelets
-from kubesim.scheduler.scheduler import Scheduler
+from kubesim.scheduler import Scheduler
 from kubesim.snapshot import restore
 from kubesim.snapshot.admission import admission_profile
 

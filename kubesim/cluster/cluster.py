@@ -56,10 +56,7 @@ from kubesim.observe.summary import summarize
 from kubesim.observe.timeline import Entry, Timeline
 from kubesim.observe.waits import Lister, Wait, waits
 from kubesim.process import in_process
-from kubesim.scheduler.config.profile import SchedulerConfig
-from kubesim.scheduler.config.settings import SchedulerSource, Transport
-from kubesim.scheduler.framework.contract import Plugin
-from kubesim.scheduler.runtime.explanation import Explanation
+from kubesim.scheduler import Explanation, Plugin, SchedulerConfig, SchedulerSource, Transport
 from kubesim.snapshot.model import Snapshot
 from kubesim.types import Object
 from kubesim.workload.manifests import Manifest, Problem

@@ -18,9 +18,7 @@ from kubesim.kernel.time import EPOCH_NS, MICROSECOND, MILLISECOND, SECOND, form
 from kubesim.kubelet.config import KubeletConfig
 from kubesim.kubelet.models.contract import Model
 from kubesim.proxy.modes import all_modes
-from kubesim.scheduler import Plugin, SchedulerConfig
-from kubesim.scheduler.config.settings import SchedulerSource, Transport, configure_scheduler, scheduler_warnings
-from kubesim.scheduler.framework.extender import no_transport
+from kubesim.scheduler import Plugin, SchedulerConfig, SchedulerSource, Transport, configure_scheduler, no_transport, scheduler_warnings
 from kubesim.types import Object
 from kubesim.workload.node_sources import Nodes, make_nodes
 from kubesim.workload.nodes import NODES_MAX, not_ready_warnings, with_zones

@@ -13,7 +13,7 @@ from kubesim.faults.contract import End
 from kubesim.faults.hosts import Hosts
 from kubesim.kernel.loop import Kernel
 from kubesim.kubelet.kubelets import Kubelets
-from kubesim.scheduler.scheduler import Scheduler
+from kubesim.scheduler import Scheduler
 
 
 class ControlPlane(Protocol):

@@ -38,7 +38,7 @@ from kubesim.faults.scenario import ScenarioError
 from kubesim.kernel.loop import Kernel
 from kubesim.kernel.network import LinkProfile, Network
 from kubesim.kernel.time import SECOND
-from kubesim.scheduler.scheduler import Scheduler
+from kubesim.scheduler import Scheduler
 
 BALANCERS = (("lb-1", 101), ("lb-2", 100))  # hosts and VRRP priorities
 RESTART_NS = 1 * SECOND  # until a component that has ended is started again

@@ -8,8 +8,7 @@ from kubesim.client.leader_election import ElectionSettings
 from kubesim.kernel.durations import Duration
 from kubesim.kubelet.config import KubeletConfig
 from kubesim.kubelet.models.contract import Model
-from kubesim.scheduler import Plugin
-from kubesim.scheduler.config.settings import SchedulerSource, Transport
+from kubesim.scheduler import Plugin, SchedulerSource, Transport
 from kubesim.workload.node_sources import Nodes
 from kubesim.workload.pools import PoolSource
 

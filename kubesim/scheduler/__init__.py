@@ -1,35 +1,88 @@
 """kube-scheduler as a library (``SchedulingEngine``) and in a cluster (``Scheduler``)."""
 
+from kubesim.errors import PluginError
+from kubesim.scheduler.config.configuration import ConfigurationError, read_configuration
 from kubesim.scheduler.config.profile import PluginConfig, Profile, SchedulerConfig
-from kubesim.scheduler.config.settings import scheduler_config
-from kubesim.scheduler.engine import Decision, SchedulingEngine
-from kubesim.scheduler.framework.contract import SKIP, UNSIGNABLE, Normalization, Plugin, Prepared, Rejection, Scope
+from kubesim.scheduler.config.settings import (
+    SchedulerSource,
+    Transport,
+    configure_scheduler,
+    scheduler_config,
+    scheduler_warnings,
+    with_plugin,
+)
+from kubesim.scheduler.engine import ScheduleResult, SchedulingEngine
+from kubesim.scheduler.framework.contract import (
+    ASSIGNED_POD_ADD,
+    ASSIGNED_POD_DELETE,
+    POD_ADD,
+    SKIP,
+    UNSIGNABLE,
+    ClusterEvent,
+    CycleError,
+    Handle,
+    Normalization,
+    Plugin,
+    Prepared,
+    Rejection,
+    Scope,
+    Until,
+    Wait,
+)
+from kubesim.scheduler.framework.diagnosis import FITS, Diagnosis
+from kubesim.scheduler.framework.extender import no_transport
 from kubesim.scheduler.framework.scalar_plugin import NodeView, ScalarPlugin
+from kubesim.scheduler.plugins.gang_scheduling import GangScheduling
+from kubesim.scheduler.plugins.gpu_devices import GpuDevices
 from kubesim.scheduler.runtime.explanation import Explanation
-from kubesim.scheduler.scheduler import Scheduler
+from kubesim.scheduler.scheduler import WATCHED, Scheduler
 from kubesim.scheduler.state.node_table import NodeTable
 from kubesim.scheduler.state.pod_facts import PodInfo
 from kubesim.scheduler.trial import Trial
 
+Decision = ScheduleResult  # its name up to 0.3.0
+
 __all__ = [
+    "ASSIGNED_POD_ADD",
+    "ASSIGNED_POD_DELETE",
+    "FITS",
+    "POD_ADD",
     "SKIP",
     "UNSIGNABLE",
-    "Decision",
+    "WATCHED",
+    "ClusterEvent",
+    "ConfigurationError",
+    "CycleError",
+    "Diagnosis",
     "Explanation",
+    "GangScheduling",
+    "GpuDevices",
+    "Handle",
     "NodeTable",
     "NodeView",
     "Normalization",
     "Plugin",
     "PluginConfig",
+    "PluginError",
     "PodInfo",
     "Prepared",
     "Profile",
     "Rejection",
     "ScalarPlugin",
+    "ScheduleResult",
     "Scheduler",
     "SchedulerConfig",
+    "SchedulerSource",
     "SchedulingEngine",
     "Scope",
+    "Transport",
     "Trial",
+    "Until",
+    "Wait",
+    "configure_scheduler",
+    "no_transport",
+    "read_configuration",
     "scheduler_config",
+    "scheduler_warnings",
+    "with_plugin",
 ]

@@ -35,7 +35,17 @@ from kubesim.scheduler.placement.runs import is_alike
 from kubesim.scheduler.placement.sampling import ALL, Sampler
 from kubesim.scheduler.preemption.nominations import Nominations
 from kubesim.scheduler.runtime.cycle import SignatureState, States
-from kubesim.scheduler.runtime.decision import FAILED, GATED, IGNORED, SCHEDULED, UNSCHEDULABLE, WAITING, Decision, refused, unschedulable
+from kubesim.scheduler.runtime.decision import (
+    FAILED,
+    GATED,
+    IGNORED,
+    SCHEDULED,
+    UNSCHEDULABLE,
+    WAITING,
+    ScheduleResult,
+    refused,
+    unschedulable,
+)
 from kubesim.scheduler.runtime.explanation import Explanation
 from kubesim.scheduler.runtime.framework import Framework
 from kubesim.scheduler.runtime.undo import Recorder
@@ -260,7 +270,7 @@ class SchedulingEngine:
 
     # ---- decisions -----------------------------------------------------------------------------------------------------------
 
-    def schedule(self, pod: Object, *, node_name: str = "") -> Decision:
+    def schedule(self, pod: Object, *, node_name: str = "") -> ScheduleResult:
         """Choose a node for a Pod and, if one fits, count the Pod on it. Raises ValueError for a malformed Pod.
 
         With ``node_name``, filters and scores are skipped, and Reserve and Permit run for that node.
@@ -280,14 +290,14 @@ class SchedulingEngine:
                 self.recorder.save_pod(info)
             self.gangs.saw(info)
 
-    def _schedule(self, info: PodInfo, node_name: str = "") -> Decision:
+    def _schedule(self, info: PodInfo, node_name: str = "") -> ScheduleResult:
         framework = self.frameworks.get(info.facts.scheduler_name)
         if framework is None:
-            return Decision(info, IGNORED)
+            return ScheduleResult(info, IGNORED)
         gate = framework.gate(info)
         if gate is not None:
-            return Decision(info, GATED, message=str(gate[1]))
-        decision = Decision(info, SCHEDULED, node_name) if node_name else self.decide(info)
+            return ScheduleResult(info, GATED, message=str(gate[1]))
+        decision = ScheduleResult(info, SCHEDULED, node_name) if node_name else self.decide(info)
         if not decision.node_name:
             return decision
         refusal = self.reserve(info, decision.node_name)
@@ -299,7 +309,7 @@ class SchedulingEngine:
         """Drop a Pod's nomination, assume it on a node and run Reserve. If a plugin refuses, forget it and return (plugin, rejection)."""
         return self.assumptions.assume(info, node_name)
 
-    def _permit(self, framework: Framework, decision: Decision) -> Decision:
+    def _permit(self, framework: Framework, decision: ScheduleResult) -> ScheduleResult:
         """Run Permit for a reserved Pod. One that must wait keeps its place, and joins ``self.waiting``."""
         info = decision.pod
         outcome = framework.run_permit(info, info.row, 0)
@@ -313,11 +323,11 @@ class SchedulingEngine:
         return decision
 
     @POSTPONEMENT.during_call()
-    def schedule_all(self, pods: Iterable[Object]) -> list[Decision]:
+    def schedule_all(self, pods: Iterable[Object]) -> list[ScheduleResult]:
         """Schedule Pods in order, with the same results as ``schedule``. Consecutive Pods of one template are placed as a batch."""
         infos = [self.parse(pod) for pod in pods]
         self._admit(infos)
-        decisions: list[Decision] = []
+        decisions: list[ScheduleResult] = []
         while (start := len(decisions)) < len(infos):
             if start + 1 < len(infos) and infos[start].facts is infos[start + 1].facts:
                 decisions += self._schedule_run(self.run_of(infos, start))
@@ -328,11 +338,11 @@ class SchedulingEngine:
                 self.recorder.after_reserve(decision.pod)
         return decisions
 
-    def _schedule_run(self, run: list[PodInfo]) -> list[Decision]:
+    def _schedule_run(self, run: list[PodInfo]) -> list[ScheduleResult]:
         framework = self.frameworks.get(run[0].facts.scheduler_name)
         if framework is None or any(map(framework.gate, run if framework.custom else run[:1])):
             return list(map(self._schedule, run))
-        decisions = [Decision(info, SCHEDULED, info.node_name) for info in run[: self.place_run(run)]]
+        decisions = [ScheduleResult(info, SCHEDULED, info.node_name) for info in run[: self.place_run(run)]]
         while len(decisions) < len(run):
             decision = self._schedule(run[len(decisions)])
             decisions.append(decision)
@@ -340,20 +350,20 @@ class SchedulingEngine:
                 decisions += map(decision.of, run[len(decisions) :])
         return decisions
 
-    def decide_run(self, run: list[PodInfo]) -> list[Decision]:
+    def decide_run(self, run: list[PodInfo]) -> list[ScheduleResult]:
         """Decide about the first Pods of a run (``run_of``), at least one. Either all of them are assumed already, or it is for the
         caller to assume the one that has a node."""
         count = self.place_run(run)
-        return [Decision(info, SCHEDULED, info.node_name) for info in run[:count]] if count else self.decide_first(run)
+        return [ScheduleResult(info, SCHEDULED, info.node_name) for info in run[:count]] if count else self.decide_first(run)
 
-    def decide_first(self, run: list[PodInfo], *, brief: bool = False) -> list[Decision]:
+    def decide_first(self, run: list[PodInfo], *, brief: bool = False) -> list[ScheduleResult]:
         """Decide about the first Pod of a run, and about all where they share its rejection."""
         decision = self.decide(run[0], brief=brief)
         if not decision.node_name and len(run) > 1 and self._is_shared(decision, run):
             return [decision, *(decision.of(info) for info in run[1:])]
         return [decision]
 
-    def _is_shared(self, decision: Decision, run: list[PodInfo]) -> bool:
+    def _is_shared(self, decision: ScheduleResult, run: list[PodInfo]) -> bool:
         """Whether all Pods of the run get this rejection: nothing changes by it."""
         outcome = decision.post_filter
         if outcome is not None and outcome.node_name:
@@ -389,21 +399,21 @@ class SchedulingEngine:
             return 0
         return self.placers[facts.scheduler_name].place(run, self.assumptions.assume_at)
 
-    def decide(self, info: PodInfo, *, brief: bool = False) -> Decision:
+    def decide(self, info: PodInfo, *, brief: bool = False) -> ScheduleResult:
         """Decide without changing anything; the Pod's profile must exist. With ``brief``, a rejection may lack its diagnosis."""
         placer, node_name = self.placers[info.facts.scheduler_name], info.nominated_node
         if node_name and placer.fits(info, node_name):
-            decision = Decision(info, SCHEDULED, node_name)
+            decision = ScheduleResult(info, SCHEDULED, node_name)
             decision.is_nominated = True
             return decision
         try:
             row = placer.choose(info)
         except CycleError as error:
-            decision = Decision(info, FAILED, message=str(error))
+            decision = ScheduleResult(info, FAILED, message=str(error))
             decision.awaits = error.plugins
             return decision
         if row >= 0:
-            return Decision(info, SCHEDULED, self.table.names[row] or "")
+            return ScheduleResult(info, SCHEDULED, self.table.names[row] or "")
         if brief and (rejection := placer.rejection(info)) is not None:
             return rejection
         state = self._state(info)
@@ -475,4 +485,6 @@ def _unbound(pod: Object) -> Object:
     return {**pod, "spec": {name: value for name, value in pod["spec"].items() if name != "nodeName"}}
 
 
-__all__ = ["FAILED", "GATED", "IGNORED", "SCHEDULED", "UNSCHEDULABLE", "WAITING", "Decision", "SchedulingEngine"]
+Decision = ScheduleResult  # its name up to 0.3.0
+
+__all__ = ["FAILED", "GATED", "IGNORED", "SCHEDULED", "UNSCHEDULABLE", "WAITING", "ScheduleResult", "SchedulingEngine"]

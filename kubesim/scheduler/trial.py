@@ -10,7 +10,7 @@ import numpy as np
 from kubesim.api.gpus import DEVICES_ANNOTATION
 from kubesim.api.meta import annotations_of, with_annotations, with_field, without_field
 from kubesim.scheduler.framework.contract import Rejection
-from kubesim.scheduler.runtime.decision import IGNORED, UNSCHEDULABLE, Decision
+from kubesim.scheduler.runtime.decision import IGNORED, UNSCHEDULABLE, ScheduleResult
 from kubesim.scheduler.state.pod_facts import PodInfo
 from kubesim.types import Object
 
@@ -117,7 +117,7 @@ class Trial:
             raise KeyError(f"pod {info.key} is on no node")
         self._engine.remove_pod(pod)
 
-    def place(self, pod: Object, first_fit: Iterable[str] | None = None) -> Decision:
+    def place(self, pod: Object, first_fit: Iterable[str] | None = None) -> ScheduleResult:
         """Schedule a Pod. One that is on a node moves, as its replacement would; if it fits nowhere, it stays. Nothing is preempted.
 
         Args:
@@ -134,18 +134,18 @@ class Trial:
                 move.keep()
         return outcome
 
-    def _first_fit(self, pod: Object, names: Iterable[str]) -> Decision:
+    def _first_fit(self, pod: Object, names: Iterable[str]) -> ScheduleResult:
         if isinstance(names, str):
             raise TypeError(f"first_fit is the string {names!r}; expected a list of node names")
         names = [self._engine.node(name)["metadata"]["name"] for name in names]
         info = self._engine.parse(pod)
         if info.facts.scheduler_name not in self._engine.frameworks:
-            return Decision(info, IGNORED)
+            return ScheduleResult(info, IGNORED)
         feasible = set(self._feasible(info))
         node_name = next((name for name in names if name in feasible), "")
         if node_name:
             return self._engine.schedule(pod, node_name=node_name)
-        return Decision(info, UNSCHEDULABLE, message=f"none of the {len(names)} nodes of first_fit passes the filters")
+        return ScheduleResult(info, UNSCHEDULABLE, message=f"none of the {len(names)} nodes of first_fit passes the filters")
 
     def reserve(self, pod: PodInfo, node_name: str) -> tuple[str, Rejection] | None:
         """``SchedulingEngine.reserve`` as part of the trial, for the scheduler's own components."""

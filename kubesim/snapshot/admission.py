@@ -8,7 +8,7 @@ from kubesim.api.meta import annotations_of, controller_of, is_terminating, name
 from kubesim.api.resources import pod_requests
 from kubesim.apiserver.admission import DEFAULT_PROFILE
 from kubesim.apiserver.admission.contract import CREATE, Attributes, Plugin, Policy
-from kubesim.scheduler.state.pod_facts import is_terminal
+from kubesim.scheduler.state import is_terminal
 from kubesim.snapshot.admitted import NO_TEMPLATE, Changes, Owner, owners_of, shared_labels, workload_name
 from kubesim.snapshot.model import Snapshot
 from kubesim.types import Object

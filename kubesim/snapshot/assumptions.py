@@ -9,7 +9,7 @@ from kubesim.api.meta import controller_of, is_terminating, key_of, name_of, uid
 from kubesim.apiserver.standing import ANNOTATION as STANDING
 from kubesim.controllers.node_lifecycle import LEASE_NAMESPACE, LEASES
 from kubesim.kernel.time import parse_time
-from kubesim.scheduler.state.pod_facts import is_terminal
+from kubesim.scheduler.state import is_terminal
 from kubesim.snapshot import checking, masks, networks, owners, references, shortened, storage, templates
 from kubesim.snapshot.model import DEFINITIONS, Snapshot, SnapshotError
 from kubesim.types import Object

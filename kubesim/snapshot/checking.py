@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from kubesim.api.meta import controller_of, key_of, labels_of, namespace_of
 from kubesim.api.resources import pod_requests
 from kubesim.kubelet.admission import matches_node, tolerates
-from kubesim.scheduler.state.pod_facts import host_ports
+from kubesim.scheduler.state import host_ports
 from kubesim.snapshot.admitted import NO_TEMPLATE, Owner, owners_of
 from kubesim.snapshot.model import Snapshot
 from kubesim.snapshot.owners import active

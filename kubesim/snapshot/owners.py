@@ -10,7 +10,7 @@ from kubesim.api.meta import controller_of, controller_reference, is_terminating
 from kubesim.controllers.daemonset.template import REQUIRED, TEMPLATE_GENERATION_LABEL, Template, target_node
 from kubesim.controllers.deployment.rollout import DEPLOYMENTS, HASH_LABEL, REPLICA_SETS, equal_ignoring_hash
 from kubesim.controllers.revision_history import POD_LABEL
-from kubesim.scheduler.state.pod_facts import is_terminal
+from kubesim.scheduler.state import is_terminal
 from kubesim.snapshot.model import STAND_IN, Snapshot
 from kubesim.snapshot.replacer import template_from
 from kubesim.types import Object

@@ -7,7 +7,7 @@ from kubesim.controllers.deployment.rollout import DEPLOYMENTS, REPLICA_SETS
 from kubesim.controllers.root_ca_publisher import NAME as ROOT_CA
 from kubesim.controllers.volume import CLAIMS, CLASSES, VOLUMES, claims_of_pod
 from kubesim.kubelet.facts import needs_of
-from kubesim.scheduler.state.pod_facts import is_terminal
+from kubesim.scheduler.state import is_terminal
 from kubesim.snapshot.model import STAND_IN, Snapshot
 from kubesim.snapshot.owners import DAEMON_SETS, JOBS, STATEFUL_SETS, PodsByOwner
 from kubesim.types import Object

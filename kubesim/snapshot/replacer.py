@@ -9,7 +9,7 @@ from kubesim.client.informer import looks_at
 from kubesim.controllers.contract import DONE, Burst, ControllerBase, Intent, Mapper, Result, View
 from kubesim.controllers.discovery import Discovery
 from kubesim.kubelet.adoption import ENDLESS
-from kubesim.scheduler.state.pod_facts import is_terminal
+from kubesim.scheduler.state import is_terminal
 from kubesim.types import Object
 
 # Set by the scheduler, by admission, or for controllers that are not simulated.

@@ -8,7 +8,7 @@ import numpy as np
 
 from kubesim.kernel.time import HOUR, SECOND
 from kubesim.results.table import require
-from kubesim.scheduler.state.arrays import Bools
+from kubesim.scheduler.state import Bools
 from kubesim.studies.replay.observations import JobChoice, NodeChoice, Observation
 from kubesim.studies.replay.options import SteppingOptions
 from kubesim.studies.replay.stepping import JOB, NODE, SteppedReplay

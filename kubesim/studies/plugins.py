@@ -8,9 +8,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 
-from kubesim.scheduler import Plugin, SchedulerConfig
-from kubesim.scheduler.config.settings import SchedulerSource, configure_scheduler, with_plugin
-from kubesim.scheduler.plugins.gpu_devices import GpuDevices
+from kubesim.scheduler import GpuDevices, Plugin, SchedulerConfig, SchedulerSource, configure_scheduler, with_plugin
 
 
 def load_plugin(spec: str) -> type[Plugin]:

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from kubesim.api.meta import controller_of, is_terminating, name_of, namespace_of, uid_of
 from kubesim.cluster.cluster import Cluster
-from kubesim.scheduler.state.pod_facts import is_terminal
+from kubesim.scheduler.state import is_terminal
 from kubesim.snapshot.model import Snapshot
 from kubesim.snapshot.replacer import template_from
 from kubesim.types import Object

@@ -14,10 +14,8 @@ from kubesim.api.resources import CPU, MEMORY, PODS, amounts_of, node_amounts
 from kubesim.cluster.config import ClusterConfig
 from kubesim.kubelet.models.contract import Image
 from kubesim.kubelet.models.default import DefaultModel, Latencies
-from kubesim.scheduler.config.settings import with_plugin
-from kubesim.scheduler.plugins.gang_scheduling import GangScheduling
-from kubesim.scheduler.plugins.gpu_devices import GpuDevices
-from kubesim.scheduler.state.pod_facts import DEFAULT_SCHEDULER_NAME
+from kubesim.scheduler import GangScheduling, GpuDevices, with_plugin
+from kubesim.scheduler.state import DEFAULT_SCHEDULER_NAME
 from kubesim.studies.plugins import with_plugins
 from kubesim.types import Object
 from kubesim.workload.nodes import CAPACITY, from_template

@@ -9,7 +9,7 @@ from kubesim.api.resizes import held_spec
 from kubesim.api.resources import node_amounts, pod_requests
 from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.draining import stays_with_node
-from kubesim.scheduler.state.pod_facts import DEFAULT_SCHEDULER_NAME, is_terminal
+from kubesim.scheduler.state import DEFAULT_SCHEDULER_NAME, is_terminal
 from kubesim.types import Object
 
 OWNERS_MAX = 8  # owner references can form a cycle

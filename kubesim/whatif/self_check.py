@@ -9,7 +9,7 @@ from kubesim.api.meta import key_of, uid_of, with_field
 from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.draining import stays_with_node
 from kubesim.controllers.daemonset.template import pinned_to
-from kubesim.scheduler.engine import SchedulingEngine
+from kubesim.scheduler import SchedulingEngine
 from kubesim.snapshot.model import some
 from kubesim.types import Object
 from kubesim.whatif.pods import has_scheduler, is_active, node_of

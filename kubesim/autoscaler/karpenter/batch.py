@@ -21,8 +21,7 @@ from kubesim.autoscaler.karpenter.topology import Constraint, Topology
 from kubesim.autoscaler.karpenter.topology_groups import Flags
 from kubesim.autoscaler.records import Pod
 from kubesim.autoscaler.trial import Trial
-from kubesim.scheduler.state.node_selector import Requirement
-from kubesim.scheduler.state.toleration import Taint
+from kubesim.scheduler.state import Requirement, Taint
 
 
 class Supply(NamedTuple):

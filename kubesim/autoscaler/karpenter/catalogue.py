@@ -22,8 +22,7 @@ from kubesim.autoscaler.karpenter.requirements import OLD_KEYS, Requirements, of
 from kubesim.autoscaler.options import REGISTRATION_NS_MAX
 from kubesim.autoscaler.records import PROBE, Pod
 from kubesim.autoscaler.view import View
-from kubesim.scheduler.state.node_selector import Requirement
-from kubesim.scheduler.state.toleration import PREFER_NO_SCHEDULE
+from kubesim.scheduler.state import PREFER_NO_SCHEDULE, Requirement
 from kubesim.snapshot.model import some
 from kubesim.types import Object
 from kubesim.workload import instance_types

@@ -16,8 +16,7 @@ from kubesim.autoscaler.drain import NEVER_NS
 from kubesim.autoscaler.karpenter.requirements import current_key
 from kubesim.controllers.cronjob.schedule import next_time
 from kubesim.kernel.time import HOUR, SECOND, read_duration
-from kubesim.scheduler.state.node_selector import Requirement, as_int64
-from kubesim.scheduler.state.toleration import Taint
+from kubesim.scheduler.state import Requirement, Taint, as_int64
 from kubesim.types import Object
 
 NODE_POOLS, NODE_POOL_LABEL = "nodepools.karpenter.sh", "karpenter.sh/nodepool"

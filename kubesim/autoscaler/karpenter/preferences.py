@@ -10,11 +10,22 @@ from kubesim.api.memo import make_room
 from kubesim.autoscaler.karpenter.requirements import Requirements
 from kubesim.autoscaler.records import Pod
 from kubesim.autoscaler.view import View
-from kubesim.scheduler.state.node_rules import PREFERRED, REQUIRED, NodeRules, Required
-from kubesim.scheduler.state.node_selector import Term, compile_term
-from kubesim.scheduler.state.pod_facts import FACTS_MAX, POD_TERMS, SPREAD
-from kubesim.scheduler.state.spread_constraints import HARD, SOFT
-from kubesim.scheduler.state.toleration import PREFER_NO_SCHEDULE, Taint, tolerated
+from kubesim.scheduler.state import (
+    FACTS_MAX,
+    HARD,
+    POD_TERMS,
+    PREFER_NO_SCHEDULE,
+    PREFERRED,
+    REQUIRED,
+    SOFT,
+    SPREAD,
+    NodeRules,
+    Required,
+    Taint,
+    Term,
+    compile_term,
+    tolerated,
+)
 from kubesim.types import Object
 
 SPREADS, POD_KINDS = "topologySpreadConstraints", ("podAffinity", "podAntiAffinity")

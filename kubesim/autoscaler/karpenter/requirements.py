@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping
 from typing import Self
 
 from kubesim.api.node_labels import INSTANCE_TYPE, OLD_LABELS, OLD_ZONE, ZONE
-from kubesim.scheduler.state.node_selector import Requirement
+from kubesim.scheduler.state import Requirement
 
 # The labels that a cloud also sets under an old key. Karpenter reads each old key as the current one.
 OLD_KEYS = {

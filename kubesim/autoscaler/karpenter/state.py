@@ -23,7 +23,7 @@ from kubesim.autoscaler.options import SPOT_TO_SPOT, KarpenterOptions
 from kubesim.autoscaler.records import DELETING, PROBE, READY, UPCOMING, Node, Pod
 from kubesim.autoscaler.trial import Trial
 from kubesim.kernel.rng import Stream
-from kubesim.scheduler.state.toleration import PREFER_NO_SCHEDULE, Taint
+from kubesim.scheduler.state import PREFER_NO_SCHEDULE, Taint
 from kubesim.workload.node_pool import POOL_LABEL
 from kubesim.workload.pools import ON_DEMAND, SPOT
 

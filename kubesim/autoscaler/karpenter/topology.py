@@ -19,9 +19,7 @@ from kubesim.autoscaler.karpenter.topology_groups import Asker, Counts, DomainGr
 from kubesim.autoscaler.records import READY, UNREADY, Pod
 from kubesim.autoscaler.view import View
 from kubesim.kernel.rng import Stream
-from kubesim.scheduler.state.affinity_terms import REQUIRED_ANTI, as_own, own_required
-from kubesim.scheduler.state.pod_index import AffinityTerm, GroupKey, PodQuery, PodSelector, only
-from kubesim.scheduler.state.spread_constraints import HARD, compiled
+from kubesim.scheduler.state import HARD, REQUIRED_ANTI, AffinityTerm, GroupKey, PodQuery, PodSelector, as_own, compiled, only, own_required
 
 
 class Constraint(NamedTuple):

@@ -13,10 +13,7 @@ from numpy.typing import NDArray
 
 from kubesim.autoscaler.karpenter.preferences import Tolerations
 from kubesim.autoscaler.karpenter.requirements import Requirements
-from kubesim.scheduler.state.node_columns import LabelColumn
-from kubesim.scheduler.state.node_rules import Required
-from kubesim.scheduler.state.node_selector import Requirement
-from kubesim.scheduler.state.pod_index import PodSelector
+from kubesim.scheduler.state import LabelColumn, PodSelector, Required, Requirement
 
 Flags = NDArray[np.bool_]
 Counts = NDArray[np.int64]

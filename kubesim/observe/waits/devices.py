@@ -6,9 +6,19 @@ from typing import Any
 
 from kubesim.api.meta import key_of
 from kubesim.observe.waits.wait import Lister
-from kubesim.scheduler.plugins.devices.allocation import InUse, devices_in_use
-from kubesim.scheduler.plugins.devices.capacity import consumed, fits, is_shared
-from kubesim.scheduler.plugins.devices.slices import Device, DeviceError, current_slices, is_tolerated, pool_mistake, selected
+from kubesim.scheduler.plugins.devices import (
+    Device,
+    DeviceError,
+    InUse,
+    consumed,
+    current_slices,
+    devices_in_use,
+    fits,
+    is_shared,
+    is_tolerated,
+    pool_mistake,
+    selected,
+)
 from kubesim.types import Object
 
 NO_SLICES = "No ResourceSlice has a device. A simulated driver publishes none, so add the slices to the input."

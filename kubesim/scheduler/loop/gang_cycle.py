@@ -7,7 +7,7 @@ from kubesim.scheduler.engine import SchedulingEngine
 from kubesim.scheduler.plugins.gang_scheduling import GangScheduling
 from kubesim.scheduler.preemption.candidates import Candidate
 from kubesim.scheduler.queue.queued_pod import QueuedPod
-from kubesim.scheduler.runtime.decision import FAILED, Decision, refused
+from kubesim.scheduler.runtime.decision import FAILED, ScheduleResult, refused
 from kubesim.scheduler.state.pod_facts import PodInfo
 from kubesim.scheduler.trial import Trial
 
@@ -31,7 +31,7 @@ class GangTrial:
     def __init__(self, engine: SchedulingEngine, members: list[QueuedPod], missing: int) -> None:
         self._engine, self._members = engine, members
         self.places: dict[QueuedPod, Candidate] = {}
-        self._rejections: dict[QueuedPod, Decision] = {}
+        self._rejections: dict[QueuedPod, ScheduleResult] = {}
         with Trial(engine, restores_draws=False) as trial:  # its choices become the real ones
             for index, queued in enumerate(members):
                 if len(self.places) == missing or (self._rejections and len(self.places) + len(members) - index < missing):
@@ -47,10 +47,11 @@ class GangTrial:
         """Whether enough Pods fit without preemption."""
         return bool(self.places) and not any(place.victims for place in self.places.values())
 
-    def rejection(self) -> tuple[QueuedPod, Decision]:
+    def rejection(self) -> tuple[QueuedPod, ScheduleResult]:
         """The Pod that waits for the gang, and why the gang cannot be bound now."""
         if not self._rejections:  # the other members are gated, or their binds are under way
-            return self._members[0], Decision(self._members[0].info, FAILED, message="too few pods of the gang are ready to be scheduled")
+            first = self._members[0]
+            return first, ScheduleResult(first.info, FAILED, message="too few pods of the gang are ready to be scheduled")
         queued = next(reversed(self._rejections))
         return self._members[0] if self.copies else queued, self._rejections[queued]
 

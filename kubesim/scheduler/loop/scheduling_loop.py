@@ -16,7 +16,7 @@ from kubesim._core.scheduler.outcomes import Outcomes, Publisher
 from kubesim.kernel.loop import Kernel
 from kubesim.scheduler.backlog import Screen
 from kubesim.scheduler.config.profile import SCREENED, SchedulerConfig
-from kubesim.scheduler.engine import FAILED, SCHEDULED, Decision, SchedulingEngine
+from kubesim.scheduler.engine import FAILED, SCHEDULED, ScheduleResult, SchedulingEngine
 from kubesim.scheduler.framework.contract import ASSIGNED_POD_DELETE, NODE_ADD, NODE_DELETE, ClusterEvent, Plugin
 from kubesim.scheduler.framework.extender import Transport, no_transport
 from kubesim.scheduler.loop.binding_cycle import BindingCycles, Sender
@@ -190,7 +190,7 @@ class SchedulingLoop:
             return
         self.held = None
         node_name = None if node_names is None else node_names[0]
-        decision = self._decide(queued) if node_name is None else Decision(queued.info, SCHEDULED, node_name)
+        decision = self._decide(queued) if node_name is None else ScheduleResult(queued.info, SCHEDULED, node_name)
         if self.config.cycle_ns:
             self.kernel.after(self.config.cycle_ns, self._end_cycle, queued, decision)
             return
@@ -212,18 +212,18 @@ class SchedulingLoop:
                     self._apply(queued, decision)
             run = run[count:]
 
-    def _decide(self, queued: QueuedPod) -> Decision | None:
+    def _decide(self, queued: QueuedPod) -> ScheduleResult | None:
         """The engine's decision; None for a Pod that is being deleted."""
         if queued.info.is_terminating:
             return None
         return self.engine.decide(queued.info, brief=True)
 
-    def _end_cycle(self, queued: QueuedPod, decision: Decision | None) -> None:
+    def _end_cycle(self, queued: QueuedPod, decision: ScheduleResult | None) -> None:
         self.batches.is_busy = False
         self._apply(queued, decision)
         self.wakeup.set()
 
-    def _apply(self, queued: QueuedPod, decision: Decision | None) -> None:
+    def _apply(self, queued: QueuedPod, decision: ScheduleResult | None) -> None:
         """Hand a decision to ``Outcomes``. A Pod that was deleted during its cycle is dropped."""
         if queued.place == GONE:
             self.engine.cache.forget(queued.info)
@@ -237,7 +237,7 @@ class SchedulingLoop:
             for request in decision.post_filter.requests if decision.post_filter else ():
                 self.link.send(request)
 
-    def _failure_of(self, decision: Decision) -> Failure:
+    def _failure_of(self, decision: ScheduleResult) -> Failure:
         if decision.result == FAILED:
             awaited = decision.awaits if self.config.backlog == SCREENED else ()
             return Failure(decision.message, awaited, is_error=True, nominated="")

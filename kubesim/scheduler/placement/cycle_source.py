@@ -16,7 +16,7 @@ from kubesim.scheduler.plugins.gpu_devices import NO_ROOM, GpuDevices
 from kubesim.scheduler.plugins.node_resources_fit import NodeResourcesFit
 from kubesim.scheduler.preemption.candidates import NO_VICTIMS, Candidate
 from kubesim.scheduler.preemption.dry_runs import Preemption
-from kubesim.scheduler.runtime.decision import UNSCHEDULABLE, Decision
+from kubesim.scheduler.runtime.decision import UNSCHEDULABLE, ScheduleResult
 from kubesim.scheduler.runtime.framework import Framework
 from kubesim.scheduler.runtime.node_verdicts import BY_RULES, NodeVerdicts
 from kubesim.scheduler.state.pod_facts import PodInfo
@@ -85,9 +85,9 @@ class CycleSource:
         return PostFilter((NOTHING_TO_DEALLOCATE,) * before_count, (NOTHING_TO_DEALLOCATE,) * after_count, preemption, self._stream)
 
 
-def as_decision(pod: PodInfo, failure: Failure, framework: Framework) -> Decision:
+def as_decision(pod: PodInfo, failure: Failure, framework: Framework) -> ScheduleResult:
     """Return a failure of the compiled cycle as a decision. It has no diagnosis, and no candidates but the chosen one."""
-    decision = Decision(pod, UNSCHEDULABLE, message=failure.message)
+    decision = ScheduleResult(pod, UNSCHEDULABLE, message=failure.message)
     decision.unschedulable_plugins = failure.plugins
     if failure.nominated:
         chosen = Candidate(framework.table.find(failure.nominated), failure.nominated, failure.victims, failure.violation_count)

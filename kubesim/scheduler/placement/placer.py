@@ -18,7 +18,7 @@ from kubesim.scheduler.placement.plan import Plan, Planner
 from kubesim.scheduler.placement.sampling import ALL, Sampler
 from kubesim.scheduler.preemption.nominations import Nominations
 from kubesim.scheduler.runtime.cycle import SignatureState, States
-from kubesim.scheduler.runtime.decision import Decision
+from kubesim.scheduler.runtime.decision import ScheduleResult
 from kubesim.scheduler.runtime.framework import Framework
 from kubesim.scheduler.state.arrays import Bools, Ints
 from kubesim.scheduler.state.pod_facts import PodInfo
@@ -93,7 +93,7 @@ class Placer:
             return self._nominations.fits(self._states.of(self._framework, pod), pod, node_name)
         return bool(answer)
 
-    def rejection(self, pod: PodInfo) -> Decision | None:
+    def rejection(self, pod: PodInfo) -> ScheduleResult | None:
         """Return the decision about a simple Pod that fits nowhere, without a diagnosis; None for any other Pod."""
         failure = self.compiled.reject(pod)
         return None if failure is None else as_decision(pod, failure, self._framework)

@@ -11,7 +11,7 @@ SCHEDULED, UNSCHEDULABLE, GATED, IGNORED, WAITING = "scheduled", "unschedulable"
 FAILED = "error"  # no verdict about the Pod: it is tried again after back-off
 
 
-class Decision:
+class ScheduleResult:
     """The result of one scheduling cycle.
 
     Attributes:
@@ -35,20 +35,20 @@ class Decision:
         self.unschedulable_plugins: tuple[str, ...] = ()
         self.awaits: tuple[str, ...] = ()  # after an error: it repeats until an event of these plugins
 
-    def of(self, pod: PodInfo) -> "Decision":
+    def of(self, pod: PodInfo) -> "ScheduleResult":
         """The same decision about another Pod."""
-        other = Decision(pod, self.result, self.node_name, self.message)
+        other = ScheduleResult(pod, self.result, self.node_name, self.message)
         other.diagnosis, other.post_filter = self.diagnosis, self.post_filter
         other.unschedulable_plugins, other.awaits = self.unschedulable_plugins, self.awaits
         return other
 
     def __repr__(self) -> str:
-        return f"<Decision {self.pod.key}: {self.result} {self.node_name or self.message}>"
+        return f"<ScheduleResult {self.pod.key}: {self.result} {self.node_name or self.message}>"
 
 
-def refused(info: PodInfo, plugin: str, rejection: Rejection) -> Decision:
+def refused(info: PodInfo, plugin: str, rejection: Rejection) -> ScheduleResult:
     """Return the outcome for a Pod that Reserve or Permit rejected on its chosen node."""
-    decision = Decision(info, UNSCHEDULABLE, message=refusal_message(rejection))
+    decision = ScheduleResult(info, UNSCHEDULABLE, message=refusal_message(rejection))
     decision.unschedulable_plugins = (plugin,)
     return decision
 
@@ -58,9 +58,9 @@ def refusal_message(rejection: Rejection) -> str:
     return fit_message(1, "", histogram_of([(rejection, 1)]), "")
 
 
-def unschedulable(info: PodInfo, state: SignatureState, diagnosis: Diagnosis) -> Decision:
+def unschedulable(info: PodInfo, state: SignatureState, diagnosis: Diagnosis) -> ScheduleResult:
     """Run PostFilter for a Pod that fits nowhere, and word the decision."""
-    decision = Decision(info, UNSCHEDULABLE)
+    decision = ScheduleResult(info, UNSCHEDULABLE)
     decision.diagnosis = diagnosis
     if state.table.node_count:
         decision.unschedulable_plugins = diagnosis.unschedulable_plugins

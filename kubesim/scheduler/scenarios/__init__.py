@@ -3,5 +3,9 @@
 from functools import partial
 
 from kubesim._moved import forward
+from kubesim.scheduler.scenarios.checks import ignored_fields
+from kubesim.scheduler.scenarios.run import run_scenario
 
 __getattr__ = partial(forward, "kubesim.scheduler.scenarios.run")
+
+__all__ = ["ignored_fields", "run_scenario"]

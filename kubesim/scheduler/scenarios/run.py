@@ -14,7 +14,7 @@ from kubesim.api.kinds.parts.label_keys import with_own_labels
 from kubesim.api.kinds.pod import KIND as POD
 from kubesim.scheduler.config.configuration import read_configuration
 from kubesim.scheduler.config.profile import FIRST, SchedulerConfig
-from kubesim.scheduler.engine import FAILED, GATED, IGNORED, SCHEDULED, Decision, SchedulingEngine
+from kubesim.scheduler.engine import FAILED, GATED, IGNORED, SCHEDULED, ScheduleResult, SchedulingEngine
 from kubesim.scheduler.framework.contract import Plugin
 from kubesim.scheduler.preemption.candidates import Candidate
 from kubesim.scheduler.queue.scheduling_queue import SchedulingQueue
@@ -214,7 +214,7 @@ class ScenarioRun:
         if rejected:
             record["rejected"] = rejected
 
-    def _describe_scores(self, record: Object, info: PodInfo, decision: Decision) -> None:
+    def _describe_scores(self, record: Object, info: PodInfo, decision: ScheduleResult) -> None:
         state, table = self._state, self.engine.table
         feasible = [table.names[row] for row in state.diagnosis().feasible_rows()]
         record["feasible"] = feasible
@@ -231,7 +231,7 @@ class ScenarioRun:
         record["best"] = [name for name, total in totals.items() if total == highest]
         record["chosen"] = decision.node_name
 
-    def _describe_failure(self, record: Object, decision: Decision) -> None:
+    def _describe_failure(self, record: Object, decision: ScheduleResult) -> None:
         record["conditionReason"] = "SchedulerError" if decision.result == FAILED else "Unschedulable"
         record["message"] = decision.message
         record["unschedulablePlugins"] = list(decision.unschedulable_plugins)

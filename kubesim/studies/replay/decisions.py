@@ -13,7 +13,7 @@ from kubesim._core.batch.dispatcher import Dispatcher
 from kubesim.api.gpus import share_of
 from kubesim.errors import PluginError
 from kubesim.kernel.time import SECOND
-from kubesim.scheduler.state.arrays import Ints
+from kubesim.scheduler.state import Ints
 from kubesim.studies.replay.batch.jobs import JobColumns, QueuedJobs
 from kubesim.studies.replay.player import Player
 from kubesim.types import Object

@@ -3,9 +3,8 @@
 from collections.abc import Iterator
 
 from kubesim.cluster.config import ClusterConfig
-from kubesim.scheduler import Plugin
-from kubesim.scheduler.plugins.gpu_devices import GpuDevices
-from kubesim.scheduler.state.pod_facts import DEFAULT_SCHEDULER_NAME
+from kubesim.scheduler import GpuDevices, Plugin
+from kubesim.scheduler.state import DEFAULT_SCHEDULER_NAME
 from kubesim.studies.replay.direct.player import LATENCIES_NS
 from kubesim.studies.variant import InstantModel
 from kubesim.types import Object

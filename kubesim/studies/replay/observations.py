@@ -8,7 +8,7 @@ from typing import Any, Literal
 import numpy as np
 
 from kubesim.kernel.time import HOUR, SECOND
-from kubesim.scheduler.state.arrays import Bools, Ints
+from kubesim.scheduler.state import Bools, Ints
 from kubesim.studies.replay.decisions import WAIT, Decision, JobDecision
 from kubesim.studies.replay.stepping import SteppedReplay
 

@@ -3,8 +3,8 @@
 from collections.abc import Callable
 
 from kubesim.scheduler import PodInfo
-from kubesim.scheduler.loop.scheduling_loop import SchedulingLoop
-from kubesim.scheduler.state.arrays import Bools, Ints
+from kubesim.scheduler.loop import SchedulingLoop
+from kubesim.scheduler.state import Bools, Ints
 from kubesim.studies.replay.placing import Placing
 
 

@@ -9,7 +9,7 @@ from typing import Self
 import numpy as np
 
 from kubesim.scheduler import PodInfo, SchedulingEngine
-from kubesim.scheduler.state.arrays import Bools, Ints
+from kubesim.scheduler.state import Bools, Ints
 
 
 class Placing:

@@ -8,10 +8,9 @@ from kubesim._core.replay.feed import Feed
 from kubesim.report.units import counted
 from kubesim.results import Results
 from kubesim.results.attempts import State
-from kubesim.scheduler import SchedulingEngine
-from kubesim.scheduler.loop.scheduling_loop import SchedulingLoop
-from kubesim.scheduler.state.arrays import Ints
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler import PodInfo, SchedulingEngine
+from kubesim.scheduler.loop import SchedulingLoop
+from kubesim.scheduler.state import Ints
 from kubesim.studies.replay.offers import Offers
 from kubesim.studies.replay.trace_pods import TracePods
 from kubesim.types import Object

@@ -15,8 +15,8 @@ from kubesim.observe.pod_outcome import PodOutcome
 from kubesim.results import Results
 from kubesim.results.attempts import STATES, State
 from kubesim.results.tabulate import tabulate
-from kubesim.scheduler.loop.scheduling_loop import SchedulingLoop
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler import PodInfo
+from kubesim.scheduler.loop import SchedulingLoop
 from kubesim.studies.replay.player import TIMEOUT_NS, Player
 from kubesim.studies.replay.stalled import Stalled
 from kubesim.studies.replay.trace_pods import TracePods, prerequisites

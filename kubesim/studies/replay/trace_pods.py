@@ -9,8 +9,8 @@ from kubesim.api.gpus import devices_annotation
 from kubesim.api.meta import with_annotations
 from kubesim.api.resources import CPU, MEMORY
 from kubesim.kernel.time import SECOND, format_duration, format_time
-from kubesim.scheduler.state.pod_facts import DEFAULT_SCHEDULER_NAME, PodInfo
-from kubesim.scheduler.state.requests import PodRequests
+from kubesim.scheduler import PodInfo
+from kubesim.scheduler.state import DEFAULT_SCHEDULER_NAME, PodRequests
 from kubesim.types import Object
 from kubesim.workload.traces.trace import NEVER, RUN_FOR, Trace
 

@@ -17,8 +17,7 @@ from kubesim.api.files import load_document
 from kubesim.api.problems import refusal
 from kubesim.api.selectors import from_labels
 from kubesim.kernel.time import MILLISECOND, SECOND
-from kubesim.scheduler import PluginConfig, SchedulerConfig
-from kubesim.scheduler.config.configuration import ConfigurationError, read_configuration
+from kubesim.scheduler import ConfigurationError, PluginConfig, SchedulerConfig, read_configuration
 from kubesim.types import Object
 from kubesim.workload.scheduler_perf import fixtures
 from kubesim.workload.scheduler_perf.cases import Case, Workload, template_parameter

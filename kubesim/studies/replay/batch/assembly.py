@@ -16,8 +16,8 @@ from kubesim._core.batch.strategy import TRIAL_ALWAYS, TRIAL_IF_TIGHT, Strategy
 from kubesim._core.batch.walk import Walk
 from kubesim.cluster.config import ClusterConfig
 from kubesim.kernel.time import MINUTE
-from kubesim.scheduler.plugins.gpu_devices import GpuDevices
-from kubesim.scheduler.state.arrays import Bools, Ints
+from kubesim.scheduler import GpuDevices
+from kubesim.scheduler.state import Bools, Ints
 from kubesim.studies.replay.batch.jobs import JobColumns
 from kubesim.studies.replay.batch.keys import Keys
 from kubesim.studies.replay.batch.nodes import Nodes

@@ -14,7 +14,7 @@ from kubesim._core.batch.jobs import ENDLESS_NS, Jobs
 from kubesim.api.gpus import GPU, SHARE_RESOURCE, WHOLE
 from kubesim.api.resources import PODS
 from kubesim.kernel.time import SECOND
-from kubesim.scheduler.state.arrays import Bools, Floats, Ints
+from kubesim.scheduler.state import Bools, Floats, Ints
 from kubesim.studies.replay.trace_pods import TracePods
 from kubesim.workload.traces.trace import NEVER, Trace
 

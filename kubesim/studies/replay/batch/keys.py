@@ -11,7 +11,7 @@ from numpy.typing import NDArray
 
 from kubesim.errors import PluginError
 from kubesim.kernel.time import SECOND
-from kubesim.scheduler.state.arrays import Floats, Ints
+from kubesim.scheduler.state import Floats, Ints
 from kubesim.studies.replay.batch.jobs import JobColumns, Order, QueuedJobs
 from kubesim.studies.replay.batch.options import BatchQueue
 

@@ -11,7 +11,7 @@ from kubesim._core.batch.room import Room
 from kubesim._core.batch.timeline import Timeline
 from kubesim.api.gpus import GPU, SHARE_RESOURCE, WHOLE
 from kubesim.scheduler import Prepared, Rejection, Scope
-from kubesim.scheduler.state.arrays import Bools, Ints
+from kubesim.scheduler.state import Bools, Ints
 from kubesim.studies.replay.batch.jobs import JobColumns
 from kubesim.studies.replay.player import Player
 from kubesim.workload.traces.tables.frame import combinations

@@ -12,7 +12,7 @@ import numpy as np
 from kubesim._core.batch.jobs import ENDLESS_NS
 from kubesim.api.meta import without_field
 from kubesim.scheduler import PodInfo, Trial
-from kubesim.scheduler.state.arrays import Bools, Ints
+from kubesim.scheduler.state import Bools, Ints
 from kubesim.studies.replay.placing import Placing
 from kubesim.studies.replay.player import Player
 

@@ -12,7 +12,7 @@ from kubesim.api.problems import Problem
 from kubesim.autoscaler.environment import with_taints
 from kubesim.autoscaler.records import Node, Pod
 from kubesim.cluster.config import ClusterConfig
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler import PodInfo
 from kubesim.types import Object
 
 if TYPE_CHECKING:

@@ -16,7 +16,7 @@ from kubesim.observe.recorder import NodeState, traits
 from kubesim.results import Results
 from kubesim.results.attempts import Attempts
 from kubesim.results.tabulate import tabulate_replay, with_scaling
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler import PodInfo
 from kubesim.studies.replay.direct.autoscaling import DirectEnvironment
 from kubesim.studies.replay.direct.scheduler import DirectScheduler
 from kubesim.studies.replay.player import TIMEOUT_NS, Player

@@ -15,11 +15,8 @@ from kubesim.apiserver.requests import Request, create
 from kubesim.cluster.config import ClusterConfig
 from kubesim.kernel.loop import Kernel
 from kubesim.results.attempts import cause
-from kubesim.scheduler import SchedulerConfig
-from kubesim.scheduler.framework.contract import ASSIGNED_POD_ADD, ASSIGNED_POD_DELETE, POD_ADD
-from kubesim.scheduler.loop.scheduling_loop import SchedulingLoop
-from kubesim.scheduler.plugins.gang_scheduling import GangScheduling
-from kubesim.scheduler.state.pod_facts import PodInfo
+from kubesim.scheduler import ASSIGNED_POD_ADD, ASSIGNED_POD_DELETE, POD_ADD, GangScheduling, PodInfo, SchedulerConfig
+from kubesim.scheduler.loop import SchedulingLoop
 from kubesim.studies.replay.trace_pods import TracePods, prerequisites, status_of
 from kubesim.types import Object
 from kubesim.workload.traces.reading import Trace
