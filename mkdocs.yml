@@ -5,7 +5,7 @@ theme:
   font: false  # the manual loads nothing from other hosts
   features: [navigation.sections, navigation.footer, content.code.copy, search.highlight]
 extra_css: [extra.css]
-use_directory_urls: false  # so that site/index.html works without a server
+use_directory_urls: false  # so that site/index.html opens without a server; search needs `mkdocs serve`
 exclude_docs: "*.dot"
 strict: true
 validation: {omitted_files: warn, anchors: warn}
@@ -31,7 +31,7 @@ plugins:
           inherited_members: true
           filters: ["!^_"]
 nav:
-- index.md
+- Home: index.md
 - install.md
 - alternatives.md
 - Tutorials:
