@@ -1,4 +1,4 @@
-"""Node pools: the kinds of node that can be bought, with their prices (docs/reference/snapshots.md has the file format)."""
+"""Node pools: the kinds of node that can be bought, with their prices (docs/reference/file-formats.md has the format)."""
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
