@@ -1,4 +1,4 @@
-"""A week with a node autoscaler, as a ratio to the same trace on fixed nodes; also an idle week, and ten times the nodes."""
+"""A week with a node autoscaler, as a ratio to the same trace on fixed nodes; also an idle week, ten times the nodes, and shared GPUs."""
 
 import time
 from typing import Any
@@ -11,7 +11,8 @@ import kubesim
 DAY_SECONDS, MEAN_SECONDS, MEAN_CORES = 86_400, 3600, 2
 CORES, PEAK_LOAD = 16, 0.8
 AUTOSCALERS = ("cluster-autoscaler", "karpenter")
-RATIO_MAX, GROWTH_MAX = 5, 20
+RATIO_MAX, GROWTH_MAX, SHARED_MAX = 5, 20, 2
+GPUS, GPU_REQUESTS = 8, (0.2, 0.25, 0.4, 0.5, 0.6, 0.75, 1, 2)
 
 
 def daily_trace(node_count: int, days: float, seed: int) -> dict[str, Any]:
@@ -29,20 +30,29 @@ def daily_trace(node_count: int, days: float, seed: int) -> dict[str, Any]:
     }
 
 
-def pools(node_count: int, count: int) -> list[dict[str, Any]]:
+def pools(node_count: int, count: int, has_gpus: bool) -> list[dict[str, Any]]:
     """A pool in three zones, with ``count`` nodes at first."""
-    size = {"cpu": CORES, "memory": f"{4 * CORES}Gi"}
+    size = {"cpu": CORES, "memory": f"{4 * CORES}Gi"} | ({"nvidia.com/gpu": GPUS} if has_gpus else {})
     return [{"name": "general", "price": 0.7, "allocatable": size, "zones": ["a", "b", "c"], "max": node_count, "count": count}]
 
 
 def replay(trace: Any, node_count: int, autoscaler: str | None, mode: str, **options: Any) -> tuple[float, Any]:
     """CPU seconds and results. Raises AssertionError unless every Pod finished within the pool's limit."""
     started = time.process_time()
-    results = kubesim.replay(trace, pools=pools(node_count, 0 if autoscaler else node_count), autoscaler=autoscaler, mode=mode, **options)
+    own_pools = pools(node_count, 0 if autoscaler else node_count, "gpu" in trace)
+    results = kubesim.replay(trace, pools=own_pools, autoscaler=autoscaler, mode=mode, **options)
     seconds = time.process_time() - started
     assert results.pods.array("finished").sum() == results.metrics["pods"] == len(trace["arrival"]), results
     assert results.series.array("nodes").max() <= node_count and not results.warnings, results.warnings
     return seconds, results
+
+
+def shared_gpu_ratio(autoscaler: str, node_count: int, days: float, mode: str, seed: int) -> float:
+    """The CPU time of a trace with shares of GPUs, over that of the same with each share rounded up to a whole GPU."""
+    trace = daily_trace(node_count, days, seed)
+    gpus = np.random.default_rng(seed).choice(GPU_REQUESTS, len(trace["arrival"]))
+    shared, whole = (replay(trace | {"gpu": each}, 2 * node_count, autoscaler, mode)[0] for each in (gpus, np.ceil(gpus)))
+    return shared / whole
 
 
 def measure(autoscaler: str, node_count: int, days: float, mode: str, seed: int) -> dict[str, float]:
@@ -57,6 +67,7 @@ def measure(autoscaler: str, node_count: int, days: float, mode: str, seed: int)
     figures = {"Pods": len(trace["arrival"]), "peak nodes": results.series.array("nodes").max()}
     figures |= {"launches": results.metrics["nodes_launched"], "evictions": results.metrics["evictions"]}
     figures |= {"CPU seconds": seconds, "on fixed nodes": fixed_seconds, "idle week": idle_seconds}
+    figures[f"GPU shares (target {SHARED_MAX})"] = shared_gpu_ratio(autoscaler, node_count // 5, min(days, 1), mode, seed)
     return figures | {f"ratio (target {RATIO_MAX})": seconds / fixed_seconds, f"growth (target {GROWTH_MAX})": seconds / small_seconds}
 
 
@@ -71,4 +82,4 @@ def main(autoscalers: tuple[str, ...], node_count: int, days: float, mode: str, 
     for autoscaler in autoscalers or AUTOSCALERS:
         click.echo(autoscaler)
         for name, value in measure(autoscaler, node_count, days, mode, seed).items():
-            click.echo(f"  {name:20} {value:10,.{2 if isinstance(value, float) else 0}f}")
+            click.echo(f"  {name:22} {value:10,.{2 if isinstance(value, float) else 0}f}")

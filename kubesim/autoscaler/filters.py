@@ -1,13 +1,14 @@
 """The scheduler's filters as an autoscaler asks them: which rows allow a Pod, and why one does not.
 
-A Pod is *plain* if only amounts and its node rules decide where it fits. Such Pods share one mask per set of rules, and a search
-needs nothing else. All others go through every filter. Dimension key: N rows of the node table.
+A Pod is *plain* if only amounts, GPU shares and its node rules decide where it fits. Such Pods share one mask per set of rules, and
+a search needs nothing else. All others go through every filter. Dimension key: N rows of the node table.
 """
 
 from collections.abc import Callable, Hashable
 from dataclasses import replace
 from typing import Any
 
+from kubesim._core.autoscaler.gpu_room import GpuRoom
 from kubesim.autoscaler.records import Pod
 from kubesim.scheduler import FITS, CycleError, Diagnosis, SchedulerConfig, SchedulingEngine
 from kubesim.scheduler.runtime import Framework, NodeVerdicts, States
@@ -26,7 +27,10 @@ class Filters:
         self._known: dict[Hashable, Any] = {}
         self._known_at: object = None
         self.amounts_must_fit = all(map(_fits_all_amounts, engine.frameworks.values()))
-        self.has_plain_pods = self.amounts_must_fit and not any(map(_has_custom_filter, engine.frameworks.values()))
+        shares_gpus = {each.gpu_devices is not None for each in engine.frameworks.values()}
+        is_built_in = len(shares_gpus) == 1 and not any(map(_has_custom_filter, engine.frameworks.values()))
+        self.has_plain_pods = self.amounts_must_fit and is_built_in
+        self.gpu_room = GpuRoom(engine.table) if shares_gpus == {True} and is_built_in else None
 
     def _framework(self, pod: Pod) -> Framework:
         return self._engine.frameworks.get(pod.facts.scheduler_name, self._default)
@@ -91,8 +95,7 @@ def filters_only(config: SchedulerConfig) -> SchedulerConfig:
 
 
 def _has_custom_filter(framework: Framework) -> bool:
-    has_custom = any(plugin in framework.filter or plugin in framework.pre_filter for plugin in framework.custom)
-    return has_custom or framework.gpu_devices is not None
+    return any(plugin in framework.filter or plugin in framework.pre_filter for plugin in framework.custom)
 
 
 def _fits_all_amounts(framework: Framework) -> bool:

@@ -105,9 +105,7 @@ class _Estimate:
         spreads = pod.facts.spec["topologySpreadConstraints"] if pod.facts.features & SPREAD else ()
         if not self._rows or all(each["topologyKey"] != HOSTNAME for each in spreads):
             return False
-        self._trial.view.table.undo_log.complete()
-        plugin, _ = self._trial.view.filters.diagnosis(pod).rejection(self._rows[-1]) or ("", None)
-        if plugin != SPREAD_PLUGIN:
+        if self._trial.rejecting_plugin(pod, self._rows[-1]) != SPREAD_PLUGIN:
             return False
         others = self._trial.search([*self._trial.view.rows(READY, UPCOMING), *self._rows[:-1]], True)
         return self._note(pod, self._fit_anew(pod, others))

@@ -61,9 +61,17 @@ class Trial(Moves):
         self._table.set_node(_hidden(self.view.at[row].obj, taint))
         return partial(self._table.set_node, before)
 
-    def search(self, rows: Sequence[int], wraps: bool = False, cursor: int = 0) -> Search:
+    def search(self, rows: Sequence[int], wraps: bool = False) -> Search:
         """Return a first-fit search over these rows, for ``find``."""
-        return Search(self._table.rows, rows, wraps, cursor)
+        search = Search(self._table.rows, rows, wraps)
+        search.gpu_room = self.view.filters.gpu_room
+        return search
+
+    def rejecting_plugin(self, pod: Pod, row: int) -> str:
+        """Return the name of the first filter that keeps a Pod off a row, or ""."""
+        self._table.undo_log.complete()
+        found = self.view.filters.diagnosis(pod).rejection(row)
+        return found[0] if found else ""
 
     def rejections(self, pod: Pod, rows: Iterable[int]) -> Counter[str]:
         """Return the filters' reasons against a Pod, each with the number of these rows that it rejects."""

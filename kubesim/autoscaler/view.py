@@ -83,7 +83,9 @@ class View(Ledger):
 
     def search(self, *phases: int, wraps: bool = False, order_K: Any = None) -> Search:
         """A first-fit search over the rows in these phases, one phase after the other: ascending, or in the order given (int64)."""
-        return search_in(self.table.rows, self.columns, phases, wraps, order_K)
+        search = search_in(self.table.rows, self.columns, phases, wraps, order_K)
+        search.gpu_room = self.filters.gpu_room
+        return search
 
     def phase(self, node: Node) -> int:
         """The phase of a node."""

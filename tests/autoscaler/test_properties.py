@@ -131,7 +131,8 @@ def test_direct_and_cluster_mode_agree(autoscaler, seed, tie_break):
 @given(seed=SEEDS)
 def test_karpenters_screen_changes_no_decision(seed):
     rng = random.Random(seed)
-    trace = [{**row, "gpu": 0} for row in random_trace(rng, 40)]
+    gpus = rng.choice([[0], [0, 0.3, 0.4, 0.7, 1]])
+    trace = [{**row, "gpu": rng.choice(gpus)} for row in random_trace(rng, 40)]
     pools = [{**each, "spot_price": each["price"] / 2} if seed % 2 else each for each in trace_pools(rng)]
     options = {"node-pools": node_pool(disruption={"budgets": [{"nodes": "50%"}], "consolidateAfter": rng.choice(["0s", "2m"])})}
     screened = kubesim.replay(trace, autoscaler=KARPENTER, pools=pools, autoscaler_options=options)

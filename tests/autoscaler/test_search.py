@@ -7,10 +7,14 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kubesim._core.autoscaler.vacancy import Choices, Vacancy
+from kubesim.api.gpus import GPU, SHARE_LABEL
 from kubesim.api.node_template import NodeTemplate
 from kubesim.autoscaler.records import READY
 from kubesim.autoscaler.trial import Trial
 from kubesim.autoscaler.view import View
+from kubesim.scheduler import SchedulerConfig
+from kubesim.scheduler.config.profile import default_profile
+from kubesim.scheduler.plugins.gpu_devices import GpuDevices
 from tests.autoscaler.objects import HOSTNAME, ZONE, pod_term, spread
 from tests.snapshot.objects import pod
 
@@ -58,6 +62,35 @@ def test_a_search_finds_the_first_row_that_the_filters_allow(seed, wraps):
     assert view.table.node_count == 5 and not view.table.used_NR.any()
 
 
+def gpu_pod(rng, name, node_name=""):
+    share = rng.choice([0, 0, 300, 400, 700])
+    container = {"name": "main", "resources": {"requests": {} if share else {GPU: rng.choice("012")}}}
+    metadata = {"name": name, "uid": name, "labels": {SHARE_LABEL: str(share)} if share else {}}
+    return {"metadata": metadata, "spec": {"containers": [container], "nodeName": node_name}}
+
+
+@settings(max_examples=settings.default.max_examples // 5)
+@given(seed=st.integers(0, 2**32))
+def test_a_search_keeps_each_share_on_one_gpu_as_the_plugin_does(seed):
+    rng, view = random.Random(seed), View(SchedulerConfig(profiles=(default_profile([GpuDevices]),)), [GpuDevices])
+    for number in range(4):
+        node = {"metadata": {}, "status": {"allocatable": {"cpu": "8", "pods": "20", GPU: rng.choice("024")}}}
+        view.set_node(NodeTemplate(node).named(f"n{number}"), 0)
+        view.set_pod(gpu_pod(rng, f"resident{number}", f"n{number}"), 0)
+    with Trial(view) as trial:
+        rows, marks = view.rows(READY), [trial.mark()]
+        for number in range(25):
+            record = view.make_pod(gpu_pod(rng, f"p{number}"))
+            row = trial.find(record, trial.search(rows))
+            assert record.is_simple and (rng.random() < 0.7 or row == first_fit(trial.feasible_N(record), rows, 0))
+            if row >= 0:
+                trial.place(record, row)
+            marks.append(trial.mark())
+            if rng.random() < 0.1:
+                trial.undo(rng.choice(marks))
+    view.table.check()
+
+
 def test_the_columns_follow_the_pods_of_each_node():
     rng, view = random.Random(1), View()
     for now_ns in range(400):
@@ -93,7 +126,7 @@ def test_the_screen_agrees_with_a_plain_first_fit_over_many_nodes():
         nodes = rng.sample(list(view.nodes.values()), rng.randrange(1, 40))
         with Trial(view) as trial:
             pods = sorted((each for node in nodes for each in node.movable.values()), key=lambda each: each.order)
-            answers.append(not trial.place_all(pods, trial.search(rows[~np.isin(rows, [node.row for node in nodes])])))
+            answers.append(not trial.place_until_stuck(pods, trial.search(rows[~np.isin(rows, [node.row for node in nodes])])))
         assert vacancy.is_possible(nodes) == answers[-1]
     assert 20 < sum(answers) < 180
     view.table.check()

@@ -66,10 +66,6 @@ cdef class Moves:
         self.log.complete()
         return self.filters.feasible_N(pod)
 
-    def place_all(self, pods, Search search not None):
-        """Place each Pod that fits on a row of the search; return the others."""
-        return [pod for pod in pods if self.fit(pod, search) < 0]
-
     def place_until_stuck(self, pods, Search search not None):
         """Place Pods until one fits on no row of the search; return that one, or None."""
         for pod in pods:

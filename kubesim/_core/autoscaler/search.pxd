@@ -1,6 +1,7 @@
 cimport cython
 from libc.stdint cimport int64_t, uint8_t
 
+from kubesim._core.autoscaler.gpu_room cimport GpuRoom
 from kubesim._core.autoscaler.records cimport Movable, Tally
 from kubesim._core.scheduler.placement cimport Demand, Rows
 from kubesim._core.scheduler.verdicts cimport Mask
@@ -14,12 +15,13 @@ cdef class Search:
     cdef Py_ssize_t count, row_count
     cdef bint wraps
     cdef public Py_ssize_t cursor
+    cdef public GpuRoom gpu_room  # None unless the scheduler keeps each share on one GPU
 
     cdef int allocate(self, Rows rows, Py_ssize_t count_max) except -1
     cdef int append(self, Py_ssize_t row) except -1
     cpdef Search copy(self)
     cpdef bint set_open(self, Py_ssize_t row, bint is_open) except -1
-    cdef Py_ssize_t first(self, Movable pod, Mask mask, Demand demand) noexcept
+    cdef Py_ssize_t first(self, Movable pod, Mask mask, Demand demand) except -2
 
     cdef inline bint takes(self, Py_ssize_t row, Mask mask, Demand demand) noexcept:
         cdef Py_ssize_t index, column
@@ -33,3 +35,6 @@ cdef class Search:
             if self.rows.count_N[row] >= self.rows.count_max_N[row]:
                 return False
         return mask is None or mask.allows(row)
+
+    cdef inline bint has_gpus(self, Py_ssize_t row, Movable pod, list screened) except -1:
+        return self.gpu_room is None or self.gpu_room.takes(row, pod, screened)

@@ -1,11 +1,13 @@
 from typing import Any
 
+from kubesim._core.autoscaler.gpu_room import GpuRoom
 from kubesim._core.autoscaler.records import Movable, Tally
 from kubesim._core.scheduler.placement import Rows
 from kubesim._core.scheduler.verdicts import Mask
 
 class Search:
     cursor: int
+    gpu_room: GpuRoom | None
     def __init__(self, rows: Rows, order: Any, wraps: bool = False, cursor: int = 0) -> None: ...
     def set_open(self, row: int, is_open: bool) -> bool: ...
     def find(self, pod: Movable, mask: Mask, checks_amounts: bool = True) -> int: ...

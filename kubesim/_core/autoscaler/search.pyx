@@ -53,6 +53,7 @@ cdef class Search:
         cdef Search other = Search.__new__(Search)
         other.allocate(self.rows, self.count)
         other.count, other.wraps, other.cursor = self.count, self.wraps, self.cursor
+        other.gpu_room = self.gpu_room
         memcpy(other.order_K, self.order_K, self.count * sizeof(int64_t))
         memcpy(other.open_N, self.open_N, min(self.row_count, other.row_count))
         return other
@@ -79,11 +80,12 @@ cdef class Search:
                 return True
         return False
 
-    cdef Py_ssize_t first(self, Movable pod, Mask mask, Demand demand) noexcept:
+    cdef Py_ssize_t first(self, Movable pod, Mask mask, Demand demand) except -2:
         cdef Py_ssize_t step, row, count = self.count
         cdef Py_ssize_t index = self.cursor if self.wraps and 0 <= self.cursor < count else 0
         if self.wraps and 0 <= pod.hint < self.row_count and self.takes(pod.hint, mask, demand):
-            return pod.hint
+            if demand is None or self.has_gpus(pod.hint, pod, None):
+                return pod.hint
         cdef const int64_t *allocatable = &self.rows.allocatable_NR[0, 0]
         cdef const int64_t *used = &self.rows.used_NR[0, 0]
         cdef int64_t cpu = 0 if demand is None else pod.cpu, width = self.rows.used_NR.shape[1]
@@ -91,6 +93,8 @@ cdef class Search:
             row = self.order_K[index]
             index = index + 1 if index + 1 < count else 0
             if (not cpu or cpu <= allocatable[row * width] - used[row * width]) and self.takes(row, mask, demand):
+                if demand is not None and not self.has_gpus(row, pod, None):
+                    continue
                 if self.wraps:
                     self.cursor, pod.hint = index, row
                 return row

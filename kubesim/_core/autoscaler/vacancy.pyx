@@ -75,8 +75,11 @@ cdef class Sieve:
         for index in range((LEVELS - 1) * words - 1, -1, -1):
             bits_LW[index] |= bits_LW[index + words]
 
-    cdef inline Py_ssize_t first(self, Search search, Movable pod, Mask mask) noexcept:
-        """The first row that a search over these rows, or over some of them in the same order, would find."""
+    cdef inline Py_ssize_t first(self, Search search, Movable pod, Mask mask, list screened) except -2:
+        """The first row that a search over these rows, or over some of them in the same order, would find.
+
+        ``screened`` are the Pods that were placed before. Without a mask, only amounts decide.
+        """
         cdef int64_t cpu = max(pod.cpu, 0) >> self.shifts[0], memory = max(pod.memory, 0) >> self.shifts[1]
         cdef Py_ssize_t row, word, words = self.word_count
         cdef uint64_t bits
@@ -84,7 +87,7 @@ cdef class Sieve:
             bits = self.bits_2LW[cpu * words + word] & self.bits_2LW[(LEVELS + memory) * words + word]
             while bits:
                 row = self.order.order_K[64 * word + __builtin_ctzll(bits)]
-                if search.takes(row, mask, pod.demand):
+                if search.takes(row, mask, pod.demand) and (mask is None or search.has_gpus(row, pod, screened)):
                     return row
                 bits &= bits - 1
         return -1
@@ -221,7 +224,7 @@ cdef class Vacancy:
             while self.is_exact and other < len(self.others) and (<Movable?> self.others[other]).is_before(pod):
                 self.take(self.everywhere, self.others[other])
                 other += 1
-            row = self.take(self.search, pod) if self.is_exact else self.sieve.first(self.search, pod, None)
+            row = self.take(self.search, pod) if self.is_exact else self.sieve.first(self.search, pod, None, None)
             if self.is_exact and row >= 0 and self.columns.phase[row] == UPCOMING:
                 return False
             if row < 0:
@@ -237,7 +240,7 @@ cdef class Vacancy:
             raise ValueError("pods: each needs a mask")
         if pod.mask.position != self.node_log.end:
             pod.mask.refresh()
-        cdef Py_ssize_t row = self.sieve.first(search, pod, pod.mask)
+        cdef Py_ssize_t row = self.sieve.first(search, pod, pod.mask, self.taken)
         if row >= 0:
             shift(search.rows, row, pod.demand, 1)
             pod.screened_row = row

@@ -33,3 +33,7 @@ cdef class GpuColumns:
     cdef Py_ssize_t tally(self, Py_ssize_t row, pods, PodInfo left_out) except -1
     cdef int find_column(self) except -1
     cdef int update(self, Py_ssize_t row) except -1
+
+
+cdef void take_anywhere(int64_t *free, Py_ssize_t count, int64_t need, int64_t whole_count) noexcept
+cdef int64_t largest_of(const int64_t *free, Py_ssize_t count) noexcept

@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
+from kubesim.api.gpus import GPU
 from kubesim.api.meta import annotations_of, labels_of
 from kubesim.api.node_labels import INSTANCE_TYPE, is_place, registered_labels
 from kubesim.api.node_template import NodeTemplate
@@ -82,6 +83,8 @@ class Catalogue:
         capacities = [{**capacity_of(each.template.node), NODE_COUNT: 1} for each in self.choices]
         self.capacity = {name: np.array([each.get(name, 0) for each in capacities], np.int64) for name in pool.limits}
         self.pod_room_C = view.table.pod_count_max_N[self.rows_C] - view.table.pod_count_N[self.rows_C]
+        self.shared_gpus = None if view.filters.gpu_room is None else view.table.gpus
+        self.gpu_column = -1 if self.shared_gpus is None else view.table.column(GPU)
         self._room: dict[int, Any] = {}
         self._open_sized: dict[int, NodeTemplate] = {}
         self._domains: dict[str, set[str]] = {}

@@ -6,6 +6,7 @@ Dimension key: C choices of a catalogue, N rows of the node table. Upstream: pro
 from collections.abc import Mapping
 from typing import Any
 
+from kubesim.api.gpus import WHOLE
 from kubesim.autoscaler.karpenter.catalogue import Catalogue
 from kubesim.autoscaler.karpenter.requirements import Requirements
 from kubesim.autoscaler.karpenter.topology_groups import Flags
@@ -29,12 +30,16 @@ class Claim:
         self.pods: list[Pod] = []
         self.row = -1
         self._shown = -1  # the choice whose labels the row has
+        self._gpus = catalogue.shared_gpus
+        self._free: list[int] = []  # the thousandths that its Pods leave of each GPU that they use
         self._used: dict[int, int] = {}  # by column
         self._largest: dict[int, int] = {}  # by column: no choice has more room
 
     def holding(self, pod: Pod, allowed_C: Any) -> Any:
         """Those of its allowed choices that would hold this Pod too; None if there are none."""
         catalogue, needed = self.catalogue, [(column, self._used.get(column, 0) + amount) for column, amount in pod.demand.items()]
+        if self._gpus is not None and self._gpus.need(pod.info):
+            needed.append((catalogue.gpu_column, len(self._free_with(pod))))
         if any(amount > self._largest.get(column, amount) for column, amount in needed):
             return None
         choices_C = self.choices_C & allowed_C & (catalogue.pod_room_C > len(self.pods))
@@ -44,6 +49,17 @@ class Claim:
             return choices_C
         self._largest = {column: int(catalogue.room_C(column).max(initial=0, where=self.choices_C)) for column, _ in needed}
         return None
+
+    def _free_with(self, pod: Pod) -> list[int]:
+        """A share goes to the fullest GPU with room, as the scheduler will do it."""
+        assert self._gpus is not None
+        (whole_count, share), free = self._gpus.request(pod.info), list(self._free)
+        if whole_count or not share:
+            return free + [0] * whole_count
+        if max(free, default=0) < share:
+            free.append(WHOLE)
+        free[free.index(min((left for left in free if left >= share), default=WHOLE))] -= share
+        return free
 
     def large_enough_C(self) -> Flags:
         """The catalogue's choices that have the amounts for its Pods."""
@@ -60,6 +76,8 @@ class Claim:
         """Take a Pod, and keep only these choices."""
         self.choices_C, self.requirements = choices_C, requirements
         self.pods.append(pod)
+        if self._gpus is not None:
+            self._free = self._free_with(pod)
         for column, amount in pod.demand.items():
             self._used[column] = self._used.get(column, 0) + amount
         if self.row >= 0:

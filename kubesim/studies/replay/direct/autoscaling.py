@@ -5,8 +5,8 @@ from typing import TYPE_CHECKING
 
 from kubesim._core.replay.infos import Infos
 from kubesim._core.replay.observer import Observer
-from kubesim.api.gpus import DEVICES_ANNOTATION
-from kubesim.api.meta import annotations_of, name_of, with_annotations
+from kubesim.api.gpus import devices_annotation
+from kubesim.api.meta import name_of, with_annotations
 from kubesim.api.node_template import NodeTemplate
 from kubesim.api.problems import Problem
 from kubesim.autoscaler.environment import with_taints
@@ -48,10 +48,12 @@ class DirectEnvironment:
     def _show_devices(self, info: PodInfo, node_name: str) -> None:
         """Copy the GPUs that the scheduler chose for a Pod."""
         table = self._player.engine.table
-        row = table.find(node_name)
+        row = table.find(node_name) if self.autoscaler.view.table.gpus.need(info) else -1
         for other in table.pods[row].values() if row >= 0 else ():
-            if other.key == info.key and (devices := annotations_of(other.obj).get(DEVICES_ANNOTATION)):
-                info.obj = with_annotations(info.obj, {DEVICES_ANNOTATION: devices})
+            if other.index == info.index and other.gpus is not None:
+                info.gpus = other.gpus
+                if self.autoscaler.view.filters.gpu_room is None:  # a custom plugin may read the annotation
+                    info.obj = with_annotations(info.obj, devices_annotation(other.gpus[0]))
 
     # ---- actions -------------------------------------------------------------------------------------------------------------
 
