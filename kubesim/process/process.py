@@ -233,8 +233,12 @@ class Processes:
         from kubesim.process.server_loop import ServerLoop
 
         if not self._servers:
-            self._servers.append(ServerLoop(self.kernel, lambda: [each.wake() for each in self._all.values()]))
+            self._servers.append(ServerLoop(self.kernel, self._wake_all))
         return self._servers[0]
+
+    def _wake_all(self) -> None:
+        for process in self._all.values():
+            process.wake()
 
     def spawn(self, function: Callable[..., Any], *arguments: Any, name: str | None = None, timeout: float = TIMEOUT_SECONDS) -> Process:
         """Call ``function(*arguments)`` as a process, once the kernel runs.
