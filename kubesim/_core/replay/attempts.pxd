@@ -26,7 +26,10 @@ cdef class Fifo:
     cdef object pop(self)
 
 
-cdef class DirectPods(Feed):
+@cython.final
+cdef class DirectPods:
+    cdef Agenda kernel
+    cdef Feed feed      # has the callbacks, and learns of each end
     cdef list attempts  # by number, which is also the uid, until the scheduler has seen their end
     cdef dict current   # by Pod, until they end
     cdef readonly Py_ssize_t attempt_count

@@ -1,22 +1,29 @@
-from typing import Any
+from collections.abc import Iterable
+
+import numpy as np
+from numpy.typing import NDArray
 
 from kubesim._core.replay.feed import Feed
+from kubesim._core.replay.watcher import Watcher
 from kubesim._core.scheduler.pods import PodInfo
 from kubesim.kernel.loop import Kernel
+from kubesim.studies.replay.trace_pods import TracePods
 
 class Attempt:
     number: int
     pod: int
     info: PodInfo
 
-class DirectPods(Feed):
+class DirectPods:
     attempt_count: int
     node_numbers: dict[str, int]
-    watcher: Any
-    def __init__(self, kernel: Kernel, trace: Any, duration_ns_P: Any, deadline_ns_P: Any, endless: set[int], latency_ns: int) -> None: ...
+    watcher: Watcher
+    def __init__(self, kernel: Kernel, feed: Feed, pods: TracePods, latency_ns: int) -> None: ...
+    def create(self, pod: int) -> None: ...
+    def interrupt(self, pod: int, state: int) -> None: ...
     def attempt(self, uid: str) -> Attempt: ...
-    def columns(self) -> Any: ...
+    def columns(self) -> NDArray[np.int64]: ...
     def write_status(
         self, attempt: Attempt, failure: tuple[bool, str] | None, nominated: str | None, state: int = 0, wait_reason: int = 0
     ) -> int: ...
-    def pods_on(self, node: int, uids: Any = None) -> list[int]: ...
+    def pods_on(self, node: int, uids: Iterable[str] | None = None) -> list[int]: ...

@@ -67,19 +67,19 @@ cdef class Fifo:
         return item
 
 
-cdef class DirectPods(Feed):
-    """The base of ``DirectPlayer``. ``watcher`` passes each write to the scheduler, which knows a Pod as ``attempt.info``."""
+@cython.final
+cdef class DirectPods:
+    """Stores the Pods of a ``Feed``. ``watcher`` passes each write to the scheduler, which knows a Pod as ``attempt.info``."""
 
-    def __init__(self, kernel, trace, duration_ns_P, deadline_ns_P, set endless not None, int64_t latency_ns):
-        Feed.__init__(self, kernel, trace)
-        self.endless = endless
-        self.duration_ns_P, self.deadline_ns_P, self.latency_ns = integers(duration_ns_P), integers(deadline_ns_P), latency_ns
-        self.log_FA = np.empty((FIELDS, trace.pod_count + 1), np.int64)
+    def __init__(self, Agenda kernel not None, Feed feed not None, pods, int64_t latency_ns):
+        self.kernel, self.feed, self.endless, self.latency_ns = kernel, feed, pods.endless, latency_ns
+        self.duration_ns_P, self.deadline_ns_P = integers(pods.duration_ns_P), integers(pods.deadline_ns_P)
+        self.log_FA = np.empty((FIELDS, self.duration_ns_P.shape[0] + 1), np.int64)
         self.attempts, self.current, self.node_numbers = [], {}, {}
         self.writes, self.reporting = Fifo(), Fifo()
         self.drain, self.flush = Wakeup(kernel, self._drain), Wakeup(kernel, self._flush, priority=PRIORITY_LATE)
         self.exits, self.exits_call, self.next_exit_ns = Agenda(), self._run_exits, NEVER
-        self.deliver_call, self.exit_call, self.settle_call = self._deliver, self._exit, (<object> self).settle
+        self.deliver_call, self.exit_call, self.settle_call = self._deliver, self._exit, (<object> feed).settle
 
     cpdef Attempt attempt(self, str uid):
         """The attempt with a uid. Raises KeyError once the scheduler has seen its end."""
@@ -97,7 +97,8 @@ cdef class DirectPods(Feed):
 
     # ---- the apiserver -------------------------------------------------------------------------------------------------------
 
-    cpdef int create(self, Py_ssize_t pod) except -1:
+    def create(self, Py_ssize_t pod):
+        """Create a Pod of the trace."""
         cdef Attempt attempt = Attempt.__new__(Attempt)
         cdef Py_ssize_t field, number = self.attempt_count
         if number == self.log_FA.shape[1]:
@@ -105,12 +106,12 @@ cdef class DirectPods(Feed):
         self.attempt_count += 1
         for field in range(FIELDS):
             self.log_FA[field, number] = NEVER
-        self.log_FA[POD, number], self.log_FA[CREATED_NS, number] = pod, self.kernel.now_ns - self.origin_ns
+        self.log_FA[POD, number], self.log_FA[CREATED_NS, number] = pod, self.kernel.now_ns - self.feed.origin_ns
         self.log_FA[STATE, number], self.log_FA[WAIT_REASON, number] = UNSCHEDULED, 0
         attempt.number, attempt.pod, attempt.nominated = number, pod, ""
         self.current[pod] = attempt
         self.attempts.append(attempt)
-        return self.write(CREATED, attempt, None)
+        self.write(CREATED, attempt, None)
 
     cdef int grow(self) except -1:
         longer = np.empty((FIELDS, self.attempt_count + self.attempt_count // 4 + 1), np.int64)
@@ -129,7 +130,7 @@ cdef class DirectPods(Feed):
         if failure is not None:
             attempt.failure, self.log_FA[STATE, attempt.number], self.log_FA[WAIT_REASON, attempt.number] = failure, state, wait_reason
         self.write(FAILED, attempt, (attempt.failure, attempt.nominated))
-        for callback in self.on_unschedulable if attempt.failure is not None else ():
+        for callback in self.feed.on_unschedulable if attempt.failure is not None else ():
             callback(attempt.pod, attempt.nominated)
         return 0
 
@@ -139,11 +140,11 @@ cdef class DirectPods(Feed):
         if self.log_FA[ENDED_NS, attempt.number] != NEVER:
             return False
         attempt.info = info
-        self.log_FA[BOUND_NS, attempt.number] = self.kernel.now_ns - self.origin_ns
+        self.log_FA[BOUND_NS, attempt.number] = self.kernel.now_ns - self.feed.origin_ns
         self.log_FA[NODE, attempt.number] = self.node_numbers[info.node_name]
         self.log_FA[STATE, attempt.number], self.log_FA[SHARED_GPU, attempt.number] = STARTING, shared_gpu
         self.write(BOUND, attempt, None)
-        for callback in self.on_bind:
+        for callback in self.feed.on_bind:
             callback(attempt.pod, info.node_name)
         return True
 
@@ -156,12 +157,15 @@ cdef class DirectPods(Feed):
                 found.append(attempt.pod)
         return found
 
-    cpdef int interrupt(self, Py_ssize_t pod, int state) except -1:
-        return self.end(self.current[pod], state) if pod in self.current else 0
+    def interrupt(self, Py_ssize_t pod, int state):
+        """End a Pod now, if it exists."""
+        if pod in self.current:
+            self.end(self.current[pod], state)
 
     cdef int end(self, Attempt attempt, int state) except -1:
         if self.log_FA[ENDED_NS, attempt.number] == NEVER:
-            self.log_FA[ENDED_NS, attempt.number], self.log_FA[STATE, attempt.number] = self.kernel.now_ns - self.origin_ns, state
+            self.log_FA[ENDED_NS, attempt.number] = self.kernel.now_ns - self.feed.origin_ns
+            self.log_FA[STATE, attempt.number] = state
             del self.current[attempt.pod]
             self.write(ENDED, attempt, None)
             self.kernel.insert(self.kernel.now_ns, 0, self.settle_call, (attempt.pod, state))
@@ -203,7 +207,7 @@ cdef class DirectPods(Feed):
                 self.watcher.bound(attempt.info)
                 self.start(attempt)
             elif change == STARTED:
-                self.watcher.started(attempt.info, (self.origin_ns + self.log_FA[READY_NS, attempt.number]) // SECOND)
+                self.watcher.started(attempt.info, (self.feed.origin_ns + self.log_FA[READY_NS, attempt.number]) // SECOND)
             else:
                 self.attempts[attempt.number] = None
                 self.watcher.ended(attempt.info, attempt.is_seen_bound)
@@ -255,5 +259,6 @@ cdef class DirectPods(Feed):
             if attempt.outcome != RUNNING:
                 self.end(attempt, attempt.outcome)
             elif self.log_FA[ENDED_NS, attempt.number] == NEVER:
-                self.log_FA[READY_NS, attempt.number], self.log_FA[STATE, attempt.number] = self.kernel.now_ns - self.origin_ns, RUNNING
+                self.log_FA[READY_NS, attempt.number] = self.kernel.now_ns - self.feed.origin_ns
+                self.log_FA[STATE, attempt.number] = RUNNING
                 self.write(STARTED, attempt, None)

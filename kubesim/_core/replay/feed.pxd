@@ -13,6 +13,8 @@ cdef class Feed:
     cdef readonly Agenda kernel
     cdef readonly object trace
     cdef readonly int64_t origin_ns
+    cdef object create              # creates a Pod of the trace
+    cdef readonly object interrupt  # ends a Pod now in a given state, if it exists
     cdef public object gate, requeue
     cdef public bint stops_when_done
     cdef readonly list on_bind, on_unschedulable, on_end, on_job_end
@@ -27,8 +29,6 @@ cdef class Feed:
     cpdef int submit(self, Py_ssize_t job) except -1
     cpdef int release(self, Py_ssize_t pod) except -1
     cpdef int settle(self, Py_ssize_t pod, int state) except -1
-    cpdef int create(self, Py_ssize_t pod) except -1
-    cpdef int interrupt(self, Py_ssize_t pod, int state) except -1
     cdef int create_job(self, Py_ssize_t job) except -1
     cdef int plan_departure(self, Py_ssize_t pod) except -1
     cdef int plan(self) except -1

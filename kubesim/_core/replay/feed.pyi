@@ -1,11 +1,14 @@
 from collections.abc import Callable
-from typing import Any
+
+import numpy as np
+from numpy.typing import ArrayLike, NDArray
 
 from kubesim.kernel.loop import Kernel
+from kubesim.workload.traces.trace import Trace
 
 class Feed:
     kernel: Kernel
-    trace: Any
+    trace: Trace
     origin_ns: int
     gate: Callable[[int], object] | None
     requeue: Callable[[int], object] | None
@@ -16,13 +19,12 @@ class Feed:
     on_job_end: list[Callable[[int], object]]
     arrived_count: int
     ended_count: int
-    def __init__(self, kernel: Kernel, trace: Any) -> None: ...
+    interrupt: Callable[[int, int], object]
+    def __init__(self, kernel: Kernel, trace: Trace, create: Callable[[int], object], interrupt: Callable[[int, int], object]) -> None: ...
     @property
     def done(self) -> bool: ...
     def submit(self, job: int) -> int: ...
     def release(self, pod: int) -> int: ...
     def settle(self, pod: int, state: int) -> int: ...
-    def create(self, pod: int) -> int: ...
-    def interrupt(self, pod: int, state: int) -> int: ...
 
-def integers(values: Any) -> Any: ...
+def integers(values: ArrayLike) -> NDArray[np.int64]: ...

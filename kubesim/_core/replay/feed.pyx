@@ -14,10 +14,18 @@ cdef int DEPARTURE_PRIORITY = 1           # after the arrivals of the same insta
 
 
 cdef class Feed:
-    """The base of ``Player``, which documents it. A subclass defines ``create`` and ``interrupt``, and calls ``settle``."""
+    """Submits the jobs of a trace. ``Player`` documents the attributes.
 
-    def __init__(self, Agenda kernel not None, trace):
+    Args:
+        kernel: The event loop; the trace's time 0 is now.
+        trace: The trace.
+        create: Creates a Pod. Its owner calls ``settle`` when the Pod has ended.
+        interrupt: Ends a Pod now as PREEMPTED, EVICTED, SUSPENDED or DELETED, if it exists.
+    """
+
+    def __init__(self, Agenda kernel not None, trace, create, interrupt):
         self.kernel, self.trace, self.origin_ns = kernel, trace, kernel.now_ns
+        self.create, self.interrupt = create, interrupt
         self.on_bind, self.on_unschedulable, self.on_end, self.on_job_end = [], [], [], []
         self.arrival_ns_J, self.first_pod_J = integers(trace.arrival_ns_J), integers(trace.first_pod_J)
         self.size_J, self.job_P = integers(trace.size_J), integers(trace.job_P)
@@ -73,7 +81,7 @@ cdef class Feed:
         cdef int64_t time_ns
         if self.has_departures and self.gone_ns_P[pod] != NEVER:
             time_ns = max(self.origin_ns + self.gone_ns_P[pod], self.kernel.now_ns + LIFE_NS_MIN)
-            self.kernel.insert(time_ns, DEPARTURE_PRIORITY, (<object> self).interrupt, (pod, DELETED))
+            self.kernel.insert(time_ns, DEPARTURE_PRIORITY, self.interrupt, (pod, DELETED))
         return 0
 
     cdef int create_job(self, Py_ssize_t job) except -1:
@@ -91,8 +99,9 @@ cdef class Feed:
             callback(pod, state)
         if not is_final and not self.gang_J[job]:
             if self.requeue is None:
-                return self.create(pod)
-            self.requeue(pod)
+                self.create(pod)
+            else:
+                self.requeue(pod)
             return 0
         self.live_J[job] -= 1
         if not is_final and not self.restarts_J[job]:
@@ -112,14 +121,6 @@ cdef class Feed:
         if self.stops_when_done and self.ended_count == self.size_J.shape[0]:
             self.kernel.stop_requested = True
         return 0
-
-    cpdef int create(self, Py_ssize_t pod) except -1:
-        """Create a Pod of the trace."""
-        raise NotImplementedError
-
-    cpdef int interrupt(self, Py_ssize_t pod, int state) except -1:
-        """End a Pod now as PREEMPTED, EVICTED, SUSPENDED or DELETED; nothing happens if it does not exist."""
-        raise NotImplementedError
 
 
 def integers(values):

@@ -46,7 +46,7 @@ class ClusterPlayer(Player):
             self._send_pod(self.pods.submitted(pod), dryRun=True)
         self._recorder.on_pod_end.append(lambda outcome: cluster.kernel.after(0, self._ended, outcome))
         cluster.apiserver.audit.append(self._written)
-        super().__init__(cluster.kernel, trace)
+        super().__init__(cluster.kernel, trace, self._create, self._interrupt)
         self._stalled = None if cluster.autoscaler is None else Stalled(self, cluster.autoscaler)
 
     @property
@@ -95,14 +95,13 @@ class ClusterPlayer(Player):
             raise ValueError(f"the apiserver refuses a Pod of the trace: {error}") from error
         return True
 
-    def create(self, pod: int) -> int:
+    def _create(self, pod: int) -> None:
         """Create a Pod, or keep it until a quota has room."""
         obj = self.pods.submitted(pod)
         if self._send_pod(obj):
             self._existing[_key(obj)] = pod
         else:
             self._refused.append(pod)
-        return 0
 
     def _create_refused(self) -> None:
         """Try in order, but no Pod that requests as much as one of its template that was just refused."""
@@ -112,24 +111,24 @@ class ClusterPlayer(Player):
             if any(all(map(int.__ge__, requests, other)) for other in too_much.get(template, ())):
                 self._refused.append(pod)
                 continue
-            self.create(pod)
+            self._create(pod)
             if self._refused[-1:] == [pod]:
                 too_much.setdefault(template, []).append(requests)
 
-    def interrupt(self, pod: int, state: int) -> int:
+    def _interrupt(self, pod: int, state: int) -> None:
         """End a Pod now, if it exists."""
         namespace, name = _key(self.trace.pod(pod))
         if pod in self._refused and state == State.DELETED:
             self._refused.remove(pod)
-            return self.settle(pod, state)
+            self.settle(pod, state)
+            return
         with suppress(ApiError):  # it is gone already
             if state == State.DELETED:
                 self._send(delete("pods", namespace, name))
-                return 0
+                return
             condition = {"type": "DisruptionTarget", "status": "True", "reason": STATES[State(state)].reason}
             self._send(patch("pods", namespace, name, {"status": {"conditions": [condition]}}, "strategic", "status"))
             self._send(delete("pods", namespace, name, gracePeriodSeconds=0))
-        return 0
 
     def _ended(self, outcome: PodOutcome) -> None:
         pod = self._existing.pop((outcome.namespace, outcome.name), None)

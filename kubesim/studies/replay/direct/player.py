@@ -31,7 +31,7 @@ BOOT_NS = 10 * MILLISECOND  # after this and a latency, a cluster is idle; it ma
 KUBELET = KubeletConfig()
 
 
-class DirectPlayer(DirectPods, Player):
+class DirectPlayer(Player):
     """Gives each Pod the node and the times that it gets in a cluster. ``modes.cluster_needs`` says for which inputs."""
 
     @virtual.POSTPONEMENT.during_call()
@@ -40,12 +40,13 @@ class DirectPlayer(DirectPods, Player):
         self._latency_ns = config.watch_latency_ns
         origin_ns = config.start_ns + BOOT_NS + (self._latency_ns if config.nodes else 0)
         self.pods = TracePods(trace, origin_ns)
-        self._scheduler = DirectScheduler(kernel, config, self, trace, self.pods)
-        self.watcher = self._scheduler.watcher
+        self._store = DirectPods(kernel, self, self.pods, self._latency_ns)
+        self._scheduler = DirectScheduler(kernel, config, self._store, trace, self.pods)
+        self._store.watcher = self._scheduler.watcher
         kernel.run_due(origin_ns)
-        DirectPods.__init__(self, kernel, trace, self.pods.duration_ns_P, self.pods.deadline_ns_P, self.pods.endless, self._latency_ns)
+        super().__init__(kernel, trace, self._store.create, self._store.interrupt)
         self._nodes: dict[str, list[NodeState]] = {name: [] for name in sorted(map(name_of, config.nodes))}  # as a cluster lists them
-        self.node_numbers = {name: number for number, name in enumerate(self._nodes)}
+        self._store.node_numbers = {name: number for number, name in enumerate(self._nodes)}
         selects_beta = any("beta.kubernetes.io" in repr(template.spec) for template in trace.templates)
         is_read = self._scheduler.has_custom_plugins or selects_beta
         for node in config.nodes:
@@ -63,7 +64,7 @@ class DirectPlayer(DirectPods, Player):
     def digest(self) -> str:
         """A hash of the times, nodes and states of all attempts, as 32 hexadecimal digits."""
         digest = blake2b("\n".join(self._nodes).encode(), digest_size=16)
-        for column_A in self.columns():
+        for column_A in self._store.columns():
             digest.update(column_A.astype("<i8"))
         return digest.hexdigest()
 
@@ -78,7 +79,7 @@ class DirectPlayer(DirectPods, Player):
     @virtual.POSTPONEMENT.during_call()
     def results(self, warnings: Iterable[object] = ()) -> Results:
         """Return the run so far."""
-        *columns, shared_gpu_A = self.columns() if self.done else self.columns().copy()
+        *columns, shared_gpu_A = self._store.columns() if self.done else self._store.columns().copy()
         attempts = Attempts._make((*columns, list(self._scheduler.wait_reasons), shared_gpu_A))
         if self.autoscaler is None or self._stalled is None:
             return tabulate_replay(self.trace, attempts, self._nodes, self.now_ns, warnings)
@@ -88,12 +89,12 @@ class DirectPlayer(DirectPods, Player):
     def pods_of_node(self, node_name: str) -> list[int]:
         """Return the Pods on a node, or for "" those without one."""
         if not node_name:
-            return self.pods_on(-1)
+            return self._store.pods_on(-1)
         row = self.engine.table.find(node_name)  # the scheduler assumes a Pod before it is bound
-        return self.pods_on(self.node_numbers[node_name], self.engine.table.pods[row] if row >= 0 else None)
+        return self._store.pods_on(self._store.node_numbers[node_name], self.engine.table.pods[row] if row >= 0 else None)
 
     def _pod_of(self, info: PodInfo) -> int | None:
-        return self.attempt(info.uid).pod
+        return self._store.attempt(info.uid).pod
 
     # ---- nodes ---------------------------------------------------------------------------------------------------------------
 
@@ -106,7 +107,7 @@ class DirectPlayer(DirectPods, Player):
     def _store_node(self, node: Object, is_read: bool = True) -> Object:
         """Record a node. ``is_read``: a plugin or a selector may read what a kubelet adds to it."""
         name = node["metadata"]["name"]
-        number = self.node_numbers.setdefault(name, len(self.node_numbers))
+        number = self._store.node_numbers.setdefault(name, len(self._store.node_numbers))
         if is_read:
             node = complete_node(node, number % NODE_COUNT_MAX, KUBELET.node_capacity, KUBELET.version, self.kernel.now_ns)
         self._nodes.setdefault(name, []).append(NodeState(self.now_ns, node, True))
@@ -118,7 +119,7 @@ class DirectPlayer(DirectPods, Player):
         if (old := self._stored(name)) is None:
             new = self._store_node(with_share_resource(node))
         else:
-            named = with_identity(node, self.node_numbers[name] % NODE_COUNT_MAX)
+            named = with_identity(node, self._store.node_numbers[name] % NODE_COUNT_MAX)
             new, states = {**named, "status": old["status"]}, self._nodes[name]
             is_same = traits(old) in (traits(new), traits({**node, "status": old["status"]}))  # then a cluster records no change
             states.append(NodeState(states.pop().time_ns if is_same else self.now_ns, new, True))
