@@ -49,7 +49,7 @@ WATCHED_FOR = {"GangScheduling": {"podgroups.scheduling.k8s.io": "podgroups"}}  
 
 
 class Scheduler(SchedulingLoop):
-    """One scheduler process; ``plugins`` may add the user's own. ``engine`` answers questions about why and where.
+    """One scheduler process. ``plugins`` are custom plugin classes, and ``engine`` can explain its decisions.
 
     ``door`` is the former name of ``extender_transport``.
     """
@@ -131,8 +131,8 @@ class Scheduler(SchedulingLoop):
         if len(engine.nominator):
             engine.nominator.remove(uid)
         self.bindings.drop(uid)
-        if len(self.queue):  # else nobody waits for anything
-            self.queue.remove(uid)  # somebody else bound it, or the answer to our bind is slower than the watch
+        if len(self.queue):
+            self.queue.remove(uid)  # another scheduler bound it, or the response to the binding is slower than the watch
             self.happened(ASSIGNED_POD_ADD, None, pod)
 
     def _bound_info(self, pod: Object) -> PodInfo:
@@ -165,7 +165,7 @@ class Scheduler(SchedulingLoop):
         self.happened(ASSIGNED_POD_DELETE, pod, None)
 
     def _on_waiting(self, old: Object | None, new: Object | None) -> None:
-        """A Pod without a node came, changed or went."""
+        """A Pod without a node was added, updated or deleted."""
         if new is None or is_terminal(new):
             if old is None:  # it had ended before this scheduler started
                 return

@@ -1,10 +1,20 @@
-from typing import Any
+from collections.abc import Callable
 
 from kubesim._core.autoscaler.ledger import Follower
 from kubesim._core.replay.infos import Infos
+from kubesim._core.scheduler.pods import PodInfo
+from kubesim.kernel.loop import Kernel
 
 class Observer:
-    def __init__(self, kernel: Any, autoscaler: Follower, infos: Infos, latency_ns: int, record_type: type, show: Any) -> None: ...
+    def __init__(
+        self,
+        kernel: Kernel,
+        autoscaler: Follower,
+        infos: Infos,
+        latency_ns: int,
+        record_type: type,
+        show: Callable[[PodInfo, str], object] | None,
+    ) -> None: ...
     def bound(self, pod: int, node_name: str) -> None: ...
     def unschedulable(self, pod: int, nominated: str) -> None: ...
     def ended(self, pod: int, state: int) -> None: ...

@@ -1,5 +1,7 @@
 from collections.abc import Sequence
-from typing import Any
+
+import numpy as np
+from numpy.typing import NDArray
 
 COUNT_BIT: int
 COLUMN_BIT: int
@@ -7,8 +9,24 @@ HOPELESS_BIT: int
 
 class Rows:
     column_count: int
-    def __init__(self, allocatable_NR: Any, used_NR: Any, nominal_used_N2: Any, count_N: Any, count_max_N: Any, alive_N: Any) -> None: ...
-    def bind(self, allocatable_NR: Any, used_NR: Any, nominal_used_N2: Any, count_N: Any, count_max_N: Any, alive_N: Any) -> None: ...
+    def __init__(
+        self,
+        allocatable_NR: NDArray[np.int64],
+        used_NR: NDArray[np.int64],
+        nominal_used_N2: NDArray[np.int64],
+        count_N: NDArray[np.int64],
+        count_max_N: NDArray[np.int64],
+        alive_N: NDArray[np.uint8],
+    ) -> None: ...
+    def bind(
+        self,
+        allocatable_NR: NDArray[np.int64],
+        used_NR: NDArray[np.int64],
+        nominal_used_N2: NDArray[np.int64],
+        count_N: NDArray[np.int64],
+        count_max_N: NDArray[np.int64],
+        alive_N: NDArray[np.uint8],
+    ) -> None: ...
     def touch(self, row: int) -> int: ...
     def add(self, row: int, demand: Demand, sign: int = 1) -> None: ...
 
@@ -25,4 +43,4 @@ class Demand:
 class FitKernel:
     def __init__(self, rows: Rows, demand: Demand) -> None: ...
     def at(self, row: int) -> int: ...
-    def codes(self, rows: Any, extra: Rows | None = None) -> Any: ...
+    def codes(self, rows: NDArray[np.int64], extra: Rows | None = None) -> NDArray[np.int64]: ...

@@ -1,17 +1,22 @@
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
 from kubesim._core.scheduler.placement import Demand
+from kubesim.scheduler.state.node_rules import NodeRules
+from kubesim.scheduler.state.pod_facts import PodFacts
+from kubesim.scheduler.state.pod_index import AffinityTerm
+from kubesim.scheduler.state.requests import PodRequests
+from kubesim.types import Object
 
 class Facts:
-    spec: dict[str, Any]
-    requests: Any
-    like: Any
+    spec: Object
+    requests: PodRequests
+    like: PodFacts | None
     host_ports: tuple[tuple[str, str, int], ...]
     priority: int
     preemption_policy: str
     scheduler_name: str
-    node_rules: Any
+    node_rules: NodeRules
     gates: tuple[str, ...]
     group: str
     demand: Demand | None
@@ -20,11 +25,11 @@ class Facts:
     claims: tuple[str, ...]
     has_claims: bool
     has_pod_terms: bool
-    cached_terms: tuple[str, tuple[Any, ...]]
+    cached_terms: tuple[str, tuple[AffinityTerm, ...]]
 
 class PodInfo:
-    obj: dict[str, Any]
-    facts: Any
+    obj: Object
+    facts: PodFacts
     namespace: str
     key: str
     uid: str
@@ -34,7 +39,7 @@ class PodInfo:
     index: int
     started: int
     gpus: tuple[tuple[int, ...], int] | None
-    def __init__(self, obj: dict[str, Any], facts: Any) -> None: ...
+    def __init__(self, obj: Object, facts: PodFacts) -> None: ...
     @property
     def labels(self) -> Mapping[str, str]: ...
     @property
@@ -49,7 +54,7 @@ class PodInfo:
     def owner(self) -> tuple[str, str] | None: ...
     def is_like(self, other: PodInfo) -> bool: ...
 
-def identity_key(spec: Any, parts: tuple[str, ...], scalars: tuple[str, ...]) -> object: ...
+def identity_key(spec: Object, parts: tuple[str, ...], scalars: tuple[str, ...]) -> object: ...
 def summed_requests(
-    containers: Any, amount_of: Callable[[str, Any], int], cpu_default: int, memory_default: int
+    containers: Iterable[Object], amount_of: Callable[[str, Any], int], cpu_default: int, memory_default: int
 ) -> tuple[dict[str, int], tuple[int, int]]: ...

@@ -7,7 +7,6 @@ Dimension key: C classes, N rows of the node table.
 
 from collections.abc import Hashable
 from dataclasses import dataclass
-from typing import Any
 
 import numpy as np
 
@@ -17,7 +16,7 @@ from kubesim.api.selector_index import SelectorIndex
 from kubesim.scheduler.backlog.topology import Topology
 from kubesim.scheduler.framework.contract import Plugin, Scope
 from kubesim.scheduler.runtime.profile_filters import Filters, passes
-from kubesim.scheduler.state.arrays import grown
+from kubesim.scheduler.state.arrays import Bools, Ints, grown
 from kubesim.scheduler.state.node_table import NodeTable
 from kubesim.scheduler.state.pod_facts import PodInfo
 from kubesim.scheduler.state.pod_index import AffinityTerm
@@ -127,7 +126,7 @@ class PodClasses:
             closes = self._backlog.follows_pods and self._have_only_closed()
             self._stale.update({each: None for each in self._by_key.values() if not (closes and _ignores_taints(each))})
         has_opened = False
-        verdicts: dict[Hashable, Any] = {}
+        verdicts: dict[Hashable, Bools] = {}
         while self._stale:
             found, _ = self._stale.popitem()
             if found.computed_at != self._changes.clock:
@@ -140,7 +139,7 @@ class PodClasses:
         before, self._nodes = self._nodes, list(self._table.nodes)
         return len(before) == len(self._nodes) and all(old is new or _only_closes(old, new) for old, new in zip(before, self._nodes))
 
-    def _recompute(self, found: PodClass, verdicts: dict[Hashable, Any]) -> bool:
+    def _recompute(self, found: PodClass, verdicts: dict[Hashable, Bools]) -> bool:
         table, before = self._table, self.masks_C[found.number]
         open_N = found.filters.verdicts.of(found.pod).open_N[: table.row_count]
         if found.topology is None:
@@ -157,7 +156,7 @@ class PodClasses:
             self._changes.mark(opened)
         return len(opened) > 0
 
-    def narrowed(self, found: PodClass, mask: bytes, rows: Any, priority: int) -> bytes:
+    def narrowed(self, found: PodClass, mask: bytes, rows: Ints, priority: int) -> bytes:
         """The mask without those of ``rows`` that a local filter rejects, unless evicting Pods below ``priority`` could change that."""
         table, open_N = self._table, np.frombuffer(mask, bool).copy()
         may_evict = found.preempts and table.has_pods_below(priority)

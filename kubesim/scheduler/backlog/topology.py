@@ -13,7 +13,7 @@ from kubesim.api.selectors import Selector
 from kubesim.scheduler.framework.contract import Handle, Plugin
 from kubesim.scheduler.runtime.profile_filters import POD_AFFINITY, SPREAD, Filters, passes
 from kubesim.scheduler.state.affinity_terms import REQUIRED_ANTI, own_required
-from kubesim.scheduler.state.arrays import Bools, grown
+from kubesim.scheduler.state.arrays import Bools, Ints, grown
 from kubesim.scheduler.state.pod_facts import PodInfo
 from kubesim.scheduler.state.pod_index import AffinityTerm
 from kubesim.scheduler.state.spread_constraints import HARD, compiled
@@ -61,7 +61,7 @@ class Topology:
         """Whether the Pod still stands for its class: a new term or namespace may tell it apart from the others."""
         return self._repelling().keys() <= self.repelling.keys() and self._own_terms() == [self._near, self._away]
 
-    def open_rows(self, changes: RowChanges, verdicts: dict[Hashable, Any]) -> Any:
+    def open_rows(self, changes: RowChanges, verdicts: dict[Hashable, Bools]) -> Bools:
         """False for the rows where neither placing nor preempting can succeed: bool (row_count,).
 
         ``verdicts`` shares the filters' results between classes that differ in priority or selectors, while the table does not change.
@@ -77,7 +77,7 @@ class Topology:
             self._close_nominated(open_N)
         return open_N
 
-    def _evictable(self, rows: Any, changes: RowChanges) -> Any:
+    def _evictable(self, rows: Ints, changes: RowChanges) -> Bools:
         """Whether each row has a Pod of lower priority that is in the way."""
         table, priority = self._handle.table, self._pod.facts.priority
         if len(self._evictable_N) < table.capacity:

@@ -1,7 +1,7 @@
-"""From a decision to a bound Pod: assume, Reserve, Permit, the wait for it, PreBind, Bind, PostBind; and the way back.
+"""The binding cycle of an assumed and reserved Pod: Permit, the wait for it, PreBind, Bind and PostBind.
 
-A Pod without anything to reserve or to write is bound at once. Otherwise its flight lies here until the plugins that hold it back have
-decided, or until what a PreBind waits for has happened. Whatever fails takes everything back, the last plugin first.
+A Pod that no plugin holds is bound at once. Any other stays here until its Permit plugins have decided, or until the conditions of its
+PreBind hold. If a step fails, the plugins unreserve in reverse order and the Pod is forgotten.
 
 Upstream: pkg/scheduler/schedule_one.go (schedulingCycle, bindingCycle, handleBindingCycleError).
 """
@@ -35,14 +35,14 @@ class Sender(Protocol):
         """Send a request; ``done`` gets the object or the ApiError, now or later."""
 
 
-class Flight:
-    """One Pod between its decision and its bind."""
+class Binding:
+    """One Pod between its assumption and its binding."""
 
     __slots__ = ("blocked_on", "framework", "info", "node_name", "queued", "row", "since_ns", "steps", "timer")
 
     def __init__(self, queued: QueuedPod, framework: Framework, now_ns: int) -> None:
         self.queued = queued
-        info = self.info = queued.info  # as it was decided about and assumed; the queue may see newer ones
+        info = self.info = queued.info  # the record that was assumed; the queue may get newer ones
         self.framework = framework
         self.node_name = info.node_name
         self.row = info.row
@@ -53,7 +53,7 @@ class Flight:
 
 
 class BindingCycles:
-    """The flights of one scheduler."""
+    """The binding cycles of one scheduler. ``bound`` or ``failed`` is called when one ends."""
 
     def __init__(self, kernel: Kernel, link: Sender, engine: SchedulingEngine, bound: Bound, failed: Failed) -> None:
         self._kernel = kernel
@@ -61,144 +61,144 @@ class BindingCycles:
         self._engine = engine
         self._on_bound = bound
         self._on_failed = failed
-        self._flights: dict[str, Flight] = {}  # those that wait for something
-        self._blocked: dict[tuple[str, str], dict[Flight, None]] = {}  # those in a PreBind, by the objects that they wait for
+        self._waiting: dict[str, Binding] = {}  # by uid: those in Permit or PreBind
+        self._blocked: dict[tuple[str, str], dict[Binding, None]] = {}  # those in a PreBind, by the objects that they wait for
         engine.waiting.on_settled = self._settled
 
     def begin(self, queued: QueuedPod) -> None:
         """Take an assumed and reserved Pod as far as it gets now."""
         info = queued.info
         framework = self._engine.frameworks[info.facts.scheduler_name]
-        flight = Flight(queued, framework, self._kernel.now_ns)
+        binding = Binding(queued, framework, self._kernel.now_ns)
         if not self._engine.assumptions.acts_after(info):
-            self._bind(flight)
+            self._bind(binding)
             return
-        outcome = framework.run_permit(info, flight.row, self._kernel.now_ns) if framework.permit else {}
+        outcome = framework.run_permit(info, binding.row, self._kernel.now_ns) if framework.permit else {}
         if isinstance(outcome, tuple):
-            self._undo(flight, "Permit", *outcome)
+            self._undo(binding, "Permit", *outcome)
         elif outcome:
-            self._hold(flight, outcome)
+            self._hold(binding, outcome)
         else:
-            self._pre_bind(flight, has_waited=False)
+            self._pre_bind(binding, has_waited=False)
 
     # ---- Permit --------------------------------------------------------------------------------------------------------------
 
-    def _hold(self, flight: Flight, plugins: dict[str, int]) -> None:
-        pod = WaitingPod(flight.info, flight.row, plugins)
-        self._flights[flight.info.uid] = flight
+    def _hold(self, binding: Binding, plugins: dict[str, int]) -> None:
+        pod = WaitingPod(binding.info, binding.row, plugins)
+        self._waiting[binding.info.uid] = binding
         self._engine.waiting.add(pod)
-        # Standing: nothing is expected of a Pod whose companions never come, and a cluster with one comes to rest.
-        flight.timer = self._kernel.at(pod.deadline_ns, self._give_up, flight, pod, priority=PRIORITY_STANDING)
-        self._expect(flight)
+        # A background timer, so that a cluster becomes idle even if the Pod is never allowed.
+        binding.timer = self._kernel.at(pod.deadline_ns, self._give_up, binding, pod, priority=PRIORITY_STANDING)
+        self._nominate(binding)
 
-    def _give_up(self, flight: Flight, pod: WaitingPod) -> None:
-        flight.timer = 0
+    def _give_up(self, binding: Binding, pod: WaitingPod) -> None:
+        binding.timer = 0
         plugin = min(pod.plugins, key=lambda name: pod.plugins[name])
-        waited = format_duration(pod.plugins[plugin] - flight.since_ns)
-        self._engine.waiting.reject(flight.info.uid, plugin, f"rejected due to timeout after waiting {waited} at plugin {plugin}")
+        waited = format_duration(pod.plugins[plugin] - binding.since_ns)
+        self._engine.waiting.reject(binding.info.uid, plugin, f"rejected due to timeout after waiting {waited} at plugin {plugin}")
 
     def _settled(self, pod: WaitingPod) -> None:
-        """Every plugin lets the Pod go, or one ends its wait."""
-        flight = self._flights.pop(pod.info.uid, None)
-        if flight is None:
+        """All Permit plugins have allowed the Pod, or one has rejected it."""
+        binding = self._waiting.pop(pod.info.uid, None)
+        if binding is None:
             return
-        self._stop_waiting(flight)
+        self._stop_waiting(binding)
         if pod.refusal is not None:
             plugin, why = pod.refusal
-            self._undo(flight, "Permit", plugin, Rejection(UNSCHEDULABLE, (why,)))
+            self._undo(binding, "Permit", plugin, Rejection(UNSCHEDULABLE, (why,)))
         else:
-            self._pre_bind(flight, has_waited=True)
+            self._pre_bind(binding, has_waited=True)
 
     # ---- PreBind -------------------------------------------------------------------------------------------------------------
 
-    def _pre_bind(self, flight: Flight, *, has_waited: bool) -> None:
-        flight.steps = flight.framework.run_pre_bind(flight.info, flight.row) if flight.framework.pre_bind else None
-        if flight.steps is None:
-            self._bind(flight)
+    def _pre_bind(self, binding: Binding, *, has_waited: bool) -> None:
+        binding.steps = binding.framework.run_pre_bind(binding.info, binding.row) if binding.framework.pre_bind else None
+        if binding.steps is None:
+            self._bind(binding)
             return
         if not has_waited:
-            self._expect(flight)
-        self._flights[flight.info.uid] = flight
-        self._advance(flight, None)
+            self._nominate(binding)
+        self._waiting[binding.info.uid] = binding
+        self._advance(binding, None)
 
-    def _advance(self, flight: Flight, answer: Any) -> None:
+    def _advance(self, binding: Binding, answer: Any) -> None:
         """Resume a PreBind until it has to wait, or is done."""
-        if self._flights.get(flight.info.uid) is not flight or flight.steps is None:
-            return  # the Pod went away meanwhile
+        if self._waiting.get(binding.info.uid) is not binding or binding.steps is None:
+            return  # the Pod was deleted meanwhile
         try:
-            step = flight.steps.send(answer)
+            step = binding.steps.send(answer)
         except StopIteration as end:
-            del self._flights[flight.info.uid]
+            del self._waiting[binding.info.uid]
             if end.value is not None:
-                self._undo(flight, "PreBind", *end.value)
+                self._undo(binding, "PreBind", *end.value)
             else:
-                self._bind(flight)
+                self._bind(binding)
             return
         if isinstance(step, Request):
-            self._link.send(step, partial(self._advance, flight))
+            self._link.send(step, partial(self._advance, binding))
         elif step.holds():
-            self._advance(flight, True)
+            self._advance(binding, True)
         else:
-            flight.blocked_on = step
+            binding.blocked_on = step
             for about in step.about or (ANYTHING,):
-                self._blocked.setdefault(about, {})[flight] = None
+                self._blocked.setdefault(about, {})[binding] = None
             deadline_ns = self._kernel.now_ns + step.timeout_ns
-            flight.timer = self._kernel.at(deadline_ns, self._unblock, flight, False, priority=PRIORITY_STANDING)
+            binding.timer = self._kernel.at(deadline_ns, self._unblock, binding, False, priority=PRIORITY_STANDING)
 
-    def _unblock(self, flight: Flight, holds: bool) -> None:
+    def _unblock(self, binding: Binding, holds: bool) -> None:
         if not holds:
-            flight.timer = 0  # it has fired
-        self._stop_waiting(flight)
-        self._advance(flight, holds)
+            binding.timer = 0  # it has fired
+        self._stop_waiting(binding)
+        self._advance(binding, holds)
 
     def poke(self, resource: str, key: str) -> None:
-        """An object changed: ask the PreBinds that wait for it, or for anything."""
-        for flight in (*self._blocked.get((resource, key), ()), *self._blocked.get(ANYTHING, ())):
-            if flight.blocked_on is not None and flight.blocked_on.holds():
-                self._unblock(flight, True)
+        """Check the conditions of the PreBinds that wait for a changed object, or for any object."""
+        for binding in (*self._blocked.get((resource, key), ()), *self._blocked.get(ANYTHING, ())):
+            if binding.blocked_on is not None and binding.blocked_on.holds():
+                self._unblock(binding, True)
 
-    def _expect(self, flight: Flight) -> None:
-        """Write where the Pod is going to be, since it takes a while: a nomination that other components can see."""
-        metadata = flight.info.obj["metadata"]
-        if (flight.info.obj.get("status") or {}).get("nominatedNodeName") != flight.node_name:
-            body: Object = {"metadata": {"uid": flight.info.uid}, "status": {"nominatedNodeName": flight.node_name}}
+    def _nominate(self, binding: Binding) -> None:
+        """Set the nominated node of a Pod whose binding takes time, so that other components can see where it will run."""
+        metadata = binding.info.obj["metadata"]
+        if (binding.info.obj.get("status") or {}).get("nominatedNodeName") != binding.node_name:
+            body: Object = {"metadata": {"uid": binding.info.uid}, "status": {"nominatedNodeName": binding.node_name}}
             self._link.send(patch("pods", metadata["namespace"], metadata["name"], body, "strategic", "status"))
 
     # ---- Bind ----------------------------------------------------------------------------------------------------------------
 
-    def _bind(self, flight: Flight) -> None:
-        problem = flight.framework.bind_by_extender(flight.info, flight.node_name) if flight.framework.extenders else None
+    def _bind(self, binding: Binding) -> None:
+        problem = binding.framework.bind_by_extender(binding.info, binding.node_name) if binding.framework.extenders else None
         if problem:
-            self._undo(flight, "", "", Rejection(ERROR, (problem,)))
+            self._undo(binding, "", "", Rejection(ERROR, (problem,)))
             return
         if problem == "":  # the watch is going to show it
-            self._bound(flight, "", {})
+            self._bound(binding, "", {})
             return
-        plugin, request = flight.framework.run_bind(flight.info, flight.row)
-        self._link.send(request, partial(self._bound, flight, plugin))
+        plugin, request = binding.framework.run_bind(binding.info, binding.row)
+        self._link.send(request, partial(self._bound, binding, plugin))
 
-    def _bound(self, flight: Flight, plugin: str, outcome: Object | ApiError) -> None:
+    def _bound(self, binding: Binding, plugin: str, outcome: Object | ApiError) -> None:
         if isinstance(outcome, ApiError):
-            self._undo(flight, "Bind", plugin, Rejection(ERROR, (outcome.message,)))
+            self._undo(binding, "Bind", plugin, Rejection(ERROR, (outcome.message,)))
             return
-        if flight.framework.post_bind:
-            flight.framework.run_post_bind(flight.info, flight.row)
-        self._on_bound(flight.queued, flight.node_name)
+        if binding.framework.post_bind:
+            binding.framework.run_post_bind(binding.info, binding.row)
+        self._on_bound(binding.queued, binding.node_name)
 
-    # ---- the way back --------------------------------------------------------------------------------------------------------
+    # ---- failures ------------------------------------------------------------------------------------------------------------
 
     def drop(self, uid: str) -> None:
-        """The Pod is gone or bound by somebody else: give back what it held. Unknown Pods are ignored."""
-        flight = self._flights.pop(uid, None) if self._flights else None
-        if flight is not None:
+        """Unreserve a Pod that was deleted, or bound by another scheduler. Unknown Pods are ignored."""
+        binding = self._waiting.pop(uid, None) if self._waiting else None
+        if binding is not None:
             self._engine.waiting.remove(uid)
-            self._stop_waiting(flight)
-            flight.framework.run_unreserve(flight.info, flight.row)
+            self._stop_waiting(binding)
+            binding.framework.run_unreserve(binding.info, binding.row)
 
-    def _undo(self, flight: Flight, point: str, plugin: str, rejection: Rejection) -> None:
+    def _undo(self, binding: Binding, point: str, plugin: str, rejection: Rejection) -> None:
         """Unreserve and forget the Pod, and report why."""
-        self._engine.assumptions.forget(flight.info, flight.row)
-        self.fail(flight.queued, point, plugin, rejection)
+        self._engine.assumptions.forget(binding.info, binding.row)
+        self.fail(binding.queued, point, plugin, rejection)
 
     def fail(self, queued: QueuedPod, point: str, plugin: str, rejection: Rejection) -> None:
         """Report that a plugin refused a Pod at an extension point. The Pod is no longer assumed."""
@@ -208,13 +208,13 @@ class BindingCycles:
         else:
             self._on_failed(queued, Failure(refusal_message(rejection), (plugin,), nominated=""))
 
-    def _stop_waiting(self, flight: Flight) -> None:
-        if flight.timer:
-            self._kernel.cancel(flight.timer)
-            flight.timer = 0
-        if flight.blocked_on is not None:
-            for about in dict.fromkeys(flight.blocked_on.about or (ANYTHING,)):
-                del self._blocked[about][flight]
+    def _stop_waiting(self, binding: Binding) -> None:
+        if binding.timer:
+            self._kernel.cancel(binding.timer)
+            binding.timer = 0
+        if binding.blocked_on is not None:
+            for about in dict.fromkeys(binding.blocked_on.about or (ANYTHING,)):
+                del self._blocked[about][binding]
                 if not self._blocked[about]:
                     del self._blocked[about]
-            flight.blocked_on = None
+            binding.blocked_on = None

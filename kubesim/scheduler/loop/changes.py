@@ -3,7 +3,6 @@
 Upstream: pkg/scheduler/framework/events.go (NodeSchedulingPropertiesChange, PodSchedulingPropertiesChange).
 """
 
-
 from kubesim.scheduler.framework.contract import (
     ASSIGNED_POD_LABEL,
     ASSIGNED_POD_SCALE_DOWN,
@@ -23,7 +22,7 @@ from kubesim.types import Object
 
 
 def node_changes(old: Object, new: Object) -> list[ClusterEvent]:
-    """The events of a changed node, in upstream's order; what is the same object costs an identity test."""
+    """The events of a changed node, in upstream's order. An unchanged part costs only an identity test."""
     found = []
     old_status, new_status = old.get("status") or {}, new.get("status") or {}
     if _differ(old_status, new_status, "allocatable"):
@@ -41,7 +40,7 @@ def node_changes(old: Object, new: Object) -> list[ClusterEvent]:
 
 
 def assigned_pod_changes(old: Object, new: Object) -> list[ClusterEvent]:
-    """The events of a bound Pod that changed: what may make room for, or match, another one."""
+    """The events of an updated bound Pod that may make another Pod schedulable."""
     found = []
     if _differ(old["metadata"], new["metadata"], "labels"):
         found.append(ASSIGNED_POD_LABEL)
@@ -51,7 +50,7 @@ def assigned_pod_changes(old: Object, new: Object) -> list[ClusterEvent]:
 
 
 def waiting_pod_changes(old: Object, new: Object) -> list[ClusterEvent]:
-    """The events of a Pod in the queue that changed itself."""
+    """The events of an update of a Pod in the queue."""
     found = []
     if _differ(old["metadata"], new["metadata"], "labels"):
         found.append(POD_LABEL)

@@ -1,9 +1,7 @@
-"""Making room: the victims of a preemption are told why, then deleted; weaker promises on the node are taken back.
+"""The requests of a preemption: mark and delete each victim, and clear the nominations of lower priority on the node.
 
 Upstream: pkg/scheduler/framework/preemption/executor.go (prepareCandidate, PreemptPod).
 """
-
-from typing import Any
 
 from kubesim.apiserver.requests import Request, delete, patch
 from kubesim.kernel.time import format_time
@@ -14,7 +12,7 @@ REASON = "PreemptionByScheduler"
 
 
 def evictions(preemptor: PodInfo, victim: PodInfo, now_ns: int) -> tuple[Request, ...]:
-    """The requests that end a victim: its condition, then its deletion. None for one that is ending already."""
+    """The requests that end a victim: its condition, then its deletion. There are none for a terminating Pod."""
     if victim.is_terminating:
         return ()
     metadata = victim.obj["metadata"]
@@ -37,11 +35,11 @@ def evictions(preemptor: PodInfo, victim: PodInfo, now_ns: int) -> tuple[Request
 
 
 def preempted_message(preemptor: PodInfo, node_name: str) -> str:
-    """The words of the victim's event."""
+    """The message of the victim's Event."""
     return f"Preempted by pod {preemptor.uid} on node {node_name}"
 
 
 def nomination_cleared(pod: PodInfo) -> Request:
     """The request that clears a Pod's nominated node."""
-    body: dict[str, Any] = {"metadata": {"uid": pod.uid}, "status": {"nominatedNodeName": None}}
+    body: Object = {"metadata": {"uid": pod.uid}, "status": {"nominatedNodeName": None}}
     return patch("pods", pod.namespace, pod.obj["metadata"]["name"], body, "strategic", "status")

@@ -1,23 +1,22 @@
-"""Looking at some of the nodes only, as kube-scheduler does above 100 of them.
+"""Node sampling (``percentageOfNodesToScore``), which kube-scheduler applies to clusters of 100 nodes or more.
 
-A search begins where the last one ended, in an order that alternates between zones, and stops when enough feasible nodes are found. Without
-a configuration every node is looked at (the sample is there for speed, which the node table has anyway); a KubeSchedulerConfiguration means
-upstream's percentage, adaptive unless it says otherwise.
+A search begins where the last one ended, in an order that alternates between zones, and stops when it has found enough feasible nodes.
+By default all nodes are scored. A KubeSchedulerConfiguration brings upstream's percentage, which is adaptive unless it sets one.
 
 Dimension key: N rows of the table, A allowed nodes in the order of the search. Upstream: pkg/scheduler/schedule_one.go
 (findNodesThatPassFilters, numFeasibleNodesToFind), backend/cache/node_tree.go.
 """
 
 from collections.abc import Mapping
-from typing import Any
 
 import numpy as np
 
 from kubesim._core.scheduler.steps import Sample
+from kubesim.scheduler.state.arrays import Ints
 from kubesim.scheduler.state.node_table import NodeTable
 
 ALL = 100
-WANTED_MIN = 100  # feasible nodes; also: with fewer nodes all are looked at
+WANTED_MIN = 100  # feasible nodes; smaller clusters are not sampled
 ADAPTIVE_START, ADAPTIVE_STEP, ADAPTIVE_MIN = 50, 125, 5
 ZONE_LABELS = ("topology.kubernetes.io/zone", "failure-domain.beta.kubernetes.io/zone")
 REGION_LABELS = ("topology.kubernetes.io/region", "failure-domain.beta.kubernetes.io/region")
@@ -44,7 +43,7 @@ class NodeOrder:
         self._names: list[str] | None = None
 
     def set(self, name: str, labels: Mapping[str, str]) -> None:
-        """A node came, or its labels changed; one that changes its zone goes to the end of the new one."""
+        """Add a node, or update its labels. A node that changes its zone goes to the end of the new one."""
         zone = _zone(labels)
         if self._zone_of.get(name) == zone:
             return
@@ -54,7 +53,7 @@ class NodeOrder:
         self._names = None
 
     def remove(self, name: str) -> None:
-        """A node went away; unknown ones are ignored."""
+        """Remove a node, if it is known."""
         zone = self._zone_of.pop(name, None)
         if zone is not None:
             del self._zones[zone][name]
@@ -97,7 +96,7 @@ class Sampler:
         self.order = NodeOrder()
         self._table = table
         self._step = Sample()
-        self._rows: tuple[list[str], Any] = ([], np.zeros(0, np.int64))
+        self._rows: tuple[list[str], Ints] = ([], np.zeros(0, np.int64))
 
     @property
     def next_start(self) -> int:

@@ -4,10 +4,11 @@
     fail -> waiting (for an event that may help)  -> back-off or active
     fail without a rejecting plugin (an error)    -> error back-off
 
-Active: by priority, highest first, then by the time of entering, then by arrival. Back-off: 1 s * 2^(failures - 1), at most 10 s,
-errors counted apart; it ends on whole seconds. When nothing is active the head of the back-off is popped early, but not after
-errors. Events that happen while a Pod is in flight are recorded and count when it fails. A Pod that waited for more than five
-minutes is tried anyway; that is looked at every 30 s, and only while somebody waits.
+- The active queue is ordered by priority, highest first, then by the time of entry.
+- A back-off lasts 1 s * 2^(failures - 1), at most 10 s, and ends on a whole second. Errors are counted apart.
+- When no Pod is active, the first one in back-off is popped early, unless it backs off after an error.
+- Events that happen while a Pod is in flight are recorded, and count if it fails.
+- A Pod that has waited for more than five minutes is retried anyway. That is checked every 30 s while any Pod waits.
 
 An entry of the active or back-off queue may be a cohort, which stands for many Pods (``_core/scheduler/waiting.pyx``).
 
@@ -29,7 +30,7 @@ SortKey = Callable[[PodInfo, int], Any]  # (Pod, since when it waits) -> its pla
 
 
 class SchedulingQueue(Queue):
-    """See the module. ``start_ns`` is the time that the 30 s checks count from."""
+    """The compiled queue, with a check of its invariants. The checks every 30 s count from ``start_ns``."""
 
     __slots__ = ()
 

@@ -10,7 +10,6 @@ millicores, everything else in units. Upstream: pkg/scheduler/framework/types.go
 import heapq
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
@@ -29,7 +28,8 @@ from kubesim.scheduler.state.intern import Interner
 from kubesim.scheduler.state.node_columns import ClaimTable, ImageTable, LabelColumn, LabelColumns, PortTable
 from kubesim.scheduler.state.pod_facts import PodFacts, PodInfo
 from kubesim.scheduler.state.pod_index import PodIndex
-from kubesim.scheduler.state.requests import CPU, EPHEMERAL_STORAGE, MEMORY, PODS, amounts_of
+from kubesim.scheduler.state.requests import CPU, EPHEMERAL_STORAGE, MEMORY, PODS
+from kubesim.scheduler.state.table_check import check_rows
 from kubesim.types import Object
 
 Taint = tuple[str, str, str]  # (key, value, effect)
@@ -67,7 +67,7 @@ class NodeTable:
         self.names: list[str | None] = []
         self.nodes: list[Object | None] = []
         self.labels: list[Mapping[str, str]] = []
-        self.pods: list[dict[str, PodInfo]] = []  # by uid, in the order they came
+        self.pods: list[dict[str, PodInfo]] = []  # by uid, in the order of their arrival
         self.ports = PortTable()
         self.index_of_pods = PodIndex()
         self.claims = ClaimTable()
@@ -76,7 +76,7 @@ class NodeTable:
         self.has_images = False  # a node has reported an image, now or earlier
         self.node_log = ChangeLog()
         self.pod_log = ChangeLog()
-        self.start_log = ChangeLog()  # rows where a Pod's start became known: only preemption looks at it
+        self.start_log = ChangeLog()  # rows where a Pod's start became known: only preemption reads it
         self.rows = Rows(self.allocatable_NR, self.used_NR, self.nominal_used_N2, self.pod_count_N, self.pod_count_max_N, self.alive_N)
         self.rows.column_count = len(self.columns)
         self.residents = Residents(self)
@@ -84,11 +84,12 @@ class NodeTable:
         self.gpus = GpuColumns(self, GPU, share_of, devices_of)
         self.logs_every_update = False  # for custom plugins, which may read any field of a Node
         self._free: list[int] = []
-        self._last_size: tuple[Any, Any, int] = (None, (), 0)  # an ``allocatable``, its row and its Pod limit: a pool's nodes share them
+        # The last ``allocatable``, its amounts and its Pod limit. The nodes of a pool share them.
+        self._last_size: tuple[Object | None, Ints, int] = (None, np.zeros(0, np.int64), 0)
         self._label_columns = LabelColumns()
         self._index = np.zeros(0, np.int64)  # all rows
         self._asked: tuple[int, ...] = ()
-        self._changed: list[int] | None = None  # the last answer of ``changed_rows``
+        self._changed: list[int] | None = None  # the last result of ``changed_rows``
 
     # ---- reading -------------------------------------------------------------------------------------------------------------
 
@@ -116,7 +117,7 @@ class NodeTable:
     def changed_rows(self, node_position: int, pod_position: int) -> list[int] | None:
         """Return the distinct rows that changed since these log positions, or None if all may have. Do not modify the list."""
         asked = (node_position, pod_position, self.node_log.end, self.pod_log.end)
-        if asked != self._asked:  # filter and score of one plugin ask the same
+        if asked != self._asked:  # a plugin's filter and score pass the same positions
             nodes, pods = self.node_log.since(node_position), self.pod_log.since(pod_position)
             self._asked = asked
             self._changed = None if nodes is None or pods is None else list(dict.fromkeys(nodes + pods))
@@ -161,7 +162,7 @@ class NodeTable:
         return demand
 
     def column(self, resource: str) -> int:
-        """The column of a resource, a new one if it has none."""
+        """Return the column of a resource, and add one if it has none."""
         column = self.columns.intern(resource)
         if column == self.rows.column_count:
             self.rows.column_count += 1
@@ -174,7 +175,7 @@ class NodeTable:
     # ---- nodes ---------------------------------------------------------------------------------------------------------------
 
     def set_node(self, node: Object) -> None:
-        """Add a node or replace it by its new state; what did not change costs an identity test."""
+        """Add a node or replace it by its new state. An unchanged part costs only an identity test."""
         row = self._row(node["metadata"]["name"])
         old = self.nodes[row]
         if old is node:
@@ -420,66 +421,12 @@ class NodeTable:
     def _bind(self) -> None:
         self.rows.bind(self.allocatable_NR, self.used_NR, self.nominal_used_N2, self.pod_count_N, self.pod_count_max_N, self.alive_N)
 
-    # ---- self-check ----------------------------------------------------------------------------------------------------------
-
     def check(self) -> None:
         """Compare every array with one rebuilt from the nodes and the Pods. Raises AssertionError. O(everything)."""
-        assert len(self.names) == len(self.nodes) == len(self.labels) == len(self.pods) == self.row_count <= self.capacity
-        assert self.node_count == sum(node is not None for node in self.nodes) == int(self.alive_N.sum())
-        ports: dict[int, dict[Any, int]] = {}
-        for row in range(self.row_count):
-            plain = plain_row(self.nodes[row], list(self.pods[row].values()))
-            assert plain == self._row_as_plain(row), (self.names[row], plain, self._row_as_plain(row))
-            for info in self.pods[row].values():
-                assert info.row == row and self.row_of[self.names[row] or ""] == row, info
-                for port in info.facts.host_ports:
-                    ports.setdefault(row, {})[port] = ports.get(row, {}).get(port, 0) + 1
-        assert ports == self.ports.plain(self.row_count), ports
+        check_rows(self)
         free = [row for row in range(self.row_count) if self.names[row] is None]
         assert free == sorted(self._free), (free, self._free)
         self._label_columns.check(self.labels)
-        self.images.check()
-        priorities = [info.facts.priority for pods in self.pods for info in pods.values()]
-        assert self.priorities == {priority: priorities.count(priority) for priority in dict.fromkeys(priorities)}
-        self.index_of_pods.check([[(info.group_key(), info.facts.terms(info.namespace)) for info in pods.values()] for pods in self.pods])
-
-    def _row_as_plain(self, row: int) -> dict[str, Any]:
-        names = list(self.columns)
-        return {
-            "alive": bool(self.alive_N[row]),
-            "allocatable": {name: int(self.allocatable_NR[row, i]) for i, name in enumerate(names) if self.allocatable_NR[row, i]},
-            "used": {name: int(self.used_NR[row, i]) for i, name in enumerate(names) if self.used_NR[row, i]},
-            "nominal": tuple(int(amount) for amount in self.nominal_used_N2[row]),
-            "pods": (int(self.pod_count_N[row]), int(self.pod_count_max_N[row])),
-            "volumes": int(self.volume_count_N[row]),
-            "unschedulable": bool(self.unschedulable_N[row]),
-            "taints": self.taint_sets[self.taint_set_N[row]],
-            "labels": dict(self.labels[row]),
-        }
-
-
-def plain_row(node: Object | None, pods: list[PodInfo]) -> dict[str, Any]:
-    """Compute from the objects alone what a row must hold. This is the reference for ``NodeTable.check``."""
-    source: Object = node or {"metadata": {}}
-    spec = source.get("spec") or {}
-    allocatable = amounts_of((source.get("status") or {}).get("allocatable"))
-    pod_count_max = allocatable.pop(PODS, 0)
-    used: dict[str, int] = {}
-    for info in pods:
-        for name, amount in info.facts.requests.real.items():
-            if name != PODS:
-                used[name] = used.get(name, 0) + amount
-    return {
-        "alive": node is not None,
-        "allocatable": {name: amount for name, amount in allocatable.items() if amount},
-        "used": {name: amount for name, amount in used.items() if amount},
-        "nominal": tuple(sum(info.facts.requests.nominal_used[i] for info in pods) for i in (0, 1)),
-        "pods": (len(pods), pod_count_max),
-        "volumes": sum(info.facts.volume_count for info in pods),
-        "unschedulable": bool(spec.get("unschedulable")),
-        "taints": tuple((taint["key"], taint.get("value") or "", taint["effect"]) for taint in spec.get("taints") or ()),
-        "labels": dict(source["metadata"].get("labels") or {}),
-    }
 
 
 def _whole_blocks(row_count: int) -> int:

@@ -1,0 +1,68 @@
+"""The reference for the node table: rebuild every row from its Node and its Pods, without arrays."""
+
+from typing import TYPE_CHECKING
+
+from kubesim.scheduler.state.pod_facts import PodInfo, PortKey
+from kubesim.scheduler.state.requests import PODS, amounts_of
+from kubesim.types import Object
+
+if TYPE_CHECKING:
+    from kubesim.scheduler.state.node_table import NodeTable
+
+
+def check_rows(table: "NodeTable") -> None:
+    """Compare every array with one rebuilt from the nodes and the Pods. Raises AssertionError. O(everything)."""
+    assert len(table.names) == len(table.nodes) == len(table.labels) == len(table.pods) == table.row_count <= table.capacity
+    assert table.node_count == sum(node is not None for node in table.nodes) == int(table.alive_N.sum())
+    ports: dict[int, dict[PortKey, int]] = {}
+    for row in range(table.row_count):
+        plain = plain_row(table.nodes[row], list(table.pods[row].values()))
+        assert plain == _stored_row(table, row), (table.names[row], plain, _stored_row(table, row))
+        for info in table.pods[row].values():
+            assert info.row == row and table.row_of[table.names[row] or ""] == row, info
+            for port in info.facts.host_ports:
+                ports.setdefault(row, {})[port] = ports.get(row, {}).get(port, 0) + 1
+    assert ports == table.ports.plain(table.row_count), ports
+    table.images.check()
+    priorities = [info.facts.priority for pods in table.pods for info in pods.values()]
+    assert table.priorities == {priority: priorities.count(priority) for priority in dict.fromkeys(priorities)}
+    table.index_of_pods.check([[(info.group_key(), info.facts.terms(info.namespace)) for info in pods.values()] for pods in table.pods])
+
+
+def _stored_row(table: "NodeTable", row: int) -> Object:
+    names = list(table.columns)
+    return {
+        "alive": bool(table.alive_N[row]),
+        "allocatable": {name: int(table.allocatable_NR[row, i]) for i, name in enumerate(names) if table.allocatable_NR[row, i]},
+        "used": {name: int(table.used_NR[row, i]) for i, name in enumerate(names) if table.used_NR[row, i]},
+        "nominal": tuple(int(amount) for amount in table.nominal_used_N2[row]),
+        "pods": (int(table.pod_count_N[row]), int(table.pod_count_max_N[row])),
+        "volumes": int(table.volume_count_N[row]),
+        "unschedulable": bool(table.unschedulable_N[row]),
+        "taints": table.taint_sets[table.taint_set_N[row]],
+        "labels": dict(table.labels[row]),
+    }
+
+
+def plain_row(node: Object | None, pods: list[PodInfo]) -> Object:
+    """What a row must hold, from the objects alone and without any array."""
+    source: Object = node or {"metadata": {}}
+    spec = source.get("spec") or {}
+    allocatable = amounts_of((source.get("status") or {}).get("allocatable"))
+    pod_count_max = allocatable.pop(PODS, 0)
+    used: dict[str, int] = {}
+    for info in pods:
+        for name, amount in info.facts.requests.real.items():
+            if name != PODS:
+                used[name] = used.get(name, 0) + amount
+    return {
+        "alive": node is not None,
+        "allocatable": {name: amount for name, amount in allocatable.items() if amount},
+        "used": {name: amount for name, amount in used.items() if amount},
+        "nominal": tuple(sum(info.facts.requests.nominal_used[i] for info in pods) for i in (0, 1)),
+        "pods": (len(pods), pod_count_max),
+        "volumes": sum(info.facts.volume_count for info in pods),
+        "unschedulable": bool(spec.get("unschedulable")),
+        "taints": tuple((taint["key"], taint.get("value") or "", taint["effect"]) for taint in spec.get("taints") or ()),
+        "labels": dict(source["metadata"].get("labels") or {}),
+    }
