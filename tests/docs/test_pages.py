@@ -74,6 +74,8 @@ def test_the_examples_of_a_page_print_what_it_shows(page, tmp_path):
             program += body + "\n\n"
         elif language == "console":
             check_commands(page, body, tmp_path)
+    if page.name == "README.md":  # its Python must run from an installed wheel
+        (tmp_path / "examples").unlink()
     (tmp_path / "page.py").write_text(program)
     has_tests = re.search(r"^(def test_|class Test|Test\w+ = )", program, re.MULTILINE)
     printed = run("pytest -qs -p no:schemathesis page.py" if has_tests else "python page.py", tmp_path).stdout if program else ""
