@@ -95,8 +95,8 @@ class History:
                 _check_read(operation, reference)
             elif operation.request[0] == "grant" and operation.response is not None and operation.response not in granted:
                 raise _broken("K1", "an acknowledged lease is not in the log", operation)
-            elif operation.request[0] in LOGGED and (entry := _check_write(operation, entries.get(id(operation.request), []))):
-                placed.append((operation, entry.revision, entry.has_changed))
+            elif operation.request[0] in LOGGED and (effect := _check_write(operation, entries.get(id(operation.request), []))):
+                placed.append((operation, effect.revision, effect.has_changed))
         self._check_order(placed)
         for watch in self.watches:
             watch.check(reference.history)
