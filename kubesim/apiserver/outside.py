@@ -79,7 +79,7 @@ class Outside(Protocol):
 
 def is_skipped(outside: Outside, cluster: Policy, question: Question) -> bool:
     """Whether a webhook is not called: no function answers for it, and only simulated Pods are behind its Service."""
-    if question.service is None or outside.functions.knows(question):
+    if question.service is None or outside.functions.knows(question) or outside.functions.simulated.has_program(question):
         return False
     return outside.functions.simulated.skips(cluster, *question.service[:2])
 

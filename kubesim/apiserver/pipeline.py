@@ -82,7 +82,7 @@ class Pipeline:
         name = request.name if old else obj["metadata"].get("name") or obj["metadata"].get("generateName") or ""
         write = Attributes(UPDATE if old else CREATE, resource, request, name, obj, old)
         admitted, review = self.admission.mutate(write) if strategy.is_whole else obj, None
-        if self.dynamic.is_on:
+        if self.dynamic.is_on and "skipsWebhooks" not in request.options:
             admitted, review = yield from self._admit_dynamic(write, strategy)
         for _ in range(1 if old or admitted["metadata"].get("name") else GENERATED_NAME_TRIES_MAX):
             self._validate(write, written, strategy, admitted)

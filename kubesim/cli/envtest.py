@@ -65,7 +65,7 @@ def _be_kube_apiserver() -> None:
 
     split = sys.argv.index("--")
     known = {name for option in serve.params for name in option.opts}
-    sys.argv[1:] = ["serve", "--warn-clients", *sys.argv[1:split], *translate(sys.argv[split + 1 :], known)]
+    sys.argv[1:] = ["serve", "--for-envtest", *sys.argv[1:split], *translate(sys.argv[split + 1 :], known)]
     entry()
 
 

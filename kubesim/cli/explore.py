@@ -37,7 +37,7 @@ def seconds(value: object) -> float:
 @click.option("--budget", type=COUNT, help="Combinations of faults to try after the systematic runs.  [default: 2]")
 @click.option("--max-runs", type=COUNT, default=2000, help="Run a sample of this size if there are more systematic runs.")
 @click.option("--timeout", type=seconds, default=30, help="Real time after which the operator counts as hanging.")
-@click.option("--patience", type=seconds, default=5, help="Real time that the operator may sleep before it retries or polls.")
+@click.option("--patience", type=seconds, default=5, help="Real time to wait after each change, for a program on the real clock.")
 @click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 def explore(scenario: str, command: tuple[str, ...], timeout: float, patience: float, as_json: bool, **options: Any) -> int:
     """Find bugs in an operator written in any language.

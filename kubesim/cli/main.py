@@ -29,7 +29,7 @@ EXIT_INTERRUPTED = 130
 GROUPS = {
     "Simulate and study scheduling": ("run", "explain", "replay", "compare", "schedule", "bench"),
     "Ask about your own cluster": ("snapshot", "capacity", "drain", "outage", "plan"),
-    "Test controllers and clients": ("explore", "envtest", "serve", "etcd", "scenarios"),
+    "Test controllers and clients": ("explore", "envtest", "go", "serve", "etcd", "scenarios"),
 }
 # Each is the function of that name in the module of that name, or in the one that MODULES gives. It is imported when called or listed.
 COMMANDS = (*chain(*GROUPS.values()), "definitions")

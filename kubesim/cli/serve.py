@@ -63,7 +63,7 @@ def _flag(name: str, metavar: str, help_text: str, *aliases: str) -> Callable[[C
 @_flag("runtime-config", "LIST", "Accepted as by kube-apiserver. An entry that differs from the served APIs gets a warning.")
 @_flag("v", "N", "Accepted as by kube-apiserver, without effect.")
 @click.option("--unsupported", multiple=True, hidden=True)
-@click.option("--warn-clients", is_flag=True, hidden=True)
+@click.option("--for-envtest", is_flag=True, hidden=True)
 @_flag("etcd-servers", "LIST", "Store the cluster in an external etcd, for example http://127.0.0.1:2379.")
 @_flag("etcd-cafile", "FILE", "CA certificate to verify etcd with.")
 @_flag("etcd-certfile", "FILE", "Client certificate for etcd.")

@@ -75,10 +75,11 @@ class Versions:
         converted = {**obj, "apiVersion": stored.api_version}
         if (client := conversion.client_of(definition)) is not None:
             review = conversion.review_of(definition, [obj], stored.api_version, "apply")
-            question, functions = posted(client, review, conversion.TIMEOUT_SECONDS), self._apiserver.outside.functions
-            if functions.knows(question):
+            question, outside = posted(client, review, conversion.TIMEOUT_SECONDS), self._apiserver.outside
+            is_answered = outside.functions.knows(question) or outside.functions.simulated.has_program(question)
+            if is_answered and (reply := outside.ask(question)) is not None:
                 try:
-                    (converted,) = conversion.converted(review, document_of(question, functions.ask(question)))
+                    (converted,) = conversion.converted(review, document_of(question, reply))
                 except (conversion.ConversionFailed, CallFailed) as failure:
                     raise ApiError(500, "", f"conversion webhook for {stored.kind} failed: {failure}") from None
             else:

@@ -100,6 +100,16 @@ def test_pods_run_on_a_whole_cluster(tmp_path):
         assert eventually(lambda: json.load(send(f"{CORE}/pods/web"))["status"]["phase"] == "Running")
 
 
+def test_a_watch_shows_a_pod_as_terminating_before_its_immediate_deletion():
+    with Live(nodes=0, components="apiserver", disable_admission_plugins="ServiceAccount", for_envtest=True) as served:
+        version = served.create(f"{CORE}/pods", "web", spec={"containers": [{"name": "main", "image": "web:1"}]})["metadata"]
+        watch = served.connect()
+        watch.request("GET", f"{CORE}/pods?watch=true&resourceVersion={version['resourceVersion']}")
+        response = watch.getresponse()
+        served.ok("DELETE", f"{CORE}/pods/web")
+        assert [json.loads(response.read1())["type"] for _ in range(2)] == ["MODIFIED", "DELETED"]  # each in a chunk of its own
+
+
 def test_the_folder_is_printed_and_real_programs_are_not_overwritten(tmp_path, monkeypatch, capsys):
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     assert main(["envtest"]) == main(["envtest", "--json", "--nodes", "1"]) == 0

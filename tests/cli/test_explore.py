@@ -24,7 +24,7 @@ def explore(*arguments, scenario=EXAMPLE / "scenario.yaml"):
 def test_a_bug_on_the_official_client_is_found_and_replayed_and_its_fix_passes(capfd):
     pytest.importorskip("kubernetes")
     command = ["--json", "--patience", "0.5", "--", sys.executable, EXAMPLE / "key_operator.py"]
-    assert explore(*command, "--bug") == 1
+    assert explore(*([] if IS_FULL else ["--fault", "lost-answer"]), *command, "--bug") == 1
     found = json.loads(capfd.readouterr().out)["violation"]
     assert [each["kind"] for each in found["faults"]] == ["lost-answer"]
     assert len(found["differences"][0]["found"]) == 2 and "Error" in found["last_error"]

@@ -1,6 +1,7 @@
 """Webhooks behind simulated Pods. Such a Pod runs no code and cannot answer, so its webhook is skipped with one warning."""
 
 from collections.abc import Callable, Iterator
+from typing import Any
 
 from kubesim.api.documents import value_at
 from kubesim.api.problems import Problem
@@ -20,7 +21,12 @@ class SimulatedWebhooks:
 
     def __init__(self) -> None:
         self.listeners: list[Callable[[Problem], object]] = []
+        self.programs: list[Callable[[Any], bool]] = []  # each tells whether a local program answers a call
         self._reported: set[tuple[str, str]] = set()
+
+    def has_program(self, question: Any) -> bool:
+        """Whether a local program answers a call in place of the Pods."""
+        return any(serves(question) for serves in self.programs)
 
     def skips(self, cluster: Policy, namespace: str, name: str) -> bool:
         """Whether only simulated Pods stand, or are about to stand, behind a Service."""

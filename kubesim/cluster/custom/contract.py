@@ -56,6 +56,9 @@ class Controller:
         """The time up to which its timers have to run before the cluster counts as converged."""
         return 0
 
+    def before_run(self, until_ns: int) -> None:
+        """Called whenever the cluster is about to run, at most until ``until_ns``."""
+
     def linger(self) -> None:
         """Give work that does not follow the cluster's clock more time to show."""
 

@@ -4,7 +4,9 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from kubesim.api.problems import Problem
 from kubesim.cluster.custom.contract import Controller, OperatorError
+from kubesim.cluster.custom.external import ExternalProgram
 from kubesim.cluster.custom.reconciler import Mapper, Reconciler
 from kubesim.cluster.custom.spawned import ClusterProcess, SpawnedFunction
 from kubesim.cluster.custom.supervisor import Supervisor
@@ -19,6 +21,7 @@ class Hosting:
     supervisor: Supervisor
     journal: Journal
     _closed: bool
+    warnings: list[Problem]
     run_until: Callable[..., Any]
 
     def spawn(self, function: Callable[..., Any], *arguments: Any, name: str | None = None, timeout: float = TIMEOUT_SECONDS) -> Process:
@@ -102,7 +105,8 @@ class Hosting:
             env: Environment variables for the operator.
             name: The name in the timeline and in faults; ``operator`` by default.
             timeout: After so many real seconds, an operator that has not started or is still busy counts as hanging.
-            patience: The real seconds that a process may sleep before it retries a request or polls again.
+            patience: For so many real seconds after each change, the cluster keeps in step with a process on the real clock, so that its
+                timers fire. A Go program from ``kubesim go build`` follows the cluster's clock instead.
 
         Raises:
             OperatorError: It does not start. The ``run_*`` methods raise this too, if it exits or hangs.
@@ -116,12 +120,14 @@ class Hosting:
             elif more or namespaces:
                 raise ValueError("further files and namespaces apply to kopf operators; give a command its own arguments")
             else:
-                from kubesim.server.operators.process_operator import ProcessOperator
+                from kubesim.server.programs.operator import ProcessOperator
 
                 controller = ProcessOperator(self.supervisor, name, operator, timeout, patience, env or {})
         except ModuleNotFoundError as error:
             raise OperatorError(f'an operator needs {error.name}; run pip install ".[server,clients]" in the kubesim checkout') from None
         self.supervisor.add(controller)
+        if isinstance(controller, ExternalProgram):
+            self.warnings += controller.date_warnings(self.supervisor.kernel.now_ns)
         return controller
 
     @recorded

@@ -102,12 +102,13 @@ class Supervisor:
             self.kernel.after(down_ns, self.crash(user))
 
     def touch(self, attempt: Attempt) -> None:
-        """Add a label to an object and remove it again."""
+        """Add a label to an object and remove it again. Webhooks are not asked: both writes must precede the request that is waiting."""
         resource = self.plane.apiserver.registry.by_name.get(attempt.resource)
         namespace = attempt.namespace if resource is not None and resource.namespaced else ""
         for value in ("true", None):
             body = {"metadata": {"labels": {TOUCHED: value}}}
-            self.plane.send(Request("patch", attempt.resource, namespace, attempt.name, body, "", {"patchType": "merge"}, "fault"))
+            options = {"patchType": "merge", "skipsWebhooks": True}
+            self.plane.send(Request("patch", attempt.resource, namespace, attempt.name, body, "", options, "fault"))
 
     def throttle_ns(self) -> int:
         """How long a controller waits before it acts, which stands in for its client's rate limit.
@@ -147,6 +148,8 @@ class Supervisor:
 
     def drive(self, run: Callable[..., str], until_ns: int, predicate: Callable[[], bool] | None = None, **how: bool) -> str:
         """Call ``run(until_ns, predicate)`` and do the blocking work in between; return why the last call ended."""
+        for controller in self.controllers.values():
+            controller.before_run(until_ns)
         if self.plane.hosts is None or not self.controllers:
             return run(until_ns, predicate, **how)
         while True:

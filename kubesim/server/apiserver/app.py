@@ -88,6 +88,7 @@ class App:
         self.control: Control | None = None
         self.audit: Audit | None = None
         self.startup_warnings: list[str] = []  # for the first request of a resource
+        self.deletion_gap_seconds = 0.0  # see Stream.gap_seconds
         self.is_stopping = False
         self.is_handling = False  # a request that can wait for a webhook without blocking the loop
 
@@ -501,7 +502,8 @@ class App:
             options["fieldSelector"] = f"metadata.name={call.target.name}"
         elif view is not None:
             options["fieldSelector"] = view.field_selector(options.get("fieldSelector", ""))
-        stream = Stream(self.server, resource, call.target.namespace if resource.namespaced else "", options, encode)
+        stream = Stream(self.server, resource, call.target.namespace if resource.namespaced else "", options, encode, call.read_at)
+        stream.gap_seconds = self.deletion_gap_seconds
         if isinstance(view, Converted):
             stream.convert(view)
         if self.faults is not None:

@@ -12,4 +12,6 @@ def attempt_of(call: Call) -> Attempt:
     target = call.target
     resource = f"{target.resource}.{target.group}" if target.group else target.resource
     agent, version = call.headers.get("user-agent", ""), call.query.get("resourceVersion", "")
+    if not version and call.query.get("sendInitialEvents") == "true":  # client-go lists with "0" where it cannot list by watch
+        version = "0"
     return Attempt(target.verb, resource, target.namespace, target.name, call.user.name, target.subresource, agent, version)

@@ -81,7 +81,7 @@ class Flags:
     runtime_config: str = ""
     v: int = 0
     unsupported: tuple[str, ...] = ()  # flags of kube-apiserver that its stand-in was given
-    warn_clients: bool = False  # also send the warnings as Warning headers, because envtest hides the server's output
+    for_envtest: bool = False
 
     def check(self) -> None:
         """Raise BadFlags for the first invalid flag."""

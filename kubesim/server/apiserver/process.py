@@ -86,6 +86,7 @@ HOST = "kubesim"  # of the simulated machine that the server runs on
 BOOT_NS_MAX = 60 * SECOND  # of virtual time, for the nodes to register
 HOOKS_NS = 2 * SECOND  # that a real server has run, and renewed its Lease, before it says that it is ready
 RESUME_NS = SECOND  # for the components to load a stored cluster
+ETCD_WRITE_SECONDS = 0.02  # a slow one; suites rely on seeing the state between the two writes of a deletion
 WATCH_HISTORY_EVENTS_MAX = 10_000
 Authorizer = Rbac | AlwaysAllow
 
@@ -302,7 +303,9 @@ class Process:
         app = self.app = App(server, self.guest.wake, routes, authenticator, authorizer)
         app.journal = self._files.journal
         app.remote = self._remote
-        app.startup_warnings = [f"kubesim: {each}" for each in flags.warnings()] if flags.warn_clients else []
+        if flags.for_envtest:
+            app.startup_warnings = [f"kubesim: {each}" for each in flags.warnings()]  # envtest hides the server's output
+            app.deletion_gap_seconds = ETCD_WRITE_SECONDS
         if policy is not None and flags.audit_log_path:
             try:
                 app.audit = Audit(policy, flags.audit_log_path, lambda: server.kernel.now_ns, kernel.rng("kube-apiserver/audit").uuid)

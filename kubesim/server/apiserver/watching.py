@@ -8,6 +8,7 @@ Upstream: endpoints/handlers/{get,watch}.go, storage/cacher/cacher.go.
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
+from itertools import pairwise
 from typing import Any
 
 from kubesim.api import field
@@ -23,7 +24,7 @@ from kubesim.server.apiserver.discovery.custom_routes import Converted
 from kubesim.server.apiserver.encoding import protobuf, representations
 from kubesim.server.apiserver.encoding.encoder import Encoder
 from kubesim.server.apiserver.encoding.media import JSON, PARTIAL_LIST, PROTOBUF, TABLE, Form
-from kubesim.server.apiserver.faults import WatchFaults
+from kubesim.server.apiserver.faults import WatchFaults, too_old
 from kubesim.server.apiserver.faulty_watch import Cut, FaultyWatch
 from kubesim.server.apiserver.outbound.converting import Converting
 from kubesim.types import Object
@@ -118,9 +119,11 @@ class EventEncoder:
 
 
 class Stream:
-    """One open watch: ``chunks`` are what is to be sent, until the time is over, the client has gone or the server stops."""
+    """One open watch. With ``read_at``, its initial state is that of this earlier revision, as on an apiserver that lags."""
 
-    def __init__(self, server: ApiServer, resource: Resource, namespace: str, options: Mapping[str, str], encode: EventEncoder) -> None:
+    def __init__(
+        self, server: ApiServer, resource: Resource, namespace: str, options: Mapping[str, str], encode: EventEncoder, read_at: int = 0
+    ) -> None:
         self._server = server
         self._resource = resource
         self._encode = encode
@@ -131,6 +134,9 @@ class Stream:
         self._converting: Converting | None = None
         self._end_timer = 0
         self._is_timed_out = False
+        self._is_frozen = self._has_missed = False
+        self._is_in_gap = False
+        self.gap_seconds = 0.0  # real time between the two events of a Pod's immediate deletion
         self.is_over = False
         check_options(options)
         if encode.is_impossible:
@@ -142,7 +148,7 @@ class Stream:
         wants_initial = is_true(options["sendInitialEvents"]) if "sendInitialEvents" in options else version == 0
         selection = {"namespace": namespace, "label_selector": labels, "field_selector": fields}
         if wants_initial:
-            self._begin_with_state(selection, marked="sendInitialEvents" in options)
+            self._begin_with_state(selection, "sendInitialEvents" in options, read_at)
         else:
             try:
                 self._watch = server.watch(
@@ -162,8 +168,15 @@ class Stream:
             self._server.submit(Request("list", LEASES, namespace), lambda outcome: None)
             self._server.kernel.after(LEASE_POLL_NS, self._poll_leases, namespace, priority=PRIORITY_STANDING)
 
-    def _begin_with_state(self, selection: dict[str, str], marked: bool) -> None:
-        items, revision, self._watch = self._server.watch_list(self._resource.name, on_ready=self._ready.set, **selection)
+    def _begin_with_state(self, selection: dict[str, str], marked: bool, read_at: int) -> None:
+        name = self._resource.name
+        if read_at:
+            selectors = {"labelSelector": selection["label_selector"], "fieldSelector": selection["field_selector"]}
+            options = {"resourceVersion": str(read_at), "resourceVersionMatch": "Exact", **selectors}
+            items, revision = self._server.call(Request("list", name, selection["namespace"], options=options))["items"], read_at
+            self._watch = self._server.watch(name, revision=read_at, on_ready=self._ready.set, **selection)
+        else:
+            items, revision, self._watch = self._server.watch_list(name, on_ready=self._ready.set, **selection)
         self._first = [("ADDED", obj) for obj in items]
         if marked and self._bookmarks:
             bookmark = self._bookmark(revision)
@@ -176,6 +189,10 @@ class Stream:
 
     def take(self) -> bytes:
         """The bytes that are there to be sent, maybe none."""
+        if self._is_frozen:
+            self._has_missed |= self._ready.is_set()
+            self._ready.clear()
+            return b""
         events: Sequence[tuple[Any, ...]]
         events, self._first = self._first, []
         if not self.is_over:
@@ -186,6 +203,8 @@ class Stream:
                 events.append(("ERROR", error.status))
             except Cut:
                 self.is_over = True
+        if self.gap_seconds:
+            events = self._before_gap(events)
         if self._converting is not None:
             events = self._converting.through(events)
         self.is_over = self.is_over or any(event[0] == "ERROR" for event in events)
@@ -203,10 +222,30 @@ class Stream:
         self._is_timed_out = True
         self._ready.set()
 
+    def _before_gap(self, events: Sequence[tuple[Any, ...]]) -> Sequence[tuple[Any, ...]]:
+        """Keep back a deletion that directly follows the change which marks it, so that a client's cache shows that change for a moment."""
+        was_in_gap, self._is_in_gap = self._is_in_gap, False
+        for index, (first, second) in enumerate(pairwise(() if was_in_gap else events), 1):
+            if (first[0], second[0]) == ("MODIFIED", "DELETED") and first[1]["metadata"]["uid"] == second[1]["metadata"]["uid"]:
+                self._first, self._is_in_gap = [*events[index:]], True
+                return events[:index]
+        return events
+
     def expire(self, error: ApiError) -> None:
         """Say nothing but this error, and end."""
         self._first = [("ERROR", error.status)]
         self.is_over = True
+
+    def freeze(self) -> None:
+        """Send nothing until ``thaw``."""
+        self._is_frozen = True
+
+    def thaw(self) -> None:
+        """Go on, or end with 410 if there have been events since ``freeze``."""
+        if self._is_frozen and (self._has_missed or self._ready.is_set()):
+            self.expire(too_old())
+            self._ready.set()
+        self._is_frozen = False
 
     @property
     def is_ready(self) -> bool:
@@ -224,6 +263,9 @@ class Stream:
 
     async def wait(self, seconds: float) -> bool:
         """Wait until there is something to take; False when ``seconds`` have passed."""
+        if self._is_in_gap:
+            await asyncio.sleep(self.gap_seconds)
+            return True
         if self._ready.is_set():
             return True
         try:
@@ -240,7 +282,7 @@ class Stream:
     def bookmark(self) -> bytes:
         """The bytes of a bookmark, none for a client that did not ask for them."""
         is_late = (self._faulty is not None and self._faulty.is_held) or (self._converting is not None and self._converting.is_busy)
-        if not self._bookmarks or self.is_over or is_late:
+        if not self._bookmarks or self.is_over or is_late or self._is_frozen:
             return b""
         return self._encode.encode("BOOKMARK", self._bookmark(self._server.store.revision))
 

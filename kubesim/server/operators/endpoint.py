@@ -38,8 +38,8 @@ class Endpoint:
     def _secure(self) -> str:
         from kubesim.server.apiserver.auth import certificates  # needs the server extra
 
-        authority = certificates.make_authority()
-        server = certificates.make_server(authority, [HOST])
+        authority = certificates.make_authority(is_timeless=True)
+        server = certificates.make_server(authority, [HOST], is_timeless=True)
         certificates.write_private(self.home / "server.pem", server.certificate + server.key)
         self.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self.tls.load_cert_chain(self.home / "server.pem")

@@ -52,7 +52,6 @@ class Gateway:
         ordered_ports: Client ports whose requests wait for ``release``, so that their order does not depend on thread scheduling.
         open_count: How many other requests are not answered in full yet.
         serve: Answers a request; ``app`` by default.
-        on_request: Called with the path of each request.
     """
 
     def __init__(self, app: App, endpoint: Endpoint, user: str, loop: SteppedLoop, is_open: bool = False) -> None:
@@ -63,7 +62,6 @@ class Gateway:
         self.is_open = is_open
         self.ordered_ports: set[int] = set()
         self.open_count = 0
-        self.on_request: Callable[[str], object] = bool
         self.waiting: list[tuple[tuple[Any, ...], asyncio.Event]] = []
         app.authenticator.tokens[endpoint.token] = authenticated(User(user, ("system:masters",)))
         config = configuration(self, log_config=None, timeout_keep_alive=KEEP_ALIVE_SECONDS)
@@ -85,7 +83,6 @@ class Gateway:
         if not self.is_open:
             scope.get("kubesim.abort", bool)()
             return
-        self.on_request(scope["path"])
         self.open_count += not is_ordered
         try:
             await self.serve(scope, receive, send)
@@ -99,6 +96,11 @@ class Gateway:
         for _, turn in sorted(waiting, key=lambda each: each[0]):
             self.loop.call_soon_threadsafe(turn.set)
         self.loop.run_until_idle()
+
+    @property
+    def connection_count(self) -> int:
+        """The open connections of clients."""
+        return len(self._state.connections)
 
     @property
     def is_calling_out(self) -> bool:

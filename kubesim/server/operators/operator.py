@@ -26,6 +26,7 @@ class Operator(Controller):
         self.timeout = timeout
         self.wakeup = Wakeup(self.kernel, self._on_wakeup, 0, PRIORITY_LATE)
         self.start_count = 0
+        self.disruption_count = 0  # the faults that it has met, besides those at requests
         self._timer: int | None = None
         self._turns = (0, 0)  # an instant, and the turns in it
         self._exits = (0, 0)  # the number of faults so far, and the exits since the last of them
@@ -55,7 +56,7 @@ class Operator(Controller):
 
     def on_exit(self, how: str) -> None:
         """Restart after an exit that a fault may have caused, as a Deployment would. Raises OperatorError for any other."""
-        fault_count = len(self.supervisor.faults.log)
+        fault_count = len(self.supervisor.faults.log) + self.disruption_count
         self._exits = _counted(self._exits, fault_count)
         if (not fault_count and self.start_count == 1) or self._exits[1] > EXITS_MAX:
             raise self.failure(how)

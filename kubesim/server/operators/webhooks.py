@@ -8,12 +8,13 @@ import asyncio
 import socket
 import ssl
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
-from kubesim.apiserver.outside import DEADLINE, Callables, Done, Question, Reply
+from kubesim.apiserver.outside import DEADLINE, Done, Question, Reply
 from kubesim.apiserver.server import ApiServer
 from kubesim.process.process_loop import ProcessLoop
+from kubesim.server.apiserver.outbound.chain import Interposed
 from kubesim.server.apiserver.outbound.dialer import Connection, Refused
 from kubesim.server.apiserver.outbound.hooks import post, prepare
 from kubesim.server.operators.kopf_runtime import KopfRuntime
@@ -22,27 +23,12 @@ if TYPE_CHECKING:
     from kubesim.server.operators.kopf_operator import KopfOperator
 
 
-class OperatorWebhooks:
-    """Takes the place of ``server.outside`` until ``close``, and passes on the calls that are not for a port of the operator."""
+class OperatorWebhooks(Interposed):
+    """Answers the calls that are for a port of the operator."""
 
     def __init__(self, server: ApiServer, operator: "KopfOperator") -> None:
-        self.others: Any = server.outside
-        self._server = server
+        super().__init__(server)
         self._operator = operator
-        server.outside = self
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self.others, name)
-
-    @property
-    def functions(self) -> Callables:
-        """The Python functions that answer."""
-        functions: Callables = self.others.functions
-        return functions
-
-    def knows(self, question: Question) -> bool:
-        """Whether a Python function answers."""
-        return bool(self.others.knows(question))
 
     def _port(self, question: Question) -> int | None:
         """The operator's port that a question is for."""
@@ -104,13 +90,6 @@ class OperatorWebhooks:
 
         runtime.loop.call_soon_threadsafe(lambda: runtime.loop.spawn(call()))
         self._operator.wakeup.set()
-
-    def close(self) -> None:
-        """Take this out of the chain."""
-        holder, name = self._server, "outside"
-        while getattr(holder, name) is not self:
-            holder, name = getattr(holder, name), "others"
-        setattr(holder, name, self.others)
 
 
 async def _connect(loop: ProcessLoop, own_port: int, host: str, port: int, context: ssl.SSLContext | None, name: str | None) -> Connection:

@@ -5,7 +5,9 @@ from itertools import pairwise
 
 from kubesim.api import meta
 from kubesim.cluster.custom.contract import Controller
+from kubesim.cluster.custom.external import ExternalProgram
 from kubesim.cluster.custom.reconciler import Reconciler
+from kubesim.cluster.custom.spawned import SpawnedFunction
 from kubesim.faults import api
 from kubesim.testing.exploration.plan import Injection, Plan
 from kubesim.testing.exploration.trace import Point, Trace, Write
@@ -29,8 +31,8 @@ def candidates(trace: Trace, controllers: Mapping[str, Controller]) -> list[Plan
         later = [step for step in steps if step > trace.hit_step and step >= trace.first_steps.get(name, trace.step)]
         plans += [(Injection("crash", name, after=step, seconds=LONG_SECONDS),) for step in later]
         if name in trace.stale_readers:
-            plans += [plan for step in later for plan in _time_travel(trace, own, step)]
-        if isinstance(controller, Reconciler) and not trace.hit_count:
+            plans += [plan for step in later for plan in _time_travel(trace, own, step, isinstance(controller, ExternalProgram))]
+        if isinstance(controller, Reconciler | SpawnedFunction | ExternalProgram) and not trace.hit_count:
             plans += _across_steps(name, own, {step: steps[step] for step in later})
             plans += _hidden_edits(trace, name, steps)
             plans += _hidden_creates(trace, name, steps)
@@ -66,7 +68,7 @@ def _behind_own_write(trace: Trace, point: Point) -> Iterator[Plan]:
         yield (_at(point, api.CRASH_AFTER)._replace(lag=1),)
 
 
-def _time_travel(trace: Trace, writes: list[Point], step: int) -> Iterator[Plan]:
+def _time_travel(trace: Trace, writes: list[Point], step: int, is_program: bool) -> Iterator[Plan]:
     """After a step, a restart in each earlier state that made the controller write.
 
     It never goes back before a deletion that ran a finalizer: any controller would provision again for an object that is gone.
@@ -79,7 +81,9 @@ def _time_travel(trace: Trace, writes: list[Point], step: int) -> Iterator[Plan]
     ]
     for point in writes:
         if max(finalized, default=0) <= point.revision < trace.step_revisions[step]:
-            yield (Injection("stale-restart", point.attempt.user, after=step, lag=trace.step_revisions[step] - point.revision),)
+            unseen = range(point.revision + 1, trace.step_revisions[step] + 1)
+            if lag := sum(revision in unseen for revision in trace.revisions) if is_program else len(unseen):
+                yield (Injection("stale-restart", point.attempt.user, after=step, lag=lag),)
 
 
 def _across_steps(name: str, writes: list[Point], steps: dict[int, list[Write]]) -> Iterator[Plan]:

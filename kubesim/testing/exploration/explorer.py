@@ -86,7 +86,7 @@ def explore(
     try:
         judge = Judge(Setup(scenario, checks, config, ignored, max_writes, selection))
         search = Search(judge, accepted, keep_going, progress)
-        with open_runner(judge, workers if replay is None else 1) as runner:
+        with open_runner(judge, search.usable(workers) if replay is None else 1) as runner:
             search.everything(runner, max_runs, budget) if replay is None else search.only(runner, plan)
         return search.result()
     except Violation as violation:

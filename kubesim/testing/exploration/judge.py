@@ -6,7 +6,7 @@ from itertools import zip_longest
 
 from kubesim.cluster.custom.contract import OperatorError
 from kubesim.cluster.custom.reconciler import Reconciler
-from kubesim.testing.exploration import oracles
+from kubesim.testing.exploration import oracles, programs
 from kubesim.testing.exploration.difference import Difference
 from kubesim.testing.exploration.generated import name_patterns
 from kubesim.testing.exploration.health import Health
@@ -14,7 +14,7 @@ from kubesim.testing.exploration.naming import symptom_of
 from kubesim.testing.exploration.plan import Plan
 from kubesim.testing.exploration.reference import Reference, end_state
 from kubesim.testing.exploration.report import Finding, Violation
-from kubesim.testing.exploration.run import Run, Setup
+from kubesim.testing.exploration.run import NeedsWallClock, Run, Setup
 from kubesim.testing.exploration.trace import title
 
 
@@ -24,22 +24,34 @@ class Judge:
     Attributes:
         violations: What is wrong without faults, but lets the exploration go on.
         warnings: What is doubtful without faults, by name.
+        fixed_ports: The ports on which a program has listened in every run without faults.
     """
 
     def __init__(self, setup: Setup) -> None:
-        self.setup = setup
         self.violations: list[Violation] = []
         self.warnings: dict[str, str] = {}
         self._prefixes: dict[int, Reference | None] = {}
+        run = None
+        while run is None:
+            try:
+                run = self._run_fault_free(setup)
+            except NeedsWallClock as needed:
+                setup = replace(setup, wall_clock_ns=needed.args[0])
+        self.reference.prepare()
+        self.setup, self.trace = run.setup, run.trace
+        steps = sorted({action.step - 1 for action in run.trace.actions} - {-1})
+        self._step_states = {step: run.step_states[step] for step in steps}  # those after which the scenario writes again
+
+    def _run_fault_free(self, setup: Setup) -> Run:
         run = Run(setup)
         health = Health(run.cluster, run.trace)
         with run.cluster:
             run.play()
             self._judge_fault_free(run, health)
+            self.warnings |= programs.caveats(run)
+            self.fixed_ports = programs.ports(run)
             self.reference = Reference(run)
-        self.trace = run.trace
-        steps = sorted({action.step - 1 for action in run.trace.actions} - {-1})
-        self._step_states = {step: run.step_states[step] for step in steps}  # those after which the scenario writes again
+        return run
 
     def _judge_fault_free(self, run: Run, health: Health) -> None:
         if run.finding is None and (oracles.stuck(run.state()) or oracles.leaked(run.state())):
@@ -60,7 +72,9 @@ class Judge:
         if not supervisor.controllers:
             return []
         if not run.trace.reactions and not any(isinstance(each, Reconciler) for each in supervisor.controllers.values()):
-            raise OperatorError(f"the operator wrote nothing: it hangs, or the scenario gives it no work{supervisor.errors()}")
+            patience = max(each.patience for each in supervisor.controllers.values())
+            sleeps = f"it sleeps for longer than --patience (patience=), which is {patience:g} s, " if patience else ""
+            raise OperatorError(f"the operator wrote nothing: {sleeps}it hangs, or the scenario gives it no work{supervisor.errors()}")
         if not run.trace.writes:
             self.warnings["idle"] = "neither the scenario nor the controller writes anything, so next to nothing is tested"
             return []
@@ -71,6 +85,7 @@ class Judge:
         run, reference = Run(self.setup), self.reference
         with run.cluster:
             run.play()
+            self.fixed_ports &= programs.ports(run)
             differences = self._strict_differences(run) if reference.is_deterministic else reference.differences(run)
             writes = ([f"{each.verb} {each.resource}" for each in trace.writes] for trace in (self.trace, run.trace))
             parting = next((pair for pair in zip_longest(*writes, fillvalue="nothing") if pair[0] != pair[1]), None)
@@ -132,7 +147,9 @@ class Judge:
             run = Run(replace(self.setup, steps=steps))
             with run.cluster:
                 run.play()
-                self._prefixes[steps] = Reference(run) if run.finding is None else None
+                reference = self._prefixes[steps] = Reference(run) if run.finding is None else None
+            if reference is not None:
+                reference.prepare()
         return self._prefixes[steps]
 
     def _attempt_prefix(self, reference: Reference, plan: Plan) -> Violation | None:

@@ -4,6 +4,7 @@ from dataclasses import replace
 from functools import cached_property
 
 from kubesim.api import meta
+from kubesim.cluster.custom.external import ExternalProgram
 from kubesim.cluster.custom.reconciler import Reconciler
 from kubesim.testing.exploration.difference import Difference
 from kubesim.testing.exploration.generated import Generated
@@ -24,6 +25,11 @@ class Reference:
         self.controllers = dict(run.cluster.supervisor.controllers)
         self.is_deterministic = all(each.is_deterministic for each in self.controllers.values())
 
+    def prepare(self) -> None:
+        """Call once the run's cluster is closed. For a program, do now what would otherwise start a second copy beside a later run."""
+        if any(isinstance(each, ExternalProgram) for each in self.controllers.values()):
+            self._generated  # noqa: B018
+
     def is_comparable(self, run: Run) -> bool:
         """Whether the scenario did the same as without faults, or had no excuse not to."""
         ours, theirs = ([(each.verb, each.resource) for each in trace.actions] for trace in (self.state.trace, run.trace))
@@ -42,6 +48,8 @@ class Reference:
             return []
         run.linger()
         state = run.state()
+        for program in run.programs:  # only one copy at a time
+            program.kill()
         return self._unexplained(run, self.state, state) and self._unexplained(run, self._later, state)
 
     def _unexplained(self, run: Run, reference: State, state: State) -> list[Difference]:

@@ -113,14 +113,15 @@ class Coverage:
         runs: The runs with faults.
         combinations: How many of these were seeded combinations.
         faults: How many faults of each kind were placed.
-        inconclusive: Runs without a verdict, because a fault made the scenario itself take another course.
+        inconclusive: Runs without a verdict, because a fault made the scenario itself take another course, or a finding did not recur.
         unreached: Runs that never came to the request at which a fault was placed.
         skipped: Systematic runs left out because of ``max_runs``.
         reads: The controllers' get and list requests in the run without faults, except those that fill a cache.
         excluded: Systematic runs left out because of ``faults`` and ``skip_faults``.
         failed: With ``keep_going``, how many runs had each finding.
         accepted: How many runs had each accepted finding.
-        warnings: What is no failure but worth knowing, by name: faults of the framework, and single errors without faults.
+        warnings: What is no failure but worth knowing, by name: faults of the framework, single errors without faults, and what
+            could not be checked in a program.
     """
 
     writes: int = 0

@@ -10,13 +10,14 @@ from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import Request
 from kubesim.cluster.cluster import Cluster, NotConverged
 from kubesim.cluster.config import ClusterConfig, Duration, duration_ns
-from kubesim.cluster.custom.contract import OperatorError
+from kubesim.cluster.custom.contract import Controller, OperatorError
+from kubesim.cluster.custom.external import ExternalProgram
 from kubesim.cluster.custom.progress import NOISE
 from kubesim.faults.api import Fault
 from kubesim.faults.contract import End
 from kubesim.faults.interceptor import CATCH_UP_NS, Attempt
 from kubesim.kernel.durations import Nanoseconds
-from kubesim.kernel.time import MINUTE, SECOND
+from kubesim.kernel.time import EPOCH_NS, HOUR, MINUTE, SECOND
 from kubesim.process import in_process
 from kubesim.testing.exploration import timeline
 from kubesim.testing.exploration.fields import Ignore
@@ -29,6 +30,7 @@ from kubesim.types import Object
 
 Scenario = Callable[[Cluster], object]
 Invariant = Callable[[Cluster], object]
+VARIATION_NS = 17 * SECOND  # by which each variation starts later
 RECOVERY_NS = 20 * MINUTE  # added to the scenario's timeouts in a run with faults: more than the longest back-off
 
 
@@ -46,6 +48,11 @@ class Setup:
     variation: int = 0  # if not 0: other generated values, times and revisions
     shuffles_work: bool = False
     is_patient: bool = False  # each step also waits for convergence
+    wall_clock_ns: Callable[[], int] | None = None  # if set, each cluster starts at the time that this returns
+
+
+class NeedsWallClock(BaseException):
+    """The scenario has started a program on the real clock in a cluster with the default date. Its argument reads that clock."""
 
 
 class _Stop(BaseException):
@@ -56,6 +63,15 @@ class ExploredCluster(Cluster):
     """The cluster that a scenario gets: it tells its run where each step begins and ends."""
 
     _explored: "Run"
+
+    def add_operator(self, *arguments: Any, **options: Any) -> Controller:
+        """See ``Cluster.add_operator``."""
+        controller = super().add_operator(*arguments, **options)
+        if isinstance(controller, ExternalProgram):
+            self.apiserver.compactor.interval_ns = 1000 * HOUR  # its steps take minutes, and a stale restart has to reach across them
+            if controller.wall_clock_ns is not None and self.config.start_ns == EPOCH_NS and self.config.snapshot is None:
+                raise NeedsWallClock(controller.wall_clock_ns)
+        return controller
 
     def run_for(self, duration: Duration, progress: Callable[[], object] | None = None) -> Self:
         """See ``Cluster.run_for``."""
@@ -102,7 +118,7 @@ class Run:
         self.unseen_steps = range(0)
         self.step_states: dict[int, State] = {}
         self.unchecked: dict[int, Exception | None] = dict.fromkeys(range(len(setup.invariants)))  # that never found their objects
-        cluster = self.cluster = ExploredCluster(config=replace(setup.config, seed=setup.config.seed ^ setup.variation))
+        cluster = self.cluster = ExploredCluster(config=_config_of(setup))
         cluster._explored = self
         self._supervisor = cluster.supervisor
         self._supervisor.shuffles_work = setup.shuffles_work
@@ -117,7 +133,7 @@ class Run:
     def _prepare(self) -> None:
         for _ in range(self.setup.variation):
             self._supervisor.touch(Attempt("patch", "namespaces", "", "kube-public", ""))
-            Cluster.run_for(self.cluster, "17s")
+            Cluster.run_for(self.cluster, Nanoseconds(VARIATION_NS))
         self._reseed_uids(self.setup.config.seed, "start")
         self._supervisor.faults.add(  # the later first, so that it also counts the request that the earlier one refuses
             Fault(
@@ -131,6 +147,11 @@ class Run:
     def _reseed_uids(self, seed: int, phase: str) -> None:
         """Give the scenario's objects the same uids in every run: controllers derive names from them."""
         self.cluster.kernel.rng("kube-apiserver/uid").reseed(seed, f"explore/{phase}")
+
+    @property
+    def programs(self) -> list[ExternalProgram]:
+        """The controllers that run as processes."""
+        return [each for each in self._supervisor.controllers.values() if isinstance(each, ExternalProgram)]
 
     def play(self) -> None:
         """Run the scenario, and then until the cluster has converged."""
@@ -156,12 +177,16 @@ class Run:
         return State(objects, self.trace, self.setup.ignore)
 
     def violation(self, finding: Finding) -> Violation:
-        """The report of a finding in this run."""
+        """The report of a finding in this run. If none of its faults has hit, they are not to blame."""
+        plan = self.plan
+        if plan and self.programs and not self.trace.hit_count:
+            summary = f"the scenario is not deterministic without faults: in a run that no fault reached, {finding.summary}"
+            plan, finding = (), Finding("determinism", summary, finding.differences)
         trace, start_ns, controllers = self.trace, self.cluster.start_ns, self._supervisor.controllers
         logs = {name: timeline.log(list(each.log), trace.log_lengths.get(name), start_ns) for name, each in controllers.items()}
         patience = max((each.patience for each in controllers.values()), default=0)
         evidence = Evidence(timeline.writes(trace.lines, start_ns), self._supervisor.errors(), logs, patience, trace.framework_fault)
-        return Violation(finding, self.setup.config.seed, self.plan, evidence)
+        return Violation(finding, self.setup.config.seed, plan, evidence)
 
     def _settle(self) -> None:
         try:
@@ -233,12 +258,19 @@ class Run:
             self._stay_away(fault)
         elif fault.lag:
             was_converged = self.cluster.converged
-            self.cluster.inject(fault.kind, component=fault.user, lag=fault.lag)
+            self.cluster.inject(fault.kind, component=fault.user, lag=self._lag_of(fault))
             Cluster.run_for(self.cluster, Nanoseconds(2 * CATCH_UP_NS))
             if was_converged:
                 self._settle()
         else:
             self.cluster.faults.start({"fault": fault.kind, "component": fault.user, "duration": fault.seconds})
+
+    def _lag_of(self, fault: Injection) -> int:
+        """In revisions. That of a program counts no Leases and Events, whose number differs between runs."""
+        if not isinstance(self._supervisor.controllers[fault.user], ExternalProgram):
+            return fault.lag
+        first_unseen = self.trace.revisions[-fault.lag :][0]
+        return self.cluster.parts.store.revision - first_unseen + 1
 
     def _on_attempt(self, attempt: Attempt, kind: str) -> None:
         for each in self.plan:
@@ -291,6 +323,13 @@ class Run:
         if self.finding is None:
             self.finding = finding
             self.cluster.kernel.soon(_stop)
+
+
+def _config_of(setup: Setup) -> ClusterConfig:
+    config = replace(setup.config, seed=setup.config.seed ^ setup.variation)
+    if setup.wall_clock_ns is None:
+        return config
+    return replace(config, start_ns=setup.wall_clock_ns() - setup.variation * VARIATION_NS)
 
 
 def _stop() -> None:

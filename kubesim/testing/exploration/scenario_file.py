@@ -14,6 +14,7 @@ from kubesim.api.problems import ManifestError, Problem
 from kubesim.cluster.cluster import Cluster
 from kubesim.cluster.conditions import parse_condition
 from kubesim.faults.scenario import API_VERSION
+from kubesim.kernel.durations import Nanoseconds
 from kubesim.kernel.time import read_duration
 from kubesim.workload import manifests
 
@@ -97,7 +98,9 @@ def _action(verb: str, argument: Any) -> Action:
         return methodcaller("patch", **argument, patch_type="json" if isinstance(argument["body"], list) else "merge")
     if verb == "delete":
         return methodcaller("delete", **argument)
-    return methodcaller("run_for" if verb == "runFor" else "run_until", argument)
+    if verb == "runFor":
+        return methodcaller("run_for", Nanoseconds(argument))
+    return methodcaller("run_until", argument)
 
 
 def _condition(value: Any) -> Any:

@@ -3,10 +3,11 @@
 from collections import Counter
 from collections.abc import Callable, Sequence
 from functools import cache
+from typing import TYPE_CHECKING
 
 from kubesim.faults.api import READS, WRITES
 from kubesim.kernel.rng import Stream
-from kubesim.testing.exploration import frameworks
+from kubesim.testing.exploration import frameworks, programs
 from kubesim.testing.exploration.candidates import candidates
 from kubesim.testing.exploration.judge import Judge
 from kubesim.testing.exploration.plan import Plan, encode
@@ -14,6 +15,9 @@ from kubesim.testing.exploration.report import Coverage, Violation
 from kubesim.testing.exploration.selection import accepts
 from kubesim.testing.exploration.trial import Outcome
 from kubesim.testing.exploration.workers import Runner
+
+if TYPE_CHECKING:
+    from kubesim.studies.executors import ExecutorSpec
 
 POOL_MAX = 2_000
 GENERATION = 25  # combinations that are drawn together, so that workers can try them at once
@@ -43,6 +47,14 @@ class Search:
         if not judge.reference.controllers:
             raise ValueError("the scenario has no controller to test; expected a call of cluster.add_controller or cluster.add_operator")
 
+    def usable(self, workers: "ExecutorSpec") -> "ExecutorSpec":
+        """The workers to use: only this process, if two copies of a program would want the same port."""
+        if self._judge.fixed_ports and workers not in (1, "serial"):
+            ports = ", ".join(map(str, sorted(self._judge.fixed_ports)))
+            self._coverage.warnings["one-worker"] = f"the runs were made one at a time, because the program has fixed ports: {ports}"
+            return 1
+        return workers
+
     def only(self, runner: Runner, plan: Plan) -> None:
         """Try one plan."""
         self._try(runner, [plan])
@@ -57,6 +69,8 @@ class Search:
         while plans := self._combinations(min(budget - coverage.combinations, GENERATION)):
             coverage.combinations += len(plans)
             self._try(runner, plans)
+        if programs.has_virtual_clock(self._judge.reference.controllers.values()):
+            coverage.warnings.update(programs.late_timers(self._judge.setup, self._judge.trace))
         if self._judge.trace.split_patches.spans:
             coverage.warnings[frameworks.SPLIT_STATUS] = frameworks.EXPLANATIONS[frameworks.SPLIT_STATUS]
         for pattern in self._accepted if not coverage.skipped and not coverage.excluded else ():
@@ -92,8 +106,9 @@ class Search:
     def _try(self, runner: Runner, plans: Sequence[Plan]) -> None:
         for outcome in runner(plans):
             self._count(outcome)
-            if outcome.violation is not None:
+            if outcome.violation is not None or outcome.gap == "unrepeated":
                 self._confirm_determinism()
+            if outcome.violation is not None:
                 self._report(outcome.violation)
             self._pool += outcome.extensions
             self._repeats += outcome.repeats
@@ -107,13 +122,13 @@ class Search:
         coverage.runs += 1
         coverage.faults.update(each.kind for each in outcome.plan)
         coverage.unreached += outcome.gap == "unreached"
-        coverage.inconclusive += outcome.gap == "inconclusive"
+        coverage.inconclusive += outcome.gap in ("inconclusive", "unrepeated")
         for doubt in outcome.doubts:
             replay = encode(self._judge.setup.config.seed, outcome.plan)
             coverage.warnings.setdefault(f"{doubt.oracle}/{doubt.symptom}", f"{doubt.summary} (replay: {replay})")
 
     def _repeat_fault_free(self) -> None:
-        for _ in range(REPEATS if self._judge.reference.is_deterministic else 0):
+        for _ in range(REPEATS):
             self._judge.check_determinism()
 
     def _report(self, violation: Violation) -> None:

@@ -23,6 +23,7 @@ class Point(NamedTuple):
     step: int
     revision: int
     number: int  # among all requests and events
+    time_ns: int  # since the cluster's start
 
 
 class Write(NamedTuple):
@@ -56,9 +57,11 @@ class Trace:
         writes: Those of the scenario and of the controllers.
         births: The create of each object, by uid.
         deletions: The first delete of each object, by uid.
+        revisions: Those of all writes but Leases and Events.
         step_revisions: The revision at the end of each step.
         stale_readers: The controllers that accept a list from a lagging apiserver.
         lines: The time and the text of each write and fault.
+        first_hit: The step and the time of the first fault at a request or an event.
         log_lengths: The length of each controller's log at the first fault.
         framework_fault: The name of a fault of the controller's framework that this run has triggered.
     """
@@ -70,6 +73,7 @@ class Trace:
         self.writes: list[Write] = []
         self.births: dict[str, Write] = {}
         self.scheduled: set[str] = set()  # uids of the Pods that the scheduler has bound
+        self.revisions: list[int] = []
         self.step_revisions: list[int] = []
         self.stale_readers: set[str] = set()
         self.counts: Counter[tuple[str, str, str]] = Counter()
@@ -81,18 +85,24 @@ class Trace:
         self.framework_fault = ""
         self._kopf_requests: dict[str, str] = {}  # user -> the fault of its last write request, if kopf itself sent that
         self._latest: dict[str, Object] = {}  # by uid
+        self.first_hit: tuple[int, int] | None = None
         self.hit_count = 0
         self.hit_step = -1
         self._cluster = cluster
         self._progress = cluster.supervisor.progress
         self._progress_count = -1
         self._attempted: dict[Attempt, int] = {}  # -> the progress count at the last time
+        self._repeats: dict[tuple[str, str], Point] = {}  # by user and resource: the last write request, if it was left out of ``points``
         self.lines: list[tuple[int, str]] = []
 
     @property
     def step(self) -> int:
         """How many steps are over."""
         return len(self.step_revisions)
+
+    @property
+    def _elapsed_ns(self) -> int:
+        return self._cluster.kernel.now_ns - self._cluster.start_ns
 
     @property
     def actions(self) -> list[Write]:
@@ -107,21 +117,27 @@ class Trace:
     def on_attempt(self, attempt: Attempt, fault: str) -> None:
         """Record a request or an event of a controller."""
         verb, resource, _, name, user = attempt[:5]
-        if attempt.version == "0" and verb == "list":
+        if attempt.version == "0" and verb in ("list", "watch"):
             self.stale_readers.add(user)
         if verb in WRITES:
             now_ns = self._cluster.kernel.now_ns
             self.burst_count *= now_ns - self.active_ns < SECOND
             self.active_ns = now_ns
             self._kopf_requests.pop(user, None)
+            self._repeats.pop((user, resource), None)
         if verb == "patch" and frameworks.is_kopf(attempt):
             self.split_patches.on_patch(attempt, self.counts.total(), bool(fault))
             self._kopf_requests[user] = fault
         if fault in self._planned:
+            self.first_hit = self.first_hit or (self.step, self._elapsed_ns)
             self.on_fault(f"{fault} at {verb} {resource} {name}".rstrip())
-        elif _is_place(attempt) and self._is_new(attempt):
-            counts, place = self.counts, (self._cluster.parts.store.revision, self.counts.total())
-            self.points.append(Point(attempt, counts[user, verb, resource], counts[user, "event", resource], self.step, *place))
+        elif _is_place(attempt):
+            counts, place = self.counts, (self._cluster.parts.store.revision, self.counts.total(), self._elapsed_ns)
+            point = Point(attempt, counts[user, verb, resource], counts[user, "event", resource], self.step, *place)
+            if self._is_new(attempt):
+                self.points.append(point)
+            elif verb in WRITES:
+                self._repeats[user, resource] = point
         self.counts[user, verb, resource] += 1
 
     def _is_new(self, attempt: Attempt) -> bool:
@@ -136,16 +152,20 @@ class Trace:
         self.hit_count += 1
         self.hit_step = self.step
         self.points.clear()
+        self._repeats.clear()
         self.lines.append((self._cluster.kernel.now_ns, f"FAULT {text}"))
 
     def on_write(self, request: Request, obj: Object, revision: int) -> None:
         """Record a committed write."""
+        self.revisions.append(revision)
         is_change, self._progress_count = self._progress_count != self._progress.count, self._progress.count
         verb = f"{request.verb} {request.subresource}".rstrip()
         now_ns = self._cluster.kernel.now_ns
         write = Write(request.user, verb, request.resource, obj, self.step, revision, now_ns, self._is_bookkeeping(request.user, obj))
         is_reaction = request.user in self._cluster.supervisor.controllers
         self.burst_count += is_reaction
+        if (repeat := self._repeats.pop((request.user, request.resource), None)) and is_change:
+            self.points.append(repeat)  # it only looked like a repeat: a create has no name in its path
         if verb == "create" or (request.options.get("patchType") == "apply" and write.uid not in self.births):
             self.births[write.uid] = write
         elif verb.startswith("delete"):

@@ -6,7 +6,7 @@ from kubesim.api.memo import clear_memos
 from kubesim.drive.virtual import POSTPONEMENT
 from kubesim.faults.api import INTERNAL, LOST_ANSWER
 from kubesim.kernel.rng import Stream
-from kubesim.testing.exploration import oracles
+from kubesim.testing.exploration import oracles, programs
 from kubesim.testing.exploration.candidates import candidates
 from kubesim.testing.exploration.judge import Judge
 from kubesim.testing.exploration.plan import Plan, encode
@@ -14,6 +14,7 @@ from kubesim.testing.exploration.report import Finding, Violation
 from kubesim.testing.exploration.run import Run
 
 FAULTS_MAX = 4  # a plan of this size is not extended
+REPEATS = 3  # attempts to see a finding in a program again, or to hit the right request
 EXTENSIONS = 8  # drawn from each run
 CLEAR_RUNS = 50  # after so many, the objects of finished runs are dropped from the process-wide caches
 
@@ -23,7 +24,7 @@ class Outcome(NamedTuple):
 
     plan: Plan
     violation: Violation | None = None
-    gap: Literal["", "unreached", "inconclusive"] = ""
+    gap: Literal["", "unreached", "inconclusive", "unrepeated"] = ""
     extensions: tuple[Plan, ...] = ()  # each adds a fault from the run's own trace, so it also reaches the requests of recovery
     repeats: tuple[Plan, ...] = ()  # the extension whose fault hits the retry of the last one
     doubts: tuple[Finding, ...] = ()  # about a run that passed
@@ -46,14 +47,27 @@ class Trials:
 
     def _try(self, plan: Plan) -> Outcome:
         run, violation = self._judge.attempt(plan)
+        for _ in range(REPEATS - 1):
+            if violation is None and self._is_misplaced(run):
+                run, violation = self._judge.attempt(plan)
         if violation is not None:
+            if not self._judge.reference.is_deterministic and violation.faults and not self._recurs(violation):
+                summary = f"one run of {REPEATS + 1} with the same faults failed, so a race may be the cause: {violation.summary}"
+                return Outcome(plan, gap="unrepeated", doubts=(Finding("unrepeated", summary, symptom=violation.name),))
             return Outcome(plan, self._shrunk(violation))
-        if run.trace.hit_count < len(plan):
+        if run.trace.hit_count < len(plan) or self._is_misplaced(run):
             return Outcome(plan, gap="unreached")
         if not self._judge.reference.is_comparable(run):
             return Outcome(plan, gap="inconclusive")
         outcome = self._extended(run) if 0 < len(plan) < FAULTS_MAX and not any(each.through for each in plan) else Outcome(plan)
         return outcome._replace(doubts=tuple(oracles.surplus(self._judge.trace, run.trace, run.setup.ignore)))
+
+    def _is_misplaced(self, run: Run) -> bool:
+        return not self._judge.reference.is_deterministic and programs.is_misplaced(run, self._judge.trace)
+
+    def _recurs(self, violation: Violation) -> bool:
+        again = (self._judge.attempt(violation.faults)[1] for _ in range(REPEATS))
+        return any(each is not None and each.oracle == violation.oracle for each in again)
 
     def _extended(self, run: Run) -> Outcome:
         plan, seed = run.plan, run.setup.config.seed

@@ -19,6 +19,8 @@ from kubesim.filesystem import FileSystem
 
 AUTHORITY = "kubesim-ca"
 VALID_DAYS = 3650
+# The validity for clients on the virtual clock, whose date may be any.
+ALWAYS = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC), datetime.datetime(9999, 12, 31, tzinfo=datetime.UTC)
 NAMES = ("localhost", "kubernetes", "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc.cluster.local")
 FRONT_PROXY = "front-proxy-client"  # as whom the server hands requests on to aggregated APIs
 Key = ec.EllipticCurvePrivateKey
@@ -41,26 +43,27 @@ def _pem(key: Key) -> bytes:
     return key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
 
 
-def _builder(subject: x509.Name, issuer: x509.Name, key: Key) -> x509.CertificateBuilder:
+def _builder(subject: x509.Name, issuer: x509.Name, key: Key, is_timeless: bool = False) -> x509.CertificateBuilder:
     now = datetime.datetime.now(datetime.UTC)
+    start, end = ALWAYS if is_timeless else (now - datetime.timedelta(hours=1), now + datetime.timedelta(days=VALID_DAYS))
     return (
         x509.CertificateBuilder()
         .subject_name(subject)
         .issuer_name(issuer)
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
-        .not_valid_before(now - datetime.timedelta(hours=1))
-        .not_valid_after(now + datetime.timedelta(days=VALID_DAYS))
+        .not_valid_before(start)
+        .not_valid_after(end)
     )
 
 
-def make_authority(common_name: str = AUTHORITY) -> Pair:
+def make_authority(common_name: str = AUTHORITY, is_timeless: bool = False) -> Pair:
     """A self-signed authority."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = _name(common_name)
     usage = x509.KeyUsage(True, False, True, False, False, True, True, False, False)
     certificate = (
-        _builder(name, name, key)
+        _builder(name, name, key, is_timeless)
         .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
         .add_extension(usage, critical=True)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
@@ -79,7 +82,7 @@ def _signed(authority: Pair, builder: x509.CertificateBuilder, key: Key) -> Pair
     return Pair(certificate.public_bytes(serialization.Encoding.PEM), _pem(key))
 
 
-def make_server(authority: Pair, addresses: Sequence[str]) -> Pair:
+def make_server(authority: Pair, addresses: Sequence[str], is_timeless: bool = False) -> Pair:
     """A server certificate for the loopback names and some addresses or names."""
     key = ec.generate_private_key(ec.SECP256R1())
     issuer = x509.load_pem_x509_certificate(authority.certificate).subject
@@ -89,7 +92,8 @@ def make_server(authority: Pair, addresses: Sequence[str]) -> Pair:
             names.append(x509.IPAddress(ipaddress.ip_address(address)))
         except ValueError:
             names.append(x509.DNSName(address))
-    builder = _builder(_name("kube-apiserver"), issuer, key).add_extension(x509.SubjectAlternativeName(names), critical=False)
+    builder = _builder(_name("kube-apiserver"), issuer, key, is_timeless)
+    builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
     return _signed(authority, builder.add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False), key)
 
 

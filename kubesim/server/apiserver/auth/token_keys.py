@@ -98,5 +98,5 @@ def key_id(key: PublicKey) -> str:
 def web_key(key: PublicKey) -> Object:
     """A key as an entry of a JSON Web Key Set."""
     fields = RSAAlgorithm.to_jwk(key, as_dict=True) if isinstance(key, rsa.RSAPublicKey) else ECAlgorithm.to_jwk(key, as_dict=True)
-    numbers = {name: fields[name] for name in ("n", "e", "crv", "x", "y") if name in fields}
+    numbers: Object = {name: fields[name] for name in ("n", "e", "crv", "x", "y") if name in fields}
     return {"use": "sig", "kty": fields["kty"], "kid": key_id(key), "alg": algorithm(key), **numbers}

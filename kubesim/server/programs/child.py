@@ -1,0 +1,47 @@
+"""One start of a program: its process group, environment and output."""
+
+import os
+import signal
+import subprocess
+import weakref
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from kubesim.server.operators.endpoint import HOST, IN_CLUSTER
+from kubesim.server.programs.procfs import ProcessTree
+
+OUTPUT_BYTES_MAX = 8192
+
+
+class Child:
+    """Starts ``command`` in a process group of its own, which is killed with this object. Raises OSError."""
+
+    def __init__(self, command: Sequence[str], env: Mapping[str, str], log: Path) -> None:
+        environment = {name: value for name, value in {**os.environ, **env}.items() if name not in IN_CLUSTER}
+        environment |= {name: f"{HOST},{environment.get(name, '')}".rstrip(",") for name in ("no_proxy", "NO_PROXY")}
+        environment["PYTHONUNBUFFERED"] = "1"
+        with log.open("wb") as file:
+            process = subprocess.Popen(command, env=environment, start_new_session=True, stdin=subprocess.DEVNULL, stdout=file, stderr=file)
+        self.exit_status = process.poll
+        self.kill = weakref.finalize(self, _kill_group, process)
+        self.tree = ProcessTree(process.pid)
+        self._log = log
+        self._read_bytes = 0
+
+    def new_output(self) -> str:
+        """The end of what it has printed since the last call."""
+        size = self._log.stat().st_size
+        if size == self._read_bytes:
+            return ""
+        with self._log.open("rb") as file:
+            file.seek(max(size - OUTPUT_BYTES_MAX, self._read_bytes))
+            text = file.read(OUTPUT_BYTES_MAX).decode(errors="replace")
+            self._read_bytes = file.tell()
+        return text
+
+
+def _kill_group(process: subprocess.Popen[bytes]) -> None:
+    with suppress(ProcessLookupError, PermissionError):
+        os.killpg(process.pid, signal.SIGKILL)
+    process.wait()

@@ -1,0 +1,93 @@
+"""The socket over which a program from ``kubesim go build`` gets the time. go/kubesim_clock.go describes the protocol."""
+
+import math
+import os
+import socket
+import sys
+from typing import NamedTuple
+
+VARIABLE = "KUBESIM_CLOCK"
+
+
+class Reading(NamedTuple):
+    """What a program waits for."""
+
+    timer_ns: int  # the time of its next timer
+    call_seconds: float  # the real age of its latest unanswered request to another server; infinite if there is none
+
+
+class ClockLink:
+    """Gives the time to one process at a time, until ``close``.
+
+    Attributes:
+        environment: The variable that tells a program where to connect.
+        refusal: Why a program that has the clock cannot use it.
+        has_timed_out: Whether the program has failed to respond in time.
+    """
+
+    def __init__(self, timeout: float, api_port: int) -> None:
+        self.environment: dict[str, str] = {}
+        self.refusal = ""
+        self.has_timed_out = False
+        self._timeout = timeout
+        self._api_port = api_port
+        self._name = f"kubesim-{os.urandom(16).hex()}"  # an abstract address, since the path of a socket may have only 107 bytes
+        self._listener: socket.socket | None = None
+        self._connection: socket.socket | None = None
+        if sys.platform == "linux":
+            self._listener = socket.socket(socket.AF_UNIX)
+            self._listener.bind(f"\0{self._name}")
+            self._listener.listen()
+            self._listener.setblocking(False)
+            self.environment[VARIABLE] = f"@{self._name}"
+
+    def accept(self, now_ns: int) -> bool:
+        """Whether a process has connected and now follows the cluster's clock."""
+        connection = self._next_connection()
+        if connection is None:
+            return False
+        self._hang_up()
+        self._connection = connection
+        connection.settimeout(self._timeout)
+        response = self._exchange(now_ns)
+        if response != "ok":
+            self.refusal = response
+        return response == "ok"
+
+    def set(self, now_ns: int) -> Reading | None:
+        """Move the program's clock forward. Return what it waits for, or None if it does not respond."""
+        response = self._exchange(now_ns)
+        if not response:
+            return None
+        if (other := self._next_connection()) is not None:  # a second process stays on the real clock
+            other.close()
+        timer_ns, call_ms = map(int, response.split())
+        return Reading(timer_ns, call_ms / 1000 if call_ms >= 0 else math.inf)
+
+    def _next_connection(self) -> socket.socket | None:
+        try:
+            return self._listener and self._listener.accept()[0]
+        except BlockingIOError:
+            return None
+
+    def _exchange(self, now_ns: int) -> str:
+        if self._connection is None:
+            return ""
+        try:
+            self._connection.sendall(b"%d %d\n" % (now_ns, self._api_port))
+            return self._connection.recv(1024).decode().strip()  # the program writes each line with one call
+        except OSError as error:
+            self.has_timed_out = isinstance(error, TimeoutError)
+            return ""
+
+    def _hang_up(self) -> None:
+        if self._connection is not None:
+            self._connection.close()
+            self._connection = None
+
+    def close(self) -> None:
+        """Close the sockets. A program that follows the clock exits."""
+        self._hang_up()
+        if self._listener is not None:
+            self._listener.close()
+            self._listener = None

@@ -1,0 +1,1 @@
+"""The virtual clock for Go programs, and the build that links it in."""

@@ -1,0 +1,37 @@
+"""Leader election across a crash."""
+
+from kubesim.api import meta
+from kubesim.apiserver.requests import Request
+from kubesim.cluster.control_plane import ControlPlane
+from kubesim.types import Object
+
+LEASES = "leases.coordination.k8s.io"
+
+
+class HeldLeases:
+    """The Leases that a program holds.
+
+    After a restart it would wait until its own Lease expires, usually for 15 s. That outlasts its patience, and the faults that follow a
+    restart. Releasing the Lease is the same as a shorter lease duration, since the former holder is dead.
+    """
+
+    def __init__(self, plane: ControlPlane) -> None:
+        self._plane = plane
+        self._holders: dict[tuple[str, str], str] = {}
+
+    def on_write(self, lease: Object) -> None:
+        """Record a Lease that the program has written."""
+        self._holders[meta.namespace_of(lease), meta.name_of(lease)] = _holder(lease)
+
+    def release(self) -> None:
+        """Release those that no other candidate has taken meanwhile."""
+        holders, self._holders = self._holders, {}
+        for (namespace, name), holder in holders.items():
+            if holder and _holder(self._plane.apiserver.peek(LEASES, namespace, name) or {}) == holder:
+                patch = {"spec": {"holderIdentity": ""}}
+                options = {"patchType": "merge", "skipsWebhooks": True}
+                self._plane.send(Request("patch", LEASES, namespace, name, patch, "", options, "fault"))
+
+
+def _holder(lease: Object) -> str:
+    return str((lease.get("spec") or {}).get("holderIdentity") or "")

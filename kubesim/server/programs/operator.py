@@ -1,0 +1,286 @@
+"""Any program as an operator. It gets a kubeconfig, and takes turns with the cluster."""
+
+import shlex
+import time
+from collections.abc import Callable, Mapping, Sequence
+
+from kubesim.apiserver.requests import Request
+from kubesim.cluster.custom.contract import OperatorError
+from kubesim.cluster.custom.external import ExternalProgram
+from kubesim.cluster.custom.supervisor import Supervisor
+from kubesim.faults.interceptor import Attempt
+from kubesim.kernel.time import MILLISECOND
+from kubesim.process.loop import SteppedLoop
+from kubesim.server.operators.endpoint import Endpoint
+from kubesim.server.operators.gateway import Gateway, application
+from kubesim.server.operators.operator import Operator
+from kubesim.server.programs import procfs
+from kubesim.server.programs.child import Child
+from kubesim.server.programs.clock_link import ClockLink
+from kubesim.server.programs.contract import Clock
+from kubesim.server.programs.leases import LEASES, HeldLeases
+from kubesim.server.programs.real_clock import RealClock
+from kubesim.server.programs.requests import Requests, wait_for_traffic
+from kubesim.server.programs.virtual_clock import VirtualClock
+from kubesim.server.programs.webhooks import ProgramWebhooks
+from kubesim.types import Object
+
+USER = "kubectl"
+POLL_SECONDS_MIN, POLL_SECONDS_MAX = 0.0001, 0.004
+SILENCE_SECONDS = 0.02  # without /proc, a program counts as idle after so long without a request
+REQUESTS_MAX = 100  # in one turn, for a program that never sleeps
+START_STEP_NS = 100 * MILLISECOND
+START_QUIET_SECONDS = 0.25  # without a new request, after which a program has started
+
+
+class ProcessOperator(Operator, ExternalProgram):
+    """Runs ``command`` with KUBECONFIG set.
+
+    Attributes:
+        clock: Chosen at each start, by whether the program connects to the virtual clock.
+        real_patience: The ``patience`` that was asked for. On the virtual clock it applies only to calls to other servers.
+    """
+
+    clock: Clock
+
+    def __init__(
+        self, supervisor: Supervisor, name: str | None, command: Sequence[object], timeout: float, patience: float, env: Mapping[str, str]
+    ) -> None:
+        super().__init__(supervisor, name, timeout)
+        if not command:
+            raise ValueError("the command is empty; expected a program and its arguments")
+        self.gateway = Gateway(application(supervisor), Endpoint(uses_tls=True), self.name, SteppedLoop(time.monotonic, self.wakeup.set))
+        self.webhooks = ProgramWebhooks(self.gateway.app.server, self)
+        self.requests = Requests(self.gateway, supervisor.progress, lambda: self.webhooks.open_count > 0)
+        self.patience = self.real_patience = patience
+        self._command = [str(each) for each in command]
+        self._env = env
+        self._child: Child | None = None
+        self._link: ClockLink | None = None
+        self._leases = HeldLeases(supervisor.plane)
+        self._has_begun = False  # it has asked for a resource
+        self._progress_count = self._attempt_count = 0
+        self._ports: frozenset[int] = frozenset()
+        supervisor.faults.observers.append(self._on_attempt)
+        supervisor.plane.apiserver.audit.append(self._on_write)
+
+    @property
+    def is_up(self) -> bool:
+        """Whether its process runs."""
+        return self._child is not None
+
+    @property
+    def process_ids(self) -> frozenset[int]:
+        """Its processes, as of the last time that it was idle."""
+        return frozenset(self._child.tree.pids if self._child is not None else ())
+
+    # -- start and end --
+
+    def start(self) -> None:
+        self._kill_now()
+        self.gateway.release()  # refuses what the last process had sent
+        self._leases.release()
+        self.start_count += 1
+        start_seconds = time.monotonic()
+        self._spawn()
+        self._choose_clock(start_seconds if self.start_count == 1 else None)
+        if self.is_up and self.start_count == 1 and not self.kernel.is_running:
+            self._run_start(start_seconds + self.timeout)
+
+    def _spawn(self) -> None:
+        endpoint = self.gateway.endpoint
+        self._link = ClockLink(self.timeout, endpoint.port)
+        env = {**self.webhooks.certificate_environment(), **self._link.environment, **self._env, "KUBECONFIG": str(endpoint.kubeconfig)}
+        try:
+            self._child = Child(self._command, env, endpoint.home / "output")
+        except OSError as error:
+            raise OperatorError(f"{self.name} did not start: {shlex.join(self._command)}: {error.strerror}") from None
+        self.gateway.is_open, self._has_begun = True, False
+
+    def _choose_clock(self, start_seconds: float | None = None) -> None:
+        """Serve until the program connects to the virtual clock, or asks for a resource without having done so."""
+        assert self._link is not None
+        deadline, count = time.monotonic() + self.timeout, self._attempt_count
+        while not self._link.accept(self.kernel.now_ns):
+            self.serve_for(POLL_SECONDS_MAX / 2)
+            if not self.is_up and hasattr(self, "clock"):
+                return
+            if self._attempt_count > count or not self.is_up:
+                self.patience, self.wall_clock_ns = self.real_patience, time.time_ns
+                self.clock = RealClock(self, self._link.refusal, start_seconds or time.monotonic())
+                self._link.close()
+                return
+            if time.monotonic() > deadline:
+                raise self._not_started()
+        self.patience, self.wall_clock_ns = 0, None
+        if self._child is not None:
+            self._child.tree.find_pids()
+        self.clock = VirtualClock(self, self._link)
+
+    def _run_start(self, deadline: float) -> None:
+        """Run the cluster until the program has filled its caches and serves its webhooks."""
+        news_count, quiet_seconds = -1, 0.0
+        while self.is_up:
+            if self.requests.news_count != news_count:
+                news_count, quiet_seconds = self.requests.news_count, self.clock.seconds()
+            silence = self.clock.seconds() - quiet_seconds
+            if self._has_begun and silence > START_QUIET_SECONDS and (silence > self.real_patience or self.webhooks.is_ready()):
+                return
+            if time.monotonic() > deadline:
+                if self._has_begun:
+                    return
+                raise self._not_started()
+            if self.wall_clock_ns is not None:
+                self._on_change(is_outside=True)  # so that the cluster stays in step
+            self.before_run(self.kernel.now_ns + START_STEP_NS)
+            self.kernel.run_due(self.kernel.now_ns + START_STEP_NS)
+
+    def _not_started(self) -> OperatorError:
+        return self.failure(f"did not start, or hangs: it asked for no resource within {self.timeout:g} s (timeout=, --timeout)")
+
+    def on_clock_lost(self) -> None:
+        """The process that had the virtual clock has ended, or hangs. A script may still start another."""
+        assert self._link is not None
+        if self._link.has_timed_out:
+            raise self.hang(" without reading its clock")
+        self._choose_clock()
+
+    def kill(self) -> None:
+        if self.requests.current is None:
+            self._kill_now()
+        else:  # a crash after a write: its webhooks still have to admit that write
+            self.requests.current.append(self._kill_now)
+
+    def _kill_now(self) -> None:
+        if self._child is not None:
+            self._child.kill()
+            self._read_output()
+            self._child = None
+        if self._link is not None:
+            self._link.close()
+        self.gateway.disconnect()
+        self.set_timer(None)
+
+    def close(self) -> None:
+        self._kill_now()
+        self.webhooks.close()
+        self.gateway.close()
+        self.gateway.endpoint.close()
+
+    def pause(self) -> Callable[[], object]:
+        self.requests.hold()
+        return self._resume
+
+    def _resume(self) -> None:
+        self.disruption_count += 1
+        self.requests.release()
+        self.supervisor.progress.note(self.kernel.now_ns)
+        self._on_change(is_outside=True)
+        self.wakeup.set()
+
+    # -- time --
+
+    def turn(self) -> None:
+        """Send the events, and serve the program until it is idle."""
+        self.clock.turn()
+
+    def before_run(self, until_ns: int) -> None:
+        if self.is_up:
+            self.clock.before_run(until_ns)
+
+    def busy_until_ns(self) -> int:
+        return self.clock.busy_until_ns() if self.is_up and not self.requests.is_held else 0
+
+    def linger(self) -> None:
+        self._on_change(is_outside=True)
+
+    def _on_change(self, is_outside: bool) -> None:
+        if self.is_up and hasattr(self, "clock"):
+            self.clock.on_change(is_outside)
+
+    def _on_attempt(self, attempt: Attempt, fault: str) -> None:
+        if attempt.user != self.name:
+            return
+        if attempt.verb != "event":
+            self._read_output()
+            self._has_begun = True
+            self._attempt_count += 1
+        if fault:
+            self._on_change(is_outside=True)
+
+    def _on_write(self, time_ns: int, request: Request, obj: Object, revision: int) -> None:
+        self.requests.on_write(request.resource, revision)
+        if request.resource == LEASES and request.user == self.name:
+            self._leases.on_write(obj)
+        if self._progress_count != self.supervisor.progress.count:
+            self._progress_count = self.supervisor.progress.count
+            self._on_change(is_outside=request.user == USER)
+
+    # -- serving --
+
+    def serve_for(self, seconds: float) -> None:
+        """Answer what arrives within so many real seconds, or until the cluster changes."""
+        end, count = time.monotonic() + seconds, self.supervisor.progress.count
+        while self._serve() and count == self.supervisor.progress.count and (left := end - time.monotonic()) > 0:
+            wait_for_traffic(self.gateway.loop, left)
+
+    def serve_until_idle(self) -> bool:
+        """Answer requests until all threads of the program sleep. False if it goes on asking, or has ended."""
+        with self.requests.events_in_order():
+            while self._serve_until_asleep():
+                if not self.requests.send_next_events():
+                    return True
+        return False
+
+    def _serve_until_asleep(self) -> bool:
+        deadline, limit = time.monotonic() + self.timeout, self.requests.count + REQUESTS_MAX
+        pause_seconds = POLL_SECONDS_MIN
+        while self._child is not None and self.requests.count < limit:
+            tree, count = self._child.tree, self.requests.count
+            cpu_times = tree.cpu_times() if procfs.IS_AVAILABLE else []
+            if not self._serve():
+                break
+            if procfs.IS_AVAILABLE and tree.has_slept_since(cpu_times):
+                self._read_output()
+                return True
+            if count != self.requests.count:
+                deadline, pause_seconds = time.monotonic() + self.timeout, POLL_SECONDS_MIN
+            elif time.monotonic() > deadline:
+                raise self.hang(" without a new request")
+            has_traffic = wait_for_traffic(self.gateway.loop, pause_seconds if procfs.IS_AVAILABLE else SILENCE_SECONDS)
+            if not procfs.IS_AVAILABLE and not has_traffic:
+                return True
+            pause_seconds = min(pause_seconds * 1.5, POLL_SECONDS_MAX)
+        return False
+
+    def _serve(self) -> bool:
+        """Answer what has arrived; return whether the program still runs."""
+        self.gateway.loop.run_until_idle()
+        if self._child is not None and (status := self._child.exit_status()) is not None:
+            self.on_exit(f"{'has exited' if self._has_begun else 'did not start: it exited'} with status {status}")
+        return self.is_up
+
+    def _read_output(self) -> None:
+        """Take what it has printed since the last call. What precedes its first request is start-up, and stays out of the log."""
+        if self._child is not None and (text := self._child.new_output()):
+            self.record(text)
+            if self._has_begun:
+                self.log.extend((self.kernel.now_ns, line) for line in text.splitlines())
+
+    def waits_only_for_the_cluster(self) -> bool:
+        """Whether it is certain that the program has no timer, and no connection to another server."""
+        if self._child is None or not self._child.tree.waits_without_timeout():
+            return False
+        return self._child.tree.socket_count() <= self.gateway.connection_count + len(self._ports or self.listening_ports())
+
+    def listens_on(self, port: int) -> bool:
+        """Whether it listens on a port, or did before a crash. True where the system does not tell."""
+        return port in self._ports or port in self.listening_ports() or not procfs.IS_AVAILABLE
+
+    def listening_ports(self) -> frozenset[int]:
+        if self._child is not None:
+            self._ports |= self._child.tree.listening_ports()
+        return self._ports
+
+    def caveats(self) -> dict[str, str]:
+        return self.clock.caveats() | self.webhooks.caveats()

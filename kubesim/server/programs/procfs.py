@@ -1,0 +1,117 @@
+"""What Linux's /proc tells about a process and its descendants: whether they sleep, and where they listen."""
+
+import os
+import platform
+import re
+import signal
+import time
+from collections.abc import Iterator
+from contextlib import suppress
+
+IS_AVAILABLE = os.path.exists(f"/proc/{os.getpid()}/task")
+LISTENING = "0A"
+PROCESS_CPU_CLOCK = 2  # CPUCLOCK_SCHED
+WAKING_DESCRIPTORS = {"anon_inode:[timerfd]", "anon_inode:inotify", "anon_inode:[signalfd]"}
+NULL, MINUS_ONE = (0,), (2**32 - 1, 2**64 - 1)
+BLOCKING_CALLS: dict[int, tuple[int, tuple[int, ...]]] = {  # of x86-64: which argument is the timeout, and its values for none
+    **dict.fromkeys((0, 43, 45, 61, 288), (0, ())),  # read, accept, recvfrom, wait4, accept4
+    7: (3, MINUS_ONE),  # poll
+    202: (4, NULL),  # futex
+    232: (4, MINUS_ONE),  # epoll_wait
+    281: (4, MINUS_ONE),  # epoll_pwait
+}
+
+
+class ProcessTree:
+    """A process and its descendants."""
+
+    def __init__(self, pid: int) -> None:
+        self.pids = [pid]
+
+    def cpu_times(self) -> list[int]:
+        """The CPU time of each known process, in ns. It changes whenever one of its threads runs."""
+        times = []
+        for pid in self.pids:
+            with suppress(OSError):
+                times.append(time.clock_gettime_ns(~pid << 3 | PROCESS_CPU_CLOCK))  # as clock_getcpuclockid computes it
+        return times
+
+    def has_slept_since(self, cpu_times: list[int]) -> bool:
+        """Whether no thread has run since ``cpu_times`` were read, and none waits for a CPU or the disk.
+
+        The threads' states alone are not enough: one may wake another and go to sleep while they are read.
+        """
+        tasks = (task for pid in self.pids for task in _entries(f"/proc/{pid}/task"))
+        if any(_read(f"{task}/stat").rpartition(b") ")[2][:1] in (b"R", b"D") for task in tasks):
+            return False
+        self.find_pids()
+        return self.cpu_times() == cpu_times
+
+    def waits_without_timeout(self) -> bool:
+        """Whether every thread is blocked in a system call that only another process can end. False if in doubt."""
+        for pid in self.pids:
+            descriptors = {_target(path) for path in _entries(f"/proc/{pid}/fd")}
+            caught = re.search(rb"SigCgt:\s*(\w+)", _read(f"/proc/{pid}/status"))
+            has_alarm = caught is None or int(caught[1], 16) >> signal.SIGALRM - 1 & 1 or _read(f"/proc/{pid}/timers")
+            if has_alarm or descriptors & WAKING_DESCRIPTORS:
+                return False
+            if not all(_has_no_timeout(_read(f"{task}/syscall").split()) for task in _entries(f"/proc/{pid}/task")):
+                return False
+        return platform.machine() == "x86_64"
+
+    def socket_count(self) -> int:
+        """The number of open sockets."""
+        return len({target for pid in self.pids for path in _entries(f"/proc/{pid}/fd") if (target := _target(path)).startswith("socket:")})
+
+    def find_pids(self) -> list[int]:
+        """Bring ``pids`` up to date."""
+        self.pids = self.pids[:1]
+        for pid in self.pids:
+            self.pids += [int(child) for task in _entries(f"/proc/{pid}/task") for child in _read(f"{task}/children").split()]
+        return self.pids
+
+    def listening_ports(self) -> set[int]:
+        """The TCP ports on which the processes listen. O(sockets of the machine)."""
+        targets = {_target(path) for pid in self.find_pids() for path in _entries(f"/proc/{pid}/fd")}
+        return {int(row[1].rpartition(":")[2], 16) for row in _tcp_rows() if row[3] == LISTENING and f"socket:[{row[9]}]" in targets}
+
+
+def _has_no_timeout(call: list[bytes]) -> bool:
+    """``call`` is the number of a system call and its arguments."""
+    if not call or not call[0].isdigit() or int(call[0]) not in BLOCKING_CALLS:
+        return False
+    position, endless = BLOCKING_CALLS[int(call[0])]
+    return not position or int(call[position], 16) in endless
+
+
+def _tcp_rows() -> Iterator[list[str]]:
+    for table in ("tcp", "tcp6"):
+        with suppress(OSError), open(f"/proc/net/{table}") as file:
+            yield from (line.split() for line in file.readlines()[1:])
+
+
+def _entries(folder: str) -> list[str]:
+    try:
+        return [f"{folder}/{name}" for name in os.listdir(folder)]
+    except OSError:  # the process has ended
+        return []
+
+
+def _target(path: str) -> str:
+    try:
+        return os.readlink(path)
+    except OSError:
+        return ""
+
+
+def _read(path: str) -> bytes:
+    try:
+        descriptor = os.open(path, os.O_RDONLY)
+    except OSError:
+        return b""
+    try:
+        return os.read(descriptor, 4096)
+    except OSError:
+        return b""
+    finally:
+        os.close(descriptor)

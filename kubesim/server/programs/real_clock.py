@@ -1,0 +1,119 @@
+"""A program on the real clock. After each change, the cluster's time passes in step with real time for the program's patience."""
+
+import time
+from typing import TYPE_CHECKING
+
+from kubesim.kernel.time import MILLISECOND, SECOND
+from kubesim.server.programs.contract import Clock
+
+if TYPE_CHECKING:
+    from kubesim.server.programs.operator import ProcessOperator
+
+TICK_NS = 20 * MILLISECOND
+ABSENCE_SECONDS = 0.1
+MARGIN_SECONDS = 0.1  # so that a timer as long as the patience still fires
+# A cluster that never stops changing would run in step for hours. So the patience is cut short after a while without a write of the user.
+STREAK_PATIENCES = 12
+STREAK_SECONDS_MIN = 60.0
+HURRIED_SECONDS = 0.25
+HURRIED_TICK_NS = 5 * SECOND
+
+
+class RealClock(Clock):
+    """Paces the cluster with a background timer, whose ticks serve the program and wait for real time."""
+
+    def __init__(self, operator: "ProcessOperator", refusal: str, start_seconds: float) -> None:
+        self._operator = operator
+        self._kernel = operator.kernel
+        self._refusal = refusal
+        self._anchor = self._kernel.now_ns, start_seconds  # a moment in the cluster's time and in real time
+        self._change_seconds = self._streak_seconds = self._served_seconds = time.monotonic()
+        self._tick_ns = 0  # of the next tick; 0 while the cluster's clock may jump
+        self._news = -1
+        self._has_hurried = False
+        self._inspected_seconds = 0.0  # the change after which its threads were last inspected
+        if operator.is_up:
+            self._set_tick()
+
+    def seconds(self) -> float:
+        return time.monotonic()
+
+    def on_change(self, is_outside: bool) -> None:
+        self._change_seconds = time.monotonic()
+        if is_outside:
+            self._streak_seconds = self._change_seconds
+        if not self._tick_ns:
+            self._anchor = self._kernel.now_ns, self._change_seconds
+            self._set_tick()
+
+    def before_run(self, until_ns: int) -> None:
+        if time.monotonic() - self._served_seconds > ABSENCE_SECONDS:  # real time between two calls of the user does not count
+            self._anchor = self._kernel.now_ns, time.monotonic()
+            self._operator.wakeup.set()
+
+    def turn(self) -> None:
+        self._operator.serve_until_idle()
+        self._served_seconds = time.monotonic()
+        is_released = self._kernel.now_ns <= self._operator.supervisor.faults.held_until_ns  # delayed events may have arrived
+        if is_released or self._news != self._operator.requests.news_count:
+            self._news = self._operator.requests.news_count
+            self.on_change(is_outside=False)
+
+    def catch_up(self) -> None:
+        """The program has its own clock."""
+
+    def wait(self, until_seconds: float) -> None:
+        self._operator.serve_for(min(until_seconds - time.monotonic(), TICK_NS / SECOND))
+
+    def _tick(self) -> None:
+        operator = self._operator
+        anchor_ns, anchor_seconds = self._anchor
+        due_seconds = anchor_seconds + (self._kernel.now_ns + TICK_NS - anchor_ns) / SECOND
+        operator.serve_for(TICK_NS / SECOND if self._is_hurried else due_seconds - time.monotonic())
+        self._served_seconds = time.monotonic()
+        if operator.is_up and (self._is_patience_over or self._news != operator.requests.news_count):
+            self.turn()
+        if not operator.is_up or ((self._is_patience_over or self._has_no_timer()) and not operator.webhooks.open_count):
+            self._tick_ns = 0
+        else:
+            self._set_tick()
+
+    def _has_no_timer(self) -> bool:
+        """Whether waiting any longer is in vain. It looks once after each change."""
+        operator = self._operator
+        if self._inspected_seconds == self._change_seconds or time.monotonic() - self._change_seconds < MARGIN_SECONDS:
+            return False
+        self._inspected_seconds = self._change_seconds
+        self.turn()
+        return self._inspected_seconds == self._change_seconds and operator.waits_only_for_the_cluster()
+
+    def _set_tick(self) -> None:
+        self._tick_ns = self._kernel.now_ns + TICK_NS
+        if self._is_hurried:
+            self._has_hurried = True
+            self._tick_ns += HURRIED_TICK_NS
+            self._anchor = self._tick_ns, time.monotonic()
+        self._operator.set_timer(self._tick_ns, self._tick)
+
+    @property
+    def _is_hurried(self) -> bool:
+        return self._change_seconds - self._streak_seconds > max(STREAK_PATIENCES * self._operator.patience, STREAK_SECONDS_MIN)
+
+    @property
+    def _is_patience_over(self) -> bool:
+        patience = min(self._operator.patience, HURRIED_SECONDS) if self._is_hurried else self._operator.patience
+        return self._operator.requests.is_held or time.monotonic() - self._change_seconds > patience + MARGIN_SECONDS
+
+    def busy_until_ns(self) -> int:
+        return self._tick_ns and max(self._tick_ns, self._kernel.now_ns + 1)
+
+    def caveats(self) -> dict[str, str]:
+        name, patience = self._operator.name, self._operator.patience
+        remedy = f"Its virtual clock is off, because {self._refusal}." if self._refusal else "For Go, `kubesim go build` lifts this limit."
+        found = {
+            "real-clock": f"{name} runs on the real clock, so what it does more than {patience:g} s (--patience) after a change is not "
+            f"checked. The cluster's clock then jumps ahead of the program's. {remedy}"
+        }
+        if self._has_hurried:
+            found["hurried"] = f"the cluster kept changing for over a minute, after which {name} got only {HURRIED_SECONDS:g} s per change"
+        return found

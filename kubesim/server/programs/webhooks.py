@@ -1,0 +1,167 @@
+"""The apiserver's calls to the webhooks of a program. They go over loopback, and only to ports on which the program listens."""
+
+import asyncio
+import ssl
+import tempfile
+from collections.abc import Iterator
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING
+from urllib.parse import urlsplit
+
+from kubesim.api.crd.conversion import client_of
+from kubesim.apiserver.dynamic.simulated import ADDRESS
+from kubesim.apiserver.dynamic.webhooks import posted
+from kubesim.apiserver.outside import DEADLINE, Done, Question, Reply
+from kubesim.apiserver.server import ApiServer
+from kubesim.kernel.time import SECOND
+from kubesim.server.apiserver.outbound.chain import Interposed
+from kubesim.server.apiserver.outbound.dialer import Connection, Refused, is_loopback
+from kubesim.server.apiserver.outbound.hooks import post, prepare
+from kubesim.server.operators.endpoint import HOST
+
+if TYPE_CHECKING:
+    from kubesim.server.programs.operator import ProcessOperator
+
+DEFAULT_PORT = 9443  # controller-runtime's
+CERT_DIR = Path("k8s-webhook-server", "serving-certs")  # its default too, below the temporary directory
+CONFIGURATIONS = tuple(f"{kind}webhookconfigurations.admissionregistration.k8s.io" for kind in ("mutating", "validating"))
+
+
+def configured(server: ApiServer) -> Iterator[Question]:
+    """An empty call of each admission and conversion webhook in the cluster that no Python function answers."""
+    hooks = (hook for resource in CONFIGURATIONS for each in server.peek_all(resource) for hook in each.get("webhooks") or ())
+    conversions = filter(None, map(client_of, server.peek_all("customresourcedefinitions.apiextensions.k8s.io")))
+    questions = (posted(client, {}, 0) for client in (*(hook["clientConfig"] for hook in hooks), *conversions))
+    return (question for question in questions if not server.outside.functions.knows(question))
+
+
+def local_port(server: ApiServer, question: Question) -> int | None:
+    """The port on this machine that a call is meant for; None if it is for another machine."""
+    if question.service is None:
+        url = urlsplit(question.url)
+        return url.port or 443 if is_loopback(url.hostname or "") else None
+    namespace, name, port = question.service
+    service = server.peek("services", namespace, name)
+    if service is None:  # as in the manifests that controller-gen writes
+        return DEFAULT_PORT
+    if address := (service["metadata"].get("annotations") or {}).get(ADDRESS):
+        host, _, number = address.rpartition(":")
+        is_local = is_loopback(host.strip("[]") or address)
+        return (int(number) if host and number.isdecimal() else port) if is_local else None
+    target = next((each.get("targetPort") for each in service["spec"].get("ports") or () if each["port"] == port), None)
+    return _named_port(server, namespace, target) if isinstance(target, str) else target
+
+
+def _named_port(server: ApiServer, namespace: str, name: str) -> int:
+    templates = (each["spec"]["template"] for each in server.peek_all("deployments.apps", namespace))
+    ports = (port for each in templates for container in each["spec"]["containers"] for port in container.get("ports") or ())
+    return next((port["containerPort"] for port in ports if port.get("name") == name), DEFAULT_PORT)
+
+
+class ProgramWebhooks(Interposed):
+    """Answers the calls that are for a port of the program.
+
+    Attributes:
+        open_count: The calls that wait for a response.
+    """
+
+    def __init__(self, server: ApiServer, operator: "ProcessOperator") -> None:
+        super().__init__(server)
+        self.open_count = 0
+        self._operator = operator
+        self.functions.simulated.programs.append(self.serves)
+
+    def serves(self, question: Question) -> bool:
+        """Whether a call is for the program, also while that is down."""
+        port = None if question.user is not None or self.others.knows(question) else local_port(self._server, question)
+        return port is not None and self._operator.listens_on(port)
+
+    def ask(self, question: Question) -> Reply | None:
+        """Run the program until it has responded. None during one of its own requests, which must not block the others."""
+        operator = self._operator
+        if not self.serves(question):
+            return self.others.ask(question)
+        if operator.gateway.loop.is_running():
+            return None
+        if not operator.is_up:
+            return self._refusal(question)
+        replies: list[Reply] = []
+        operator.clock.catch_up()
+        end_seconds = operator.clock.seconds() + question.timeout_ns / SECOND
+        task = self._send(question, replies.append)
+        operator.serve_until_idle()
+        while not replies and operator.is_up and operator.clock.seconds() < end_seconds:
+            operator.clock.wait(end_seconds)
+        task.cancel()
+        operator.wakeup.set()
+        return replies[0] if replies else Reply(failure=DEADLINE)
+
+    def ask_later(self, question: Question, done: Done) -> None:
+        """Post the question; ``done`` gets the response within its timeout."""
+        operator = self._operator
+        if not self.serves(question):
+            self.others.ask_later(question, done)
+            return
+        task = self._send(question, done)
+
+        def time_out() -> None:
+            if not task.done():
+                task.cancel()
+                done(Reply(failure=DEADLINE))
+
+        if operator.wall_clock_ns is None:  # otherwise the call times out in real time
+            timer = operator.kernel.after(question.timeout_ns, time_out)
+            task.add_done_callback(lambda _: task.cancelled() or operator.kernel.cancel(timer))
+
+    def is_ready(self) -> bool:
+        """Whether the program listens on one of the local ports to which the cluster's webhooks lead, if there are any."""
+        wanted = {port for question in configured(self._server) if (port := local_port(self._server, question))}
+        return not wanted or any(map(self._operator.listens_on, wanted))
+
+    def certificate_environment(self) -> dict[str, str]:
+        """Write a serving certificate, and return the variables that lead to it. controller-runtime finds it if it has no other."""
+        home = self._operator.gateway.endpoint.home
+        folder = home / "tmp" / CERT_DIR
+        folder.mkdir(parents=True, exist_ok=True)
+        for name in ("tls.crt", "tls.key"):
+            (folder / name).write_bytes((home / "server.pem").read_bytes())
+        is_needed = any(not each.authority.strip() for each in configured(self._server))
+        has_own = Path(tempfile.gettempdir(), CERT_DIR, "tls.crt").exists()
+        return {"KUBESIM_CERT_DIR": str(folder)} | ({"TMPDIR": str(home / "tmp")} if is_needed and not has_own else {})
+
+    def caveats(self) -> dict[str, str]:
+        """A warning if the program has a webhook server that nothing calls."""
+        if DEFAULT_PORT not in self._operator.listening_ports() or any(map(self.serves, configured(self._server))):
+            return {}
+        return {"webhooks-not-called": f"{self._operator.name} listens on port {DEFAULT_PORT}, but no webhook of the scenario leads there"}
+
+    def _refusal(self, question: Question) -> Reply:
+        return Reply(failure=f"dial tcp {HOST}:{local_port(self._server, question)}: connect: connection refused")
+
+    def _send(self, question: Question, done: Done) -> asyncio.Task[None]:
+        port = local_port(self._server, question) or 0
+        if not question.authority.strip():  # in a real cluster, cert-manager or the program itself would fill in the caBundle
+            question = question._replace(is_insecure=True)
+
+        async def call() -> None:
+            done(await post(question, lambda: prepare(question, ("", port), partial(_connect, port), checks_time=False)))
+
+        task = self._operator.gateway.loop.create_task(call())
+        self.open_count += 1
+        task.add_done_callback(self._on_done)
+        return task
+
+    def _on_done(self, task: asyncio.Task[None]) -> None:
+        self.open_count -= 1
+
+    def close(self) -> None:
+        """Stop answering."""
+        self.functions.simulated.programs.remove(self.serves)
+        super().close()
+
+
+async def _connect(own_port: int, host: str, port: int, context: ssl.SSLContext | None, name: str | None) -> Connection:
+    if host or port != own_port:
+        raise Refused(f"dial tcp {host}:{port}: an operator's webhook may redirect only to itself")
+    return await asyncio.open_connection(HOST, port, ssl=context, server_hostname=name)

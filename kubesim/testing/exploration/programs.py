@@ -1,0 +1,82 @@
+"""What only an exploration of an external program needs: its ports, and the limits that the verdict has to name."""
+
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from dataclasses import replace
+
+from kubesim.cluster.cluster import Cluster, NotConverged
+from kubesim.cluster.custom.contract import TIMER_NS_MAX, Controller
+from kubesim.cluster.custom.external import ExternalProgram
+from kubesim.kernel.durations import Nanoseconds
+from kubesim.kernel.time import HOUR, MINUTE, format_duration
+from kubesim.testing.exploration.run import Run, Setup
+from kubesim.testing.exploration.trace import Trace, Write, title
+
+PROBE_NS = 25 * HOUR  # more than a daily timer
+
+
+def caveats(run: Run) -> dict[str, str]:
+    """What could not be checked in a run, by name."""
+    found = {name: text for program in run.programs for name, text in program.caveats().items()}
+    for warning in run.cluster.warnings if run.programs else ():
+        if "another date" in str(warning):
+            found["date"] = f"{warning.source} runs on the real clock, and start_time gives the cluster another date"
+        if "webhooks are skipped" in str(warning) or "webhook is not called" in str(warning):
+            found[f"webhooks-not-called/{warning.source.rpartition(' ')[2]}"] = f"{warning.source} is not served by the operator"
+    return found
+
+
+def ports(run: Run) -> set[int]:
+    """The ports on which the programs of a run have listened."""
+    return {port for program in run.programs for port in program.listening_ports()}
+
+
+def has_virtual_clock(controllers: Iterable[Controller]) -> bool:
+    """Whether there are programs, and all follow the cluster's clock."""
+    clocks = [each.wall_clock_ns for each in controllers if isinstance(each, ExternalProgram)]
+    return bool(clocks) and not any(clocks)
+
+
+def is_misplaced(run: Run, reference: Trace) -> bool:
+    """Whether a program's requests came in another number than without faults, so that the first fault missed its place."""
+    fault = run.plan[0] if run.plan else None
+    if fault is None or not fault.verb:
+        return False
+    place = fault.user, "event" if fault.verb == "watch" else fault.verb, fault.resource, fault.after
+    meant = next((each for each in reference.points if (each.attempt.user, *each.attempt[:2], each.after) == place), None)
+    if meant is None or run.trace.first_hit is None:
+        return meant is not None
+    step, time_ns = run.trace.first_hit
+    return step != meant.step or abs(time_ns - meant.time_ns) > MINUTE + meant.time_ns // 100
+
+
+def late_timers(setup: Setup, trace: Trace) -> Iterator[tuple[str, str]]:
+    """A warning if a program on the virtual clock acts on a timer that the scenario does not wait for.
+
+    After each step that the scenario's next write follows, and after the last, a run without faults goes on for a day.
+    """
+    steps = sorted({action.step for action in trace.actions} - {0} | {trace.step})
+    for count in steps:
+        run = Run(replace(setup, steps=count))
+        with run.cluster:
+            run.play()
+            found = None if run.finding else _late_write(run)
+        if found is not None:
+            write, delay_ns = found
+            delay = format_duration(round(delay_ns / MINUTE) * MINUTE)
+            deed = f"{write.user} would {write.verb} {title(write.obj)} about {delay} after step {count}"
+            yield "late-timer", f"{deed}, but the scenario does not wait so long, and no fault is tried there; add a step that waits"
+            return
+
+
+def _late_write(run: Run) -> tuple[Write, int] | None:
+    """The first write on a timer that is longer than what the scenario has waited since its own last write."""
+    cluster, trace = run.cluster, run.trace
+    waited_ns = cluster.kernel.now_ns - max((action.time_ns for action in trace.actions), default=cluster.start_ns)
+    change_ns, count = cluster.supervisor.progress.time_ns, len(trace.writes)
+    with suppress(NotConverged):
+        Cluster.run_until(cluster, lambda _: len(trace.writes) > count, Nanoseconds(PROBE_NS))
+    if len(trace.writes) == count:
+        return None
+    delay_ns = trace.writes[count].time_ns - change_ns
+    return (trace.writes[count], delay_ns) if delay_ns > max(waited_ns - TIMER_NS_MAX, TIMER_NS_MAX) else None
