@@ -13,6 +13,9 @@ CORE := $(wildcard kubesim/_core/*/*.pyx kubesim/_core/*/*.pxd kubesim/_core/*/*
 
 PIP := pip install -qq --disable-pip-version-check
 LINK := KUBESIM_BUILT=1 $(BIN)/$(PIP) --no-build-isolation -e
+# One set of flags for go vet and the Go tests, so that they share compiled packages. Without inlining and DWARF, a cold build is faster.
+export CGO_ENABLED := 0
+export GOFLAGS := $(shell go env GOFLAGS 2>/dev/null) '-gcflags=all=-l -dwarf=false'
 
 .PHONY: docs diagrams package lower-bounds run test soak check bench debug clean data help
 
@@ -58,7 +61,7 @@ soak: $(STAMPS)/dev   ## the long tests, SOAK seconds each: fault schedules, pro
 	@$(BIN)/python -m kubesim.selftest.failover
 	@KUBESIM_RAFT_RUNS=4000 KUBESIM_IDLE_RUNS=1500 KUBESIM_IDLE_PLANE_RUNS=150 $(BIN)/pytest tests/etcd/raft/test_reference.py \
 		tests/etcd/cluster/test_idle.py tests/cluster/test_idle_plane.py
-	@KUBESIM_EXPLORE_FULL=1 $(BIN)/pytest tests/testing tests/cli/test_explore.py
+	@KUBESIM_EXPLORE_FULL=1 $(BIN)/pytest tests/testing tests/cli/test_explore.py tests/go
 	@KUBESIM_AUTOSCALERS_FULL=1 $(BIN)/pytest -s tests/fidelity/test_autoscaler_recordings.py
 	@$(BIN)/python -m tests.fuzz.parsers --seconds $(SOAK)
 	@$(BIN)/python -m tests.server.fuzz --seconds $(SOAK)
@@ -66,11 +69,12 @@ soak: $(STAMPS)/dev   ## the long tests, SOAK seconds each: fault schedules, pro
 	@$(BIN)/python -m tests.server.etcd.crashes --kills 1000
 	@$(BIN)/python -m tests.scheduler.twins --pairs 20000 --recordings
 
-check: $(STAMPS)/dev docs  ## ruff, mypy, import layers, compiler warnings and the manual
+check: $(STAMPS)/dev docs  ## ruff, mypy, import layers, compiler warnings, go vet and the manual
 	@$(BIN)/ruff check kubesim tests bench examples tools setup.py
 	@$(BIN)/mypy
 	@$(BIN)/lint-imports --no-logo 2>/dev/null || $(BIN)/lint-imports
 	@$(BIN)/python tools/check_build_log.py $(STAMPS)/build.log
+	@tools/check_go.sh
 
 bench: $(STAMPS)/dev  ## print the table of docs/performance.md; BENCH="NAME... OPTIONS" selects (bench/README.md)
 	@$(BIN)/python -m bench $(BENCH)

@@ -1,10 +1,11 @@
-"""What exploring costs: overhead per run, two workers against one, the kopf examples, and memory.
+"""What exploring costs: overhead per run, two workers against one, the kopf and Go examples, and memory.
 
 The baseline interpreter runs this file too, so what a release may lack is imported where it is used.
 """
 
 import json
 import resource
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -18,6 +19,7 @@ import click
 from kubesim import Cluster
 
 EXAMPLE = Path(__file__).parents[1] / "examples/operator"
+GO_EXAMPLE = EXAMPLE.with_name("go-operator")
 SITE = {"apiVersion": "example.com/v1", "kind": "Site", "metadata": {"name": "blog"}, "spec": {"image": "builder:1"}}
 
 
@@ -121,20 +123,44 @@ def kopf(runs: int) -> dict[str, float]:
     return quickest | {f"fixture_{name}": value for name, value in fixture.items()}
 
 
-BENCHMARKS = {"memory": (memory, 5000), "overhead": (overhead, 300), "workers": (workers, 1000), "kopf": (kopf, 20)}
+def go(runs: int) -> dict[str, float]:
+    """The wall time of a run with faults of the Go example, on the virtual clock if this kubesim has one.
+
+    Its webhook, health port and leader election are off, because 8ded9d8 cannot explore a program with them. That release also skips the
+    hour's timer, so it sees three of the four writes.
+    """
+    from kubesim.cli.main import COMMANDS
+    from kubesim.testing import explore
+
+    def go_scenario(cluster: Cluster) -> None:
+        cluster.apply(GO_EXAMPLE / "config/crd")
+        cluster.add_operator([manager, "--webhook-port=0", "--health-probe-bind-address=0"])
+        cluster.apply({**SITE, "spec": {"content": "hello", "backupAfter": "1h"}})
+        assert cluster.run_for("70m").get("Site", "blog")["status"]["phase"] == ("BackedUp" if has_clock else "Published")
+        cluster.delete("Site", "blog")
+
+    has_clock, ends = "go" in COMMANDS, []
+    with tempfile.TemporaryDirectory() as folder:
+        manager, builder = f"{folder}/manager", [sys.executable, "-P", "-m", "kubesim"] if has_clock else []
+        subprocess.run([*builder, "go", "build", "-o", manager, "./cmd"], cwd=GO_EXAMPLE, check=True)
+        covered = explore(go_scenario, max_runs=runs + 1, budget=0, progress=lambda *_: ends.append(time.perf_counter()))
+    return {"runs": len(ends) - 1, "writes": covered.writes, "wall_ms": (ends[-1] - ends[0]) * 1000 / (len(ends) - 1)}
+
+
+BENCHMARKS = {"memory": (memory, 5000), "overhead": (overhead, 300), "workers": (workers, 1000), "kopf": (kopf, 20), "go": (go, 100)}
 
 
 @click.command()
 @click.argument("names", nargs=-1, type=click.Choice(list(BENCHMARKS)))
-@click.option("--baseline", metavar="PYTHON", help="An interpreter with another kubesim, to compare the kopf examples with.")
+@click.option("--baseline", metavar="PYTHON", help="An interpreter with another kubesim, to compare the kopf and Go examples with.")
 def main(names: tuple[str, ...], baseline: str | None) -> None:
     """Print one line of JSON for each benchmark."""
-    for name in names or BENCHMARKS:
+    for name in names or [each for each in BENCHMARKS if each != "go" or shutil.which("go")]:
         function, runs = BENCHMARKS[name]
         result = function(runs)
-        if name == "kopf" and baseline:
+        if name in ("kopf", "go") and baseline:
             other = json.loads(subprocess.run([baseline, "-P", __file__, name], stdout=subprocess.PIPE, check=True).stdout)[name]
-            result |= {key.replace("_ms", "_speed_up"): other[key] / value for key, value in result.items()}
+            result |= {key.replace("_ms", "_speed_up"): other[key] / value for key, value in result.items() if key.endswith("_ms")}
         click.echo(json.dumps({name: {key: round(value, 2) for key, value in result.items()}}))
 
 

@@ -1,0 +1,28 @@
+import os
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+
+@pytest.fixture(scope="session", autouse=True)
+def needs_go():
+    """Skip without Go, except in CI."""
+    pytest.importorskip("uvicorn")
+    if shutil.which("go") is None:
+        (pytest.fail if os.environ.get("KUBESIM_REQUIRE_GO") else pytest.skip)("Go is not installed")
+    if subprocess.run(["go", "env", "GOOS", "GOARCH"], capture_output=True, text=True, check=True).stdout.split() != ["linux", "amd64"]:
+        pytest.skip("the virtual clock for Go exists for linux/amd64 only")
+
+
+@pytest.fixture(scope="session")
+def go_build(needs_go, tmp_path_factory):
+    """A function that runs ``kubesim go build`` in a folder, and returns the program and the result."""
+
+    def build(folder, *arguments, **env):
+        program = tmp_path_factory.mktemp("go") / "program"
+        command = [sys.executable, "-m", "kubesim", "go", "build", "-o", program, *arguments]
+        return program, subprocess.run(command, cwd=folder, env=os.environ | env, capture_output=True, text=True, check=False)
+
+    return build

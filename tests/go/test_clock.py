@@ -1,0 +1,106 @@
+"""kubesim go build, and the clock of the programs that it builds."""
+
+import shutil
+import subprocess
+import threading
+import time
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from kubesim import Cluster
+from kubesim.kernel.time import HOUR, MILLISECOND, SECOND
+from kubesim.server.programs.virtual_clock import on_grid
+
+PROBE = Path(__file__).with_name("probe")
+
+
+@pytest.fixture(scope="module")
+def probe(go_build):
+    program, result = go_build(PROBE, "-ldflags", "-X main.version=7", "main.go")
+    assert (result.returncode, result.stderr) == (0, "")
+    return program
+
+
+def readings(command, duration, **options):
+    """The result, the seconds since the start and the date of each line, and the operator's caveats."""
+    with Cluster(nodes=1, start_time="2001-02-03T04:05:06Z") as cluster:
+        operator = cluster.add_operator(command, timeout=120, **options)
+        cluster.run_for(duration)
+        lines = [line.split() for _, line in operator.log]
+        return [(ok == "true", float(age), int(date) - cluster.start_ns // SECOND) for ok, age, date in lines], operator.caveats()
+
+
+def test_outside_of_kubesim_the_program_has_the_real_clock_and_its_own_flags(probe):
+    version, date = subprocess.run([probe], env={}, capture_output=True, check=True).stdout.split()
+    assert version == b"7" and abs(int(date) - time.time()) < 3600
+    assert sorted(each.name for each in PROBE.iterdir()) == ["go.mod", "main.go"]
+
+
+def test_round_timers_fire_on_time_in_a_cluster_of_any_date(probe):
+    lines, caveats = readings([probe, "5ms", "29.995s", "30s", "59m", "23h"], "25h")
+    expected = [0.005, 30, 60, 3600, 86400]
+    assert [age for _, age, _ in lines] == pytest.approx(expected, rel=0.002, abs=0.03) and not caveats
+    assert [date for _, _, date in lines] == pytest.approx(expected, rel=0.002, abs=1)
+
+
+def test_a_timer_has_fired_at_the_end_of_a_run_and_never_early(probe):
+    assert len(readings([probe, "47m"], "47m1s")[0]) == 1
+    assert readings([probe, "47m"], "46m59s")[0] == []
+
+
+@given(st.integers(1, 1000 * HOUR))
+def test_a_timer_is_late_by_less_than_its_own_length(delay_ns):
+    assert delay_ns <= on_grid(delay_ns) <= 2.01 * delay_ns + 25 * MILLISECOND
+
+
+class Slow(BaseHTTPRequestHandler):
+    def do_GET(self):
+        time.sleep(0.3)
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(b"ok\n")
+
+
+@pytest.fixture
+def slow_server():
+    with HTTPServer(("127.0.0.1", 0), Slow) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        yield f"http://127.0.0.1:{server.server_port}/"
+        server.shutdown()
+
+
+def test_the_clock_waits_for_another_server_and_a_subprocess(probe, slow_server):
+    lines, caveats = readings([probe, "1m", slow_server, "exec"], "2m", patience=60)
+    assert [(ok, round(age)) for ok, age, _ in lines] == [(True, 60)] * 3 and not caveats
+
+
+def test_a_call_that_outlasts_the_patience_is_named(probe):
+    with HTTPServer(("127.0.0.1", 0), Slow) as silent:
+        lines, caveats = readings([probe, f"http://127.0.0.1:{silent.server_port}/"], "1m", patience=0.05)
+    assert not lines[0][0] and "slow-call" in caveats
+
+
+def test_a_script_may_run_another_go_program_first(probe):
+    lines, caveats = readings(["sh", "-c", f"KUBECONFIG= {probe} >/dev/null; {probe} 1h | cat"], "2h")
+    assert len(lines) == 1 and not caveats
+
+
+def test_a_clock_that_fails_its_self_test_falls_back_to_the_real_one(go_build, tmp_path):
+    shutil.copytree(PROBE, tmp_path, dirs_exist_ok=True)
+    (tmp_path / "a.go").write_text("package main\n\nfunc init() { kubesimClockPointer = 0 }\n")  # as on a kernel without a vDSO
+    lines, caveats = readings([go_build(tmp_path)[0], "10ms", "1h"], "2h", patience=0.2)
+    assert len(lines) == 1 and "no vDSO" in caveats["real-clock"]
+
+
+def test_a_package_that_cannot_have_the_clock_is_built_with_a_warning_and_an_error_is_gos_own(go_build, tmp_path):
+    (tmp_path / "go.mod").write_text("module example.com/clash\n\ngo 1.19\n")
+    (tmp_path / "main.go").write_text("package main\n\nvar kubesimEpoch int\n\nfunc main() {}\n")
+    program, result = go_build(tmp_path)
+    assert result.returncode == 0 and program.exists() and "without the virtual clock" in result.stderr
+    (tmp_path / "main.go").write_text("package main\n\nfunc main() { missing() }\n")
+    result = go_build(tmp_path)[1]
+    assert result.returncode == 1 and "undefined: missing" in result.stderr and "clock" not in result.stderr

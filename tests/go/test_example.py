@@ -1,0 +1,74 @@
+"""examples/go-operator: its envtest suite, and its bug behind a timer."""
+
+import json
+import os
+import socket
+import subprocess
+from pathlib import Path
+
+import pytest
+import yaml
+
+from kubesim.cli.main import main
+from tests.testing.controllers.kit import IS_FULL
+
+EXAMPLE = Path(__file__).parents[2] / "examples/go-operator"
+
+
+@pytest.fixture(scope="module")
+def manager(go_build):
+    program, result = go_build(EXAMPLE, "./cmd")
+    assert result.returncode == 0 and "warning" not in result.stderr, result.stderr
+    return program
+
+
+def free_port():
+    with socket.create_server(("127.0.0.1", 0)) as probe:
+        return probe.getsockname()[1]
+
+
+@pytest.fixture
+def explore(manager, tmp_path, capfd):
+    """Explores the example's scenario, on free ports so that tests can run side by side."""
+
+    def run(options, flags=(), steps=slice(None)):
+        port, scenario = free_port(), yaml.safe_load((EXAMPLE / "scenario.yaml").read_text())
+        service = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "webhook-service", "namespace": "system"}}
+        scenario["setup"] = [
+            *(str(EXAMPLE / each) for each in scenario["setup"]),
+            {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "system"}},
+            {**service, "spec": {"ports": [{"port": 443, "targetPort": port}]}},
+        ]
+        (tmp_path / "scenario.yaml").write_text(json.dumps({**scenario, "steps": scenario["steps"][steps]}))
+        command = [manager, "--leader-elect", f"--webhook-port={port}", f"--health-probe-bind-address=127.0.0.1:{free_port()}", *flags]
+        main(["explore", "--json", "--timeout", "120", *options, str(tmp_path / "scenario.yaml"), "--", *map(str, command)])
+        output = capfd.readouterr()
+        assert output.out, output.err
+        return json.loads(output.out)
+
+    return run
+
+
+def test_the_envtest_suite_passes_unchanged(manager, tmp_path):
+    assert main(["envtest", "--dir", str(tmp_path)]) == 0
+    env = os.environ | {"KUBEBUILDER_ASSETS": str(tmp_path), "KUBEBUILDER_CONTROLPLANE_START_TIMEOUT": "2m", "USE_EXISTING_CLUSTER": ""}
+    command = ["go", "test", "-v", "-vet=off", "-count=1", "./internal/controller"]
+    result = subprocess.run(command, cwd=EXAMPLE, env=env, capture_output=True, text=True, check=False)
+    assert result.returncode == 0 and result.stdout.count("--- PASS") == 3, result.stdout + result.stderr
+
+
+def test_the_bug_behind_an_hours_timer_is_found(explore):
+    found = explore(["--fault", "lost-answer:create", "--budget", "0"], ["--bug"])["violation"]
+    assert found["name"] == "end-state/ConfigMap-extra/create-configmaps"
+    assert next(float(line.split("s")[0]) for line in found["timeline"] if "FAULT" in line) == pytest.approx(3600, abs=10)
+
+
+def test_without_the_bug_crashes_and_conflicts_do_no_harm(explore):
+    sample = ["--fault", "crash-after:create", "--fault", "concurrent-write", "--fault", "stale-restart"]
+    covered = explore([] if IS_FULL else [*sample, "--max-runs", "5", "--budget", "0"])["coverage"]
+    assert (covered["writes"], covered["unreached"], covered["inconclusive"], covered["warnings"]) == (4, 0, 0, {})
+
+
+def test_a_timer_that_the_scenario_does_not_wait_for_is_named(explore):
+    warning = explore(["--max-runs", "0", "--budget", "0"], ["--bug"], steps=slice(1))["coverage"]["warnings"]["late-timer"]
+    assert "create ConfigMap default/blog-backup-" in warning and "about 1h0m0s" in warning

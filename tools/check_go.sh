@@ -1,0 +1,12 @@
+#!/usr/bin/env bash
+# Run gofmt and go vet on each Go module. Without Go, say so; KUBESIM_REQUIRE_GO makes that an error.
+set -euo pipefail
+if ! command -v go >/dev/null; then
+    echo "go vet is skipped: Go is not installed"
+    exec test -z "${KUBESIM_REQUIRE_GO:-}"
+fi
+for module in $(find kubesim examples tests -name go.mod -exec dirname {} \;); do
+    (cd "$module" && go vet ./...)
+    unformatted=$("$(go env GOROOT)/bin/gofmt" -l "$module")
+    test -z "$unformatted" || { echo "run gofmt on: $unformatted"; exit 1; }
+done
