@@ -52,6 +52,7 @@ nav:
   - guides/scheduler-plugins.md
   - guides/test-controller.md
   - guides/test-operators.md
+  - guides/test-go-operators.md
   - guides/spawn.md
   - guides/hypothesis.md
   - guides/embed.md
