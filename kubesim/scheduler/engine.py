@@ -8,31 +8,27 @@
 The shell (scheduler.py) drives the same engine from a cluster. Decisions are read-only views: explanations cost only who asks.
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import takewhile
 from typing import Any
 from warnings import warn
 
-import numpy as np
-
 from kubesim._core.scheduler.assumptions import Assumptions
 from kubesim._core.scheduler.room import Rooms
-from kubesim.api.plain import Interner
 from kubesim.api.problems import Problem
-from kubesim.api.resizes import held_spec
 from kubesim.collector import POSTPONEMENT
 from kubesim.kernel.rng import Stream
 from kubesim.scheduler.config.profile import SEEDED
 from kubesim.scheduler.config.settings import SchedulerSource, Transport, configure_scheduler, scheduler_warnings
-from kubesim.scheduler.copying import copy_contents
+from kubesim.scheduler.contents import Contents
 from kubesim.scheduler.framework.contract import CycleError, Handle, Plugin, Rejection
 from kubesim.scheduler.framework.diagnosis import FITS
 from kubesim.scheduler.framework.extender import named_plugin, no_transport
 from kubesim.scheduler.placement.placer import Placer
 from kubesim.scheduler.placement.runs import is_alike
-from kubesim.scheduler.placement.sampling import ALL, Sampler
+from kubesim.scheduler.placement.sampling import ALL
 from kubesim.scheduler.preemption.nominations import Nominations
 from kubesim.scheduler.runtime.cycle import SignatureState, States
 from kubesim.scheduler.runtime.decision import (
@@ -48,23 +44,16 @@ from kubesim.scheduler.runtime.decision import (
 )
 from kubesim.scheduler.runtime.explanation import Explanation
 from kubesim.scheduler.runtime.framework import Framework
-from kubesim.scheduler.runtime.undo import Recorder
 from kubesim.scheduler.state.arrays import Bools
-from kubesim.scheduler.state.cache import Cache
-from kubesim.scheduler.state.gangs import Gangs
-from kubesim.scheduler.state.node_table import NodeTable
-from kubesim.scheduler.state.nominator import Nominator
-from kubesim.scheduler.state.objects import Objects
-from kubesim.scheduler.state.pod_facts import HOST_PORTS, STORAGE, FactsMemo, PodInfo
-from kubesim.scheduler.state.waiting_pods import WaitingPod, WaitingPods
+from kubesim.scheduler.state.pod_facts import HOST_PORTS, STORAGE, PodInfo
+from kubesim.scheduler.state.waiting_pods import WaitingPod
 from kubesim.scheduler.trial import Trial
 from kubesim.types import Object
 
 CHECKED_PODS_MAX = 16
-NOTHING: Object = {}
 
 
-class SchedulingEngine:
+class SchedulingEngine(Contents):
     """The scheduler without a cluster: add nodes, then schedule Pods. It has no queue, apiserver or clock.
 
     Args:
@@ -107,32 +96,22 @@ class SchedulingEngine:
         for problem in self.warnings if copies_input else ():  # a cluster reports its own
             warn(str(problem), stacklevel=2)
         self._plugins, self._transport = plugins, transport
-        self.table = NodeTable()
-        self.objects = Objects()
-        self.nominator = Nominator(self.table)
+        percentages = {p.scheduler_name: self.config.percentage if p.percentage is None else p.percentage for p in self.config.profiles}
+        super().__init__(copies_input, samples_nodes=any(percentage != ALL for percentage in percentages.values()))
         self.rooms = Rooms(self.table, self.nominator)
-        self.cache = Cache(self.table)
-        self.memo = FactsMemo()
-        self._own: Callable[[Object], Object] = Interner() if copies_input else lambda obj: obj
         self._stream = (stream or Stream(seed, "scheduler")) if self.config.tie_break == SEEDED else None
         self._below: Callable[[int], int] | None = None if self._stream is None else self._stream.below
-        self.waiting = WaitingPods()
-        self.gangs = Gangs()
         shared = (self.table, self.objects, self.nominator, self.config.tries_all_nodes, self._below)
         handle = Handle(*shared, gangs=self.gangs, waiting=self.waiting, rooms=self.rooms)
         own = {plugin.name: plugin for plugin in plugins}
         extenders = [named_plugin(number, found)(found, transport, handle) for number, found in enumerate(self.config.extenders)]
-        self.frameworks = {profile.scheduler_name: Framework(profile, handle, own, extenders) for profile in self.config.profiles}
+        for profile in self.config.profiles:
+            self.frameworks[profile.scheduler_name] = Framework(profile, handle, own, extenders)
         hooks = {name: framework.binding_hooks() for name, framework in self.frameworks.items()}
         self.assumptions = Assumptions(self.cache, self.nominator, hooks)
         self.table.logs_every_update = bool(plugins)
-        self.open_trials: list[Trial] = []  # the innermost is last
-        self.recorder = Recorder(self.cache, self.objects, self.nominator, self.gangs, self.frameworks)
         self._states = States()
         self._nominations = Nominations(self.table, self.nominator)
-        self._sampler = Sampler(self.table)
-        percentages = {p.scheduler_name: self.config.percentage if p.percentage is None else p.percentage for p in self.config.profiles}
-        self._samples = any(percentage != ALL for percentage in percentages.values())
         self.placers = {
             name: Placer(framework, self.rooms, self._states, self._nominations, self._stream, self._sampler, percentages[name])
             for name, framework in self.frameworks.items()
@@ -140,93 +119,6 @@ class SchedulingEngine:
 
     def __repr__(self) -> str:
         return f"<SchedulingEngine: {sum(map(bool, self.table.names)):,} nodes, profiles {', '.join(self.frameworks)}>"
-
-    def parse(self, pod: Object) -> PodInfo:
-        """Return a Pod as plugins see it. Raises ValueError for a malformed Pod."""
-        pod = self._own(pod)
-        try:
-            return self.memo.info(pod)
-        except (KeyError, ValueError) as error:
-            problem = f"field {error} is missing" if isinstance(error, KeyError) else error
-            raise ValueError(f"pod {(pod.get('metadata') or NOTHING).get('name', 'without a name')}: {problem}") from error
-
-    # ---- the cluster ---------------------------------------------------------------------------------------------------------
-
-    def add_node(self, node: Object) -> None:
-        """Add a node, or replace it by its new state. As in the API, ``status.allocatable`` defaults to ``status.capacity``."""
-        node = self._own(node)
-        status = node.get("status") or NOTHING
-        if status.get("allocatable") is None and status.get("capacity"):
-            node = {**node, "status": {**status, "allocatable": status["capacity"]}}
-        if self.open_trials:
-            self._save_node(node["metadata"]["name"], node["metadata"].get("labels") or {})
-        self.table.set_node(node)
-        if self._samples:
-            self._sampler.order.set(node["metadata"]["name"], node["metadata"].get("labels") or {})
-
-    def remove_node(self, name: str) -> None:
-        """Remove a node. Its Pods stay in the cache until ``remove_pod``."""
-        if self.open_trials:
-            self._save_node(name, None)
-        self.table.remove_node(name)
-        if self._samples:
-            self._sampler.order.remove(name)
-
-    def add_pod(self, pod: Object) -> None:
-        """Add a bound Pod (``spec.nodeName``). While it is being resized, the requests in its status count too."""
-        info = self.parse(pod)
-        if "status" in info.obj and (held := held_spec(info.obj)) is not info.obj["spec"]:
-            info = PodInfo(info.obj, self.memo.facts(held))
-        if self.open_trials:
-            self.recorder.save_pod(info)
-        self.cache.add(info)
-        self.gangs.saw(info)
-
-    def remove_pod(self, pod: Object) -> None:
-        """Remove a bound Pod and free its resources."""
-        info = self.parse(pod)
-        if self.open_trials:
-            self.recorder.release(info.uid)
-            self.recorder.save_pod(info)
-        self.waiting.remove(info.uid)
-        self.cache.remove(info.uid)
-        self.gangs.lost(info)
-
-    def set_object(self, resource: str, obj: Object) -> None:
-        """Add or replace another object that plugins read. ``resource`` is its plural name, such as ``"persistentvolumeclaims"``."""
-        if self.open_trials:
-            self.recorder.save_object(resource, obj)
-        self.objects.set(resource, self._own(obj))
-
-    def remove_object(self, resource: str, obj: Object) -> None:
-        """Undo ``set_object``."""
-        if self.open_trials:
-            self.recorder.save_object(resource, obj)
-        self.objects.remove(resource, self._own(obj))
-
-    def nominate(self, pod: Object, node_name: str) -> None:
-        """Nominate a pending Pod to a node, as preemption does."""
-        info = self.parse(pod)
-        if self.open_trials:
-            self.recorder.save_pod(info)
-        self.nominator.add(info, node_name)
-
-    def nodes(self) -> list[Object]:
-        """Return the nodes. Do not modify them."""
-        return [node for node in self.table.nodes if node is not None]
-
-    def node(self, name: str) -> Object:
-        """Return one node. Raises KeyError for an unknown name."""
-        row = self.table.find(name)
-        node = self.table.nodes[row] if row >= 0 else None
-        if node is None:
-            raise KeyError(f"there is no node {name!r}")
-        return node
-
-    def pods(self, node_name: str) -> list[Object]:
-        """Return the Pods on a node, each as it was added or scheduled. Do not modify them. Raises KeyError for an unknown node."""
-        self.node(node_name)
-        return [info.obj for info in self.table.pods[self.table.find(node_name)].values()]
 
     # ---- trials and copies ---------------------------------------------------------------------------------------------------
 
@@ -243,11 +135,8 @@ class SchedulingEngine:
         other = SchedulingEngine(
             self.config, scheduler_plugins=self._plugins, extender_transport=self._transport, stream=stream, copies_input=False
         )
-        self.table.undo_log.complete()
-        copy_contents(self, other)
+        other._fill_from(self)
         other.warnings = list(self.warnings)
-        other._own = self._own
-        other._sampler.order = self._sampler.order.copy()
         other._set_draws(*self._draws())
         return other
 
@@ -262,11 +151,6 @@ class SchedulingEngine:
         if self._stream:
             self._stream.position = position
         self._sampler.next_start = next_start
-
-    def _save_node(self, name: str, labels: Mapping[str, str] | None) -> None:
-        if self._samples:
-            self._sampler.save_node(name, labels)
-        self.table.save_node(name)
 
     # ---- decisions -----------------------------------------------------------------------------------------------------------
 
@@ -470,15 +354,6 @@ class SchedulingEngine:
             if name in self.frameworks and not self.frameworks[name].extenders:
                 with suppress(CycleError):
                     self.placers[name].check(info)
-
-    def overcommitted(self) -> list[str]:
-        """Return the names of nodes whose Pods request more than is allocatable. Scheduling alone never causes this."""
-        table = self.table
-        count = table.row_count
-        over_N = (table.used_NR[:count] > table.allocatable_NR[:count]).any(axis=1) | (
-            table.pod_count_N[:count] > table.pod_count_max_N[:count]
-        )
-        return [str(table.names[row]) for row in np.flatnonzero(over_N)]
 
 
 def _unbound(pod: Object) -> Object:

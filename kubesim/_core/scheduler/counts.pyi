@@ -1,7 +1,7 @@
 import numpy as np
 from numpy.typing import NDArray
 
-from kubesim.scheduler.state.pod_index import AffinityTerm, Question
+from kubesim.scheduler.state.pod_index import AffinityTerm, PodQuery
 
 class Counts:
     @property
@@ -14,8 +14,8 @@ class Counts:
     def dense(self, row_count: int) -> NDArray[np.int64]: ...
 
 class Counter(Counts):
-    question: Question
-    def __init__(self, question: Question) -> None: ...
+    question: PodQuery
+    def __init__(self, question: PodQuery) -> None: ...
 
 class Carrier(Counts):
     term: AffinityTerm

@@ -1,0 +1,182 @@
+"""What a scheduling engine holds: nodes, Pods and other objects. ``SchedulingEngine`` adds the decisions."""
+
+from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING
+
+import numpy as np
+
+from kubesim.api.plain import Interner
+from kubesim.api.resizes import held_spec
+from kubesim.scheduler.placement.sampling import Sampler
+from kubesim.scheduler.runtime.framework import Framework
+from kubesim.scheduler.runtime.undo import Recorder, reserve_again
+from kubesim.scheduler.state.cache import Cache
+from kubesim.scheduler.state.gangs import Gangs
+from kubesim.scheduler.state.node_table import NodeTable
+from kubesim.scheduler.state.nominator import Nominator
+from kubesim.scheduler.state.objects import RESOURCES, Objects
+from kubesim.scheduler.state.pod_facts import FactsMemo, PodInfo
+from kubesim.scheduler.state.waiting_pods import WaitingPod, WaitingPods
+from kubesim.types import Object
+
+if TYPE_CHECKING:
+    from kubesim.scheduler.trial import Trial
+
+NOTHING: Object = {}
+
+
+class Contents:
+    """The state of an engine, and the methods that read and change it. While a trial is open, each change is recorded for its undo."""
+
+    def __init__(self, copies_input: bool, samples_nodes: bool) -> None:
+        self.table = NodeTable()
+        self.objects = Objects()
+        self.nominator = Nominator(self.table)
+        self.cache = Cache(self.table)
+        self.memo = FactsMemo()
+        self.waiting = WaitingPods()
+        self.gangs = Gangs()
+        self.frameworks: dict[str, Framework] = {}  # by scheduler name
+        self.open_trials: list[Trial] = []  # the innermost is last
+        self.recorder = Recorder(self.cache, self.objects, self.nominator, self.gangs, self.frameworks)
+        self._own: Callable[[Object], Object] = Interner() if copies_input else lambda obj: obj
+        self._sampler = Sampler(self.table)
+        self._samples = samples_nodes
+
+    def parse(self, pod: Object) -> PodInfo:
+        """Return a Pod as plugins see it. Raises ValueError for a malformed Pod."""
+        pod = self._own(pod)
+        try:
+            return self.memo.info(pod)
+        except (KeyError, ValueError) as error:
+            problem = f"field {error} is missing" if isinstance(error, KeyError) else error
+            raise ValueError(f"pod {(pod.get('metadata') or NOTHING).get('name', 'without a name')}: {problem}") from error
+
+    # ---- the cluster ---------------------------------------------------------------------------------------------------------
+
+    def add_node(self, node: Object) -> None:
+        """Add a node, or replace it by its new state. As in the API, ``status.allocatable`` defaults to ``status.capacity``."""
+        node = self._own(node)
+        status = node.get("status") or NOTHING
+        if status.get("allocatable") is None and status.get("capacity"):
+            node = {**node, "status": {**status, "allocatable": status["capacity"]}}
+        if self.open_trials:
+            self._save_node(node["metadata"]["name"], node["metadata"].get("labels") or {})
+        self.table.set_node(node)
+        if self._samples:
+            self._sampler.order.set(node["metadata"]["name"], node["metadata"].get("labels") or {})
+
+    def remove_node(self, name: str) -> None:
+        """Remove a node. Its Pods stay in the cache until ``remove_pod``."""
+        if self.open_trials:
+            self._save_node(name, None)
+        self.table.remove_node(name)
+        if self._samples:
+            self._sampler.order.remove(name)
+
+    def add_pod(self, pod: Object) -> None:
+        """Add a bound Pod (``spec.nodeName``). While it is being resized, the requests in its status count too."""
+        info = self.parse(pod)
+        if "status" in info.obj and (held := held_spec(info.obj)) is not info.obj["spec"]:
+            info = PodInfo(info.obj, self.memo.facts(held))
+        if self.open_trials:
+            self.recorder.save_pod(info)
+        self.cache.add(info)
+        self.gangs.saw(info)
+
+    def remove_pod(self, pod: Object) -> None:
+        """Remove a bound Pod and free its resources."""
+        info = self.parse(pod)
+        if self.open_trials:
+            self.recorder.release(info.uid)
+            self.recorder.save_pod(info)
+        self.waiting.remove(info.uid)
+        self.cache.remove(info.uid)
+        self.gangs.lost(info)
+
+    def set_object(self, resource: str, obj: Object) -> None:
+        """Add or replace another object that plugins read. ``resource`` is its plural name, such as ``"persistentvolumeclaims"``."""
+        if self.open_trials:
+            self.recorder.save_object(resource, obj)
+        self.objects.set(resource, self._own(obj))
+
+    def remove_object(self, resource: str, obj: Object) -> None:
+        """Undo ``set_object``."""
+        if self.open_trials:
+            self.recorder.save_object(resource, obj)
+        self.objects.remove(resource, self._own(obj))
+
+    def nominate(self, pod: Object, node_name: str) -> None:
+        """Nominate a pending Pod to a node, as preemption does."""
+        info = self.parse(pod)
+        if self.open_trials:
+            self.recorder.save_pod(info)
+        self.nominator.add(info, node_name)
+
+    def nodes(self) -> list[Object]:
+        """Return the nodes. Do not modify them."""
+        return [node for node in self.table.nodes if node is not None]
+
+    def node(self, name: str) -> Object:
+        """Return one node. Raises KeyError for an unknown name."""
+        row = self.table.find(name)
+        node = self.table.nodes[row] if row >= 0 else None
+        if node is None:
+            raise KeyError(f"there is no node {name!r}")
+        return node
+
+    def pods(self, node_name: str) -> list[Object]:
+        """Return the Pods on a node, each as it was added or scheduled. Do not modify them. Raises KeyError for an unknown node."""
+        self.node(node_name)
+        return [info.obj for info in self.table.pods[self.table.find(node_name)].values()]
+
+    def overcommitted(self) -> list[str]:
+        """Return the names of nodes whose Pods request more than is allocatable. Scheduling alone never causes this."""
+        table = self.table
+        count = table.row_count
+        over_N = (table.used_NR[:count] > table.allocatable_NR[:count]).any(axis=1) | (
+            table.pod_count_N[:count] > table.pod_count_max_N[:count]
+        )
+        return [str(table.names[row]) for row in np.flatnonzero(over_N)]
+
+    def _save_node(self, name: str, labels: Mapping[str, str] | None) -> None:
+        if self._samples:
+            self._sampler.save_node(name, labels)
+        self.table.save_node(name)
+
+    # ---- copying -------------------------------------------------------------------------------------------------------------
+
+    def _fill_from(self, source: "Contents") -> None:
+        """Fill this empty engine. API objects are shared, since neither engine modifies them."""
+        source.table.undo_log.complete()
+        self._own = source._own
+        self._sampler.order = source._sampler.order.copy()
+        for resource in RESOURCES:
+            for obj in source.objects.all(resource):
+                self.objects.set(resource, obj)
+        self.table.copy_nodes(source.table)
+        for pods in source.table.pods:
+            for pod in pods.values():
+                self._add_copy(pod, source.cache.is_assumed(pod.uid))
+        for node_name in source.nominator.nodes():
+            for pod in source.nominator.on(node_name):
+                self.nominator.add(self._parsed_again(pod), node_name)
+        self.gangs.copy_from(source.gangs)
+        for waiting in source.waiting:
+            self.waiting.add(WaitingPod(self.cache.pods[waiting.info.uid], waiting.row, waiting.plugins))
+
+    def _add_copy(self, original: PodInfo, is_assumed: bool) -> None:
+        pod = self._parsed_again(original)
+        if is_assumed:
+            self.cache.assume(pod, original.node_name)
+            framework = self.frameworks[pod.facts.scheduler_name]
+            if framework.acts_after(pod):
+                reserve_again(framework, pod, original.gpus)
+        else:
+            pod.node_name = original.node_name
+            pod.gpus = original.gpus
+            self.cache.add(pod)
+
+    def _parsed_again(self, pod: PodInfo) -> PodInfo:
+        """Parsed specs hold column numbers of their node table, so engines cannot share them."""
+        return PodInfo(pod.obj, self.memo.facts(pod.facts.spec))
