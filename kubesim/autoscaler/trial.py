@@ -16,24 +16,30 @@ from kubesim.types import Object
 
 
 class Trial(Moves):
-    """Opens ``view.engine.trial()`` for a ``with`` block. The view must not be updated meanwhile."""
+    """Undoes its changes at the end of a ``with`` block. The view must not be updated meanwhile.
+
+    Most trials only move Pods, which the table's undo log covers. ``view.engine.trial()`` is opened for the first new node.
+    """
 
     def __init__(self, view: View) -> None:
         super().__init__(view.table, view.filters)
         self.view = view
         self._table = view.table
-        self._trial = view.engine.trial()
         self._added_count = 0
 
     def __enter__(self) -> Self:
-        self._trial.__enter__()
+        self._start = self.mark()
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None) -> None:
-        self._trial.__exit__(kind, error, traceback)
+        if self._added_count:
+            self._trial.__exit__(kind, error, traceback)
+        self.undo(self._start)
 
     def add_node(self, template: NodeTemplate) -> int:
         """Add a fresh node with its DaemonSet and static Pods; return its row."""
+        if not self._added_count:
+            self._trial = self.view.engine.trial().__enter__()
         self._added_count += 1
         name = f"trial/{self._added_count}"
         node = template.named(name)

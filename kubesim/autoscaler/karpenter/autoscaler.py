@@ -117,6 +117,10 @@ class Karpenter(Autoscaler):
         self._batch_ns, self._window, self.is_awake = now_ns, None, False
         if not (self.adds_nodes and self.may_act()):
             return
+        if not (self.view.pending or state.planned or state.displaced_pods()):
+            self._has_displaced_pods = False
+            self.disruption.wake()
+            return
         state.refresh(now_ns)
         with Trial(self.view) as trial:
             batch = self._solve(trial)
