@@ -1,4 +1,4 @@
-"""The kernel: virtual time, one ordered agenda, named random streams, a network and a trace. Knows nothing of Kubernetes."""
+"""The simulation kernel: virtual time, the event queue, named random streams, a network and a digest. It knows nothing of Kubernetes."""
 
 from kubesim._core.kernel.trace import Trace
 from kubesim.kernel.loop import PRIORITY_EARLY, PRIORITY_LATE, PRIORITY_NORMAL, PRIORITY_STANDING, Kernel

@@ -1,7 +1,6 @@
-"""The kernel: one agenda, the named random streams of one seed, and one trace.
+"""The kernel: an event queue, the named random streams of one seed, and the digest of the run.
 
-It never sleeps and reads no clock. ``run()`` is a generator that yields the next deadline and is resumed with the time that has come; a
-driver (``kubesim/drive``) owns it, and whether that driver jumps or sleeps is invisible from here. Single-threaded.
+It is single-threaded, never sleeps and reads no clock. A driver (``kubesim/drive``) decides whether time jumps or follows the wall clock.
 """
 
 from collections.abc import Callable, Generator
@@ -19,17 +18,16 @@ __all__ = ["PRIORITY_EARLY", "PRIORITY_LATE", "PRIORITY_NORMAL", "PRIORITY_STAND
 PRIORITY_EARLY = -100
 PRIORITY_NORMAL = 0
 PRIORITY_LATE = 100
-# From PRIORITY_STANDING (1000) on, an event stands: a timer that is always there (compaction, the flush of a queue, the end of an
-# Event's life) or a deadline that is not expected to pass. Standing events run like all others, but a system in which only such
-# events are left is quiet: nothing more happens until somebody asks for something.
+# From PRIORITY_STANDING (1000) on, an event is a background event: a timer that always exists (compaction, the expiry of an Event), or a
+# timeout that is not expected to fire. They run like all others, but a simulation in which only they are left counts as idle.
 
 
 class Kernel(Agenda):
-    """Virtual time and everything that is to happen in it.
+    """Virtual time and the events that are scheduled in it.
 
-    ``seed`` decides every random draw; ``shuffle_ties`` runs events of equal time and priority in an order drawn from the seed, which
-    explores schedules that insertion order never shows. It is an ``Agenda`` by inheritance, not by a field, because ``now_ns``, ``at``,
-    ``after``, ``soon`` and ``cancel`` are the hottest calls of a simulation and are compiled this way.
+    ``seed`` decides every random draw. ``shuffle_ties`` runs events of equal time and priority in a random order, to explore schedules that
+    the order of insertion never produces. The class inherits from the compiled ``Agenda``, because ``now_ns``, ``at``, ``after``, ``soon``
+    and ``cancel`` are the hottest calls of a simulation.
 
     >>> kernel = Kernel(seed=1)
     >>> handle = kernel.after(1_500_000_000, print, "hello")
@@ -41,7 +39,7 @@ class Kernel(Agenda):
     __slots__ = ("_streams", "on_reseed", "seed", "shuffle_ties", "start_ns", "trace")
 
     def __new__(cls, seed: int = 0, start_ns: int = EPOCH_NS, shuffle_ties: bool = False) -> Self:
-        """Make the agenda, which takes its parameters when it is allocated."""
+        """Allocate the event queue, which takes its parameters here and not in ``__init__``."""
         tie_seed = Stream(seed, "kernel/ties").u64() | 1 if shuffle_ties else 0
         return super().__new__(cls, start_ns, tie_seed)
 
@@ -65,9 +63,9 @@ class Kernel(Agenda):
             function()
 
     def run(self) -> Generator[int | None, int, None]:
-        """Yield the next deadline in ns (None: nothing to do), be resumed with the present time, dispatch what is due, for ever.
+        """A generator for drivers: it yields the next event's time (None without one), is sent the present time, and runs what is due.
 
-        Every call sees its own deadline as ``now_ns``, also when the driver resumes late; then ``now_ns`` is the driver's time.
+        Every event sees its own time as ``now_ns``, even if the driver is late. Afterwards ``now_ns`` is the driver's time.
         """
         while True:
             deadline_ns = self.next_time()

@@ -1,9 +1,8 @@
-"""A network between named hosts: messages are events of the agenda, and links delay, lose, repeat and reorder them.
+"""A simulated network between named hosts, whose links delay, lose, duplicate and reorder messages.
 
-It carries opaque Python objects and knows neither their meaning nor their size. A link is one direction between two hosts and
-exists as soon as somebody uses it. A message is lost when its link is cut or its destination is down, both when it is sent and when
-it would arrive; what was under way when a link is cut is lost unless the link is mended before. Every link draws from its own
-stream (``network/<source>/<destination>``), so a fault on one changes nothing on the others.
+Messages are opaque Python objects without a size. A link is one direction between two hosts, and is created on first use. A message is lost
+if its link is cut or its destination is down, either when it is sent or when it is due. Every link has its own random stream, so a fault on
+one link does not change the draws of the others.
 """
 
 from collections.abc import Callable, Iterable
@@ -20,12 +19,12 @@ Receive = Callable[[str, Any], object]  # (source, message)
 
 @dataclass(frozen=True, slots=True)
 class LinkProfile:
-    """How a link treats messages: ``latency_ns`` plus up to ``jitter_ns`` (uniform), and three probabilities.
+    """How a link treats messages: a delay of ``latency_ns`` plus up to ``jitter_ns`` (uniform), and three probabilities.
 
-    Messages arrive in the order in which they were sent, but a ``reorder`` fraction of them does not wait for earlier ones.
-    A ``duplication`` fraction arrives a second time, with its own delay and out of order. With a ``quantum_ns`` everything arrives at
-    multiples of it, as with a network card that coalesces interrupts: what many senders send is then one instant for its receiver.
-    On a ``standing`` link there is always something, such as heartbeats: its messages keep nobody from being quiet.
+    Messages arrive in order, except for the fraction ``reorder``, which may overtake earlier ones. The fraction ``duplication`` arrives a
+    second time, with its own delay. With a ``quantum_ns``, messages arrive at multiples of it, as with a network card that coalesces
+    interrupts; a receiver then gets many in one instant. Messages on a ``standing`` link, such as heartbeats, are background events, which
+    idle detection ignores.
     """
 
     latency_ns: int = 0
@@ -37,7 +36,7 @@ class LinkProfile:
     standing: bool = False
 
     def __post_init__(self) -> None:
-        """Raise ValueError, naming the field, for what is no duration or no probability."""
+        """Raise ValueError, naming the field, for a negative duration or an invalid probability."""
         for field in ("latency_ns", "jitter_ns", "quantum_ns"):
             if getattr(self, field) < 0:
                 raise ValueError(f"{field} is {getattr(self, field)}; expected at least 0")

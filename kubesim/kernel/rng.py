@@ -1,6 +1,6 @@
-"""Named streams of random numbers: one per purpose, so that a draw more in one place changes nothing in another.
+"""Named random streams, one per purpose, so that an extra draw in one place changes nothing elsewhere.
 
-``(seed, name)`` decides a stream's draws; the order in which streams are asked for does not.
+The seed and the name decide a stream's draws; the order in which streams are created does not.
 """
 
 from kubesim._core.kernel.random import SUFFIX_ALPHABET, Stream
@@ -9,7 +9,7 @@ __all__ = ["SUFFIX_ALPHABET", "Stream", "Streams"]
 
 
 class Streams:
-    """The streams of one seed: asked twice for a name, it gives the same stream, further along."""
+    """The streams of one seed. Each name has one stream, which all its users share."""
 
     __slots__ = ("_streams", "seed")
 

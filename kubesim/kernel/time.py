@@ -1,8 +1,8 @@
-"""Times and durations: integer nanoseconds inside, Kubernetes' text at the doors.
+"""Times and durations: integer nanoseconds, and their conversion from and to Kubernetes' strings.
 
-A time is ns since the Unix epoch, a duration a number of ns. There is no clock here: ``Kernel.now_ns`` is the time. The calendar is
-computed (proleptic Gregorian, UTC, no leap seconds) for the years 1 to 9999. Texts are those of Go: RFC 3339 for
-``metav1.Time`` (whole seconds) and ``metav1.MicroTime`` (six digits), and ``time.Duration``'s notation.
+A time counts from the Unix epoch; the present one is ``Kernel.now_ns``. The calendar is proleptic Gregorian, in UTC and without leap
+seconds, for the years 1 to 9999. The formats are Go's: RFC 3339 for ``metav1.Time`` (whole seconds) and ``metav1.MicroTime`` (six digits),
+and the notation of ``time.Duration``.
 """
 
 import re
@@ -124,8 +124,8 @@ def format_duration(duration_ns: int) -> str:
     if rest == 0:
         return "0s"
     if rest < SECOND:
-        unit, unit_ns = ("ns", 1) if rest < MICROSECOND else ("µs", MICROSECOND) if rest < MILLISECOND else ("ms", MILLISECOND)
-        return f"{sign}{_decimal(rest, unit_ns)}{unit}"
+        unit = next(unit for unit in ("ms", "µs", "ns") if UNITS_NS[unit] <= rest)
+        return f"{sign}{_decimal(rest, UNITS_NS[unit])}{unit}"
     minutes, seconds_ns = divmod(rest, MINUTE)
     hours, minutes = divmod(minutes, 60)
     text = f"{_decimal(seconds_ns, SECOND)}s"
@@ -141,7 +141,7 @@ def _decimal(value: int, unit: int) -> str:
 
 
 def _days_since_epoch(year: int, month: int, day: int) -> int:
-    # The inverse of the computation in _core/calendar.pyx.
+    # The inverse of the computation in _core/kernel/calendar.pyx.
     year -= month <= 2
     era, year_of_era = divmod(year, 400)
     day_of_year = (153 * (month - 3 if month > 2 else month + 9) + 2) // 5 + day - 1

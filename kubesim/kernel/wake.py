@@ -1,7 +1,6 @@
-"""A wake-up: many reasons to do something become one call of it.
+"""``Wakeup`` coalesces many notifications into one call.
 
-Whoever has news calls ``set()``; the function runs once for all of them, and then not before the next ``set()``. Every informer, queue and
-watch has one, so it is compiled, beside the agenda that it asks.
+Its function runs once after any number of ``set()`` calls. Every informer, queue and watch has one, so it is compiled with the event queue.
 """
 
 from kubesim._core.kernel.agenda import Wakeup

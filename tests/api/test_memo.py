@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kubesim.api.memo import IdentityMemo, retained
-from tests.api.memo_twin import IdentityMemo as Twin
+from tests.api.reference_memo import IdentityMemo as Twin
 
 KEYS = tuple({"n": number} for number in range(20))
 steps = st.tuples(st.sampled_from(("call", "remember", "clear")), st.sampled_from(KEYS), st.integers(0, 3))

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 
 from kubesim._core.kernel.agenda import TIME_NS_MAX, Agenda
-from tests.kernel.agenda_twin import AgendaTwin
+from tests.kernel.reference_agenda import ReferenceAgenda
 
 TIMES = st.integers(0, 60)
 PRIORITIES = st.sampled_from([-(2**31), -1, 0, 0, 0, 1, 1000, 2**31 - 1])
@@ -27,7 +27,7 @@ class AgendaMachine(RuleBasedStateMachine):
 
     @initialize(start_ns=st.integers(0, 30))
     def start(self, start_ns: int) -> None:
-        self.agendas: tuple[Any, Any] = (Agenda(start_ns), AgendaTwin(start_ns))
+        self.agendas: tuple[Any, Any] = (Agenda(start_ns), ReferenceAgenda(start_ns))
         self.seen: tuple[list[Any], list[Any]] = ([], [])
         self.handles: list[tuple[int, int]] = []
 

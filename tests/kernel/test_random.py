@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kubesim._core.kernel.random import SUFFIX_ALPHABET, Stream
-from tests.kernel.random_twin import StreamTwin, natural_log
+from tests.kernel.reference_random import ReferenceStream, natural_log
 
 INT64 = st.integers(-(2**63), 2**63 - 1)
 DRAWS = st.one_of(
@@ -30,7 +30,7 @@ DRAWS = st.one_of(
 
 @given(st.integers(), st.text(st.characters(exclude_categories=["Cs"])), st.lists(DRAWS, max_size=30))
 def test_every_draw_is_the_twins_to_the_last_bit(seed: int, name: str, draws: list[tuple[Any, ...]]) -> None:
-    stream, twin = Stream(seed, name), StreamTwin(seed, name)
+    stream, twin = Stream(seed, name), ReferenceStream(seed, name)
     for method, *arguments in draws:
         assert getattr(stream, method)(*arguments) == getattr(twin, method)(*arguments)
     assert stream.u64() == twin.u64()
@@ -40,7 +40,7 @@ def test_every_draw_is_the_twins_to_the_last_bit(seed: int, name: str, draws: li
 def test_shuffle_is_the_twins(count: int, seed: int) -> None:
     first, second = list(range(count)), list(range(count))
     Stream(seed, "s").shuffle(first)
-    StreamTwin(seed, "s").shuffle(second)
+    ReferenceStream(seed, "s").shuffle(second)
     assert first == second
     assert sorted(first) == list(range(count))
 

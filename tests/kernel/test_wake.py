@@ -5,7 +5,7 @@ from hypothesis import strategies as st
 
 from kubesim.drive import virtual
 from kubesim.kernel import EPOCH_NS, PRIORITY_LATE, SECOND, Kernel, Wakeup
-from tests.kernel.wake_twin import Wakeup as TwinWakeup
+from tests.kernel.reference_wake import Wakeup as TwinWakeup
 
 
 def test_many_sets_are_one_call_at_the_time_of_the_first() -> None:

@@ -5,7 +5,7 @@ from hypothesis import strategies as st
 
 from kubesim.apiserver.requests import Request
 from kubesim.observe.metrics import Metrics
-from tests.observe.tally_twin import Twin
+from tests.observe.reference_tally import Twin
 
 WAYS = [("create", ""), ("create", "binding"), ("create", "eviction"), ("update", ""), ("update", "status"), ("delete", "")]
 WRITES = st.tuples(

@@ -1,4 +1,4 @@
-# The agenda's memory layout: a heap of small records beside a table of slots; the calls themselves are in one Python list.
+# The event queue's memory layout: a heap of small records, a table of slots, and one Python list with the callbacks.
 from libc.stdint cimport int32_t, int64_t, uint32_t, uint64_t
 
 
@@ -9,9 +9,9 @@ cdef struct Entry:              # one element of the 4-ary heap, 24 bytes
     uint32_t slot
 
 
-cdef struct Slot:               # where an event's call lives: calls[2 * slot] is the function, calls[2 * slot + 1] its arguments
-    uint64_t sequence           # of the event that lives here; 0 = free
-    uint64_t next_free          # index of the next free slot while free; 1 while a standing event lives here, else 0
+cdef struct Slot:               # calls[2 * slot] is an event's function, and calls[2 * slot + 1] its arguments
+    uint64_t sequence           # of the event in this slot; 0: the slot is free
+    uint64_t next_free          # while free, the next free slot; while in use, 1 for a background event and else 0
 
 
 cdef class Agenda:
@@ -29,7 +29,7 @@ cdef class Agenda:
     cdef bint stop_requested
     cdef readonly int64_t now_ns
     cdef readonly int64_t pending_count
-    cdef readonly int64_t standing_count    # of the pending ones, those that no one waits for
+    cdef readonly int64_t standing_count    # pending background events
     cdef readonly int64_t dispatched_count
     cdef readonly int64_t cancelled_count
 
@@ -38,7 +38,7 @@ cdef class Agenda:
 
 
 cdef class Wakeup:
-    cdef Agenda agenda          # None: ask ``after`` and ``cancel_call``
+    cdef Agenda agenda          # None if the kernel overrides its methods; then ``after`` and ``cancel_call`` are used
     cdef object after
     cdef object cancel_call
     cdef int64_t handle         # of the pending call; 0: none

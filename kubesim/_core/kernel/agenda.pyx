@@ -1,15 +1,15 @@
-"""The agenda: every future event of a simulation in one total order.
+"""The event queue of a simulation.
 
-Events run by ``(time_ns, priority, sequence)``; sequence numbers are given in the order of insertion, so no two events are equal.
-It knows nothing of Kubernetes, of clocks or of threads: somebody else decides up to which time events are due.
+Events run in the order of ``(time_ns, priority, sequence)``. Sequence numbers follow the order of insertion, so no two events are equal.
+The queue has no clock: its caller decides up to which time events are due. An event with a priority of at least PRIORITY_STANDING is a
+background event, which idle detection ignores.
 
-A 4-ary heap of plain C records is beside a table of slots. A slot holds the identity of a live event; the function and its
-arguments are in a Python list, where the garbage collector sees them (cycles through callbacks are collected). Cancelling empties the
-slot at once and leaves its heap entry behind; such leftovers are dropped when they reach the top, or all together when
-they are the majority, so memory stays proportional to the pending events. A handle carries the sequence number: a stale one is refused,
-also after its slot got a new event.
+The queue is a 4-ary heap of C records that point into a table of slots. Callbacks and their arguments are in a Python list, so that the
+garbage collector finds cycles through them. Cancelling frees the slot at once and leaves a stale heap entry, which is dropped when it
+reaches the top or when stale entries are the majority. A handle includes the sequence number, so an old handle cannot cancel a later event
+in the same slot.
 
-The plain twin, a ``heapq`` of tuples, is in ``tests/kernel/agenda_twin.py``.
+The reference implementation, a ``heapq`` of tuples, is in ``tests/kernel/reference_agenda.py``.
 """
 
 from cpython.exc cimport PyErr_CheckSignals
@@ -33,9 +33,9 @@ cdef extern from *:
 cdef enum:
     SLOT_BITS = 24
     ARITY_SHIFT = 2
-    CANCELLED_MIN = 64          # fewer leftovers than this are not worth a rebuild
-    STANDING = 1000             # from this priority on, an event stands: it is always there, and nothing waits for it
-    SIGNAL_INTERVAL = 1024      # events between two looks at pending signals (callbacks written in C never look)
+    CANCELLED_MIN = 64          # fewer stale entries are not worth a rebuild
+    STANDING = 1000             # the lowest priority of a background event
+    SIGNAL_INTERVAL = 1024      # events between two checks for signals, which callbacks written in C never make
 
 cdef uint64_t SLOT_MASK = (<uint64_t>1 << SLOT_BITS) - 1
 cdef uint64_t SEQUENCE_MAX = (<uint64_t>1 << (63 - SLOT_BITS)) - 1
@@ -47,7 +47,7 @@ TIME_NS_MAX = INT64_MAX
 
 
 cdef inline int64_t nanoseconds(object value) except? -1:
-    # Cython's own conversion truncates floats without a word; half a nanosecond is a bug of the caller.
+    # Cython's own conversion would silently truncate a float.
     cdef int overflow = 0
     cdef int64_t result = PyLong_AsLongLongAndOverflow(value if PyLong_CheckExact(value) else PyNumber_Index(value), &overflow)
     return overflow * INT64_MAX if overflow else result
@@ -111,7 +111,7 @@ cdef inline void pop(Agenda agenda) noexcept:
 
 
 cdef inline bint drop_cancelled(Agenda agenda) noexcept:
-    # Bring a live entry to the top; False when there is none.
+    # Pop stale entries; False if no live one is left.
     while agenda.heap_count and not is_live(agenda, &agenda.heap[0]):
         pop(agenda)
     return agenda.heap_count != 0
@@ -168,7 +168,7 @@ cdef int grow_slots(Agenda agenda) except -1:
 
 
 cdef inline int64_t take_slot(Agenda agenda, object function, tuple arguments) except -1:
-    # A free slot, now holding the call, or a new one.
+    # Put a call into a free slot, or into a new one.
     cdef uint64_t index = agenda.free_head
     if index != FREE_END:
         agenda.free_head = agenda.slots[index].next_free
@@ -185,10 +185,10 @@ cdef inline int64_t take_slot(Agenda agenda, object function, tuple arguments) e
 
 
 cdef class Agenda:
-    """A totally ordered heap of calls in integer nanoseconds.
+    """A queue of calls, ordered by their time in integer nanoseconds.
 
-    ``start_ns`` is the first ``now_ns``. ``shuffle_seed`` other than 0 runs events of equal time and priority in a shuffled order
-    that depends on the seed only (to explore schedules); 0 keeps the order of insertion.
+    ``start_ns`` is the first ``now_ns``. With a ``shuffle_seed`` other than 0, events of equal time and priority run in an order drawn from
+    that seed, and not in the order of insertion.
 
     >>> agenda = Agenda()
     >>> handle = agenda.schedule(10, 0, print, ("ten",))
@@ -213,7 +213,7 @@ cdef class Agenda:
         PyMem_Free(self.heap)
         PyMem_Free(self.slots)
 
-    # -- schedule and cancel ----------------------------------------------------------------------------------------------
+    # -- schedule and cancel
 
     def schedule(self, time_ns, int32_t priority, function, tuple arguments not None):
         """Call ``function(*arguments)`` at ``time_ns``; lower priorities first among equal times. Returns a handle above 0. O(log n).
@@ -263,12 +263,12 @@ cdef class Agenda:
         return <int64_t>(self.sequence << SLOT_BITS | index)
 
     def cancel(self, int64_t handle):
-        """Take back a scheduled call; its references are dropped at once. Returns False if it ran, was cancelled or never was. O(1)."""
+        """Cancel a call and drop its references. Returns False if it has run, was cancelled or is unknown. O(1)."""
         cdef uint64_t index = <uint64_t>handle & SLOT_MASK
         cdef uint64_t sequence = <uint64_t>handle >> SLOT_BITS
         if handle <= 0 or sequence == 0 or index >= self.slot_count or self.slots[index].sequence != sequence:
             return False
-        # Held until the agenda is consistent again: dropping the last reference can run any code, also ours.
+        # Held until the queue is consistent again: dropping the last reference can run code that uses the queue.
         function = self.calls[2 * index]
         arguments = self.calls[2 * index + 1]
         release(self, index)
@@ -277,7 +277,7 @@ cdef class Agenda:
             rebuild(self)
         return True
 
-    # -- dispatch ---------------------------------------------------------------------------------------------------------
+    # -- dispatch
 
     def next_time(self):
         """Return the time of the next event in ns, -1 when there is none. Amortised O(log n)."""
@@ -299,13 +299,13 @@ cdef class Agenda:
     def drain(self, time_ns=INT64_MAX, int64_t event_max=-1, bint until_quiet=False):
         """Dispatch as ``run_due`` does, but leave ``now_ns`` at the last call. Returns the number dispatched.
 
-        ``until_quiet`` also returns when an instant is over and only standing events are left.
+        With ``until_quiet`` it also returns at the end of an instant that leaves only background events.
         """
         return self.dispatch(nanoseconds(time_ns), event_max, until_quiet)
 
     @property
     def quiet(self):
-        """Whether only standing events are left: nothing more will happen by itself. O(1)."""
+        """Whether the simulation is idle: only background events are left. O(1)."""
         return self.pending_count == self.standing_count
 
     def stop(self):
@@ -313,7 +313,7 @@ cdef class Agenda:
         self.stop_requested = True
 
     def stopped(self):
-        """Return whether ``stop()`` was called since the last look, and forget it."""
+        """Return whether ``stop()`` was called since the last call of this method."""
         cdef bint requested = self.stop_requested
         self.stop_requested = False
         return requested
@@ -372,7 +372,7 @@ cdef class Agenda:
 
 
 cdef class Wakeup:
-    """A call of ``function()`` that is pending once or not at all; it comes ``delay_ns`` after the first ``set()``.
+    """Coalesces notifications: ``function()`` is called once, ``delay_ns`` after the first of any number of ``set()`` calls.
 
     >>> agenda = Agenda()
     >>> wakeup = Wakeup(agenda, lambda: print("awake"))
@@ -381,11 +381,11 @@ cdef class Wakeup:
     awake
     1
 
-    The plain twin is in ``tests/kernel/wake_twin.py``.
+    The reference implementation is in ``tests/kernel/reference_wake.py``.
     """
 
     def __init__(self, kernel, function not None, int64_t delay_ns=0, int32_t priority=0):
-        # An agenda is asked directly; what only stands for one (the clock of a host) by its own methods.
+        # A plain event queue is used directly. Any other kernel, such as a host's clock, is called through its methods.
         self.agenda = <Agenda>kernel if isinstance(kernel, Agenda) and type(kernel).after is Agenda.after else None
         self.after = kernel.after
         self.cancel_call = kernel.cancel
@@ -400,7 +400,7 @@ cdef class Wakeup:
         return self.handle != 0
 
     cpdef set(self):
-        """Have the function called; does nothing while a call is pending. O(log n) the first time, then O(1)."""
+        """Schedule the call, unless it is pending. O(log n) the first time, then O(1)."""
         cdef int64_t delay
         if self.handle:
             return
@@ -413,20 +413,20 @@ cdef class Wakeup:
         self.handle = self.agenda.insert(self.agenda.now_ns + delay, self.priority, self, ())
 
     def cancel(self):
-        """Take the pending call back, if there is one."""
+        """Cancel the pending call, if there is one."""
         if self.handle:
             self.cancel_call(self.handle)
             self.handle = 0
 
     def fire(self):
-        """Call the function; the agenda does so."""
+        """Call the function now."""
         self.run()
 
     def __call__(self):
         self.run()
 
     cdef int run(self) except -1:
-        # Cleared first: a set() from inside the function is news that it has not seen.
+        # Cleared first, so that the function can call set() again.
         self.handle = 0
         self.function()
         return 0

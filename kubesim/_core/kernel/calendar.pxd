@@ -1,4 +1,4 @@
-# The text of a second.
+# Timestamps as strings.
 from libc.stdint cimport int64_t
 
 

@@ -1,6 +1,6 @@
-"""Times as texts. Whatever happens in a cluster bears the text of its second, so the texts of some seconds are kept, and shared.
+"""Formats times as RFC 3339 strings. Most objects of a cluster carry a timestamp, so the strings of recent seconds are cached and shared.
 
-The calendar is the proleptic Gregorian one in UTC, without leap seconds, for the years 1 to 9999. Its twin is the standard library's.
+The calendar is the proleptic Gregorian one in UTC, without leap seconds, for the years 1 to 9999. The reference is ``datetime``.
 """
 
 cimport cython
@@ -15,13 +15,13 @@ cdef enum:
     DAY_SECONDS = 86_400
     ERA_DAYS = 146_097          # 400 years
     ERA_START = 719_468         # days from the 1st of March of the year 0 to 1970
-    KEPT = 1024
+    CACHE_SIZE = 1024
 
 cdef int64_t SECOND_MIN = -62_135_596_800   # 0001-01-01T00:00:00Z
 cdef int64_t SECOND_MAX = 253_402_300_799   # 9999-12-31T23:59:59Z
 
-cdef int64_t kept_second[KEPT]
-cdef list kept_text = [None] * KEPT
+cdef int64_t cached_second[CACHE_SIZE]
+cdef list cached_text = [None] * CACHE_SIZE
 
 
 cdef void write_number(char* out, int64_t number, int digits) noexcept nogil:
@@ -31,8 +31,8 @@ cdef void write_number(char* out, int64_t number, int digits) noexcept nogil:
         number //= 10
 
 
-cdef str made(int64_t second):
-    """The text of a second, computed in years that begin on the 1st of March, so that the leap day comes last."""
+cdef str format_second(int64_t second):
+    """The years of this computation begin on the 1st of March, so that the leap day comes last."""
     cdef char[20] text
     cdef int64_t days, clock, era, year, day, month
     if not SECOND_MIN <= second <= SECOND_MAX:
@@ -57,12 +57,11 @@ cdef str made(int64_t second):
 
 
 cdef str second_text(int64_t second):
-    """The text of a second; the same object as long as it is kept."""
-    cdef Py_ssize_t place = second & (KEPT - 1)
-    cdef object text = kept_text[place]
-    if text is None or kept_second[place] != second:
-        text = kept_text[place] = made(second)
-        kept_second[place] = second
+    cdef Py_ssize_t place = second & (CACHE_SIZE - 1)
+    cdef object text = cached_text[place]
+    if text is None or cached_second[place] != second:
+        text = cached_text[place] = format_second(second)
+        cached_second[place] = second
     return text
 
 
@@ -82,9 +81,9 @@ cdef str micro_text_of(int64_t time_ns):
 
 def format_time(time_ns):
     """Format as ``metav1.Time``, rounded down to the second: ``2026-01-01T00:00:00Z``."""
-    cdef int beyond = 0
-    cdef int64_t exact_ns = PyLong_AsLongLongAndOverflow(time_ns, &beyond)
-    return second_text(time_ns // SECOND_NS) if beyond else text_of(exact_ns)
+    cdef int overflow = 0
+    cdef int64_t exact_ns = PyLong_AsLongLongAndOverflow(time_ns, &overflow)
+    return second_text(time_ns // SECOND_NS) if overflow else text_of(exact_ns)
 
 
 def format_micro_time(time_ns):

@@ -1,10 +1,9 @@
 # cython: overflowcheck=False
-"""A fingerprint: 128 bits that tell one run from another. MurmurHash3 (x64, 128 bits), which is ten times as fast as a cryptographic digest.
+"""The 128-bit hash behind a run's digest: MurmurHash3 (x64), which is ten times as fast as a cryptographic hash and no protection against
+deliberate collisions. How the bytes are split into pieces does not affect it.
 
-However the bytes are cut into pieces, the fingerprint is the same. It is no protection from somebody who makes equal ones on purpose.
-
-A value of the kind that JSON has counts as one word of 64 bits that comes of the words of its parts, put together by MurmurHash2's step; nothing
-is written out. Equal dicts have equal words in whatever order their keys are. The plain twins are in tests/kernel.
+A JSON value is not serialised. It is reduced to a 64-bit hash, its "word", by combining the words of its parts with MurmurHash2's step. The
+order of a dict's keys does not affect its word. The reference implementations are in ``tests/kernel/test_fingerprint.py``.
 """
 
 from cpython.dict cimport PyDict_Next
@@ -31,9 +30,9 @@ cdef extern from *:
 
 cdef enum:
     BLOCK = 16
-    SHARED_MIN = 16         # the word of what so many refer to is kept
-    NOTHING = 1             # what the words of each kind of value begin with; more of them in fingerprint.pxd
-    TRUTH = 2
+    SHARED_MIN = 16         # the word of a value with so many references is cached
+    NULL_TAG = 1             # type tags; more are in fingerprint.pxd
+    BOOLEAN = 2
     LONG_INTEGER = 4
     FLOAT = 5
     BYTES = 7
@@ -41,7 +40,7 @@ cdef enum:
 
 
 cpdef uint32_t fnv32a(bytes data) except? 0:
-    """FNV-1a of 32 bits: not for the digest, but for names that are made as elsewhere."""
+    """The 32-bit FNV-1a hash, which Kubernetes uses in generated names."""
     cdef uint32_t value = 2166136261u
     cdef unsigned char byte
     for byte in data:
@@ -49,12 +48,12 @@ cpdef uint32_t fnv32a(bytes data) except? 0:
     return value
 
 
-cdef inline uint64_t turned(uint64_t word, int bits) noexcept nogil:
+cdef inline uint64_t rotate_left(uint64_t word, int bits) noexcept nogil:
     return (word << bits) | (word >> (64 - bits))
 
 
 cdef inline uint64_t word_at(const uint8_t* data) noexcept nogil:
-    """Eight bytes, the lowest first, on every machine."""
+    """Read eight bytes as a little-endian integer."""
     return (
         <uint64_t> data[0] | (<uint64_t> data[1] << 8) | (<uint64_t> data[2] << 16) | (<uint64_t> data[3] << 24)
         | (<uint64_t> data[4] << 32) | (<uint64_t> data[5] << 40) | (<uint64_t> data[6] << 48) | (<uint64_t> data[7] << 56)
@@ -62,11 +61,11 @@ cdef inline uint64_t word_at(const uint8_t* data) noexcept nogil:
 
 
 cdef inline uint64_t low_part(uint64_t word) noexcept nogil:
-    return turned(word * ONE, 31) * OTHER
+    return rotate_left(word * ONE, 31) * OTHER
 
 
 cdef inline uint64_t high_part(uint64_t word) noexcept nogil:
-    return turned(word * OTHER, 33) * ONE
+    return rotate_left(word * OTHER, 33) * ONE
 
 
 cdef inline uint64_t mixed(uint64_t word) noexcept nogil:
@@ -82,12 +81,12 @@ cdef uint64_t joined(uint64_t word, uint64_t other) noexcept nogil:
 
 
 cdef uint64_t entry(uint64_t key, uint64_t value) noexcept nogil:
-    """What a key and its value add to the entries of a dict, by their words."""
+    """The hash of one dict entry, from the words of its key and its value. Entries are summed, so their order does not matter."""
     return mixed(joined(key, value))
 
 
 cdef uint64_t mapping(Py_ssize_t size, uint64_t entries) noexcept nogil:
-    """The word of a dict: of its size and the sum of its entries."""
+    """The word of a dict, from its size and the sum of its entries."""
     return joined(joined(MAPPING, size), entries)
 
 
@@ -110,7 +109,7 @@ cdef uint64_t of_text(uint64_t kind, str text) except? 0:
 
 
 cdef class Fingerprint:
-    """The fingerprint of all bytes and values that it was given.
+    """The hash of all bytes and values that were added.
 
     >>> fingerprint = Fingerprint()
     >>> fingerprint.update(b"The quick brown fox ")
@@ -126,23 +125,23 @@ cdef class Fingerprint:
 
     cdef void take(self, const uint8_t* block) noexcept:
         self.low ^= low_part(word_at(block))
-        self.low = (turned(self.low, 27) + self.high) * 5 + 0x52DCE729
+        self.low = (rotate_left(self.low, 27) + self.high) * 5 + 0x52DCE729
         self.high ^= high_part(word_at(block + 8))
-        self.high = (turned(self.high, 31) + self.low) * 5 + 0x38495AB5
+        self.high = (rotate_left(self.high, 31) + self.low) * 5 + 0x38495AB5
 
     def update(self, bytes data not None):
-        """Go on with more bytes. O(n)."""
+        """Add bytes. O(n)."""
         self.feed(<const uint8_t*> (<char*> data), len(data))
 
     def add(self, value):
-        """Go on with a value as JSON has them, or bytes. Raises TypeError for anything else. O(n).
+        """Add a JSON value, or bytes. Raises TypeError for anything else. O(n).
 
-        What it holds must stay as it is as long as there is more to come.
+        The value must not be changed afterwards, because the hashes of its parts may be cached.
         """
         self.note(self.word_of(value))
 
     cdef void note(self, uint64_t word) noexcept:
-        """Go on with a word."""
+        """Add a word."""
         cdef uint8_t[8] data
         cdef int index
         for index in range(8):
@@ -150,32 +149,32 @@ cdef class Fingerprint:
         self.feed(data, 8)
 
     cdef uint64_t word_of(self, object value) except? 0:
-        """The word of a value; that of one which many refer to, such as the name of a field, is mostly known."""
+        """The word of a value. It is cached for values with many references, such as the names of fields."""
         cdef PyObject* pointer = <PyObject*> value
         cdef Known* known
         cdef uint64_t word
         if Py_REFCNT(pointer) < SHARED_MIN:
-            return self.made(value)
+            return self.hash_value(value)
         known = &self.known[(<uintptr_t> pointer >> 4) % KNOWN]
         if known.value is not pointer:
-            word = self.made(value)
+            word = self.hash_value(value)
             Py_INCREF(value)
             Py_XDECREF(known.value)
             known.value, known.word = pointer, word
         return known.word
 
-    cdef uint64_t made(self, object value) except? 0:
+    cdef uint64_t hash_value(self, object value) except? 0:
         cdef int64_t bits
         cdef double number
         cdef int is_long
         if isinstance(value, str):
             return of_text(TEXT, value)
         if isinstance(value, dict | list | tuple):
-            return self.made_of_many(value)
+            return self.hash_container(value)
         if value is None:
-            return joined(NOTHING, 0)
+            return joined(NULL_TAG, 0)
         if isinstance(value, bool):
-            return joined(TRUTH, value is True)
+            return joined(BOOLEAN, value is True)
         if isinstance(value, int):
             bits = PyLong_AsLongLongAndOverflow(value, &is_long)
             return of_text(LONG_INTEGER, str(value)) if is_long else joined(INTEGER, <uint64_t> bits)
@@ -187,7 +186,7 @@ cdef class Fingerprint:
             return of_bytes(BYTES, <const uint8_t*> (<char*> value), len(value))
         raise TypeError(f"a fingerprint is of values as JSON has them, or of bytes; got {type(value).__name__} {value!r:.60}")
 
-    cdef uint64_t made_of_many(self, object values) except? 0:
+    cdef uint64_t hash_container(self, object values) except? 0:
         cdef PyObject* key
         cdef PyObject* value
         cdef Py_ssize_t position = 0
@@ -206,11 +205,9 @@ cdef class Fingerprint:
             Py_LeaveRecursiveCall()
 
     cdef uint64_t entry(self, object key, object value) except? 0:
-        """What a key and its value add to the ``mapping`` they are in."""
         return entry(self.word_of(key), self.word_of(value))
 
     cdef void feed(self, const uint8_t* at, Py_ssize_t size) noexcept:
-        """Go on with more bytes."""
         cdef const uint8_t* end = at + size
         cdef int filled = self.size % BLOCK, index
         self.size += size

@@ -1,4 +1,4 @@
-# The state of a stream and the draws that other compiled modules may use.
+# A stream's state, and the draws that other compiled modules use.
 from libc.stdint cimport uint64_t
 
 

@@ -2,13 +2,13 @@
 # Wrapping around at 2^64 is what these generators do; the debug build checks everything else.
 """Seeded random streams: xoshiro256** whose state is SHA-256 of the seed and the stream's name.
 
-It holds the draws a simulation needs and no more. The same (seed, name) gives the same draws on any machine: integers by construction, floats
-because only IEEE 754 addition, subtraction, multiplication, division and square root are used, each correctly rounded by the standard.
+The same seed and name give the same draws on any machine. That includes floats, because only the correctly rounded operations of IEEE 754
+are used: addition, subtraction, multiplication, division and square root.
 Logarithms are our own series (libm differs between systems), and the extensions are built with ``-ffp-contract=off`` so that no
 compiler fuses a multiplication with an addition.
 
 Sources: Blackman and Vigna, "Scrambled linear pseudorandom number generators" (xoshiro256**); Lemire, "Fast random integer
-generation in an interval"; Marsaglia's polar method. The plain twin is in ``tests/kernel/random_twin.py``.
+generation in an interval"; Marsaglia's polar method. The reference implementation is in ``tests/kernel/reference_random.py``.
 """
 
 from hashlib import sha256
@@ -68,7 +68,7 @@ cdef double natural_log(double value) noexcept nogil:
 
 
 cdef void write_uuid(char* out, const uint64_t* words) noexcept nogil:
-    """Write the 36 letters of a UUID."""
+    """Write the 36 characters of a UUID."""
     cdef uint64_t word
     cdef int pair
     for pair in range(16):
@@ -83,7 +83,6 @@ cdef void write_uuid(char* out, const uint64_t* words) noexcept nogil:
 
 
 cdef str uuid_text(const uint64_t* words):
-    """The text of a UUID."""
     cdef str text = PyUnicode_New(36, 127)
     write_uuid(<char*>PyUnicode_1BYTE_DATA(text), words)
     return text

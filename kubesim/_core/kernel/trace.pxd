@@ -1,4 +1,4 @@
-# The digest of what happened.
+# The digest of a run.
 
 from kubesim._core.kernel.fingerprint cimport Fingerprint
 

@@ -1,12 +1,11 @@
-"""The trace: what happened, in order, as a digest.
+"""The digest of a run's history. Two runs with equal digests did the same things in the same order.
 
-Two runs with equal digests did the same things in the same order. Every write of a simulation is a record, so one costs next to nothing, and
-none is kept.
+Every write of a simulation is a record, so records are hashed at once and not kept.
 """
 
 
 cdef class Trace:
-    """An append-only sequence of records, of which the count and a digest are kept. A record is a few values as JSON has them.
+    """The count and the digest of a sequence of records. A record is a tuple of JSON values.
 
     >>> trace = Trace()
     >>> trace.record(5, "kubelet", "started")
@@ -19,11 +18,11 @@ cdef class Trace:
         self.listeners = ()
 
     def record(self, *fields):
-        """Append a record. Raises TypeError, and appends nothing, when a field is no value as JSON has them."""
+        """Append a record. Raises TypeError, and appends nothing, if a field is not a JSON value."""
         self.append(fields)
 
     def add(self, value):
-        """Add what the last record is about to the digest: a value as JSON has them, which never changes from now on."""
+        """Add the object that the last record is about to the digest. It must not be changed afterwards."""
         self.fingerprint.add(value)
 
     cdef int append(self, tuple fields) except -1:
@@ -38,5 +37,5 @@ cdef class Trace:
         return self.fingerprint.hexdigest()
 
     def listen(self, function not None):
-        """Call ``function(fields)`` at every record from now on: for those who want to keep or print them."""
+        """Call ``function(fields)`` for every record from now on."""
         self.listeners = (*self.listeners, function)

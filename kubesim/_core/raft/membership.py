@@ -14,7 +14,7 @@ from kubesim._core.raft.progress import Inflights, Progress
 
 
 class Config(NamedTuple):
-    """Who votes and who learns. ``outgoing`` is empty unless the configuration is joint."""
+    """The voters and the learners. ``outgoing`` is empty unless the configuration is joint."""
 
     incoming: frozenset[int] = frozenset()
     outgoing: frozenset[int] = frozenset()
@@ -84,7 +84,7 @@ class Tracker:
         return quorum.vote_result((self.config.incoming, self.config.outgoing), self.votes)
 
     def is_singleton(self) -> bool:
-        """Whether one voter alone decides."""
+        """Whether there is only one voter."""
         return len(self.config.incoming) == 1 and not self.config.outgoing
 
 
@@ -196,7 +196,7 @@ def enter_joint(tracker: Tracker, last_index: int, auto_leave: bool, changes: It
 
 
 def leave_joint(tracker: Tracker, last_index: int) -> tuple[Config, ProgressMap]:
-    """Drop the outgoing half; who waited to be a learner becomes one. Raises ValueError: not_joint."""
+    """Drop the outgoing half, and demote the voters that were waiting to become learners. Raises ValueError: not_joint."""
     if not tracker.config.joint:
         raise ValueError("not_joint")
     draft = _Draft(tracker, last_index)

@@ -1,7 +1,7 @@
-"""The vocabulary of Raft: entries, snapshots, messages and membership changes, as plain values.
+"""Raft's values: settings, entries, snapshots, messages and membership changes.
 
-Ids are positive ints; ``NONE`` (0) is nobody. ``APPEND_THREAD`` and ``APPLY_THREAD`` are the local targets of asynchronous
-storage writes.
+Member IDs are positive integers, and ``NONE`` (0) is no member. ``APPEND_THREAD`` and ``APPLY_THREAD`` are the local targets of
+asynchronous storage writes.
 """
 
 from dataclasses import dataclass
@@ -65,7 +65,7 @@ RESPONSE_TYPES = frozenset(
         STORAGE_APPLY_RESPONSE,
     }
 )
-AFTER_APPEND_TYPES = frozenset({APPEND_RESPONSE, VOTE_RESPONSE, PRE_VOTE_RESPONSE})  # promises: sent once the state they promise is durable
+AFTER_APPEND_TYPES = frozenset({APPEND_RESPONSE, VOTE_RESPONSE, PRE_VOTE_RESPONSE})  # sent once the state that they promise is durable
 VOTE_TYPES = frozenset({VOTE, VOTE_RESPONSE, PRE_VOTE, PRE_VOTE_RESPONSE})  # carry the term of the campaign, not the sender's
 
 CAMPAIGN_TRANSFER = "CampaignTransfer"  # context of a vote request that ignores the leader's lease
@@ -206,7 +206,7 @@ class Message(NamedTuple):
 
 
 class Ready(NamedTuple):
-    """What a member wants done; None or empty: nothing of that kind."""
+    """The work that a member hands to its host. A field is None or empty if there is none of its kind."""
 
     soft_state: SoftState | None
     hard_state: HardState | None

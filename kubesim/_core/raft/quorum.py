@@ -14,7 +14,7 @@ Voters = tuple[Collection[int], Collection[int]]
 
 
 def majority_size(voter_count: int) -> int:
-    """Return how many of ``voter_count`` voters decide: 1 of 1, 2 of 2 and 3, 3 of 4 and 5."""
+    """Return the size of a majority: 1 of 1, 2 of 2 or 3, and 3 of 4 or 5."""
     return voter_count // 2 + 1
 
 

@@ -1,4 +1,4 @@
-"""Linearizable reads without writing: the leader remembers its commit index and asks a quorum whether it still leads.
+"""ReadIndex: for a linearizable read, the leader notes its commit index and has a quorum confirm that it still leads.
 
 Upstream: raft/read_only.go.
 """
@@ -20,7 +20,7 @@ class PendingRead:
 
 
 class ReadOnly:
-    """The reads that wait, in order; an answer to a later one answers all before it."""
+    """The pending reads, in order. Confirming one also confirms all earlier ones."""
 
     __slots__ = ("pending",)
 
@@ -32,7 +32,7 @@ class ReadOnly:
         self.pending.setdefault(request.entries[0].data, PendingRead(request, index))
 
     def acknowledge(self, member: int, context: Any) -> set[int]:
-        """Record the heartbeat answer of ``member``; return all who answered this read."""
+        """Record a heartbeat response, and return the members that have confirmed this read."""
         read = self.pending.get(context)
         if read is None:
             return set()

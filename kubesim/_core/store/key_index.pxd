@@ -1,4 +1,4 @@
-"""The keys of a store: a number (slot) per key, found by hash, and kept in order with counts. See key_index.pyx."""
+"""The key index of the MVCC store: a hash table and a B+ tree over the same slots."""
 
 from cpython.ref cimport PyObject
 from libc.stdint cimport int32_t, uint8_t, uint32_t, uint64_t
@@ -8,51 +8,51 @@ cdef enum:
 
 ctypedef struct Leaf:
     int32_t count
-    int32_t shared                  # bytes that all keys of the leaf begin with
-    uint64_t fragment[LEAF_MAX]     # the eight bytes after those, big-endian, padded with zeros
+    int32_t shared                  # length of the prefix that all its keys share
+    uint64_t fragment[LEAF_MAX]     # each key's next eight bytes, big-endian, padded with zeros
     uint32_t slot[LEAF_MAX]
 
-ctypedef struct Entry:              # of the hash table: all that a look-up needs, so that it waits for memory once and then for both at once
+ctypedef struct Entry:              # of the hash table; with both pointers here, the key and the record are fetched in parallel
     PyObject* key                   # borrowed from keys; NULL: empty
-    PyObject* newest                # record of the key, borrowed from the owner of the index
-    uint32_t hash                   # the low half of the key's
+    PyObject* newest                # the key's newest record, borrowed from the store
+    uint32_t hash                   # the low 32 bits of the key's hash
     uint32_t slot
 
-ctypedef struct Cursor:             # an entry of the order; (leaf_count, 0) is the end
+ctypedef struct Cursor:             # a position in the tree; (leaf_count, 0) is the end
     Py_ssize_t leaf
     Py_ssize_t position
 
 cdef class KeyIndex:
     cdef PyObject** keys            # slot -> the key, an owned bytes object; NULL: a free slot
     cdef uint8_t* live              # slot -> 1 when the key exists at the head
-    cdef uint32_t free_slot         # the first of free_count free slots; loose_place has the next for each
+    cdef uint32_t free_slot         # the first of free_count free slots; unsorted_at has the next for each
     cdef Py_ssize_t slot_count
     cdef Py_ssize_t slot_max
     cdef Py_ssize_t free_count
     cdef Py_ssize_t live_count
 
-    cdef uint32_t* loose            # the slots that are not in the order yet
-    cdef uint32_t* loose_place      # slot -> 1 + its place among them; 0: it is in the order
-    cdef Py_ssize_t loose_count
-    cdef Py_ssize_t loose_capacity
-    cdef bytes loose_min            # none of their keys is below the one or above the other
-    cdef bytes loose_max
+    cdef uint32_t* unsorted            # the slots that are not in the tree yet
+    cdef uint32_t* unsorted_at      # slot -> 1 + its index in unsorted; 0: it is in the tree
+    cdef Py_ssize_t unsorted_count
+    cdef Py_ssize_t unsorted_capacity
+    cdef bytes unsorted_min            # bounds of the unsorted keys
+    cdef bytes unsorted_max
 
     cdef Entry* table
     cdef Py_ssize_t table_size
 
     cdef Leaf** leaves
     cdef PyObject** first           # leaf -> its first key, borrowed from keys
-    cdef uint64_t* first_fragment   # leaf -> the eight bytes of that key after the shared ones
-    cdef Py_ssize_t shared          # bytes that all first keys begin with
-    cdef int32_t* leaf_live         # leaf -> its live keys
+    cdef uint64_t* first_fragment   # leaf -> the fragment of its first key
+    cdef Py_ssize_t shared          # length of the prefix that all first keys share
+    cdef int32_t* leaf_live         # leaf -> the number of its live keys
     cdef Py_ssize_t leaf_count
     cdef Py_ssize_t leaf_max
     cdef Py_ssize_t leaf_hint
 
     cdef Entry* find(self, object key) noexcept
-    cdef Py_ssize_t add(self, object key, object newest, bint is_loose) except -1
-    cdef int settle(self, bytes start, bytes stop) except -1
+    cdef Py_ssize_t add(self, object key, object newest, bint sorts_later) except -1
+    cdef int sort_range(self, bytes start, bytes stop) except -1
     cdef void set_live(self, Py_ssize_t slot, bint live) noexcept
     cdef int remove(self, Py_ssize_t slot) except -1
     cdef Cursor seek(self, const char* text, Py_ssize_t size) noexcept
@@ -60,8 +60,8 @@ cdef class KeyIndex:
     cdef Py_ssize_t live_between(self, Cursor start, Cursor stop) noexcept
     cdef Py_ssize_t key_count(self) noexcept
 
-    cdef void loose_insert(self, Py_ssize_t slot) noexcept
-    cdef void loose_remove(self, Py_ssize_t slot) noexcept
+    cdef void unsorted_insert(self, Py_ssize_t slot) noexcept
+    cdef void unsorted_remove(self, Py_ssize_t slot) noexcept
     cdef int grow_slots(self) except -1
     cdef int grow_table(self) except -1
     cdef int grow_leaves(self) except -1
@@ -76,7 +76,7 @@ cdef class KeyIndex:
     cdef void order_remove(self, Py_ssize_t slot) noexcept
     cdef void merge_small(self, Py_ssize_t leaf_index) noexcept
     cdef void drop_leaf(self, Py_ssize_t leaf_index) noexcept
-    cdef void sharpen(self, Leaf* leaf) noexcept
+    cdef void maybe_refit(self, Leaf* leaf) noexcept
     cdef void refit(self, Leaf* leaf) noexcept
     cdef void set_first(self, Py_ssize_t leaf_index, PyObject* key) noexcept
     cdef void refit_first(self) noexcept

@@ -1,19 +1,18 @@
-"""The keys of a store: a small number (slot) per key, found by hash in O(1), and all keys in byte order with counts.
+"""The key index of the MVCC store. Each key has a small number, its slot. A hash table finds it in O(1), and a B+ tree keeps the keys in
+order.
 
-The order is a B+ tree of two levels: an array of leaves of up to 256 keys, and beside it arrays of their first keys and of their
-counts of live keys. A million keys make some 6,000 leaves, so a search is one binary search over first keys and one inside a
-leaf, and the exact count of a range is a sum over a contiguous array (0.3 ns a leaf): it never walks the keys. A third level would
-cost every search a cache miss to save those sums; splitting or dropping a leaf moves the arrays behind it, once in a hundred inserts.
+The tree has two levels: leaves of up to 256 keys, and arrays with each leaf's first key and its number of live keys. A million keys make
+about 6,000 leaves. A search is one binary search in each level, and the exact count of a range is a sum over an array (0.3 ns a leaf). A
+third level would add a cache miss to every search; without it, one insert in a hundred splits a leaf and moves the arrays.
 
-A search does not touch the keys, which lie anywhere in memory: each would be a wait. The keys of one leaf are neighbours and begin with
-the same bytes (``/registry/pods/default/web-``); their next eight bytes are kept in the leaf as an integer each, a *fragment*, so the search
-compares integers in one array and looks at keys only where those are equal. The first keys of all leaves have fragments too.
+A search rarely reads the keys, since each would be a cache miss. The keys of a leaf share a prefix (``/registry/pods/default/web-``), and
+the leaf holds each key's next eight bytes as an integer, its *fragment*. Keys are compared only if their fragments are equal. The leaves'
+first keys have fragments too.
 
-To find its place is most of what a new key costs, and most keys of a cluster are Events, which expire before anybody lists them. So a key can be added
-*loose*: it is found by its hash, and gets its place when somebody is about to read a range that it may be in (``settle``).
+Finding its position is most of the cost of a new key, and most keys of a cluster are Events that expire without being listed. So a key can
+be added *unsorted*: it enters the tree only when a range that may contain it is read.
 
-A key stays in the index after its delete, as not live, because reads at old revisions still need it; ``remove`` is for
-compaction. Nothing that a caller sees depends on hash values.
+A deleted key stays in the index, marked as not live, for reads at old revisions; compaction removes it. No result depends on hash values.
 """
 
 from cpython.mem cimport PyMem_Calloc, PyMem_Free, PyMem_Malloc, PyMem_Realloc
@@ -44,7 +43,7 @@ cdef extern from *:
 cdef enum:
     SLOT_MAX = 0x7FFFFFFF
     MAPPED_ENTRIES_MIN = 16384  # hash tables of this size get a mapping of their own
-    LEAF_SMALL = 64  # a quarter of LEAF_MAX; below it a leaf looks for a neighbour to join
+    LEAF_SMALL = 64  # a leaf with fewer keys is merged with a neighbour if both fit
 
 
 cdef inline int compare(const char* a, Py_ssize_t a_size, const char* b, Py_ssize_t b_size) noexcept nogil:
@@ -74,7 +73,7 @@ cdef inline uint64_t fragment_at(const char* text, Py_ssize_t size, Py_ssize_t o
 cdef inline Py_ssize_t lower_bound(const uint64_t* sorted_words, Py_ssize_t count, uint64_t word) noexcept nogil:
     """How many of the words are below ``word``."""
     cdef Py_ssize_t low = 0, half
-    while count > 1:  # without branches: the processor cannot guess them
+    while count > 1:  # without branches, which would be mispredicted
         half = count >> 1
         low += half * (sorted_words[low + half - 1] < word)
         count -= half
@@ -82,7 +81,7 @@ cdef inline Py_ssize_t lower_bound(const uint64_t* sorted_words, Py_ssize_t coun
 
 
 cdef inline Py_ssize_t strides_below(const uint64_t* sorted_words, Py_ssize_t count, uint64_t word, int size, int strides) noexcept nogil:
-    """How many words stand in those strides of ``size`` whose last word is below ``word``. The loads do not wait for one another."""
+    """Count the words in those strides of ``size`` whose last word is below ``word``. The loads are independent of one another."""
     cdef Py_ssize_t found = 0
     cdef int i
     for i in range(strides):
@@ -91,7 +90,7 @@ cdef inline Py_ssize_t strides_below(const uint64_t* sorted_words, Py_ssize_t co
 
 
 cdef inline Py_ssize_t lower_bound_in_leaf(const uint64_t* fragment, Py_ssize_t count, uint64_t word) noexcept nogil:
-    """As ``lower_bound``, for a leaf that is not in the cache: three times a wait for memory, where halving waits five times."""
+    """Like ``lower_bound``, for a leaf that is not in the CPU's cache: three rounds of cache misses, where bisection has five."""
     cdef Py_ssize_t low = strides_below(fragment, count, word, 32, LEAF_MAX // 32)
     if low == LEAF_MAX:
         return low
@@ -100,7 +99,7 @@ cdef inline Py_ssize_t lower_bound_in_leaf(const uint64_t* fragment, Py_ssize_t 
 
 
 cdef inline Py_ssize_t shared_size(PyObject* key, PyObject* other) noexcept nogil:
-    """How many bytes both keys begin with."""
+    """The length of the common prefix."""
     cdef Py_ssize_t size = min(size_of(key), size_of(other)), shared = 0
     while shared < size and text_of(key)[shared] == text_of(other)[shared]:
         shared += 1
@@ -135,12 +134,12 @@ cdef void free_table(Entry* table, Py_ssize_t size) noexcept:
 
 
 cdef class KeyIndex:
-    """Slots of keys by hash and in order. Single-threaded; keys are non-empty ``bytes`` (the owner checks)."""
+    """Maps keys to slots, by hash and in order. Not thread-safe. The caller ensures that keys are non-empty ``bytes``."""
 
     def __cinit__(self):
         self.keys = NULL
         self.live = NULL
-        self.loose = self.loose_place = NULL
+        self.unsorted = self.unsorted_at = NULL
         self.table = NULL
         self.leaves = NULL
         self.first = NULL
@@ -160,15 +159,15 @@ cdef class KeyIndex:
             PyMem_Free(self.leaves[i])
         PyMem_Free(self.keys)
         PyMem_Free(self.live)
-        PyMem_Free(self.loose)
-        PyMem_Free(self.loose_place)
+        PyMem_Free(self.unsorted)
+        PyMem_Free(self.unsorted_at)
         free_table(self.table, self.table_size)
         PyMem_Free(self.leaves)
         PyMem_Free(self.first)
         PyMem_Free(self.first_fragment)
         PyMem_Free(self.leaf_live)
 
-    # -- by hash: open addressing, linear probes, at most 2/3 full ------------------------------------------------------------
+    # -- by hash: open addressing, linear probes, at most 2/3 full
 
     cdef Entry* find(self, object key) noexcept:
         """The entry of ``key``, valid until a key is added or removed; NULL when it has none. O(1)."""
@@ -186,21 +185,21 @@ cdef class KeyIndex:
             entry = &self.table[at]
         return NULL
 
-    cdef Py_ssize_t add(self, object key, object newest, bint is_loose) except -1:
-        """Give ``key``, which must be absent, a slot, live, and note its newest record. O(log n), O(1) for a loose one."""
+    cdef Py_ssize_t add(self, object key, object newest, bint sorts_later) except -1:
+        """Add a key that is not in the index, as live, and return its slot. O(log n), or O(1) if it ``sorts_later``."""
         cdef Py_ssize_t slot
         cdef Entry entry
         if self.free_count == 0 and self.slot_count == self.slot_max:
             self.grow_slots()
-        if is_loose and self.loose_count == self.loose_capacity:
-            self.loose = <uint32_t*> resized(self.loose, self.slot_max * sizeof(uint32_t))
-            self.loose_capacity = self.slot_max
+        if sorts_later and self.unsorted_count == self.unsorted_capacity:
+            self.unsorted = <uint32_t*> resized(self.unsorted, self.slot_max * sizeof(uint32_t))
+            self.unsorted_capacity = self.slot_max
         if 3 * (self.key_count() + 1) > 2 * self.table_size:
             self.grow_table()
         if self.free_count:
             self.free_count -= 1
             slot = self.free_slot
-            self.free_slot = self.loose_place[slot]
+            self.free_slot = self.unsorted_at[slot]
         else:
             slot = self.slot_count
             self.slot_count += 1
@@ -213,25 +212,25 @@ cdef class KeyIndex:
         entry.hash = <uint32_t> hash_of(key)
         entry.slot = <uint32_t> slot
         self.table_insert(entry)
-        if is_loose:
-            self.loose_insert(slot)
+        if sorts_later:
+            self.unsorted_insert(slot)
         else:
             self.order_insert(slot)
         return slot
 
     cdef void set_live(self, Py_ssize_t slot, bint live) noexcept:
-        """Count the key as existing at the head, or not. O(log n)."""
+        """Set whether the key exists at the newest revision. O(log n)."""
         cdef PyObject* key = self.keys[slot]
-        if not self.loose_place[slot]:
+        if not self.unsorted_at[slot]:
             self.leaf_live[self.leaf_of(text_of(key), size_of(key))] += <int32_t> live - self.live[slot]
         self.live_count += <int32_t> live - self.live[slot]
         self.live[slot] = live
 
     cdef int remove(self, Py_ssize_t slot) except -1:
-        """Forget the key of ``slot``. O(log n)."""
+        """Remove the key of ``slot``. O(log n)."""
         cdef object key = <object> self.keys[slot]
-        if self.loose_place[slot]:
-            self.loose_remove(slot)
+        if self.unsorted_at[slot]:
+            self.unsorted_remove(slot)
         else:
             self.order_remove(slot)
         self.live_count -= self.live[slot]
@@ -239,7 +238,7 @@ cdef class KeyIndex:
         self.keys[slot] = NULL
         self.live[slot] = 0
         Py_DECREF(key)
-        self.loose_place[slot] = self.free_slot
+        self.unsorted_at[slot] = self.free_slot
         self.free_slot = <uint32_t> slot
         self.free_count += 1
         return 0
@@ -256,7 +255,7 @@ cdef class KeyIndex:
         self.table[at] = entry
 
     cdef void table_remove(self, uint32_t hash, Py_ssize_t slot) noexcept:
-        """Remove the entry and move later ones of the same run back, so that no search stops short."""
+        """Backward-shift deletion: later entries of the probe sequence move up, so that no search stops early."""
         cdef Py_ssize_t mask = self.table_size - 1
         cdef Py_ssize_t hole = hash & mask
         cdef Py_ssize_t at
@@ -289,41 +288,40 @@ cdef class KeyIndex:
             raise MemoryError(f"a store holds at most {SLOT_MAX} keys")
         self.keys = <PyObject**> resized(self.keys, size * sizeof(PyObject*))
         self.live = <uint8_t*> resized(self.live, size)
-        self.loose_place = <uint32_t*> resized(self.loose_place, size * sizeof(uint32_t))
+        self.unsorted_at = <uint32_t*> resized(self.unsorted_at, size * sizeof(uint32_t))
         self.slot_max = size
         return 0
 
-    # -- not in order yet -----------------------------------------------------------------------------------------------------
+    # -- unsorted keys
 
-    cdef int settle(self, bytes start, bytes stop) except -1:
-        """Have all keys from ``start`` up to, without, ``stop`` (None: to the end) in the order. O(log n) for each loose key, once."""
-        if self.loose_count and not is_below(self.loose_max, start) and (stop is None or is_below(self.loose_min, stop)):
-            while self.loose_count:
-                self.order_insert(self.loose[self.loose_count - 1])
-                self.loose_count -= 1
+    cdef int sort_range(self, bytes start, bytes stop) except -1:
+        """Ensure that the keys of [start, stop) are in the tree; a ``stop`` of None is no limit. O(log n) for each unsorted key, once."""
+        if self.unsorted_count and not is_below(self.unsorted_max, start) and (stop is None or is_below(self.unsorted_min, stop)):
+            while self.unsorted_count:
+                self.order_insert(self.unsorted[self.unsorted_count - 1])
+                self.unsorted_count -= 1
         return 0
 
-    cdef void loose_insert(self, Py_ssize_t slot) noexcept:
+    cdef void unsorted_insert(self, Py_ssize_t slot) noexcept:
         cdef bytes key = <bytes> self.keys[slot]
-        if not self.loose_count or is_below(key, self.loose_min):
-            self.loose_min = key
-        if not self.loose_count or is_below(self.loose_max, key):
-            self.loose_max = key
-        self.loose[self.loose_count] = <uint32_t> slot
-        self.loose_count += 1
-        self.loose_place[slot] = <uint32_t> self.loose_count
+        if not self.unsorted_count or is_below(key, self.unsorted_min):
+            self.unsorted_min = key
+        if not self.unsorted_count or is_below(self.unsorted_max, key):
+            self.unsorted_max = key
+        self.unsorted[self.unsorted_count] = <uint32_t> slot
+        self.unsorted_count += 1
+        self.unsorted_at[slot] = <uint32_t> self.unsorted_count
 
-    cdef void loose_remove(self, Py_ssize_t slot) noexcept:
-        """The last one takes its place."""
-        cdef uint32_t last = self.loose[self.loose_count - 1]
-        self.loose[self.loose_place[slot] - 1] = last
-        self.loose_place[last] = self.loose_place[slot]
-        self.loose_count -= 1
+    cdef void unsorted_remove(self, Py_ssize_t slot) noexcept:
+        cdef uint32_t last = self.unsorted[self.unsorted_count - 1]
+        self.unsorted[self.unsorted_at[slot] - 1] = last
+        self.unsorted_at[last] = self.unsorted_at[slot]
+        self.unsorted_count -= 1
 
-    # -- in order -------------------------------------------------------------------------------------------------------------
+    # -- the tree
 
     cdef Cursor end(self) noexcept:
-        """The place behind the last key."""
+        """The position after the last key."""
         cdef Cursor cursor
         cursor.leaf = self.leaf_count
         cursor.position = 0
@@ -342,7 +340,7 @@ cdef class KeyIndex:
         return cursor
 
     cdef Py_ssize_t live_between(self, Cursor start, Cursor stop) noexcept:
-        """How many live keys stand from ``start`` up to, without, ``stop``. Sums the counts of leaves; walks at most two leaves."""
+        """Count the live keys in [start, stop). Sums the counts of the leaves, and walks at most two."""
         cdef Py_ssize_t total = 0, i
         if start.leaf > stop.leaf or (start.leaf == stop.leaf and start.position >= stop.position):
             return 0
@@ -378,7 +376,7 @@ cdef class KeyIndex:
             high = self.leaf_count if fragment == <uint64_t> -1 else low + lower_bound(
                 self.first_fragment + low, self.leaf_count - low, fragment + 1
             )
-            near = self.leaf_hint  # the last answer: neighbours are written one after the other
+            near = self.leaf_hint  # the previous result: neighbouring keys are often written in a row
             if low <= near < high:
                 if self.begins_after(near, text, size):
                     high = near
@@ -386,7 +384,7 @@ cdef class KeyIndex:
                     low = near + 1
                     if low < high and self.begins_after(low, text, size):
                         high = low
-            while low < high:  # first keys that agree in the fragment too
+            while low < high:  # first keys with equal fragments
                 middle = (low + high) >> 1
                 if self.begins_after(middle, text, size):
                     high = middle
@@ -400,7 +398,7 @@ cdef class KeyIndex:
         return compare(text_of(key), size_of(key), text, size) > 0
 
     cdef PyObject* sample(self, Py_ssize_t leaf_index) noexcept:
-        """A key that begins as all keys of the leaf do: the very first one where that will do, since it is in the cache."""
+        """A key with the leaf's shared prefix: if possible the first key of the index, which is in the CPU's cache."""
         return self.first[leaf_index if self.leaves[leaf_index].shared > self.shared else 0]
 
     cdef Py_ssize_t position_in(self, Py_ssize_t leaf_index, const char* text, Py_ssize_t size) noexcept:
@@ -418,7 +416,7 @@ cdef class KeyIndex:
         if low == leaf.count or leaf.fragment[low] != fragment:
             return low
         high = leaf.count if fragment == <uint64_t> -1 else low + lower_bound(leaf.fragment + low, leaf.count - low, fragment + 1)
-        while low < high:  # keys that agree in the fragment too
+        while low < high:  # keys with equal fragments
             middle = (low + high) >> 1
             key = self.keys[leaf.slot[middle]]
             if compare(text_of(key), size_of(key), text, size) < 0:
@@ -428,7 +426,7 @@ cdef class KeyIndex:
         return low
 
     cdef int order_insert(self, Py_ssize_t slot) except -1:
-        """Put a slot, whose key is set, at its place."""
+        """Insert a slot, whose key is set, into the tree."""
         cdef PyObject* key = self.keys[slot]
         cdef const char* text = text_of(key)
         cdef Py_ssize_t size = size_of(key), at, position
@@ -441,7 +439,7 @@ cdef class KeyIndex:
         leaf = self.leaves[at]
         position = self.position_in(at, text, size) if leaf.count else 0
         if leaf.count == LEAF_MAX:
-            # Behind the last key the new leaf starts empty: names that grow (events, sequence numbers) fill their leaves.
+            # An insert after the last key starts an empty leaf, so that ascending names, such as those of Events, fill their leaves.
             self.split(at, LEAF_MAX if position == LEAF_MAX else LEAF_MAX // 2)
             if position > LEAF_MAX // 2:
                 position -= leaf.count
@@ -451,7 +449,7 @@ cdef class KeyIndex:
         memmove(&leaf.fragment[position + 1], &leaf.fragment[position], (leaf.count - position) * sizeof(uint64_t))
         leaf.slot[position] = <uint32_t> slot
         leaf.count += 1
-        self.loose_place[slot] = 0
+        self.unsorted_at[slot] = 0
         self.leaf_live[at] += self.live[slot]
         if leaf.count == 1 or size < leaf.shared or memcmp(text, text_of(self.sample(at)), leaf.shared) != 0:
             self.refit(leaf)
@@ -462,7 +460,7 @@ cdef class KeyIndex:
         return 0
 
     cdef int split(self, Py_ssize_t leaf_index, Py_ssize_t keep) except -1:
-        """Insert a leaf behind ``leaf_index`` and move to it what is behind the first ``keep`` keys."""
+        """Insert a leaf after ``leaf_index``, and move all but that leaf's first ``keep`` keys to it."""
         cdef Leaf* leaf = <Leaf*> PyMem_Malloc(sizeof(Leaf))
         if leaf is NULL:
             raise MemoryError
@@ -488,8 +486,8 @@ cdef class KeyIndex:
         self.set_first(at, self.keys[leaf.slot[0]])
         self.leaf_live[at] = self.count_live(leaf, 0, leaf.count)
         self.leaf_live[leaf_index] -= self.leaf_live[at]
-        self.sharpen(leaf)
-        self.sharpen(old)
+        self.maybe_refit(leaf)
+        self.maybe_refit(old)
         return 0
 
     cdef void order_remove(self, Py_ssize_t slot) noexcept:
@@ -510,7 +508,7 @@ cdef class KeyIndex:
             self.merge_small(at)
 
     cdef void merge_small(self, Py_ssize_t leaf_index) noexcept:
-        """Join a small leaf with a neighbour when both together leave a quarter free."""
+        """Merge a small leaf with a neighbour, if that leaves a quarter free."""
         cdef Py_ssize_t at = leaf_index
         cdef Leaf* left
         cdef Leaf* right
@@ -535,13 +533,13 @@ cdef class KeyIndex:
         memmove(&self.leaf_live[leaf_index], &self.leaf_live[leaf_index + 1], behind * sizeof(int32_t))
         self.leaf_count -= 1
 
-    cdef void sharpen(self, Leaf* leaf) noexcept:
-        """Refit a leaf that has lost keys once half of what its fragments tell is the same for all: seldom, since it looks at every key."""
+    cdef void maybe_refit(self, Leaf* leaf) noexcept:
+        """Refit a leaf once the upper halves of all its fragments are equal. That is rare, and a refit reads every key."""
         if (leaf.fragment[0] ^ leaf.fragment[leaf.count - 1]) >> 32 == 0:
             self.refit(leaf)
 
     cdef void refit(self, Leaf* leaf) noexcept:
-        """Set the shared prefix, which is that of the first and the last key, and all fragments."""
+        """Recompute the leaf's shared prefix, from its first and last key, and all its fragments."""
         cdef PyObject* key
         cdef Py_ssize_t i
         leaf.shared = <int32_t> shared_size(self.keys[leaf.slot[0]], self.keys[leaf.slot[leaf.count - 1]])
@@ -550,7 +548,7 @@ cdef class KeyIndex:
             leaf.fragment[i] = fragment_at(text_of(key), size_of(key), leaf.shared)
 
     cdef void set_first(self, Py_ssize_t leaf_index, PyObject* key) noexcept:
-        """Note the first key of a leaf. All other leaves have theirs."""
+        """Set the first key of a leaf. Those of the other leaves must be set."""
         cdef PyObject* other = self.first[0 if leaf_index else self.leaf_count - 1]
         self.first[leaf_index] = key
         if self.leaf_count == 1 or size_of(key) < self.shared or memcmp(text_of(key), text_of(other), self.shared) != 0:
@@ -559,7 +557,7 @@ cdef class KeyIndex:
             self.first_fragment[leaf_index] = fragment_at(text_of(key), size_of(key), self.shared)
 
     cdef void refit_first(self) noexcept:
-        """Set what all first keys begin with, and their fragments."""
+        """Recompute the prefix that the first keys share, and their fragments."""
         cdef PyObject* key
         cdef Py_ssize_t i
         self.shared = shared_size(self.first[0], self.first[self.leaf_count - 1])
@@ -575,7 +573,7 @@ cdef class KeyIndex:
         self.leaf_live = <int32_t*> resized(self.leaf_live, size * sizeof(int32_t))
         self.leaf_max = size
         if self.leaf_count:
-            self.refit_first()  # keys that are gone may have kept the others from sharing more
+            self.refit_first()  # the shared prefix may have grown since keys were removed
         return 0
 
     def check(self):
@@ -596,20 +594,21 @@ cdef class KeyIndex:
                 check_fragment(key, <bytes> self.first[i], leaf.shared, leaf.fragment[j])
                 entry = self.find(key)
                 assert entry is not NULL and entry.slot == leaf.slot[j], f"{key!r} is not found by its hash"
-                assert not self.loose_place[leaf.slot[j]], f"{key!r} is in the order, and loose"
+                assert not self.unsorted_at[leaf.slot[j]], f"{key!r} is both in the tree and unsorted"
                 before = key
                 seen += 1
-        for i in range(self.loose_count):
-            key = <bytes> self.keys[self.loose[i]]
-            assert self.loose_place[self.loose[i]] == i + 1 and self.loose_min <= key <= self.loose_max, f"the loose {key!r} is misplaced"
+        for i in range(self.unsorted_count):
+            key = <bytes> self.keys[self.unsorted[i]]
+            assert self.unsorted_at[self.unsorted[i]] == i + 1, f"the unsorted {key!r} has a wrong index"
+            assert self.unsorted_min <= key <= self.unsorted_max, f"the unsorted {key!r} is out of bounds"
             seen += 1
         assert self.live_count == sum(self.live[i] for i in range(self.slot_count)), "the live keys are miscounted"
-        assert seen == self.key_count(), f"{seen} keys in order or loose, {self.key_count()} by hash"
+        assert seen == self.key_count(), f"{seen} keys in order or unsorted, {self.key_count()} by hash"
         assert seen == sum(1 for i in range(self.table_size) if self.table[i].key is not NULL), "the hash table has entries without a key"
         j = self.free_slot
         for i in range(self.free_count):
             assert self.keys[j] is NULL, "a free slot has a key"
-            j = self.loose_place[j]
+            j = self.unsorted_at[j]
 
 
 cdef int check_fragment(bytes key, bytes first, Py_ssize_t shared, uint64_t fragment) except -1:

@@ -1,8 +1,7 @@
-"""What a store is made of and answers with: one record for each write.
+"""The records of the MVCC store: one immutable ``KeyValue`` for each write.
 
-That one immutable record is the key-value that ``get`` and ``range`` answer with, the change that a watcher reads from the log, and the link to
-the record before of the same key. So a read allocates nothing, and an event costs a reference, however many watchers read it. A value is any
-Python object; a ``Draft`` becomes one when it is read.
+The same object is the result of ``get`` and ``range``, the event that a watcher reads from the log, and a link in its key's history. So a
+read allocates nothing, and an event costs one reference per watcher. A value is any Python object, or a ``Draft`` that builds one.
 """
 
 cimport cython
@@ -10,19 +9,19 @@ from libc.stdint cimport int64_t
 
 
 cdef class Draft:
-    """A value that is made when somebody reads it: most of what machines write is never read. It is in no cycle, nor is its value."""
+    """A value that is built when it is first read, as most Events never are. Neither it nor its value may be in a reference cycle."""
 
     cdef object made(self, int64_t revision):
-        """The value, written at a revision: an equal one each time."""
+        """Build the value as it was written at this revision."""
         raise NotImplementedError
 
     cdef object constant(self, str field):
-        """A field of the value that is known without making it."""
+        """A field of the value that is known without building it."""
         raise NotImplementedError
 
 
 cdef object value_of(KeyValue record):
-    """``KeyValue.value``. As a method it would cost each record the pointer to a table of one."""
+    """``KeyValue.value``. A cdef method would add a vtable pointer to every record."""
     if isinstance(record.held, Draft):
         record.held = (<Draft> record.held).made(record.mod_revision)
     return record.held
@@ -38,7 +37,7 @@ cdef class KeyValue:
 
     @property
     def value(self):
-        """The value: the very same object each time."""
+        """The stored object itself, not a copy."""
         return value_of(self)
 
     @property
@@ -68,7 +67,7 @@ cdef class KeyValue:
 def record_of(
     bytes key not None, object value, int64_t create_revision, int64_t mod_revision, int64_t version, int64_t lease, int64_t sub
 ):
-    """Return a record as it was dumped, for ``RevisionStore.load``: one that came from a file or over the network."""
+    """Build a record that was read from a file or the network, for ``RevisionStore.load``."""
     cdef KeyValue record = KeyValue.__new__(KeyValue)
     record.key = key
     record.held = value
@@ -82,7 +81,7 @@ def record_of(
 
 @cython.final
 cdef class RangeResult:
-    """What a range found: ``kvs`` in key order, ``count`` of all in the range, ``more`` if the limit cut, the head ``revision``."""
+    """``kvs`` in key order, the ``count`` of all keys in the range, ``more`` if the limit was reached, and the store's ``revision``."""
 
     def __repr__(self):
         return f"<RangeResult {len(self.kvs)} of {self.count} at {self.revision}>"
@@ -90,7 +89,7 @@ cdef class RangeResult:
 
 @cython.final
 cdef class DeleteResult:
-    """What a delete did: the ``revision`` after it, how many keys it ``deleted``, and their ``previous`` key-values in key order."""
+    """The ``revision`` after a delete, the number of keys ``deleted``, and their ``previous`` key-values in key order."""
 
     def __repr__(self):
         return f"<DeleteResult {self.deleted} at {self.revision}>"

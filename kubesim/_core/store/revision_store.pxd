@@ -1,4 +1,4 @@
-"""Every revision of every key, and the log of changes. See revision_store.pyx."""
+"""The MVCC store."""
 
 from libc.stdint cimport int32_t, int64_t
 
@@ -15,11 +15,11 @@ cdef class RevisionStore:
     cdef KeyIndex index
     cdef list heads                 # slot -> the newest record of its key; None: a free slot
     cdef list log                   # the records from compact_revision on, in (revision, sub) order
-    cdef int64_t log_start          # the place of log[0]
+    cdef int64_t log_start          # the position of log[0] among all changes ever made
     cdef readonly int64_t revision
     cdef readonly int64_t compact_revision
     cdef bint is_open               # between begin() and commit()
-    cdef int32_t sub                # of the next change
+    cdef int32_t sub                # the sub-revision of the next change in this transaction
     cdef list armed                 # the listeners to call at the next write
     cdef list compact_listeners
 

@@ -1,19 +1,20 @@
-"""Every revision of every key, and the log of changes: the multi-version store that etcd's semantics stand on.
+"""The MVCC store: every revision of every key, and the log of changes.
 
-Keys are non-empty bytes, values any Python object, never looked into. One write is one record (``records.pyx``), and all there is.
+Keys are non-empty bytes. Values are any Python objects, and are not inspected. Each write is one record (``records.pyx``).
 
-- ``KeyIndex`` gives each key a slot, by hash and in order; ``heads[slot]`` is the newest record of the key. A key with a lease
-  is put in order only when a range asks for it: most are gone before.
-- ``log`` is the records in (revision, sub) order; a watch cursor is a place in it.
-- A read at an old revision walks back from the head over ``older`` and ``skip``. The skip links are those of Myers' "An applicative
-  random-access stack" (1983): one per record, chosen so that any record is found in O(log n) steps.
-- Compaction cuts ``older`` at the records that stay and drops the log before; freed is what nobody else holds.
+- ``KeyIndex`` gives each key a slot, and ``heads[slot]`` is the key's newest record. A key with a lease is sorted into the index only when
+  a range needs it, since most expire first.
+- ``log`` has the records in (revision, sub-revision) order. Watchers read slices of it.
+- A read at an old revision walks back from the newest record over ``older`` and ``skip`` links. There is one skip link per record, chosen
+  so that any record is found in O(log n) steps (Myers, "An applicative random-access stack", 1983).
+- Compaction cuts the ``older`` links and drops the start of the log. Reference counting then frees the records.
 
-Upstream: etcd ``server/storage/mvcc`` (index.go, key_index.go, kvstore.go). Not here: leases, compares, sort orders, encodings, hashes.
+Upstream: etcd ``server/storage/mvcc`` (index.go, key_index.go, kvstore.go). Leases, compares, sort orders and hashes are in
+``kubesim.etcd``.
 
-Garbage collection: every reference to a record or value is held by a Python list or a record's field, which the collector traverses;
-``KeyIndex`` owns only bytes, which are in no cycle. A record whose value cannot be in a cycle (bytes, a draft) is untracked, as CPython does
-with tuples. A chain of records can be long: the trashcan keeps freeing it from recursing.
+For Python's garbage collector: records and values are referenced only from lists and other records, and ``KeyIndex`` owns only bytes. A
+record whose value cannot be in a cycle (bytes, a Draft) is untracked, as CPython does with tuples. The trashcan mechanism keeps the freeing
+of a long history from overflowing the stack.
 """
 
 cimport cython
@@ -44,7 +45,7 @@ class Compacted(PicklableError):
 
 
 class FutureRevision(PicklableError):
-    """A read or compaction above the head. ``head_revision`` is the head."""
+    """A read or compaction above the newest revision, which is ``head_revision``."""
 
     def __init__(self, revision, head_revision):
         super().__init__(f"revision {revision} is in the future: the head revision is {head_revision}")
@@ -54,7 +55,7 @@ class FutureRevision(PicklableError):
 
 @cython.final
 cdef class Listener:
-    """Calls its function once at the next write, then sleeps until armed again. Who ``skips_drafts`` does not hear of them."""
+    """Calls its function at the next write, and then not until it is armed again. With ``skips_drafts``, writes of a Draft do not count."""
 
     def arm(self):
         """Call the function at the next write. Does nothing when armed already."""
@@ -63,7 +64,7 @@ cdef class Listener:
             self.store.armed.append(self)
 
     def close(self):
-        """Call nothing any more."""
+        """Stop listening for good."""
         if self.is_armed:
             self.is_armed = False
             self.store.armed.remove(self)
@@ -71,7 +72,7 @@ cdef class Listener:
 
 
 cdef inline int64_t mod_revision_of(Entry* entry) noexcept:
-    """The mod revision at the head; 0: the key does not exist."""
+    """The key's present mod revision; 0 if it does not exist."""
     if entry is NULL:
         return 0
     return (<KeyValue> entry.newest).mod_revision if (<KeyValue> entry.newest).version else 0
@@ -79,7 +80,7 @@ cdef inline int64_t mod_revision_of(Entry* entry) noexcept:
 
 @cython.final
 cdef class RevisionStore:
-    """A multi-version store of bytes keys. Fresh: revision 1, nothing stored, compacted below -1.
+    """A multi-version key-value store. A new one is empty, at revision 1, with a ``compact_revision`` of -1.
 
     >>> store = RevisionStore()
     >>> store.put(b"a", "one"), store.put(b"a", "two")
@@ -103,10 +104,10 @@ cdef class RevisionStore:
         self.sub = 0
 
     def __len__(self):
-        """The number of keys at the head. O(1)."""
+        """The number of keys that exist now. O(1)."""
         return self.index.live_count
 
-    # -- reads ----------------------------------------------------------------------------------------------------------------
+    # -- reads
 
     def get(self, bytes key not None, int64_t revision=0):
         """Return the key-value of ``key`` at ``revision`` (0: now), or None. O(1) now, O(log n) of the key's n records before.
@@ -121,11 +122,11 @@ cdef class RevisionStore:
         return None if record is None or record.version == 0 else record
 
     def range(self, bytes key not None, bytes range_end=None, int64_t revision=0, Py_ssize_t limit=0, bint count_only=False):
-        """Return the keys from ``key`` up to, without, ``range_end``, at ``revision`` (0 or less: now), in order.
+        """Return the keys in [key, range_end) at ``revision`` (0 or less: now), in order.
 
-        ``range_end`` None is the one key, ``b"\\0"`` all keys from ``key`` on. ``limit`` 0 or less is no limit. ``count`` ignores the
-        limit; it is read from the index, without a walk, at the head, and at an old revision corrected by the changes since.
-        O(log n + keys returned). Raises Compacted, FutureRevision, ValueError for an empty key.
+        A ``range_end`` of None selects one key, and ``b"\\0"`` all keys from ``key`` on. A ``limit`` of 0 or less is no limit. ``count``
+        ignores the limit: it comes from the index, and for an old revision is corrected by the changes since. O(log n + keys returned).
+        Raises Compacted, FutureRevision, and ValueError for an empty key.
         """
         cdef RangeResult result = RangeResult.__new__(RangeResult)
         cdef Cursor start, stop
@@ -151,15 +152,15 @@ cdef class RevisionStore:
         return result
 
     def leased(self, list keys not None, int64_t lease):
-        """Return those of ``keys`` that exist now with a lease, in their order. O(keys)."""
+        """Return those of ``keys`` that are now attached to this lease, in the given order. O(keys)."""
         cdef KeyValue record
         return [key for key in keys if (record := self.head(key)) is not None and record.version and record.lease == lease]
 
     def changes(self, int64_t after_revision, Py_ssize_t limit=0):
-        """Return the changes after a revision in (revision, sub) order: whole revisions, so the last may exceed ``limit`` (0: none).
+        """Return the committed changes after a revision, in (revision, sub-revision) order.
 
-        What an open transaction has written is not in it yet. O(log of what is behind + changes returned). Raises Compacted when
-        changes after the revision are gone.
+        Revisions are not split, so the result may exceed ``limit`` (0: none). O(log of the changes since + changes returned). Raises
+        Compacted if some of them are gone.
         """
         if after_revision + 1 < self.compact_revision:
             raise Compacted(after_revision + 1, self.compact_revision)
@@ -170,15 +171,15 @@ cdef class RevisionStore:
                 stop += 1
         return self.log[start:stop]
 
-    # -- writes ---------------------------------------------------------------------------------------------------------------
+    # -- writes
 
     def put(self, bytes key not None, object value, int64_t lease=0):
-        """Store ``value`` under ``key`` and return the revision. Also an equal value makes a revision. Raises ValueError for an empty key."""
+        """Store ``value`` and return the new revision, even if the value is unchanged. Raises ValueError for an empty key."""
         cdef KeyValue record = KeyValue.__new__(KeyValue)
         return self.write(record, self.index.find(key), key, value, lease, False)
 
     def put_if(self, bytes key not None, object value, int64_t mod_revision, int64_t lease=0):
-        """Store ``value`` if the key's mod revision is ``mod_revision`` (0: it does not exist). Return the revision, 0 when it is not."""
+        """Store ``value`` if the key's mod revision is ``mod_revision`` (0: it does not exist). Return the new revision, or else 0."""
         return self.replace(key, value, mod_revision, lease)
 
     cdef int64_t replace(self, bytes key, object value, int64_t mod_revision, int64_t lease) except -1:
@@ -217,7 +218,7 @@ cdef class RevisionStore:
         return result
 
     def follow(self, list changes not None):
-        """Write the next changes of another store's log: whole revisions, in order. Raises AssertionError when one is missing. O(changes)."""
+        """Replicate the next changes of another store: whole revisions, in order. Raises AssertionError at a gap. O(changes)."""
         cdef KeyValue change, record
         cdef Entry* entry
         cdef Py_ssize_t i, count = PyList_GET_SIZE(changes)
@@ -236,24 +237,24 @@ cdef class RevisionStore:
                 self.commit_now()
 
     def begin(self):
-        """Make all writes until ``commit`` one revision. Raises ValueError when begun already."""
+        """Start a transaction: all writes until ``commit`` share one revision. Raises ValueError if one is open."""
         if self.is_open:
             raise ValueError("a transaction is open: commit it before the next one begins")
         self.is_open = True
 
     def commit(self):
-        """End what ``begin`` began and return the revision: a new one if anything was written. Raises ValueError without ``begin``."""
+        """End the transaction and return the revision, a new one if anything was written. Raises ValueError if none is open."""
         if not self.is_open:
             raise ValueError("no transaction is open: begin one before the commit")
         self.is_open = False
         return self.commit_now()
 
     def compact(self, int64_t revision):
-        """Forget what only reads below ``revision`` need. O(changes forgotten).
+        """Discard the history before ``revision``. O(changes discarded).
 
-        What stays: per key the newest record at or below ``revision``, if it is not a delete below it, and everything after; in the
-        log everything from ``revision`` on, so that a watch from there still sees it. Raises Compacted, FutureRevision, and
-        ValueError inside a transaction.
+        Each key keeps its newest record at or below ``revision``, unless that is an earlier delete, and all later ones. The log keeps the
+        changes from ``revision`` on, so that a watch can start there. Raises Compacted, FutureRevision, and ValueError inside a
+        transaction.
         """
         if self.is_open:
             raise ValueError("a transaction is open: commit it before compacting")
@@ -268,7 +269,7 @@ cdef class RevisionStore:
             function()
         self.compact_revision = revision
         for i in range(self.place_after(revision)):
-            # Oldest first: what a record replaced has been cut before, so freeing it frees one record, not a chain.
+            # Oldest first, so that each cut frees one record and not a chain.
             record = <KeyValue> PyList_GET_ITEM(self.log, i)
             record.older = None
             if record.version == 0 and i < dropped:
@@ -280,10 +281,10 @@ cdef class RevisionStore:
         del self.log[:dropped]
         self.log_start += dropped
 
-    # -- listeners ------------------------------------------------------------------------------------------------------------
+    # -- listeners
 
     def on_change(self, function):
-        """Call ``function()`` once, at the end of the next write; its answer is a Listener, armed: ``arm()`` it again after draining."""
+        """Call ``function()`` after the next write. Returns a Listener, which the caller arms again after it has read the changes."""
         cdef Listener listener = Listener.__new__(Listener)
         listener.store = self
         listener.function = function
@@ -292,11 +293,11 @@ cdef class RevisionStore:
         return listener
 
     def before_compact(self, function):
-        """Call ``function()`` before each compaction, for readers of the log that have changes to drain. It must not write."""
+        """Call ``function()`` before each compaction, so that it can read the changes that would be lost. It must not write."""
         self.compact_listeners.append(function)
 
     cdef int notify(self, object value) except -1:
-        """Call who is armed; ``value`` is what was written, None for a delete and for several writes."""
+        """Call the armed listeners. ``value`` is what was written; None for a delete or a transaction."""
         cdef list armed = self.armed
         cdef Listener listener
         if not isinstance(value, Draft):
@@ -313,7 +314,7 @@ cdef class RevisionStore:
                 listener.function()
         return 0
 
-    # -- inside ---------------------------------------------------------------------------------------------------------------
+    # -- internals
 
     cdef int64_t commit_now(self) except -1:
         if self.sub:
@@ -324,7 +325,7 @@ cdef class RevisionStore:
         return self.revision
 
     cdef int64_t readable(self, int64_t revision) except -1:
-        """0 when the head answers a read at ``revision``, else the revision."""
+        """Check the revision of a read. Returns it, or 0 if the newest records are the right ones."""
         if revision <= 0:
             return 0
         if revision >= self.revision:
@@ -345,7 +346,7 @@ cdef class RevisionStore:
         cdef int64_t overshoots
         if record is None or record.mod_revision <= revision:
             return record
-        # A change raises the revision by one at most, so these places are too far back without a look at what is there.
+        # A change raises the revision by at most one, so positions up to this one are certainly too old, and need not be read.
         overshoots = self.log_start + revision - (<KeyValue> PyList_GET_ITEM(self.log, 0)).mod_revision
         while record is not None and record.mod_revision > revision:
             if record.skip_length > 1 and record.skip > overshoots:
@@ -359,7 +360,7 @@ cdef class RevisionStore:
     cdef int64_t write(self, KeyValue record, Entry* entry, bytes key, object value, int64_t lease, bint is_delete) except -1:
         """Fill in ``record`` as the next change of ``key``, whose entry is NULL when it is new, and return its revision.
 
-        The record is made before the entry is looked up: to make one may set off the collector, and with it code that writes.
+        The caller allocates the record before it looks up the entry: allocating may run the garbage collector, and so code that writes.
         """
         cdef KeyValue older = None
         cdef int64_t revision = self.revision + 1
@@ -408,7 +409,7 @@ cdef class RevisionStore:
         return revision
 
     cdef int link(self, KeyValue record, KeyValue older) except -1:
-        """Set the skip link: over two equal skips when the two records before have them, else one record back."""
+        """Set the skip link. It spans the two previous skips if they are equally long, and otherwise one record."""
         cdef KeyValue back
         record.skip = -1
         if older is not None:
@@ -424,7 +425,7 @@ cdef class RevisionStore:
         return 0
 
     cdef Py_ssize_t place_after(self, int64_t revision) except -1:
-        """The index in ``log`` of the first change after ``revision``. Gallops from the end: watchers are near it."""
+        """The index in ``log`` of the first change after ``revision``. An exponential search from the end, since watchers are near it."""
         cdef Py_ssize_t high = PyList_GET_SIZE(self.log), low, step, middle
         if revision >= self.revision and self.sub == 0:
             return high
@@ -443,13 +444,13 @@ cdef class RevisionStore:
                 low = middle + 1
         return low
 
-    # -- ranges ---------------------------------------------------------------------------------------------------------------
+    # -- ranges
 
     cdef int bounds(self, object key, object range_end, Cursor* start, Cursor* stop) except -1:
         if PyBytes_GET_SIZE(key) == 0:
             raise ValueError("the key is empty: a range over everything starts at b'\\0'")
         cdef bint to_end = PyBytes_GET_SIZE(range_end) == 1 and PyBytes_AS_STRING(range_end)[0] == 0
-        self.index.settle(key, None if to_end else range_end)
+        self.index.sort_range(key, None if to_end else range_end)
         start[0] = self.index.seek(PyBytes_AS_STRING(key), PyBytes_GET_SIZE(key))
         stop[0] = self.index.end() if to_end else self.index.seek(PyBytes_AS_STRING(range_end), PyBytes_GET_SIZE(range_end))
         return 0
@@ -493,7 +494,7 @@ cdef class RevisionStore:
         return found
 
     cdef Py_ssize_t count_old(self, Cursor start, Cursor stop, object key, object range_end, int64_t revision) except -1:
-        """How many keys of the range existed at ``revision``: those of now, less the creations since, plus the deletes since."""
+        """Count the keys of the range at ``revision``: the present ones, less those created since, plus those deleted since."""
         cdef Py_ssize_t total = self.index.live_between(start, stop), i
         cdef bint to_end = (<bytes> range_end) == b"\0"
         cdef KeyValue record
@@ -503,10 +504,10 @@ cdef class RevisionStore:
                 total += 1 - 2 * record.version
         return total
 
-    # -- whole stores -----------------------------------------------------------------------------------------------------------
+    # -- snapshots
 
     def dump(self):
-        """Return every record that this store holds, for ``load``: those below the log in order of keys, then the log. O(n), no copies.
+        """Return all records, for ``load``: those older than the log in key order, and then the log. O(n), without copying them.
 
         Raises ValueError inside a transaction.
         """
@@ -523,7 +524,7 @@ cdef class RevisionStore:
         return found
 
     def load(self, list records, int64_t revision, int64_t compact_revision):
-        """Fill this fresh store with the ``dump`` of another at the same ``revision`` and ``compact_revision``. O(n log n).
+        """Fill a new store with another's ``dump``, ``revision`` and ``compact_revision``. O(n log n).
 
         Raises ValueError when something was written before.
         """
@@ -570,8 +571,8 @@ cdef class RevisionStore:
             self.notify(None)
 
     cdef list collect_slots(self):
-        """The heads in order of keys, deleted ones too."""
-        self.index.settle(b"", None)
+        """Each key's newest record in key order, deletes included."""
+        self.index.sort_range(b"", None)
         cdef Cursor at = self.index.seek(b"", 0)
         cdef Leaf* leaf
         cdef Py_ssize_t i
@@ -593,8 +594,8 @@ cdef class RevisionStore:
                 assert self.heads[slot] is None, "a free slot has a record"
             else:
                 in_chains += self.check_chain(slot)
-        loose = sum(1 for change in self.log if change.mod_revision > self.compact_revision)
-        assert in_chains == loose, f"{in_chains} records in chains, {loose} in the log"
+        in_log = sum(1 for change in self.log if change.mod_revision > self.compact_revision)
+        assert in_chains == in_log, f"{in_chains} records in chains, {in_log} in the log"
 
     def check_log(self):
         """Verify the order of the log and that no revision is missing."""

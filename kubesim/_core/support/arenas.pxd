@@ -1,3 +1,3 @@
-"""Large pages. See arenas.pyx."""
+"""Huge pages."""
 
 cdef void prefer_large_pages(void *block, size_t size) noexcept

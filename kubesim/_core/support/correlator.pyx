@@ -41,8 +41,12 @@ cdef class Recorder:
     cdef dict reference
 
     def __init__(self, link not None, str user not None, str source not None, dict blank not None, tuple fields not None):
-        self.link, self.user, self.blank, self.fields = link, user, blank, fields
-        self.cache, self.templates = {}, {}
+        self.link = link
+        self.user = user
+        self.blank = blank
+        self.fields = fields
+        self.cache = {}
+        self.templates = {}
         # Upstream's names rely on a clock that never repeats. In virtual time two sources report on one object in the same nanosecond.
         self.offset_ns = fnv32a(source.encode()) % 997
 
@@ -55,7 +59,10 @@ cdef class Recorder:
         return now_ns
 
     cdef int sweep(self, int64_t now_ns) except -1:
-        """Drop the entries that were not used since the last sweep: those before the key None. Every kubelet has such a cache."""
+        """Drop the entries that were not used since the last sweep. The key None marks that moment in the cache's order.
+
+        Every kubelet has such a cache, so idle entries would add up.
+        """
         if None in self.cache:
             self.cache = dict(islice(self.cache.items(), list(self.cache).index(None) + 1, None))
         self.cache[None], self.swept_ns = None, now_ns

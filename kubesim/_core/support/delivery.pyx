@@ -1,9 +1,11 @@
-"""Changes of objects on their way from a log into caches: the record of one change, the loop that hands the changes of a log to whoever
-selected them, and the loop that applies many of them to a cache.
+"""Watch delivery: from the store's log to watch events (``distribute``), and from events to informer caches and their handlers (``Cache``).
 
-A batch of a watch goes through three caches, and each change past some thirty handlers, of which one or two have business with it; the
-loop between them was the largest single piece of Python of a run. Only the plain case is here: the change follows on what the cache holds
-(the very same object). Everything else is left to the class that inherits from it, whose way of applying one change is also the twin.
+An event passes about three caches and thirty handlers, of which one or two are concerned. So handlers declare which fields they read, each
+field gets a bit, and a change is reduced once to a mask of the fields that differ. Objects share unchanged parts, so comparing identities
+is enough.
+
+Only the common case is here, in which an event's old object is the cached one. ``client/informer.py`` handles the others, and is the
+reference implementation.
 """
 
 from sys import intern
@@ -25,7 +27,7 @@ cdef enum:
     FIRST = 8
     LAST = 39
 
-PARTS_MAX = LAST - 2  # the bits from FIRST to 1 << LAST
+PARTS_MAX = LAST - 2  # the bits from FIRST to 1 << LAST, one for each tracked field
 
 
 cdef class Event:
@@ -65,20 +67,16 @@ cdef str _key_of(object obj):
 
 
 cdef class Part:
-    """A part of objects that somebody looks at, with the parts of it that are looked at: a tree, whose root is the whole object.
-
-    ``bit`` says in a change that the part is another one than before; 0 as long as only what is below is looked at, or certain values of it:
-    ``cases`` are (the values, the bit that says that the part has become one of them or was one). The parts of a list are its entries, by type.
-    """
+    """A tracked field, in a tree whose root is the whole object. The fields of a list are its entries, by their ``type``."""
 
     def __init__(self, str name not None, int64_t bit):
-        self.name = intern(name)  # found without a look at its letters
+        self.name = intern(name)  # so that dict lookups match by identity
         self.bit = bit
         self.below = []
         self.cases = {}
 
     def at(self, str name not None):
-        """The part of this one that has a name; made when nobody has looked at it yet."""
+        """Return the field of this name inside this one, adding it if it is new."""
         cdef Part part
         for part in self.below:
             if part.name == name:
@@ -89,7 +87,7 @@ cdef class Part:
 
 
 cdef class Parts:
-    """What somebody looks at of the objects of one resource, one bit each. Caches that share this compare the states of an Event once for all.
+    """The tracked fields of one resource, each with a bit. Caches that share it compute an Event's change mask only once.
 
     >>> parts = Parts()
     >>> parts.bit("a.b"), parts.bit("a.c"), parts.bit("d"), parts.bit("a.b")
@@ -107,10 +105,11 @@ cdef class Parts:
         self.masks = {}
 
     def bit(self, str path not None):
-        """The bit of a part ("spec", "metadata.labels"), or of a part as far as certain values matter ("status.phase=Succeeded|Failed").
+        """Track a field ("metadata.labels"), or its changes to and from certain values ("status.phase=Succeeded|Failed"), and return its
+        bit.
 
-        Of a condition that is its status: "status.conditions.Ready=True" is heard when it is another one and either is True.
-        That of any change for one that is too many: it only says more often that it changed.
+        A condition's value is its status: "status.conditions.Ready=True". When all bits are in use, the result is the bit of any change, so
+        the handler is merely called more often than it needs.
         """
         cdef Part part = self.whole
         names, _, values = path.partition("=")
@@ -131,7 +130,7 @@ cdef class Parts:
         return known
 
     cdef int64_t mask(self, tuple paths) except -1:
-        """The bits of these parts, and of objects that come or go."""
+        """The bits of these fields, and those for added and deleted objects."""
         mask = self.masks.get(paths)
         if mask is None:
             mask = ADDED | GONE
@@ -141,12 +140,12 @@ cdef class Parts:
         return mask
 
     cpdef int64_t changed(self, object old, object new) except -1:
-        """What a change is, as bits: 2 for a new object, 4 for one that is gone, else those of the parts that are not the very same objects."""
+        """Return the change mask: 2 for an added object, 4 for a deleted one, and otherwise 1 and the bits of the fields that differ."""
         return ADDED if old is None else GONE if new is None else _changed(self.whole, <PyObject *>old, <PyObject *>new)
 
 
 cdef inline PyObject *_value(PyObject *holder, object name) except? NULL:
-    """The value at a name, of a list the entry of that type; None when there is none; borrowed."""
+    """A borrowed reference to a dict's field, or to the list entry of that type; None if there is none."""
     cdef PyObject *found = NULL
     cdef PyObject *entry
     cdef Py_ssize_t place
@@ -161,14 +160,14 @@ cdef inline PyObject *_value(PyObject *holder, object name) except? NULL:
 
 
 cdef int64_t _changed(Part whole, PyObject *old, PyObject *new) except -1:
-    """The bits of a part that is another one than before, and of all below it that are."""
+    """The bit of a field that has changed, and those of the changed fields inside it."""
     cdef int64_t changed = whole.bit
     cdef PyObject *before
     cdef PyObject *after
     cdef Part part
     for part in whole.below:
         before, after = _value(old, part.name), _value(new, part.name)
-        if before != after:  # else nothing below is another one
+        if before != after:  # an identical object has identical fields
             changed |= _changed(part, before, after)
     if whole.cases:
         if isinstance(<object>old, dict) or isinstance(<object>new, dict):
@@ -180,7 +179,7 @@ cdef int64_t _changed(Part whole, PyObject *old, PyObject *new) except -1:
 
 
 cdef int64_t _change_of(Event event, Parts parts) except -1:
-    """``parts.changed`` for what an Event is about, which the first cache finds out for all."""
+    """The change mask of an Event, which is cached in the Event for the other caches."""
     if event.parts is not parts or event.looked_at != parts.looked_at:
         event.changed = parts.changed(event.old, None if event.is_gone else event.obj)
         event.parts, event.looked_at = parts, parts.looked_at
@@ -189,8 +188,8 @@ cdef int64_t _change_of(Event event, Parts parts) except -1:
 
 @cython.final
 cdef class Listener:
-    """A function that is called for changes that have one of the bits of ``wanted``: of objects whose ``spec`` has a ``field`` (None: of
-    all), and only while there is something in ``needed`` (None: always).
+    """A handler and its filters: the change must have one of the bits ``wanted``, the object's ``spec`` must have ``field``, and the dict
+    ``needed`` must not be empty. None turns off either of the last two.
     """
 
     def __init__(self, int64_t wanted, object function, str field=None, dict needed=None):
@@ -200,7 +199,7 @@ cdef class Listener:
         self.needed = needed
 
     cpdef bint hears(self, int64_t changed, object obj) except -1:
-        """Whether the function is called for a change of an object; ``obj`` is its new state, the last one when it is gone."""
+        """Whether a change passes the filters. ``obj`` is the new state, or the last one of a deleted object."""
         cdef PyObject *spec
         if not self.wanted & changed or (self.needed is not None and not self.needed):
             return False
@@ -225,11 +224,11 @@ cdef class KeyHandler:
 
 
 cdef class Cache:
-    """The objects of one resource by key, and who hears of their changes: ``keyed_handlers`` first, with (key, old, new), then ``handlers``,
-    with (old, new). Both are lists of Listeners that only grow; one that a member of the same list adds is not called before the next change.
+    """An informer's objects by key, and its handlers.
 
-    ``revision`` is the state that the cache shows; ``changed`` says what the change being delivered is (``parts``), and what handlers have
-    added to that for those after them.
+    ``keyed_handlers`` are called first, with (key, old, new), and then ``handlers``, with (old, new). Both lists only grow; a handler that
+    is added by another of the same list is first called at the next change. ``revision`` is that of the last applied event. ``changed`` is
+    the mask of the change being delivered, to which a handler may add bits for later handlers.
     """
 
     def __init__(self, Parts parts not None):
@@ -240,10 +239,10 @@ cdef class Cache:
         self.handlers = []
 
     def add_handler(self, handler, dict while_any=None, declared=None):
-        """Call ``handler(old, new)`` on every change that concerns it; the present objects are replayed to it now as adds.
+        """Call ``handler(old, new)`` for every change that concerns it, and now for each cached object as an add.
 
-        ``looks_at``, ``only_for`` and ``told_by`` say which changes those are: the handler's own, or those of ``declared``.
-        ``while_any``: only while there is something in this dict.
+        Attributes of the handler, or of ``declared``, select the changes: ``looks_at`` (field paths), ``told_by`` (a mask) and ``only_for``
+        (a field of the spec). With ``while_any``, it is called only while that dict is not empty.
         """
         cdef Listener listener = self.listener(handler, handler if declared is None else declared, while_any)
         cdef int64_t changed = self.changed
@@ -255,7 +254,7 @@ cdef class Cache:
         self.changed = changed
 
     def add_keyed_handler(self, handler, dict while_any=None):
-        """Like ``add_handler`` with ``handler(key, old, new)``, called with the indexes, before every plain handler."""
+        """Like ``add_handler``, for ``handler(key, old, new)``. Keyed handlers maintain indexes, so they run before the others."""
         cdef Listener listener = self.listener(handler, handler, while_any)
         self.keyed_handlers.append(listener)
         for key, obj in list(self.objects.items()):
@@ -270,9 +269,9 @@ cdef class Cache:
         return Listener(mask, function, getattr(declared, "only_for", None), needed)
 
     def deliver(self, list events not None, Py_ssize_t start):
-        """Apply ``events[start:]``, in order, as far as they follow on what the cache holds; return the index of the first that does not.
+        """Apply ``events[start:]`` until one's old object is not the cached one. Return that event's index, or the number of events.
 
-        The number of events when all are applied. O(events x (handlers + parts)).
+        O(events × (handlers + tracked fields)).
         """
         cdef Py_ssize_t index, count = len(events)
         cdef Event event
@@ -297,7 +296,7 @@ cdef class Cache:
         return count
 
     def tell(self, key, old, new):
-        """Call who wants to hear of the change of an object that ``changed`` describes."""
+        """Call the handlers that are concerned by the mask in ``changed``."""
         self.call(key, old, new)
 
     cdef int call(self, object key, object old, object new) except -1:
@@ -319,14 +318,17 @@ def distribute(
     list changes not None, dict by_type not None, tuple type_fields not None, dict selections_of not None,
     object event_of, object on_unstamped, dict noted not None, dict woken not None, bint skips_drafts=False,
 ):
-    """Give the changes of a revision store's log to the selections of their kind, in order, each as an ``Event`` shared by all watches.
+    """Turn changes of the store into watch events, and append them to the selections of their kinds. O(changes × selections of the kind).
 
-    A change's kind is ``by_type[value[type_fields[0]], value[type_fields[1]]]``, of its value or, when that is gone, the one before; without
-    such an entry it is nobody's, and so is a draft for who ``skips_drafts``.
-    ``on_unstamped(change)`` is called for a value whose ``["metadata"]["resourceVersion"]`` is empty, and
-    ``noted[kind](change)`` for kinds that have an entry there. ``selections_of[kind]`` are selections by their keys: one whose ``matches`` is
-    None takes every change, another one, and the end of an object, what ``event_of(change, matches, tombstone)`` makes of it (None:
-    nothing). Each selection with news becomes a key of ``woken``. O(changes x selections of their kind). The plain twin is in ``tests/client``.
+    A selection is the set of watches with equal selectors. The reference implementation is in ``tests/client``.
+
+    - ``by_type``: the kind for each pair of values of the two ``type_fields``. Other changes are skipped, as are Drafts with
+      ``skips_drafts``.
+    - ``selections_of``: each kind's selections. One whose ``matches`` is None takes every put as it is.
+    - ``event_of(change, matches, tombstone)``: the event for a delete or for a selection with selectors, or None.
+    - ``on_unstamped(change)``: called for a value whose resourceVersion is still empty.
+    - ``noted``: for some kinds, a function that is called with each change.
+    - ``woken``: gets each selection that has new events as a key.
     """
     cdef KeyValue change, previous
     cdef str first = type_fields[0], second = type_fields[1]
@@ -342,7 +344,7 @@ def distribute(
         elif isinstance(typed, dict):
             kind = by_type.get(((<dict> typed).get(first), (<dict> typed).get(second)))
         else:
-            continue  # a record that the server keeps for itself
+            continue  # not an API object
         if kind is None:
             continue
         if typed is change.held and isinstance(typed, dict) and not (<dict> typed)["metadata"]["resourceVersion"]:
@@ -365,6 +367,6 @@ def distribute(
                     continue
                 if (<Event?> event).type == "DELETED":
                     tombstone = (<Event> event).obj
-            (<Event> event).key = _key_of((<Event> event).obj)  # while the object is at hand
+            (<Event> event).key = _key_of((<Event> event).obj)  # while the object is in the CPU's cache
             selection.events.append(event)
             woken[selection] = None

@@ -85,7 +85,11 @@ cdef class LazyEvent(Draft):
 
 cdef LazyEvent lazy_event(EventTemplate template, bytes name, bint has_plain_name, tuple values, int64_t now_ns):
     cdef LazyEvent event = LazyEvent.__new__(LazyEvent)
-    event.template, event.key, event.has_plain_name, event.values, event.time_ns = template, name, has_plain_name, values, now_ns
+    event.template = template
+    event.key = name
+    event.has_plain_name = has_plain_name
+    event.values = values
+    event.time_ns = now_ns
     return event
 
 
@@ -159,7 +163,13 @@ cdef class ServerSink(EventSink):
         leases, admit not None,
     ):
         self.clock = log.clock
-        self.prefix, self.log, self.store, self.uids, self.lease, self.leases, self.admit = prefix, log, store, uids, lease, leases, admit
+        self.prefix = prefix
+        self.log = log
+        self.store = store
+        self.uids = uids
+        self.lease = lease
+        self.leases = leases
+        self.admit = admit
         self.invalidate()
 
     def invalidate(self):

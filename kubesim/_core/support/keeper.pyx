@@ -1,4 +1,7 @@
-"""Records that show the newest state of their objects: most changes are reports that say nothing new to whoever keeps the records."""
+"""A fast path for informer updates that matter to no one: it only refreshes the object in the scheduler's record of a Pod.
+
+Most changes of a Pod are status updates that do not affect scheduling.
+"""
 
 from libc.stdint cimport int64_t
 
@@ -6,10 +9,11 @@ from kubesim._core.support.delivery cimport Cache
 
 
 cdef class Keeper:
-    """A keyed handler of ``cache`` that puts a new state (``obj``) into the record of an object, found by its uid, and leaves all else to others.
+    """A keyed handler of ``cache`` that sets ``records[uid].obj`` to the new state of an object.
 
-    All else is a change with one of the bits ``concerning``, an object that came, went or has no record, and one that is ``unsettled``: then the
-    ``signal`` is set, which tells a plain handler. ``starts`` gets the record's ``row`` at a change with the bit ``started``.
+    In any other case it sets the bit ``signal`` in ``cache.changed``, for which an ordinary handler listens: if the change has one of the
+    bits ``concerning``, the object was deleted, has no record, or its uid is in ``unsettled``. A change with the bit ``started`` also
+    appends the record's ``row`` to ``starts``.
     """
 
     cdef Cache cache
@@ -22,12 +26,15 @@ cdef class Keeper:
         starts not None,
     ):
         self.cache = cache
-        self.records, self.unsettled = records, unsettled
-        self.concerning, self.signal, self.started = concerning, signal, started
+        self.records = records
+        self.unsettled = unsettled
+        self.concerning = concerning
+        self.signal = signal
+        self.started = started
         self.starts = starts
 
     def on_change(self, key, old, new):
-        """Hear of a change."""
+        """Handle a change of the cache."""
         cdef object uid, record
         if new is not None and not self.cache.changed & self.concerning:
             uid = new["metadata"]["uid"]

@@ -1,4 +1,4 @@
-"""Reads of dicts by compiled modules."""
+"""A fast dict lookup for other compiled modules."""
 
 from cpython.dict cimport PyDict_GetItemWithError
 from cpython.ref cimport PyObject

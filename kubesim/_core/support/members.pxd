@@ -1,14 +1,14 @@
-# The members of one owner, counted.
+# The Pods of one owner, counted.
 from libc.stdint cimport int64_t
 
 
 cdef class Group:
-    cdef readonly dict states       # key -> state, the oldest known first
-    cdef readonly dict labels_active  # label set -> members that are waiting or ready
+    cdef readonly dict states       # key -> state, in the order in which the Pods were first seen
+    cdef readonly dict labels_active  # label set -> the number of Pods that are waiting or ready
     cdef readonly dict labels_all
-    cdef public list times          # since when each ready member is, sorted; None while nobody asks
+    cdef public list times          # when each ready Pod became ready, sorted; None until a caller needs it
     cdef int64_t[4] counts          # by state
-    cdef object labels              # of the last member: nearly always they share them
+    cdef object labels              # of the last Pod, since the Pods of an owner nearly always share them
     cdef frozenset label_set
 
     cdef frozenset labels_of(self, object obj)

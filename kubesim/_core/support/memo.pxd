@@ -1,4 +1,4 @@
-# What was computed for an object, found again by its address.
+# A cache by object identity.
 
 cdef class IdentityMemo:
     cdef object __weakref__

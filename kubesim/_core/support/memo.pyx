@@ -1,7 +1,7 @@
-"""Remember the result of a pure function by the identity of its argument.
+"""Caches the result of a pure function by the identity of its argument.
 
-A memo is asked a dozen times for each object that is written, and nearly always knows the answer: the call is most of its cost.
-The plain twin is in ``tests/api/memo_twin.py``.
+Such caches are read a dozen times for each write and nearly always hit, so the call itself is most of the cost. The reference
+implementation is in ``tests/api/reference_memo.py``.
 """
 
 from contextlib import contextmanager
@@ -53,10 +53,10 @@ cpdef make_room(dict entries, Py_ssize_t size_max):
 
 
 cdef class IdentityMemo:
-    """Call ``function(obj)`` once per object; a second call with the same object gives the same result again.
+    """Calls ``function(obj)`` once per object, and returns the cached result after that. O(1).
 
-    The argument must never change afterwards. It is kept alive as long as it is remembered, so its identity cannot be used again.
-    O(1); at most ``size_max`` entries are kept, the oldest go first, whatever their addresses. Raises ValueError for a ``size_max`` below 1.
+    The argument must never change afterwards. It is kept alive while it is cached, so that its address is not reused. At most ``size_max``
+    entries are kept, and the oldest are evicted first. Raises ValueError for a ``size_max`` below 1.
     """
 
     def __init__(self, function not None, Py_ssize_t size_max=4096):
@@ -79,7 +79,7 @@ cdef class IdentityMemo:
         return value
 
     def remember(self, obj, value):
-        """Set the result for ``obj`` from outside, for instance that a default of a default is itself."""
+        """Set the result for ``obj``; for instance, that defaulting a defaulted object returns it unchanged."""
         cdef object address = <Py_ssize_t> <void*> obj
         if address not in self.results:
             make_room(self.results, self.size_max)  # first, so that no result outlives its object
@@ -91,6 +91,6 @@ cdef class IdentityMemo:
         return len(self.results)
 
     def clear(self):
-        """Forget everything."""
+        """Empty the cache."""
         self.results.clear()
         self.objects.clear()

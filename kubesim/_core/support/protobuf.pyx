@@ -42,10 +42,10 @@ KINDS |= {"int32": INT32, "double": DOUBLE}
 
 
 class DecodeError(ValueError):
-    """Bytes that are no such message."""
+    """The bytes are not a valid message of this type."""
 
 
-# -- writing ----------------------------------------------------------------------------------------------------------------------
+# -- writing
 
 cdef struct Writer:
     unsigned char* data
@@ -99,7 +99,7 @@ cdef int put_sized(Writer* writer, bytes data) except -1:
 
 
 cdef int put_size_before(Writer* writer, Py_ssize_t start) except -1:
-    """Put the size of all since ``start`` before it."""
+    """Insert the length of what was written since ``start`` before it."""
     cdef Py_ssize_t size = writer.size - start, more = 1
     cdef uint64_t number = size
     while number > 0x7F:
@@ -206,7 +206,7 @@ cdef int put_packed(Writer* writer, Field field, object items) except -1:
     return put_size_before(writer, start)
 
 
-# -- reading ----------------------------------------------------------------------------------------------------------------------
+# -- reading
 
 cdef struct Reader:
     const unsigned char* data
@@ -333,7 +333,7 @@ cdef int skip(Reader* reader, uint64_t tag) except -1:
     return 0
 
 
-# -- tables -----------------------------------------------------------------------------------------------------------------------
+# -- tables
 
 cdef class Field:
     """One field of a message."""
@@ -387,7 +387,7 @@ cdef class Layout:
             self.union.append(name)
 
     def encode(self, value):
-        """Return the bytes of a message; what is no field of it is not looked for. O(bytes · depth)."""
+        """Encode a message; keys that are not its fields are ignored. O(bytes · depth)."""
         cdef unsigned char[FIRST_BYTES] first
         cdef Writer writer
         writer.data, writer.size, writer.capacity, writer.is_owned = first, 0, FIRST_BYTES, False

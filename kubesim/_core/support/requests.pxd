@@ -1,4 +1,4 @@
-# What is asked of a server, and where the things of one kind are.
+# API requests, and where a resource is stored.
 
 cdef class Request:
     cdef public object verb, resource, namespace, name, obj, subresource, options, user
@@ -6,7 +6,7 @@ cdef class Request:
 
 cdef class RequestSender:
     cdef public object user
-    cdef object call                # (request) -> the answer
+    cdef object call                # takes a Request and returns the response
     cdef public bint is_halted
 
 

@@ -1,4 +1,4 @@
-"""Requests as records, and the storage descriptors of their resources: made, read and passed on for everything that happens in a simulation."""
+"""API requests, their synchronous sender, and each resource's storage descriptor. They are compiled because every write uses them."""
 
 NO_OPTIONS = {}
 
@@ -17,7 +17,7 @@ cdef class Request:
         self.user = user
 
     def warn(self, text):
-        """Tell the client something that is no error; a client that did not ask does not hear it."""
+        """Add a warning to the response, if the client collects warnings in ``options``."""
         warnings = self.options.get("warnings")
         if warnings is not None and text not in warnings:
             warnings.append(text)
@@ -28,17 +28,14 @@ cdef class Request:
 
 
 cdef class RequestSender:
-    """Sends the requests of ``user`` to ``call``, which answers in place. The class that uses this says what is done with all that is not answered.
-
-    ``is_halted``: nothing passes.
-    """
+    """Sends the requests of ``user`` to a synchronous ``call``. A subclass implements ``halted`` and ``unanswered``."""
 
     def __init__(self, user not None, call not None):
         self.user = user
         self.call = call
 
     def send(self, Request request not None, done=None):
-        """Send a request; ``done`` gets the object or the ApiError before this returns, or later where a webhook takes its time.
+        """Send a request. ``done`` gets the object or the ApiError before this returns, or later if a webhook takes time.
 
         Without ``done`` an error is ignored.
         """
@@ -52,17 +49,17 @@ cdef class RequestSender:
             outcome = self.call(request)
         except Exception as raised:
             error = raised
-        if error is not None:  # here, where it is no longer the context of what ``done`` raises
+        if error is not None:  # outside the except block, so that it is not chained to what ``done`` raises
             self.unanswered(error, done)
         elif done is not None:
             done(outcome)
 
     def halted(self, request, done):
-        """Hear of a request that does not pass."""
+        """Handle a request that is sent while ``is_halted``."""
         raise NotImplementedError
 
     def unanswered(self, error, done):
-        """Hear what was raised in place of an answer."""
+        """Handle the exception that ``call`` has raised."""
         raise NotImplementedError
 
 

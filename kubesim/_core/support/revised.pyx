@@ -1,4 +1,4 @@
-"""The next state of a stored object, where only a part of it is new: what is the very same object as before is not looked at again."""
+"""Helpers for updates of a stored object. Unchanged fields are shared with the old state, so they are recognised by identity."""
 
 from cpython.dict cimport PyDict_Copy, PyDict_Next, PyDict_SetItem
 from cpython.list cimport PyList_GET_SIZE
@@ -9,8 +9,11 @@ from kubesim._core.support.texts cimport is_plain_ipv4
 
 
 def others(after not None, before not None, tuple names not None):
-    """The fields among ``names`` that hold another object than before, as a list; not those with one plain address: ``[{"ip": "10.0.0.1"}]``."""
-    return [name for name in names if value_in(after, name) is not value_in(before, name) and not is_one_address(value_in(after, name))]
+    """List those of the fields ``names`` that have changed and need validation. A single valid address, ``[{"ip": "10.0.0.1"}]``, needs
+    none.
+    """
+    changed = [name for name in names if value_in(after, name) is not value_in(before, name)]
+    return [name for name in changed if not is_one_address(value_in(after, name))]
 
 
 cdef bint is_one_address(object value) except -1:

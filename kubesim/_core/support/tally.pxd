@@ -1,4 +1,4 @@
-# Who hears of writes from other compiled modules.
+# Write observers, as other compiled modules call them.
 from libc.stdint cimport int64_t
 
 from kubesim._core.support.requests cimport Request
@@ -14,11 +14,11 @@ cdef class Count:
 
 
 cdef class Tally(WriteObserver):
-    cdef dict table                 # what -> its Count
+    cdef dict table                 # (user, verb, resource, subresource) -> its Count
     cdef readonly int64_t write_count
     cdef readonly str resource
-    cdef dict stops                 # subresource -> (phase, the times until then)
-    cdef dict born_ns               # uid -> when it was created, of objects that are still timed
+    cdef dict stops                 # subresource -> (phase, the latencies measured)
+    cdef dict created_ns               # uid -> when it was created, of objects that are still timed
 
     cdef int add(self, tuple what) except -1
     cdef int time(self, int64_t time_ns, Request request, object obj) except -1

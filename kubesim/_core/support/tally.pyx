@@ -1,6 +1,6 @@
-"""Who hears of every write of a simulation, and above all the tally: how many there were, by who did what to which kind of thing.
+"""Observers of the apiserver's writes: the last few writes, and counts and latencies for the metrics.
 
-The tally also times the objects of one kind, from their creation to certain writes. Its plain twin is in ``tests/observe/tally_twin.py``.
+The reference implementation of ``Tally`` is in ``tests/observe/reference_tally.py``.
 """
 
 cimport cython
@@ -13,13 +13,13 @@ What = tuple  # (user, verb, resource, subresource)
 
 
 cdef class WriteObserver:
-    """An audit function that can do without the object of a new Event: then ``event_created`` is called, and nobody has to make it."""
+    """An audit hook that does not need the dict of a new Event. It gets ``event_created``, so that the Event can stay unbuilt."""
 
     def __call__(self, int64_t time_ns, Request request not None, obj, int64_t revision):
         self.wrote(time_ns, request, obj, revision)
 
     cpdef object wrote(self, int64_t time_ns, Request request, object obj, int64_t revision):
-        """Hear of a write, and see the object."""
+        """Observe a write."""
         raise NotImplementedError
 
     cpdef object event_created(self, int64_t time_ns, tuple what, object event, int64_t revision):
@@ -54,29 +54,29 @@ cdef class RecentWrites(WriteObserver):
 @cython.final
 @cython.no_gc
 cdef class Count:
-    """How often: a number that is raised in its place, so that one look into the table is enough."""
+    """A mutable counter, so that counting takes one dict lookup."""
 
 
 cdef class Tally(WriteObserver):
-    """Counts writes in ``counts``, by (user, verb, resource, subresource), and times the objects of ``resource``.
+    """Counts writes by (user, verb, resource, subresource), and measures latencies of the objects of ``resource``.
 
-    ``stops`` are the subresources whose writes end a time. With a phase, only the first one does that reports it, and the object is timed
-    no longer; "" is every write.
+    A latency runs from an object's creation to a write of a subresource in ``stops``, which maps subresources to phases. With a phase, only
+    the first write that reports it counts, and ends the object's measurements. With "", every write counts.
     """
 
     def __init__(self, str resource not None, stops not None):
         self.resource = resource
         self.stops = {subresource: (phase, []) for subresource, phase in stops.items()}
         self.table = {}
-        self.born_ns = {}
+        self.created_ns = {}
 
     @property
     def counts(self):
-        """How many writes there were of each kind. O(kinds)."""
+        """The number of writes for each (user, verb, resource, subresource)."""
         return {what: (<Count> count).number for what, count in self.table.items()}
 
     def times_ns(self, str subresource not None):
-        """The times from creation to writes of a subresource of ``stops``, in the order of these."""
+        """The latencies for a subresource of ``stops``, in the order of the writes."""
         return self.stops[subresource][1]
 
     cpdef object wrote(self, int64_t time_ns, Request request, object obj, int64_t revision):
@@ -88,7 +88,6 @@ cdef class Tally(WriteObserver):
         self.add(what)
 
     cdef int add(self, tuple what) except -1:
-        """Count one more write of a kind."""
         cdef Count count = self.table.get(what)
         if count is None:
             count = self.table[what] = Count.__new__(Count)
@@ -97,17 +96,17 @@ cdef class Tally(WriteObserver):
         return 0
 
     cdef int time(self, int64_t time_ns, Request request, object obj) except -1:
-        """Begin the time of an object, take it, or forget it."""
-        cdef object uid = value_in(obj["metadata"], "uid"), born_ns
+        """Start, record or drop an object's latency."""
+        cdef object uid = value_in(obj["metadata"], "uid"), created_ns
         cdef tuple stop = self.stops.get(request.subresource)
         if stop is not None:
             if stop[0] and value_in(obj["status"], "phase") != stop[0]:
                 return 0
-            born_ns = self.born_ns.pop(uid, None) if stop[0] else self.born_ns.get(uid)
-            if born_ns is not None:
-                (<list> stop[1]).append(time_ns - <int64_t> born_ns)
+            created_ns = self.created_ns.pop(uid, None) if stop[0] else self.created_ns.get(uid)
+            if created_ns is not None:
+                (<list> stop[1]).append(time_ns - <int64_t> created_ns)
         elif request.verb == "delete":
-            self.born_ns.pop(uid, None)
+            self.created_ns.pop(uid, None)
         elif request.verb == "create" and not request.subresource:
-            self.born_ns[uid] = time_ns
+            self.created_ns[uid] = time_ns
         return 0

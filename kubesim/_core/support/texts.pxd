@@ -1,4 +1,4 @@
-# Texts of a plain shape.
+# Fast checks of names and addresses.
 
 cpdef bint is_label(text) except -1
 cpdef bint is_plain_ipv4(text) except -1

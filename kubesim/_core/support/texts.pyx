@@ -1,6 +1,7 @@
-"""Texts of a plain shape, told without a regular expression, and metadata that have no others: one expression costs as much as a dozen calls.
+"""Fast checks that names, labels, addresses and whole metadata are valid, without regular expressions.
 
-What is not plain is not wrong yet: ``kubesim/api`` has the rules, and is the twin.
+They accept only the common forms. False does not mean invalid: the caller then runs the full validation in ``kubesim/api``, which is also
+the reference implementation.
 """
 
 from cpython.dict cimport PyDict_Next
@@ -17,13 +18,13 @@ cdef extern from "Python.h":
 cdef enum:
     LABEL_MAX = 63
     SUBDOMAIN_MAX = 253
-    ANNOTATIONS_MAX = 65_536  # letters, of up to four bytes each
+    ANNOTATIONS_MAX = 65_536  # characters, of up to four bytes each
 
 
 cdef bint read_ipv4(const unsigned char* at, Py_ssize_t size, uint64_t* number) noexcept:
-    """Whether these letters are a plain address; then ``number`` is its value."""
+    """Whether the characters are an IPv4 address; if so, store it in ``number``."""
     cdef Py_ssize_t index
-    cdef int value = -1, dots = 0  # -1: a number begins here
+    cdef int value = -1, dots = 0  # -1: at the start of an octet
     number[0] = 0
     for index in range(size):
         if at[index] == c"." and value >= 0:
@@ -41,7 +42,7 @@ cdef bint read_ipv4(const unsigned char* at, Py_ssize_t size, uint64_t* number) 
 
 
 cpdef bint is_plain_ipv4(text) except -1:
-    """Whether a text is four numbers up to 255, with dots between them and no zero before another digit. Raises TypeError for no text."""
+    """Whether a string is an IPv4 address without leading zeros. Raises TypeError for another type."""
     cdef uint64_t number
     if not isinstance(text, str):
         raise TypeError(f"text: expected str, got {type(text).__name__}")
@@ -49,7 +50,7 @@ cpdef bint is_plain_ipv4(text) except -1:
 
 
 def is_plain_network(str text not None):
-    """Whether a text is a plain IPv4 address, a slash, and a size of two digits from 10 to 32 that no bit of the address is beyond."""
+    """Whether a string is an IPv4 CIDR with a prefix length from 10 to 32 and no host bits."""
     cdef Py_ssize_t size = PyUnicode_GET_LENGTH(text) - 3
     cdef const unsigned char* at = PyUnicode_1BYTE_DATA(text)
     cdef uint64_t number
@@ -57,29 +58,37 @@ def is_plain_network(str text not None):
     if PyUnicode_KIND(text) != 1 or size < 0 or at[size] != c"/" or not read_ipv4(at, size, &number):
         return False
     bits = (at[size + 1] - c"0") * 10 + at[size + 2] - c"0"
-    return c"1" <= at[size + 1] <= c"3" and c"0" <= at[size + 2] <= c"9" and bits <= 32 and not number & ((<uint64_t> 1 << (32 - bits)) - 1)
+    if not (c"1" <= at[size + 1] <= c"3" and c"0" <= at[size + 2] <= c"9" and bits <= 32):
+        return False
+    return not number & ((<uint64_t> 1 << (32 - bits)) - 1)
 
 
-cdef inline bint is_small(unsigned char each) noexcept:
+cdef inline bint is_lower_or_digit(unsigned char each) noexcept:
     return c"a" <= each <= c"z" or c"0" <= each <= c"9"
 
 
-cdef bint is_subdomain(const unsigned char* at, Py_ssize_t size, bint goes_on=False) noexcept:
-    """Whether these letters are small ones and digits, with dots between them, and dashes that are next to no dot; or the start of such a text."""
+cdef bint is_subdomain(const unsigned char* at, Py_ssize_t size, bint is_start=False) noexcept:
+    """Whether the characters are a DNS subdomain (RFC 1123), or with ``is_start`` the beginning of one."""
     cdef unsigned char before = c"."
     cdef Py_ssize_t index
     for index in range(size):
-        if not is_small(at[index]) and (before == c"." or at[index] != c"-" and (before == c"-" or at[index] != c".")):
+        if at[index] == c"-":
+            if before == c".":
+                return False
+        elif at[index] == c".":
+            if not is_lower_or_digit(before):
+                return False
+        elif not is_lower_or_digit(at[index]):
             return False
         before = at[index]
-    return size and (goes_on or is_small(before)) and size <= SUBDOMAIN_MAX
+    return size and (is_start or is_lower_or_digit(before)) and size <= SUBDOMAIN_MAX
 
 
 cdef bint is_value(const unsigned char* at, Py_ssize_t size) noexcept:
-    """Whether these letters are those of a label's value, or of its key behind the slash: dashes, underscores and dots not at the ends."""
+    """Whether the characters are a label's value, or the name in its key: alphanumeric, with "-", "_" and "." allowed inside."""
     cdef Py_ssize_t index
     for index in range(size):
-        if not is_small(at[index]) and not c"A" <= at[index] <= c"Z" and (
+        if not is_lower_or_digit(at[index]) and not c"A" <= at[index] <= c"Z" and (
             index == 0 or index == size - 1 or (at[index] != c"-" and at[index] != c"_" and at[index] != c".")
         ):
             return False
@@ -87,7 +96,7 @@ cdef bint is_value(const unsigned char* at, Py_ssize_t size) noexcept:
 
 
 cdef bint is_key(const unsigned char* at, Py_ssize_t size) noexcept:
-    """Whether these letters are a name, perhaps behind a subdomain and a slash."""
+    """Whether the characters are a qualified name: an optional subdomain and slash, and a name."""
     cdef Py_ssize_t slash = 0
     while slash < size and at[slash] != c"/":
         slash += 1
@@ -101,7 +110,7 @@ cdef inline bint is_ascii(object text) noexcept:
 
 
 cpdef bint is_label(text) except -1:
-    """Whether something is a DNS label: lower-case letters, digits, and dashes inside."""
+    """Whether a value is a DNS label: lower-case letters and digits, with dashes allowed inside."""
     if not is_ascii(text) or PyUnicode_GET_LENGTH(text) > LABEL_MAX or "." in <str> text:
         return False
     return is_subdomain(PyUnicode_1BYTE_DATA(text), PyUnicode_GET_LENGTH(text))
@@ -139,7 +148,7 @@ cdef bint are_plain_annotations(object annotations) except -1:
 
 
 cdef bint is_one_owner(object references) except -1:
-    """Whether this is a list of one complete reference, to something that may own."""
+    """Whether ownerReferences is one complete reference to a kind that may be an owner."""
     cdef object reference, version
     if not isinstance(references, list) or len(<list> references) != 1 or not isinstance((<list> references)[0], dict):
         return False
@@ -152,7 +161,7 @@ cdef bint is_one_owner(object references) except -1:
 
 
 cdef bint are_plain_finalizers(object finalizers) except -1:
-    """Whether this is a list of finalizers that are not the server's own."""
+    """Whether all finalizers are qualified names with a domain, which excludes the built-in ones."""
     if not isinstance(finalizers, list):
         return False
     for each in <list> finalizers:
@@ -162,7 +171,7 @@ cdef bint are_plain_finalizers(object finalizers) except -1:
 
 
 cdef bint is_prefix(object text) except -1:
-    """Whether a name that is a subdomain may begin like this, perhaps with a dash before what comes."""
+    """Whether a generateName is valid for a subdomain. It may end in a dash."""
     cdef Py_ssize_t size = PyUnicode_GET_LENGTH(text) if is_ascii(text) else 0
     if size > 1 and PyUnicode_1BYTE_DATA(text)[size - 1] == c"-":
         return is_subdomain(PyUnicode_1BYTE_DATA(text), size - 1, True)
@@ -170,7 +179,7 @@ cdef bint is_prefix(object text) except -1:
 
 
 def is_plain_metadata(metadata not None, bint namespaced):
-    """Whether nothing is wrong with the metadata of an object whose name is a subdomain, and which has at most one owner."""
+    """Whether metadata is certainly valid, for a kind whose names are subdomains. False also with several owners."""
     cdef object name = value_in(metadata, "name"), namespace = value_in(metadata, "namespace")
     cdef object prefix = value_in(metadata, "generateName"), finalizers = value_in(metadata, "finalizers")
     cdef object labels = value_in(metadata, "labels"), annotations = value_in(metadata, "annotations")

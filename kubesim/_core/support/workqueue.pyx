@@ -1,7 +1,7 @@
-"""The work queue of a controller: a key is never worked on twice at once, and never lost.
+"""A controller's work queue, as in client-go: a key is never processed twice at once, and an add is never lost.
 
-Every change that a controller hears of passes here, mostly to find its key there already, and every piece of work comes by four times. The plain
-model of the rules is in ``tests/property/test_queue_model.py``.
+It is compiled because every watch event adds a key, most often one that is queued already. The reference model is in
+``tests/property/test_queue_model.py``.
 """
 
 from collections import deque
@@ -13,7 +13,7 @@ RETRY_NS_MAX = 1_000_000_000_000
 
 
 cdef class WorkQueue:
-    """Keys to work on. Every operation is O(1) (delays: O(log n) in the agenda).
+    """A deduplicating queue of keys with delays and rate limiting. Every operation is O(1), and a delay O(log n).
 
     Invariants (``check()``): every queued key is dirty; no queued key is being processed; a dirty key that is not queued is
     being processed.
@@ -33,16 +33,16 @@ cdef class WorkQueue:
 
     @property
     def waiting_count(self):
-        """How many keys wait for their time."""
+        """The number of delayed keys."""
         return len(self.waiting)
 
     @property
     def processing_count(self):
-        """How many keys are being worked on."""
+        """The number of keys being processed."""
         return len(self.processing)
 
     cpdef add(self, key):
-        """Queue a key now, unless it is queued; while it is worked on, it is queued when that is done."""
+        """Queue a key, unless it is queued. A key that is being processed is queued when that is ``done``."""
         if key in self.dirty:
             return
         self.dirty.add(key)
@@ -50,20 +50,20 @@ cdef class WorkQueue:
             self.push(key)
 
     def get(self):
-        """Take the next key; it counts as worked on until ``done``. Raises IndexError when nothing is queued."""
+        """Take the next key, which is being processed until ``done``. Raises IndexError if the queue is empty."""
         key = self.keys.popleft()
         self.dirty.discard(key)
         self.processing.add(key)
         return key
 
     def done(self, key):
-        """Say that the work on a key is over; queue it again if it was added meanwhile."""
+        """Finish processing a key, and queue it again if it was added meanwhile."""
         self.processing.discard(key)
         if key in self.dirty:
             self.push(key)
 
     cpdef add_after(self, key, delay_ns, bint is_standing=False):
-        """Add a key after a delay; of several delays of a key the earliest end counts. Nobody waits for a standing one."""
+        """Add a key after a delay; of several delays the one that ends first counts. ``is_standing`` makes it a background timer."""
         cdef tuple waiting
         if delay_ns <= 0:
             self.add(key)
@@ -78,7 +78,7 @@ cdef class WorkQueue:
         self.waiting[key] = (ready_ns, handle)
 
     def set_after(self, key, delay_ns, bint is_standing=False):
-        """Let this delay replace every earlier one of the key; None takes them back."""
+        """Replace the key's pending delay by this one; None only cancels it."""
         cdef tuple waiting = self.waiting.pop(key, None) if self.waiting else None
         if waiting is not None:
             self.kernel.cancel(waiting[1])
@@ -97,11 +97,11 @@ cdef class WorkQueue:
             self.failures.pop(key, None)
 
     def retries(self, key):
-        """How often a key was added rate-limited since it was forgotten."""
+        """The number of rate-limited adds of a key since ``forget``."""
         return self.failures.get(key, 0)
 
     def close(self):
-        """Nobody works on it any more: what waits for its time is forgotten."""
+        """Cancel all delays."""
         for _, handle in self.waiting.values():
             self.kernel.cancel(handle)
         self.waiting.clear()
@@ -115,7 +115,7 @@ cdef class WorkQueue:
         assert self.dirty - queued <= self.processing, f"dirty and lost: {sorted(self.dirty - queued - self.processing)}"
 
     def ripe(self, key):
-        """The time of a key has come."""
+        """Add a key whose delay is over."""
         del self.waiting[key]
         self.add(key)
 

@@ -22,7 +22,7 @@ def natural_log(value: float) -> float:
     return k * 0.6931471805599453 + 2.0 * s * total
 
 
-class StreamTwin:
+class ReferenceStream:
     """What ``kubesim._core.kernel.random.Stream`` draws."""
 
     def __init__(self, seed: int, name: str) -> None:

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from typing import Any
 
 
-class AgendaTwin:
+class ReferenceAgenda:
     """What ``kubesim._core.kernel.agenda.Agenda`` does, without slots, ties or reuse: the oracle of the tests."""
 
     def __init__(self, start_ns: int = 0) -> None:
