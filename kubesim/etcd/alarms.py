@@ -1,7 +1,7 @@
-"""Alarms and the space quota: what a member still does when its disk quota is used up, or when its data is known to differ.
+"""Alarms and the space quota, which restrict a member when its backend is full or its data is corrupt.
 
-The size is that of a backend file as etcd's: it grows with every write, a compaction makes room inside it, and only a defragmentation
-makes it smaller. Here it is reckoned from what is stored, page by page in the mean.
+There is no backend file, so its size is estimated from the stored records. As in etcd it grows with every write, a compaction frees space
+inside it, and only a defragmentation shrinks it.
 Upstream: etcd ``server/etcdserver/api/v3alarm``, ``server/storage/quota.go``, ``server/etcdserver/apply``.
 """
 
@@ -19,27 +19,27 @@ KINDS = (NOSPACE, CORRUPT)
 
 QUOTA_BYTES = 2 << 30
 FILE_BYTES_MIN = 20 << 10  # of an empty backend
-RECORD_BYTES = 64  # of a record beside its key and value: revision, five numbers, its place on a page
+RECORD_BYTES = 64  # the overhead of a record, beyond its key and value
 LEASE_COST_BYTES = 64
 PUT_COST_BYTES = 256
 
 
 class NoSpace(EtcdError):
-    """The space quota is used up, or the alarm for it is on."""
+    """The space quota is exceeded, or the NOSPACE alarm is active."""
 
     code = RESOURCE_EXHAUSTED
     message = "etcdserver: mvcc: database space exceeded"
 
 
 class CorruptCluster(EtcdError):
-    """The alarm for differing data is on."""
+    """The CORRUPT alarm is active."""
 
     code = DATA_LOSS
     message = "etcdserver: corrupt cluster"
 
 
 class Alarms:
-    """Which alarms are on, for which members. Replicated."""
+    """The active alarms. They are part of the replicated state."""
 
     __slots__ = ("raised",)
 
@@ -72,7 +72,7 @@ def _order(alarm: tuple[str, int]) -> tuple[int, int]:
 
 
 class Backend:
-    """How large the file would be. ``quota_bytes`` 0: no quota."""
+    """The estimated size of the backend file. A ``quota_bytes`` of 0 is no quota."""
 
     __slots__ = ("file_bytes", "quota_bytes", "used_bytes")
 
@@ -81,21 +81,21 @@ class Backend:
         self.used_bytes = self.file_bytes = FILE_BYTES_MIN
 
     def wrote(self, size_bytes: int) -> None:
-        """Note what a request has added."""
+        """Add the size of a write."""
         self.used_bytes += size_bytes
         self.file_bytes = max(self.file_bytes, self.used_bytes)
 
     def count(self, records: Iterable[KeyValue]) -> None:
-        """Reckon what is in use from what is there: after a compaction, or at the start. O(records)."""
+        """Recompute the size in use from all records, after a compaction or a start. O(records)."""
         self.used_bytes = FILE_BYTES_MIN + sum(
             RECORD_BYTES + len(record.key) + (len(record.value) if type(record.value) is bytes else 0) for record in records
         )
         self.file_bytes = max(self.file_bytes, self.used_bytes)
 
     def defragment(self) -> None:
-        """Give back what is not in use."""
+        """Shrink the file to the size in use."""
         self.file_bytes = self.used_bytes
 
     def has_room(self, cost_bytes: int) -> bool:
-        """Whether a request of this cost may come in."""
+        """Whether a request of this size fits into the quota."""
         return not self.quota_bytes or self.file_bytes + cost_bytes < self.quota_bytes

@@ -1,10 +1,9 @@
-"""A client of an etcd cluster, on a host of the kernel's network: round robin over the members, with clientv3's rules for asking again.
+"""An etcd client on the simulated network: round robin over the members, with the retry rules of clientv3.
 
-A read that finds a member unavailable is asked again at the next member; a write only when it is certain that nobody has executed it
-(nobody listened). An answer that does not come in time is ``DeadlineExceeded``, and a write may have happened then. Watches resume at
-another member after the last revision that they have.
+A read that finds a member unavailable is retried at the next one. A write is retried only if the connection was refused, since only then is
+it certain that it was not executed. After a timeout, ``DeadlineExceeded``, a write may have taken effect. A watch resumes at another member
+after the last revision that it has received.
 
-``submit`` has the form of a member's own, and ``run`` drives a generator of etcd requests, such as an apiserver's verb, over either.
 Upstream: etcd ``client/v3/retry_interceptor.go``, ``retry.go``, ``watch.go``.
 """
 
@@ -26,7 +25,7 @@ RETRIES_MAX = 100
 BACKOFF_NS = 25 * MILLISECOND  # after each round of all members
 BACKOFF_FACTOR_MAX = 16  # the pause doubles up to this factor while connections are refused
 
-AVOIDED_NS = 1 * SECOND  # gRPC waits so long before it connects again
+AVOIDED_NS = 1 * SECOND  # gRPC's interval between attempts to reconnect
 PROBE = ("status",)
 DISCONNECTS = (ConnectionRefused, ConnectionLost)
 
@@ -35,7 +34,7 @@ Done = Callable[[Any, Exception | None], object]
 
 @dataclass(slots=True)
 class _Call:
-    """One request under way."""
+    """A request in flight."""
 
     request: Request
     done: Done
@@ -43,12 +42,13 @@ class _Call:
     deadline_handle: int = 0
     attempt_count: int = 0
     backoff_factor: int = 1
-    attempt: int = 0  # its number on the wire: an answer to an earlier attempt is none
+    attempt: int = 0  # the number of its last attempt; responses to earlier ones are ignored
     endpoint: str = ""
 
 
 class Watch:
-    """One watch: ``on_changes(changes, revision)`` gets every change of the range once, in order; ``on_end(error)`` that it is over."""
+    """A watch. ``on_changes(changes, revision)`` gets every change of the range once and in order; ``on_end(error)`` is called if it fails.
+    """
 
     def __init__(
         self,
@@ -62,18 +62,18 @@ class Watch:
         self._client = client
         self.key = key
         self.range_end = range_end
-        self.next_revision = next_revision  # 0: from now, as the member that answers has it
+        self.next_revision = next_revision  # 0: the next revision of the member that serves it
         self.on_changes = on_changes
         self.on_end = on_end
         self.endpoint = ""
         self.stream = 0
-        self.number = 0  # of the last message of the stream
-        self.heard = False  # since the last look
+        self.number = 0  # of the stream's last message; a gap means that one was lost
+        self.heard = False  # a message has arrived since the last check for silence
         self.backoff_factor = 1
-        self.timer = Timer(client.kernel)  # until the next look
+        self.timer = Timer(client.kernel)  # until the next check for silence
 
     def cancel(self) -> None:
-        """End it; nothing is called any more."""
+        """End the watch, without further callbacks."""
         self._client.unwatch(self)
 
 
@@ -89,10 +89,10 @@ class EtcdClient:
         self.host = host
         self.endpoints = list(endpoints)
         self.timeout_ns = timeout_ns
-        self.watch_silence_ns = 0  # a watch that hears nothing for so long is opened anew; 0: never
+        self.watch_silence_ns = 0  # a watch that is silent for so long is reopened; 0: never
         self.is_healthy: Callable[[str], bool] | None = None  # a health check; members that fail it are used only if all do
         self._send = send
-        self._turn = 0
+        self._position = 0
         self._avoided: dict[str, Timer] = {}  # members that refused or timed out, until they respond; each with its next probe
         self._number = 0
         self._calls: dict[int, _Call] = {}  # by attempt
@@ -108,7 +108,7 @@ class EtcdClient:
 
     def _attempt(self, call: _Call) -> None:
         if not call.deadline_handle:
-            return  # its time is over
+            return  # it has timed out
         call.attempt_count += 1
         self._number += 1
         call.attempt = self._number
@@ -117,17 +117,17 @@ class EtcdClient:
         self._send(call.endpoint, ("request", call.attempt, call.request, call.serializable))
 
     def _next_endpoint(self) -> str:
-        """The next in turn that is not avoided; the next in turn when all are."""
+        """Round robin over the endpoints that are not avoided, or over all if all are."""
         endpoints = self.endpoints
         if self.is_healthy is not None:
             endpoints = list(filter(self.is_healthy, endpoints)) or endpoints
         for _ in endpoints:
-            self._turn += 1
-            endpoint = endpoints[self._turn % len(endpoints)]
+            self._position += 1
+            endpoint = endpoints[self._position % len(endpoints)]
             if endpoint not in self._avoided:
                 return endpoint
-        self._turn += 1
-        return endpoints[self._turn % len(endpoints)]
+        self._position += 1
+        return endpoints[self._position % len(endpoints)]
 
     def _avoid(self, endpoint: str) -> None:
         if endpoint not in self._avoided:
@@ -138,7 +138,7 @@ class EtcdClient:
         self._avoided[endpoint].start(AVOIDED_NS, self._probe, endpoint)
 
     def _probe(self, endpoint: str) -> None:
-        """Try to connect again, as gRPC does behind the back of requests."""
+        """Try to reconnect in the background, as gRPC does."""
         self._number += 1
         self._send(endpoint, ("request", self._number, PROBE, True))
         self._probe_later(endpoint)
@@ -153,7 +153,7 @@ class EtcdClient:
         elif kind == "refused":
             self._answered(number, None, ConnectionRefused())
         elif number in self._watches:
-            self._heard(self._watches[number], kind, message)
+            self._on_watch_message(self._watches[number], kind, message)
 
     def _answered(self, attempt: int, answer: Any, error: Exception | None) -> None:
         call = self._calls.pop(attempt, None)
@@ -177,7 +177,7 @@ class EtcdClient:
 
     @staticmethod
     def is_repeatable(request: Request, error: Exception) -> bool:
-        """Whether to ask another member: a read when one is unavailable, a write when nobody has taken it."""
+        """Whether to retry at another member: a read if this one is unavailable, and a write only if the connection was refused."""
         if isinstance(error, ConnectionRefused):
             return True
         return request[0] in REPEATABLE and status_of(error)[0] == UNAVAILABLE
@@ -233,10 +233,10 @@ class EtcdClient:
         on_changes: Callable[[Sequence[Change], int], object] = lambda changes, revision: None,
         on_end: Callable[[Exception], object] = lambda error: None,
     ) -> Watch:
-        """Watch a range from ``start_revision`` on (0: from now) at some member, and at others after it."""
+        """Watch a range from ``start_revision`` on (0: from now). The watch moves to another member when its own fails."""
         watch = Watch(self, key, range_end, start_revision, on_changes, on_end)
         self._open(watch)
-        self._look(watch)
+        self._check_silence(watch)
         return watch
 
     def unwatch(self, watch: Watch) -> None:
@@ -247,52 +247,56 @@ class EtcdClient:
     def _open(self, watch: Watch) -> None:
         self.unwatch(watch)
         self._number += 1
-        watch.stream, watch.number, watch.heard = self._number, 0, True
+        watch.stream = self._number
+        watch.number = 0
+        watch.heard = True
         watch.endpoint = self._next_endpoint()
         self._watches[watch.stream] = watch
         self._send(watch.endpoint, ("watch", watch.stream, watch.key, watch.range_end, watch.next_revision))
 
-    def _heard(self, watch: Watch, kind: str, message: tuple[Any, ...]) -> None:
+    def _on_watch_message(self, watch: Watch, kind: str, message: tuple[Any, ...]) -> None:
         if kind in ("reset", "watch_refused"):
             self._avoid(watch.endpoint)
             self.kernel.after(watch.backoff_factor * BACKOFF_NS, self._reopen, watch, watch.stream, priority=PRIORITY_STANDING)
             if len(self._avoided) >= len(self.endpoints):
                 watch.backoff_factor = min(2 * watch.backoff_factor, BACKOFF_FACTOR_MAX)
             return
-        _, _, number, what, more = message
+        _, _, number, changes, revision_or_error = message
         if number <= watch.number:
             return
         if number != watch.number + 1:
-            self._open(watch)  # something was lost
+            self._open(watch)  # a message was lost
             return
-        watch.number, watch.heard, watch.backoff_factor = number, True, 1
+        watch.number = number
+        watch.heard = True
+        watch.backoff_factor = 1
         if kind == "watched":
-            if watch.next_revision == 0 or more >= watch.next_revision:
-                watch.next_revision = more + 1
-                watch.on_changes(what, more)
-        elif status_of(more)[0] == UNAVAILABLE:
+            if watch.next_revision == 0 or revision_or_error >= watch.next_revision:
+                watch.next_revision = revision_or_error + 1
+                watch.on_changes(changes, revision_or_error)
+        elif status_of(revision_or_error)[0] == UNAVAILABLE:
             self.kernel.after(BACKOFF_NS, self._reopen, watch, watch.stream, priority=PRIORITY_STANDING)
         else:
             del self._watches[watch.stream]
-            watch.on_end(more)
+            watch.on_end(revision_or_error)
 
     def _reopen(self, watch: Watch, stream: int) -> None:
         if self._watches.get(stream) is watch:
             self._open(watch)
 
-    def _look(self, watch: Watch) -> None:
+    def _check_silence(self, watch: Watch) -> None:
         if self.watch_silence_ns and watch.stream in self._watches:
             if not watch.heard:
                 self._avoid(watch.endpoint)
                 self._open(watch)
             watch.heard = False
-            watch.timer.start(self.watch_silence_ns, self._look, watch)
+            watch.timer.start(self.watch_silence_ns, self._check_silence, watch)
 
 
 def run(verb: Generator[Request, Any, Any], submit: Callable[[Request, Done], object], done: Done) -> None:
-    """Drive a generator of etcd requests to its end over ``submit``: errors of etcd are thrown into it, ``done`` gets what it returns.
+    """Run a generator that yields etcd requests, such as an apiserver's handler. etcd's errors are thrown into it.
 
-    What it raises and no request caused (an ApiError) goes to ``done`` as well.
+    ``done`` gets its return value, or the exception that it raises.
     """
 
     def step(answer: Any, error: Exception | None) -> None:

@@ -1,4 +1,4 @@
-"""A whole etcd cluster on the kernel's network: members as hosts, clients as hosts, and every fault that can befall them.
+"""A simulated etcd cluster: its members and clients as hosts of the kernel's network, and the faults that can be injected into them.
 
 >>> from kubesim.kernel import Kernel, Network
 >>> kernel = Kernel(seed=1)
@@ -8,8 +8,8 @@
 >>> _ = kernel.run_due(kernel.now_ns + 3_000_000_000)
 2 None
 
-A cluster of n members works while n // 2 + 1 of them do. Members talk over links as the network has them, clients over links that
-neither repeat nor reorder (connections); both lose messages when links are cut.
+A cluster of n members works while n // 2 + 1 of them do. Links between members may lose, duplicate and reorder messages. A client's links
+are like TCP connections: they lose messages only while they are cut. ``kubesim.Quorum`` wraps this class in a blocking interface.
 """
 
 from collections.abc import Iterable, Sequence
@@ -33,9 +33,9 @@ LINK = LinkProfile(latency_ns=250 * MICROSECOND, jitter_ns=250 * MICROSECOND)
 
 
 class EtcdCluster:
-    """Members, started, and a way to do harm to each: one on each of ``hosts``, or ``member_count`` on ``<name>-1`` and so on.
+    """Starts one member on each of ``hosts``, or ``member_count`` members on ``<name>-1`` and so on.
 
-    ``in_turns``: what reaches a member in one instant is one step of Raft, for many clients at little cost.
+    ``in_turns``: all input that reaches a member in one instant is batched into one Raft step, which is cheaper with many clients.
     ``skip_idle``: heartbeats that change nothing are computed and not sent, with the same outcome; see ``idle``.
     """
 
@@ -90,7 +90,7 @@ class EtcdCluster:
             self._connect(client, host)
         return machine
 
-    # -- what there is
+    # -- members and clients
 
     @property
     def hosts(self) -> list[str]:
@@ -108,7 +108,7 @@ class EtcdCluster:
         return max(leaders, key=lambda member: member.node.raft.term, default=None)
 
     def client(self, host: str, endpoints: Iterable[str] | None = None, timeout_ns: int = 10 * SECOND) -> EtcdClient:
-        """Add a client on a host of its own; ``endpoints`` None: all members of now."""
+        """Add a client on a new host. By default its ``endpoints`` are all present members."""
         chosen = list(endpoints) if endpoints is not None else self.hosts
         client = EtcdClient(self.kernel, host, chosen, partial(self.network.send, host), timeout_ns)
         client.watch_silence_ns = min(WATCH_SILENCE_NS, 3 * self.settings.progress_ns)
@@ -123,7 +123,7 @@ class EtcdCluster:
             self._connect(host, endpoint)
 
     def _connect(self, client: str, host: str) -> None:
-        # A connection: nothing is repeated and nothing overtakes.
+        # Like a TCP connection: no loss, duplication or reordering.
         self.network.set_link(client, host, replace(self.link, loss=0.0, duplication=0.0, reorder=0.0, standing=False))
 
     def set_links(self, link: LinkProfile) -> None:
@@ -137,7 +137,7 @@ class EtcdCluster:
     # -- membership
 
     def add_member(self, member_id: int, host: str, peers: Iterable[MemberInfo]) -> Member:
-        """Start a member that the cluster has taken in: on a host without one, with an empty disk."""
+        """Start a member whose addition is committed, on a new host with an empty disk."""
         if host in self.machines:
             raise ValueError(f"host {host!r} has a member; expected a new host")
         machine = self._install(MemberInfo(member_id, host), peers)
@@ -147,50 +147,50 @@ class EtcdCluster:
     # -- faults
 
     def kill(self, host: str) -> None:
-        """End the process (kill -9). What it has written stays in the system's cache, connections are reset."""
+        """Kill the process (SIGKILL). Its unsynced writes survive in the page cache, and its connections are reset."""
         self.machines[host].member.stop()
 
     def power_off(self, host: str) -> None:
-        """Take the power: what was not synced is lost, and nobody is told."""
+        """Cut the power. Unsynced writes may be lost, and connections are not reset."""
         self.machines[host].member.stop(power_lost=True)
         self.network.host_down(host)
 
     def restart(self, host: str) -> None:
-        """Start a member that does not run, on what its disk has. Does nothing when it runs or was removed."""
+        """Start a stopped member from its disk. Does nothing if it runs or was removed."""
         machine = self.machines[host]
         self.network.host_up(host)
         if not machine.member.is_running and not machine.member.is_removed:
             machine.boot()
 
     def pause(self, host: str) -> None:
-        """Stop the process (SIGSTOP): it does nothing, and what it is sent waits."""
+        """Freeze the process (SIGSTOP). Its messages are queued."""
         self.machines[host].member.pause()
 
     def resume(self, host: str) -> None:
-        """Let a paused process go on."""
+        """Undo ``pause``."""
         self.machines[host].member.resume()
 
     def slow_disk(self, host: str, fsync_ns: int) -> None:
-        """Make every fsync of a member take so long from now on."""
+        """Set the latency of a member's fsyncs."""
         self.network.announce_fault()
         disk = self.machines[host].member.disk
         disk.profile = replace(disk.profile, fsync_ns=fsync_ns)
 
     def stall_disk(self, host: str, duration_ns: int) -> None:
-        """Let no fsync of a member end for a while."""
+        """Block a member's fsyncs for a while."""
         self.network.announce_fault()
         self.machines[host].member.disk.stall(duration_ns)
 
     def skew(self, host: str, rate_ppm: int = 0, offset_ns: int = 0) -> None:
-        """Let a member's clock gain ``rate_ppm`` and stand ``offset_ns`` ahead."""
+        """Make a member's clock gain ``rate_ppm`` microseconds a second, and set its time of day ``offset_ns`` ahead."""
         self.machines[host].member.clock.skew(rate_ppm, offset_ns)
 
     def partition(self, *groups: Iterable[str]) -> None:
-        """Let members (and clients) talk only inside their group; who is in none is in one more."""
+        """Let members and clients communicate only inside their group. The hosts that are not named form one more group."""
         self.network.partition(*groups)
 
     def cut(self, source: str, destination: str, *, one_way: bool = False) -> None:
-        """Let nothing pass between two hosts."""
+        """Drop all messages between two hosts."""
         self.network.cut(source, destination, one_way=one_way)
 
     def heal(self) -> None:

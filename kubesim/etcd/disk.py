@@ -1,10 +1,10 @@
-"""A member's disk: what was written, what of it a crash leaves, and how long an fsync takes.
+"""A member's simulated disk: what was written, how long an fsync takes, and what survives a crash.
 
-The log on it is a list of records in the order of writing: snapshots, entries and hard states. Everything up to the last fsync stays;
-of what was written after, a crash leaves a prefix that the disk's random stream draws, down to nothing: records are kept or lost whole,
-because a torn one does not fit its check sum (``wal``). ``replay`` turns records into what a member starts from.
+The write-ahead log is a list of records: snapshots, entries and hard states. Everything up to the last fsync survives a power failure. Of
+the later records a random prefix does, perhaps an empty one. Records are kept or lost whole, because a torn one would fail its checksum
+(``wal``). ``replay`` turns the records into the state that a member starts from.
 
-``storage`` is the part that the member's Raft reads; it has exactly what is known to be durable.
+``storage`` is what the member's Raft reads. It holds exactly what is known to be durable.
 """
 
 from collections.abc import Callable, Iterable
@@ -27,7 +27,7 @@ class DiskProfile:
 
 
 class Recovered(NamedTuple):
-    """What a log says: the newest snapshot, the entries after it (some may be before, kept for followers), the hard state."""
+    """The content of a write-ahead log: the newest snapshot, the entries (some may precede it, for slow followers), and the hard state."""
 
     snapshot: Snapshot
     entries: list[Entry]
@@ -54,20 +54,20 @@ def replay(records: Iterable[Record]) -> Recovered:
         else:
             assert type(record) is Snapshot, f"{record!r} in a log"
             snapshot = record
-            follows = first == record.index + 1  # all before it was discarded: what is here comes after it
+            follows = first == record.index + 1  # the entries up to the snapshot were discarded
             reaches = first <= record.index <= first + len(entries) - 1 and entries[record.index - first].term == record.term
             if not (follows or reaches):
-                entries = []  # it came from the leader: what is here does not lead to it
-    # A commit index that was written before the entries it speaks of were lost says more than the log has.
+                entries = []  # the snapshot came from the leader, and replaces the log
+    # The commit index may have survived a crash that lost the entries up to it.
     last = max(entries[-1].index if entries else 0, snapshot.index)
     hard_state = hard_state._replace(commit=min(max(hard_state.commit, snapshot.index), last))
     return Recovered(snapshot, entries, hard_state)
 
 
 class DiskStorage(MemoryStorage):
-    """What is durable, as Raft reads it; but a snapshot for a follower is made when it is needed, of what is applied by then.
+    """The durable log as Raft reads it. A snapshot for a follower is made on demand, from the applied state.
 
-    A saved one may be from before the follower joined: its configuration would not name the follower, which then refuses it.
+    The saved snapshot may predate the follower's joining. Its configuration would then not name the follower, which would refuse it.
     """
 
     __slots__ = ("make_snapshot",)
@@ -77,7 +77,7 @@ class DiskStorage(MemoryStorage):
         self.make_snapshot: Callable[[], Snapshot] | None = None
 
     def snapshot(self) -> Snapshot:
-        """Return a snapshot of now."""
+        """Return a snapshot of the applied state."""
         return self.snapshot_state if self.make_snapshot is None else self.make_snapshot()
 
 
@@ -92,7 +92,7 @@ class Disk:
         self._kernel = kernel
         self._stream = kernel.rng(f"disk/{name}")
         self._stalled_until_ns = 0
-        self._writing = 0  # the handle of the write under way
+        self._writing = 0  # the handle of the fsync in progress
 
     # -- the member's side
 
@@ -104,14 +104,15 @@ class Disk:
         must_sync: bool,
         done: Callable[[], object],
     ) -> bool:
-        """Write in this order; True: ``done()`` is called when it is durable, False: it need not be and is written."""
+        """Append the snapshot, the entries and the hard state. Returns True if they are being synced, and then calls ``done()`` afterwards.
+        """
         records = self.records
         if snapshot is not None:
             records.append(snapshot)
         records.extend(entries)
         if hard_state is not None:
             if len(records) > self.synced_count and type(records[-1]) is HardState:
-                records.pop()  # never synced, and a later one says all
+                records.pop()  # unsynced, and superseded by this one
             records.append(hard_state)
         if not must_sync and snapshot is None:
             if hard_state is not None:
@@ -141,9 +142,9 @@ class Disk:
         done()
 
     def save_snapshot(self, index: int, make: Callable[[], Snapshot], keep_count: int) -> None:
-        """Keep the snapshot that ``make`` returns, of what is applied at ``index``, and of the log only ``keep_count`` entries before it.
+        """Save the snapshot that ``make()`` returns for ``index``, and keep only ``keep_count`` entries before it.
 
-        Atomic, as a file that is renamed. The log is written anew, as if old segments were released; what was not synced stays so.
+        This is atomic, like the renaming of a file. The log is rewritten as if old segments were deleted; unsynced records stay unsynced.
         """
         storage = self.storage
         if not storage.snapshot_state.index < index <= storage.last_index:
@@ -166,7 +167,7 @@ class Disk:
         return self._stalled_until_ns > self._kernel.now_ns
 
     def stall(self, duration_ns: int) -> None:
-        """Let no write end before ``duration_ns`` from now, one under way included."""
+        """Let no fsync finish for ``duration_ns``, including the one in progress."""
         self._stalled_until_ns = max(self._stalled_until_ns, self._kernel.now_ns + duration_ns)
 
     def mend(self) -> None:
@@ -174,7 +175,7 @@ class Disk:
         self._stalled_until_ns = 0
 
     def crash(self, power_lost: bool = True) -> None:
-        """End the write under way. With the power, what was not synced is lost, but for a drawn prefix of it."""
+        """Abort the fsync in progress. If the power is lost, only a random prefix of the unsynced records survives."""
         if self._writing:
             self._kernel.cancel(self._writing)
             self._writing = 0
@@ -184,7 +185,7 @@ class Disk:
             del self.records[self.synced_count + kept_count :]
 
     def recover(self) -> Recovered:
-        """Read the log, make sure that all of it is durable, and set ``storage`` to it."""
+        """Read the log at a start, sync it, and load it into ``storage``."""
         recovered = replay(self.records)
         self.synced_count = len(self.records)
         self.storage = DiskStorage()
@@ -192,11 +193,11 @@ class Disk:
         return recovered
 
     def format(self, entries: Iterable[Entry], hard_state: HardState) -> None:
-        """Write the log that a new member of a new cluster begins with."""
+        """Write the initial log of a member of a new cluster."""
         assert not self.records, "the disk has a log already"
         self.records = [*entries, hard_state]
         self.synced_count = len(self.records)
 
     def durable(self) -> Recovered:
-        """Return what would be there after the worst crash now."""
+        """Return what would survive a power failure now, in the worst case."""
         return replay(self.records[: self.synced_count])

@@ -1,7 +1,7 @@
 """etcd's errors: a gRPC code and the exact message, which real clients match on.
 
 Upstream: etcd ``api/v3rpc/rpctypes/error.go``. ``Compacted`` and ``FutureRevision`` come from the store with their revisions as
-attributes; ``status_of`` gives the code and message of any error that this room raises.
+attributes; ``status_of`` gives the code and message of these and of every ``EtcdError``.
 """
 
 from kubesim._core.store.revision_store import Compacted, FutureRevision
@@ -30,31 +30,31 @@ class KeyNotProvided(EtcdError):
 
 
 class KeyNotFound(EtcdError):
-    """A put keeps the value or lease of a key that does not exist, or an operation of a transaction is empty."""
+    """A put with ``ignore_value`` or ``ignore_lease`` names a missing key, or an operation of a transaction is empty."""
 
     message = "etcdserver: key not found"
 
 
 class ValueProvided(EtcdError):
-    """A put keeps the value and brings one."""
+    """A put has both a value and ``ignore_value``."""
 
     message = "etcdserver: value is provided"
 
 
 class LeaseProvided(EtcdError):
-    """A put keeps the lease and brings one."""
+    """A put has both a lease and ``ignore_lease``."""
 
     message = "etcdserver: lease is provided"
 
 
 class InvalidSortOption(EtcdError):
-    """A range names no known order or target."""
+    """A range request has an unknown sort order or target."""
 
     message = "etcdserver: invalid sort option"
 
 
 class TooManyOperations(EtcdError):
-    """A transaction has more compares or operations than it may."""
+    """A transaction has more compares or operations than the limit allows."""
 
     message = "etcdserver: too many operations in txn request"
 
@@ -66,20 +66,20 @@ class DuplicateKey(EtcdError):
 
 
 class WatchRangeEmpty(EtcdError):
-    """A watch of a range that ends before it begins; the reason that etcd gives with its ``canceled``."""
+    """A watch's range ends before it begins. etcd sends the message as the reason of a cancellation."""
 
     message = "mvcc: watcher range is empty"
 
 
 class LeaseNotFound(EtcdError):
-    """A put or a revoke names a lease that is not there (any more)."""
+    """A put or a revoke names a lease that does not exist, or has expired."""
 
     code = NOT_FOUND
     message = "etcdserver: requested lease not found"
 
 
 class LeaseExists(EtcdError):
-    """A grant names a lease that is there."""
+    """A grant names a lease ID that is in use."""
 
     code = FAILED_PRECONDITION
     message = "etcdserver: lease already exists"
@@ -93,7 +93,7 @@ class LeaseTtlTooLarge(EtcdError):
 
 
 def status_of(error: Exception) -> tuple[int, str]:
-    """Return the gRPC code and message of an error of this room. Raises TypeError for any other exception."""
+    """Return the gRPC code and the message of an etcd error. Raises TypeError for any other exception."""
     if isinstance(error, EtcdError):
         return error.code, error.message
     if isinstance(error, Compacted):

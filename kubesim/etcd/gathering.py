@@ -1,9 +1,10 @@
-"""Writes of one instant as one request: one message, one entry of the log, one answer.
+"""Batches an apiserver's writes of one instant into one request, and so into one log entry.
 
-An apiserver that is asked for a thousand writes at once would else send a thousand proposals, and each member of a quorum would handle a
-thousand entries. They are executed one after the other, and each has its own outcome; together they are committed or lost, as single ones
-that travel in one message nearly always are. A lease that is asked for while an equal one is being granted is that one: whoever shares
-leases would else get as many as it has writes under way.
+Otherwise a thousand simultaneous writes would be a thousand entries for each member to handle. The writes of a batch are executed in order,
+and each has its own result. They are committed or lost together, as separate writes in one message nearly always are.
+
+Concurrent grants of equal leases are merged too. Otherwise a caller that shares one lease among many keys would get one per write in
+flight.
 """
 
 from collections.abc import Callable
@@ -19,18 +20,18 @@ GATHERED_MAX = 500  # writes in one entry, unless one request has more
 
 
 class Gathering:
-    """The way of many writes through one client."""
+    """Batches the requests that go through one client."""
 
     def __init__(self, kernel: Kernel, client: EtcdClient) -> None:
         self._client = client
-        self._held: list[tuple[Request, Done]] = []
-        self._grants: dict[Request, list[Done]] = {}  # under way, and who waits for each
+        self._unsent: list[tuple[Request, Done]] = []
+        self._grants: dict[Request, list[Done]] = {}  # the grants in flight, and the callbacks of each
         self._wakeup = Wakeup(kernel, self._send)
 
     def submit(self, request: Request, done: Done) -> None:
-        """Send a request, compare-and-puts with all others of this instant; ``done(answer, error)`` is called once."""
+        """Send a request. Compare-and-puts are batched with the others of this instant. ``done(answer, error)`` is called once."""
         if request[0] in WRITES:
-            self._held.append((request, done))
+            self._unsent.append((request, done))
             self._wakeup.set()
         elif request[0] == "grant":
             self._grant(request, done)
@@ -38,8 +39,9 @@ class Gathering:
             self._client.submit(request, done)
 
     def clear(self) -> None:
-        """Forget what was not sent or answered: the process has ended."""
-        self._held, self._grants = [], {}
+        """Drop the unsent writes and the pending grants, when the process ends."""
+        self._unsent = []
+        self._grants = {}
 
     def _grant(self, request: Request, done: Done) -> None:
         grants = self._grants
@@ -56,35 +58,35 @@ class Gathering:
         self._client.submit(request, granted)
 
     def _send(self) -> None:
-        held, self._held = self._held, []
-        part: list[tuple[Request, Done]] = []
+        unsent, self._unsent = self._unsent, []
+        batch: list[tuple[Request, Done]] = []
         count = 0
-        for request, done in held:
+        for request, done in unsent:
             size = 1 if request[0] == "put_if" else len(request[1])
-            if part and count + size > GATHERED_MAX:
-                self._send_part(part)
-                part, count = [], 0
-            part.append((request, done))
+            if batch and count + size > GATHERED_MAX:
+                self._send_batch(batch)
+                batch, count = [], 0
+            batch.append((request, done))
             count += size
-        if part:  # else the process has ended meanwhile
-            self._send_part(part)
+        if batch:  # else the process has ended meanwhile
+            self._send_batch(batch)
 
-    def _send_part(self, part: list[tuple[Request, Done]]) -> None:
-        if len(part) == 1:
-            self._client.submit(*part[0])
+    def _send_batch(self, batch: list[tuple[Request, Done]]) -> None:
+        if len(batch) == 1:
+            self._client.submit(*batch[0])
             return
         writes: list[tuple[Any, ...]] = []
-        for request, _ in part:
+        for request, _ in batch:
             if request[0] == "put_each":
                 writes += request[1]
             else:
                 _, key, value, mod_revision, *lease = request
                 writes.append((key, value, mod_revision, *(lease or (0,))))
-        self._client.submit(("put_each", tuple(writes)), _share(part))
+        self._client.submit(("put_each", tuple(writes)), _distributor(batch))
 
 
-def _share(waiting: list[tuple[Request, Done]]) -> Callable[[Any, Exception | None], None]:
-    """Who gets the answer to all, and gives each one its own."""
+def _distributor(waiting: list[tuple[Request, Done]]) -> Callable[[Any, Exception | None], None]:
+    """Return the callback for a batch, which hands each request its own results."""
 
     def done(answers: Any, error: Exception | None) -> None:
         start = 0

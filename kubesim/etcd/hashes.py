@@ -1,8 +1,7 @@
-"""HashKV: one number for the history of all keys up to a revision, the same on every member that has the same data.
+"""HashKV: a checksum of the history of all keys up to a revision, equal on all members with equal data.
 
-CRC-32C over the word ``key`` and then over every entry up to the revision in their order: the revision as etcd's backend spells it, and
-the key-value in protobuf. What a compaction has dropped, or would drop at that revision, does not count. The hash that a compaction makes
-on its way is kept, because afterwards it cannot be made again.
+It is the CRC-32C of the word ``key``, followed by each record in the order of revisions: its revision in the encoding of etcd's backend,
+and its key-value in protobuf. Compacted records do not count. The hash at a compaction is cached, because it cannot be computed afterwards.
 
 Upstream: etcd ``server/storage/mvcc/hash.go``, ``kvstore_compaction.go``.
 """
@@ -23,7 +22,7 @@ _REVISION = Struct(">QcQ")
 
 
 class RevisionHash(NamedTuple):
-    """The hash of everything up to ``revision``, made when ``compact_revision`` was the last compaction."""
+    """The hash up to ``revision``, computed when the last compaction was at ``compact_revision``."""
 
     hash: int
     revision: int
@@ -36,7 +35,7 @@ def in_order(store: RevisionStore) -> list[KeyValue]:
 
 
 def entry(record: KeyValue) -> bytes:
-    """Return the key and value of a record as etcd's backend has them."""
+    """Return a record as etcd's backend encodes it."""
     revision = _REVISION.pack(record.mod_revision, b"_", record.sub)
     if record.is_delete:
         return revision + b"t\n" + varint(len(record.key)) + record.key
@@ -65,7 +64,7 @@ def live_at(store: RevisionStore, revision: int) -> set[tuple[int, int]]:
 
 
 class Hashes:
-    """The hashes of a store; those of the newest compactions are remembered."""
+    """Computes the hashes of a store, and caches those of the last compactions."""
 
     __slots__ = ("kept",)
 
@@ -75,7 +74,7 @@ class Hashes:
     def at(self, store: RevisionStore, revision: int = 0) -> RevisionHash:
         """Return the hash up to a revision, 0: now. Raises Compacted, FutureRevision. O(n log n)."""
         for remembered in self.kept:
-            if remembered.revision == revision:  # also 0: etcd looks here before it takes 0 for now, and revision 0 can be compacted
+            if remembered.revision == revision:  # also for 0: etcd checks its cache before it reads 0 as "now"
                 return remembered
         compact_revision = store.compact_revision
         if 0 < revision < compact_revision:
@@ -87,7 +86,7 @@ class Hashes:
         return RevisionHash(made, revision, compact_revision)
 
     def compact(self, store: RevisionStore, revision: int) -> None:
-        """Compact a store and remember the hash of what it had. Raises Compacted, FutureRevision. O(n log n)."""
+        """Compact a store and cache its hash at that revision. Raises Compacted, FutureRevision. O(n log n)."""
         before = store.compact_revision
         if before < revision <= store.revision:
             records = in_order(store)

@@ -1,10 +1,10 @@
-"""etcd's KV requests with every option: range, put, delete range. ``txn.py`` combines them.
+"""etcd's range, put and delete requests with all their options. ``txn.py`` combines them.
 
-Requests and answers are plain records with etcd's field names; a revision of 0 or less means now, an empty ``range_end`` (None) one key.
-Everything is answered against a ``State``; nothing here knows of time, encodings or who asks.
+Requests and responses are named tuples with etcd's field names. A revision of 0 or less means now, and a ``range_end`` of None one key.
+They are executed against a ``State``; time, encodings and permissions are handled elsewhere.
 
-Upstream: etcd ``server/etcdserver/txn/{range,put,delete}.go`` and ``api/v3rpc/key.go`` (the checks). Differs: keys of equal rank
-in a sorted range keep key order, where etcd's sort is unstable above twelve.
+Upstream: etcd ``server/etcdserver/txn/{range,put,delete}.go`` and ``api/v3rpc/key.go``. Differs: ties in a sorted range keep key order,
+where etcd's sort is unstable above twelve keys.
 """
 
 from collections.abc import Callable
@@ -25,7 +25,7 @@ SORT_KEYS: dict[str, Callable[[KeyValue], Any]] = {
 
 
 class RangeRequest(NamedTuple):
-    """Read a range. Bounds of revisions are inclusive, 0 is no bound; ``keys_only`` is for whoever encodes the answer."""
+    """Read a range. The revision filters are inclusive, and 0 turns one off. ``keys_only`` is applied when the response is encoded."""
 
     key: bytes
     range_end: bytes | None = None
@@ -42,7 +42,7 @@ class RangeRequest(NamedTuple):
 
 
 class PutRequest(NamedTuple):
-    """Write one key. ``ignore_value`` and ``ignore_lease`` keep what it has."""
+    """Write one key. ``ignore_value`` and ``ignore_lease`` keep its present value or lease."""
 
     key: bytes
     value: Any = b""
@@ -59,34 +59,34 @@ class DeleteRequest(NamedTuple):
 
 
 class RangeResponse(NamedTuple):
-    """``count`` is of the whole range, before filters and limit; ``more`` says that the limit cut; ``revision`` is the head."""
+    """``count`` ignores the filters and the limit, ``more`` says that the limit was reached, and ``revision`` is the store's."""
 
     kvs: list[KeyValue]
-    count: int  # type: ignore[assignment]  # etcd's name, which a tuple has for a method
+    count: int  # type: ignore[assignment]  # etcd's name; it hides tuple.count
     more: bool
     revision: int
 
 
 class PutResponse(NamedTuple):
-    """``previous`` is the key before."""
+    """``previous`` is the key-value that was replaced."""
 
     revision: int
     previous: KeyValue | None
 
 
 class DeleteResponse(NamedTuple):
-    """``previous`` are the keys before, in key order."""
+    """``previous`` has the deleted key-values, in key order."""
 
     revision: int
     deleted: int
     previous: list[KeyValue]
 
 
-# -- checks of the request alone ------------------------------------------------------------------------------------------------
+# -- validation
 
 
 def check_range(request: RangeRequest) -> None:
-    """Refuse what etcd refuses at its door. Raises KeyNotProvided, InvalidSortOption."""
+    """Validate a range request. Raises KeyNotProvided, InvalidSortOption."""
     if not request.key:
         raise KeyNotProvided
     if request.sort_order not in ORDERS or request.sort_target not in SORT_KEYS:
@@ -94,7 +94,7 @@ def check_range(request: RangeRequest) -> None:
 
 
 def check_put(request: PutRequest) -> None:
-    """Refuse what etcd refuses at its door. Raises KeyNotProvided, ValueProvided, LeaseProvided."""
+    """Validate a put request. Raises KeyNotProvided, ValueProvided, LeaseProvided."""
     if not request.key:
         raise KeyNotProvided
     if request.ignore_value and request.value:
@@ -104,24 +104,28 @@ def check_put(request: PutRequest) -> None:
 
 
 def check_delete(request: DeleteRequest) -> None:
-    """Refuse what etcd refuses at its door. Raises KeyNotProvided."""
+    """Validate a delete request. Raises KeyNotProvided."""
     if not request.key:
         raise KeyNotProvided
 
 
-# -- execution ------------------------------------------------------------------------------------------------------------------
+# -- execution
 
 
 def execute_range(state: State, request: RangeRequest) -> RangeResponse:
-    """Answer a range. Raises Compacted, FutureRevision.
+    """Execute a range request. Raises Compacted, FutureRevision.
 
-    An order or a filter reads the whole range first. A target alone sorts too, but only what the limit and one more let through: etcd
-    looks at the order when it reads and at the target when it sorts.
+    With a sort order or a filter the whole range is read. With a sort target but no order, etcd reads only ``limit`` + 1 keys and sorts
+    those; so does this.
     """
-    order, target, limit = request.sort_order, request.sort_target, max(request.limit, 0)
-    has_filter = any(request[8:])
+    order, target = request.sort_order, request.sort_target
+    limit = max(request.limit, 0)
+    has_filter = any((request.min_mod_revision, request.max_mod_revision, request.min_create_revision, request.max_create_revision))
     is_sorted = target != "KEY" or order == "DESCEND"
-    read_max = 0 if order != "NONE" or has_filter else limit + (is_sorted and limit > 0)
+    if order != "NONE" or has_filter or not limit:
+        read_max = 0
+    else:
+        read_max = limit + 1 if is_sorted else limit
     found = state.store.range(request.key, request.range_end, request.revision, read_max, request.count_only)
     if request.count_only or not (is_sorted or has_filter or read_max < limit):
         return RangeResponse(found.kvs, found.count, found.more, found.revision)
@@ -141,19 +145,19 @@ def _within(record: KeyValue, request: RangeRequest) -> bool:
 
 
 def require_key(state: State, request: PutRequest) -> None:
-    """Refuse to keep the value or lease of a key that does not exist. Raises KeyNotFound."""
+    """Raise KeyNotFound if a put with ``ignore_value`` or ``ignore_lease`` names a missing key."""
     if (request.ignore_value or request.ignore_lease) and state.store.get(request.key) is None:
         raise KeyNotFound
 
 
 def require_lease(state: State, request: PutRequest) -> None:
-    """Refuse an unknown lease. Raises LeaseNotFound."""
+    """Raise LeaseNotFound if a put names an unknown lease."""
     if request.lease and request.lease not in state.leases:
         raise LeaseNotFound
 
 
 def execute_put(state: State, request: PutRequest) -> PutResponse:
-    """Write one key. Raises LeaseNotFound, KeyNotFound, in this order (a transaction's check has the other)."""
+    """Write one key. Raises LeaseNotFound before KeyNotFound; in a transaction etcd checks them in the opposite order."""
     require_lease(state, request)
     require_key(state, request)
     previous = state.store.get(request.key)
@@ -165,6 +169,6 @@ def execute_put(state: State, request: PutRequest) -> PutResponse:
 
 
 def execute_delete(state: State, request: DeleteRequest) -> DeleteResponse:
-    """Delete a range; it makes a revision only if there was something."""
+    """Delete a range. There is a new revision only if a key was deleted."""
     result = state.store.delete_range(request.key, request.range_end)
     return DeleteResponse(result.revision, result.deleted, result.previous)

@@ -1,9 +1,8 @@
-"""Leases in a cluster: only the leader knows when they end, renews them and revokes what is over.
+"""Leases in a cluster. Only the leader knows their deadlines, so it alone renews them and revokes the expired ones.
 
-A leader begins to lead its leases when it has applied all that older terms left: then all start over, an election timeout longer. Every
-500 ms it looks for those whose time is over and has them revoked through Raft; a revocation that is lost is tried again after 3 s. A
-member that has not ticked for three heartbeats asks a quorum whether it still leads before it renews or revokes: a process that was
-stopped, or hung in an fsync, may have been deposed without noticing.
+A new leader takes over once it has applied all entries of older terms: it restarts every TTL and adds an election timeout. Every 500 ms it
+proposes to revoke the expired leases, and it repeats a lost proposal after 3 s. A leader that has missed three ticks, because it was paused
+or hung in an fsync, may have been deposed without noticing. It has a quorum confirm it before it renews or revokes.
 
 Upstream: etcd ``server/lease/lessor.go``, ``server/etcdserver/v3_server.go`` (LeaseRenew), ``server.go`` (revokeExpiredLeases).
 """
@@ -20,21 +19,21 @@ from kubesim.kernel.timer import Timer
 
 RETRY_NS = 500 * MILLISECOND
 REVOKE_AGAIN_NS = 3 * SECOND
-REVOKED_PER_LOOK_MAX = 500
+REVOKED_PER_CHECK_MAX = 500
 
 Done = Callable[[Any, Exception | None], object]
 
 
 class Leasing:
-    """The leases of one member, as the leader or on the way to it."""
+    """One member's part in leases: expiry while it leads, and forwarding to the leader while it does not."""
 
     def __init__(self, member: Member) -> None:
         self.member = member
-        self.is_primary = False  # it leads, and the deadlines of its leases are what counts
+        self.is_primary = False  # it is the leader and has taken over the leases
         self._expiry_timer = Timer(member.kernel)
-        self._promotion = 0  # counts them
+        self._promotion = 0  # counts the takeovers, so that a timer of an earlier one does nothing
         self._number = 0
-        self._waiting: dict[int, tuple[Request, Done, int]] = {}  # number -> request, who waits, deadline
+        self._waiting: dict[int, tuple[Request, Done, int]] = {}  # number -> (request, callback, deadline)
         member.on_term_begun.append(self._promote)
         member.on_leader.append(self._leader_changed)
         member.on_stop.append(self._stopped)
@@ -45,8 +44,9 @@ class Leasing:
 
     def next_expiry_in_ns(self) -> int | None:
         """How long no lease can expire, in the kernel's time; None without leases."""
-        clock, look_ns = self.member.clock, self.member.state.leases.next_look_ns()
-        return None if look_ns is None else clock.delay_ns(look_ns - clock.now_ns)
+        clock = self.member.clock
+        check_ns = self.member.state.leases.next_check_ns()
+        return None if check_ns is None else clock.delay_ns(check_ns - clock.now_ns)
 
     def suspend(self) -> None:
         """Stop checking for expired leases. The caller resumes within ``next_expiry_in_ns``."""
@@ -71,7 +71,7 @@ class Leasing:
     def _expire(self, promotion: int) -> None:
         member = self.member
         if promotion != self._promotion:
-            return  # it came while the process was paused
+            return  # it was queued while the process was paused
         member.start_timer(self._expiry_timer, member.settings.lease_look_ns, self._expire, promotion)
         if member.is_trusted:
             self._revoke_expired()
@@ -85,10 +85,10 @@ class Leasing:
         now_ns = member.clock.now_ns
         leases = member.state.leases
         for position, lease_id in enumerate(leases.expired(now_ns)):
-            if position >= REVOKED_PER_LOOK_MAX:
-                leases.look_again(lease_id, now_ns)
+            if position >= REVOKED_PER_CHECK_MAX:
+                leases.check_again(lease_id, now_ns)
                 continue
-            leases.look_again(lease_id, now_ns + REVOKE_AGAIN_NS)
+            leases.check_again(lease_id, now_ns + REVOKE_AGAIN_NS)
             if member.observer is not None:
                 member.observer.expiring(member, lease_id)
             member.propose(Proposal(None, ("revoke", lease_id)), 0)
@@ -119,7 +119,7 @@ class Leasing:
             member.send(host, ("forward", number, request))
 
     def _serve(self, request: Request, reply: Callable[[Any], object]) -> None:
-        """Answer as the leader; in any other case not at all: who asks tries again."""
+        """Reply if this member is the leader. Otherwise stay silent, and the sender tries again."""
 
         def answer(error: Exception | None) -> None:
             if error is not None or not (self.is_primary and self.member.is_leader):

@@ -1,8 +1,7 @@
-"""etcd with one member, in process: every request is answered at once, and leases end by the kernel's agenda.
+"""A single etcd member inside the process: every request is executed at once, and leases expire on the kernel's clock.
 
-The shell over ``requests.execute``: it adds the time, chooses lease numbers and revokes what has expired. One agenda entry serves all
-leases, at the first deadline, so leases that are renewed or far off cost nothing in between. It is a standing entry: a lease that may
-end some day does not keep a cluster from being quiet.
+It wraps ``requests.execute``: it supplies the time, chooses lease IDs and revokes expired leases. One timer, set to the earliest deadline,
+serves all leases. It is a background timer, so a lease does not keep a cluster from being idle.
 """
 
 from typing import Any
@@ -34,8 +33,8 @@ class LocalEtcd:
         self._lease_ids = kernel.rng(f"{name}/lease")
         self._watches = WatchHub(kernel, self._state.store)
         self._put_if = self._state.store.put_if
-        self._look_handle = 0
-        self._look_ns: int | None = None
+        self._expiry_handle = 0
+        self._expiry_ns: int | None = None
 
     @property
     def store(self) -> RevisionStore:
@@ -44,7 +43,7 @@ class LocalEtcd:
 
     @property
     def state(self) -> State:
-        """The store with its leases: what ``kv.py`` and ``txn.py`` execute against."""
+        """The store and its leases, against which ``kv.py`` and ``txn.py`` execute requests."""
         return self._state
 
     @property
@@ -58,7 +57,7 @@ class LocalEtcd:
         return self._watches
 
     def put_if(self, key: bytes, value: Any, mod_revision: int, lease: int = 0) -> int:
-        """Execute ``("put_if", key, value, mod_revision, lease)``, by far the most frequent write, without the way through the table."""
+        """A fast path for ``("put_if", key, value, mod_revision, lease)``, by far the most frequent write."""
         if not lease:
             return self._put_if(key, value, mod_revision)
         return put_if(self._state, key, value, mod_revision, lease)
@@ -71,7 +70,7 @@ class LocalEtcd:
 
     def _grant(self, ttl_seconds: int, lease_id: int = 0) -> int:
         answer = execute(self._state, self._kernel.now_ns, ("grant", ttl_seconds, lease_id or self._free_lease_id()))
-        self._look_at_the_first_deadline()
+        self._schedule_expiry()
         return answer
 
     def _free_lease_id(self) -> int:
@@ -80,20 +79,20 @@ class LocalEtcd:
             if lease_id and lease_id not in self._state.leases:
                 return lease_id
 
-    def _look_at_the_first_deadline(self) -> None:
-        look_ns = self._state.leases.next_look_ns()
-        if look_ns is not None and look_ns > TIME_NS_MAX:
-            look_ns = None  # such a lease outlives the agenda, which ends in the year 2262
-        if look_ns == self._look_ns:
+    def _schedule_expiry(self) -> None:
+        expiry_ns = self._state.leases.next_check_ns()
+        if expiry_ns is not None and expiry_ns > TIME_NS_MAX:
+            expiry_ns = None  # the kernel's clock ends first, in the year 2262
+        if expiry_ns == self._expiry_ns:
             return
-        if self._look_ns is not None:
-            self._kernel.cancel(self._look_handle)
-        self._look_ns = look_ns
-        if look_ns is not None:
-            self._look_handle = self._kernel.at(look_ns, self._expire, priority=PRIORITY_STANDING)
+        if self._expiry_ns is not None:
+            self._kernel.cancel(self._expiry_handle)
+        self._expiry_ns = expiry_ns
+        if expiry_ns is not None:
+            self._expiry_handle = self._kernel.at(expiry_ns, self._expire, priority=PRIORITY_STANDING)
 
     def _expire(self) -> None:
-        self._look_ns = None
+        self._expiry_ns = None
         for lease_id in self._state.leases.expired(self._kernel.now_ns):
             self._state.leases.revoke(lease_id)
-        self._look_at_the_first_deadline()
+        self._schedule_expiry()

@@ -606,7 +606,7 @@ class Member:
         change: ConfChange = entry.data
         proposal: Proposal = change.context
         try:
-            self.members.check_still(proposal.request)
+            self.members.check_committed(proposal.request)
         except EtcdError as error:
             self._conf_state = self.node.apply_conf_change(ConfChange((("voter", NONE),)))
             self._answer(entry, proposal, None, error)

@@ -1,8 +1,8 @@
-"""Who is in the cluster: names, addresses, and which changes are refused.
+"""The cluster's members as etcd sees them: IDs, names, addresses, and the rules for changing them.
 
-The configuration that votes is Raft's; this is what etcd knows of its members beside it, replicated with the same entries.
-Upstream: etcd ``server/etcdserver/api/membership/cluster.go``. Differs: an address is the name of a host of the kernel's network, and a
-new member is not refused because others have been connected for less than 5 s.
+Raft has its own configuration of voters, which the same log entries change.
+Upstream: etcd ``server/etcdserver/api/membership/cluster.go``. Differs: in a simulation an address is a host name, and an addition is not
+refused because other members have been connected for less than 5 s.
 """
 
 from collections.abc import Iterable
@@ -32,7 +32,7 @@ class MemberInfo(NamedTuple):
 
 
 def member_id_of(host: str, token: str, time_ns: int | None = None) -> int:
-    """Return the ID of a member: the first eight bytes of SHA-1 over address, cluster token and, once the cluster runs, the second."""
+    """Return a member's ID: eight bytes of the SHA-1 of its address, the cluster token and, if it joins later, the time in seconds."""
     text = host + token + ("" if time_ns is None else str(time_ns // 1_000_000_000))
     return int.from_bytes(sha1(text.encode(), usedforsecurity=False).digest()[:8], "big")
 
@@ -51,7 +51,7 @@ class Members:
         self.removed = dict.fromkeys(removed)
 
     def dump(self) -> tuple[tuple[MemberInfo, ...], tuple[int, ...]]:
-        """Return what a snapshot holds of it."""
+        """Return the members and the removed IDs, for a snapshot."""
         return tuple(self.by_id[member_id] for member_id in sorted(self.by_id)), tuple(self.removed)
 
     def host_of(self, member_id: int) -> str | None:
@@ -59,10 +59,10 @@ class Members:
         member = self.by_id.get(member_id)
         return None if member is None else member.host
 
-    # -- what a request may ask for
+    # -- validation
 
     def check_add(self, member: MemberInfo) -> None:
-        """Refuse an addition. Raises MemberExists, PeerExists, TooManyLearners, NotEnoughStarted, MemberNotFound (a removed ID)."""
+        """Validate an addition. Raises MemberExists, PeerExists, TooManyLearners, NotEnoughStarted, or MemberNotFound for a removed ID."""
         if member.member_id in self.removed:
             raise MemberNotFound
         if member.member_id in self.by_id:
@@ -76,7 +76,7 @@ class Members:
             self._check_started(extra_count=1)
 
     def check_remove(self, member_id: int) -> None:
-        """Refuse a removal. Raises MemberNotFound, NotEnoughStarted."""
+        """Validate a removal. Raises MemberNotFound, NotEnoughStarted."""
         member = self.by_id.get(member_id)
         if member is None:
             raise MemberNotFound
@@ -84,7 +84,7 @@ class Members:
             self._check_started(without=member_id)
 
     def check_promote(self, member_id: int) -> None:
-        """Refuse a promotion. Raises MemberNotFound, NotLearner, NotEnoughStarted."""
+        """Validate a promotion. Raises MemberNotFound, NotLearner, NotEnoughStarted."""
         member = self.by_id.get(member_id)
         if member is None:
             raise MemberNotFound
@@ -93,23 +93,23 @@ class Members:
         self._check_started(extra_count=1)
 
     def check_update(self, member_id: int, host: str) -> None:
-        """Refuse another address. Raises MemberNotFound, PeerExists."""
+        """Validate a change of address. Raises MemberNotFound, PeerExists."""
         if member_id not in self.by_id:
             raise MemberNotFound
         if any(other.host == host and other.member_id != member_id for other in self.by_id.values()):
             raise PeerExists
 
     def _check_started(self, extra_count: int = 0, without: int = 0) -> None:
-        """Refuse what leaves a cluster whose started voters are no majority of it."""
+        """Raise NotEnoughStarted unless the voters that have started would be a majority after the change."""
         voters = [member for member in self.by_id.values() if not member.is_learner and member.member_id != without]
         started_count = sum(1 for member in voters if member.name)
         if started_count == 1 and extra_count and len(voters) == 1:
-            return  # the second member of a cluster of one: nothing else is possible
+            return  # otherwise a cluster of one could never grow
         if started_count < (len(voters) + extra_count) // 2 + 1:
             raise NotEnoughStarted
 
-    def check_still(self, request: tuple[Any, ...]) -> None:
-        """Refuse what has become impossible between the request and its turn in the log. Raises what the checks above do."""
+    def check_committed(self, request: tuple[Any, ...]) -> None:
+        """Validate a committed change again, since an earlier entry may have made it invalid. Raises as the checks above."""
         kind, argument = request[:2]
         if kind == "member_add":
             if argument.member_id in self.removed:
@@ -125,10 +125,10 @@ class Members:
         if kind == "member_promote" and not member.is_learner:
             raise NotLearner
 
-    # -- what was decided
+    # -- applying
 
     def change(self, request: tuple[Any, ...]) -> None:
-        """Do what a request asks for; who is removed never comes back."""
+        """Apply a committed change. The ID of a removed member is never used again."""
         kind, argument = request[:2]
         if kind == "member_add":
             self.by_id[argument.member_id] = argument
@@ -141,7 +141,7 @@ class Members:
             self.removed[argument] = None
 
     def publish(self, member_id: int, name: str, client_urls: tuple[str, ...] = ()) -> None:
-        """Note that a member has started under this name, and where it serves clients."""
+        """Record the name and the client URLs with which a member has started."""
         member = self.by_id.get(member_id)
         if member is not None:
             self.by_id[member_id] = member._replace(name=name, client_urls=client_urls)

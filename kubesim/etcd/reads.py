@@ -1,7 +1,7 @@
-"""Linearizable reads of one member: all that wait share one round of ReadIndex.
+"""A member's linearizable reads, batched into rounds of ReadIndex.
 
-One round at a time: what comes while a round is under way waits for the next, because a round confirms only what was committed after it
-began. A round that is not answered is asked again every 500 ms and fails after 7 s; a new leader fails it at once, and clients ask again.
+One round runs at a time. A read that arrives during a round waits for the next, because a round covers only the writes committed before it
+began. An unanswered round is repeated every 500 ms and fails after 7 s. A leader change fails it at once, and clients retry.
 Upstream: etcd ``server/etcdserver/v3_server.go`` (linearizableReadLoop, requestCurrentIndex).
 """
 
@@ -27,27 +27,27 @@ class Host(Protocol):
         """Start a round at the leader."""
 
     def after_standing(self, interval_ns: int, function: Callable[..., object], *arguments: Any) -> int:
-        """Call later, by the member's clock; who asked waits for it, not this."""
+        """Set a background timer by the member's clock."""
 
     def cancel(self, handle: int) -> None:
-        """Take a call back."""
+        """Cancel a timer."""
 
 
 class Reads:
-    """The reads that wait for a round, for its confirmation, or for the application of its index."""
+    """The reads that wait: for the next round, for the present one, or until the member has applied their round's index."""
 
     def __init__(self, host: Host, timeout_ns: int) -> None:
         self._host = host
         self._timeout_ns = timeout_ns
         self._next: list[Confirmed] = []
         self._current: list[Confirmed] = []
-        self._context: Any = None  # of the round under way
+        self._context: Any = None  # of the round in flight, or None
         self._number = 0
         self._handles: tuple[int, int] = (0, 0)  # retry, timeout
-        self._unapplied: list[tuple[int, list[Confirmed]]] = []  # by index, which only grows
+        self._unapplied: list[tuple[int, list[Confirmed]]] = []  # (read index, callbacks), by ascending index
 
     def add(self, done: Confirmed) -> None:
-        """Call ``done(None)`` when a local read is linearizable, ``done(error)`` when that cannot be known."""
+        """Call ``done(None)`` once a read of the local state is linearizable, or ``done(error)`` if the round fails."""
         self._next.append(done)
         if self._context is None:
             self._begin()
@@ -69,9 +69,9 @@ class Reads:
             self._host.ask_read_index(context)
 
     def confirmed(self, context: Any, index: int) -> None:
-        """Take the answer of a round: what is applied at ``index`` may be read."""
+        """Take the result of a round: its reads may run once ``index`` is applied."""
         if context != self._context:
-            return  # of a round that has been answered, or given up
+            return  # that round has already ended
         self._unapplied.append((index, self._end()))
         self.applied()
         self._begin_next()
@@ -83,7 +83,7 @@ class Reads:
                 done(None)
 
     def leader_changed(self) -> None:
-        """Fail the round under way: the leader that was asked may not answer."""
+        """Fail the round in flight, since the old leader may never answer."""
         if self._context is not None:
             self._fail(self._context, LeaderChanged)
 
@@ -106,7 +106,7 @@ class Reads:
             self._begin()
 
     def drop(self) -> list[Confirmed]:
-        """Forget everything, and return who waited."""
+        """Drop all reads, and return their callbacks."""
         waiting = [done for _, confirmed in self._unapplied for done in confirmed] + self._current + self._next
         self._unapplied, self._current, self._next, self._context = [], [], [], None
         return waiting

@@ -1,9 +1,9 @@
-"""What every member does with a request of etcd's API that the log has committed: alarms, permissions, quota, then the request itself.
+"""Applies a committed request of etcd's gRPC API: it checks permissions, alarms and the quota, and then executes the request.
 
-A request is an InternalRaftRequest as a message: one member of it, and a header with who asks and at which revision of users and roles
-that was checked. The answer is the response message, whose header has the revision; who answers adds the rest of it.
+A request is an InternalRaftRequest: one operation, and a header with the user and the auth revision at which that user was authenticated.
+The result is the response message. Its header has only the revision; the member that responds adds the rest.
 
-Upstream: etcd ``server/etcdserver/apply`` (uber_applier.go and what it is wrapped in, from the outside in: corrupt, capped, auth, quota).
+Upstream: etcd ``server/etcdserver/apply`` (uber_applier.go and its layers: corrupt, capped, auth, quota).
 """
 
 from collections.abc import Callable
@@ -18,14 +18,15 @@ from kubesim.etcd.wire import records
 from kubesim.etcd.wire.codec import Fields
 
 REFUSED_WHEN_CORRUPT = frozenset(("range", "put", "delete_range", "txn", "compaction", "lease_grant", "lease_revoke"))
-RECORD = "_record"  # beside the fields of a PutRequest or TxnRequest: its record, where it was made already; not sent
+RECORD = "_record"  # an extra field of a put or txn message, which is not encoded: its parsed request
 
 Handler = Callable[[State, int, Fields, Caller], Fields]
 
 
 def apply(state: State, now_ns: int, request: Fields) -> Fields:
-    """Execute a committed request and return its answer. Raises EtcdError, Compacted, FutureRevision; a refused one changes nothing,
-    but for one that goes over the quota: that one is done and refused, as in etcd.
+    """Execute a committed request and return its response. Raises EtcdError, Compacted, FutureRevision.
+
+    A request that fails changes nothing, with one exception: as in etcd, the one that exceeds the quota takes effect and fails.
     """
     header = request.get("header", {})
     caller = Caller(header.get("username", ""), header.get("auth_revision", 0))
@@ -48,7 +49,7 @@ def apply(state: State, now_ns: int, request: Fields) -> Fields:
 
 
 def kind_of(request: Fields) -> str:
-    """Return which request it is."""
+    """Return the name of the operation in an InternalRaftRequest."""
     for name in request:
         if name in HANDLERS:
             return name
@@ -63,7 +64,8 @@ def _check_alarms(state: State, kind: str, message: Fields) -> None:
 
 
 def _within_quota(state: State, cost_bytes: int, execute: Callable[[], Fields]) -> Fields:
-    has_room, before = state.backend.has_room(cost_bytes), state.store.revision
+    has_room = state.backend.has_room(cost_bytes)
+    before = state.store.revision
     answer = execute()
     _note_growth(state, before)
     if not has_room:
@@ -80,16 +82,16 @@ def _note_growth(state: State, before: int) -> None:
         state.backend.wrote(size_bytes)
 
 
-# -- costs, for the quota -------------------------------------------------------------------------------------------------------
+# -- costs, for the quota
 
 
 def put_cost(message: Fields) -> int:
-    """Return what a put counts against the quota."""
+    """Return the bytes that a put counts against the quota."""
     return PUT_COST_BYTES + len(message.get("key", b"")) + len(message.get("value", b""))
 
 
 def txn_cost(message: Fields) -> int:
-    """Return what a transaction counts: the puts of its dearer branch, not those of nested transactions."""
+    """Return the bytes that a transaction counts: the puts of its larger branch, without nested transactions."""
     return max(
         sum(put_cost(operation["request_put"]) for operation in message.get(branch, ()) if "request_put" in operation)
         for branch in ("success", "failure")
@@ -99,7 +101,7 @@ def txn_cost(message: Fields) -> int:
 COSTS: dict[str, Callable[[Fields], int]] = {"put": put_cost, "txn": txn_cost, "lease_grant": lambda message: LEASE_COST_BYTES}
 
 
-# -- keys and leases ------------------------------------------------------------------------------------------------------------
+# -- keys and leases
 
 
 def _header(state: State) -> Fields:
@@ -141,11 +143,13 @@ def _revoke(state: State, now_ns: int, message: Fields, caller: Caller) -> Field
     return {"header": {"revision": state.leases.revoke(lease)}}
 
 
-# -- alarms ---------------------------------------------------------------------------------------------------------------------
+# -- alarms
 
 
 def _alarm(state: State, now_ns: int, message: Fields, caller: Caller) -> Fields:
-    action, kind, member = message.get("action", "GET"), message.get("alarm", "NONE"), message.get("memberID", 0)
+    action = message.get("action", "GET")
+    kind = message.get("alarm", "NONE")
+    member = message.get("memberID", 0)
     found: list[tuple[str, int]] = []
     if action == "GET":
         found = state.alarms.listed(kind)
@@ -157,7 +161,7 @@ def _alarm(state: State, now_ns: int, message: Fields, caller: Caller) -> Fields
     return {"header": _header(state), "alarms": [{"memberID": number, "alarm": name} for name, number in found]}
 
 
-# -- users and roles ------------------------------------------------------------------------------------------------------------
+# -- users and roles
 
 
 def _change_auth(change: Callable[[AuthStore, Fields], None]) -> Handler:

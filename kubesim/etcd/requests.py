@@ -1,8 +1,7 @@
-"""The requests to etcd as plain tuples, and the one function that executes them against a state.
+"""etcd's requests as plain tuples, and the function that executes them against a state.
 
-A verb of the apiserver is a generator that yields these tuples and is sent their answers. The direct shell executes them at once
-(``local.py``); a quorum replicates the writing ones and executes each when its log has committed it. So ``execute`` is a state machine:
-it takes the time from its caller and draws nothing (the shell chooses lease numbers before it asks).
+The apiserver's handlers yield these tuples and are sent the results. ``LocalEtcd`` executes them at once. A quorum replicates the writes,
+and each member executes them once they are committed. So ``execute`` must be deterministic: its caller supplies the time and lease IDs.
 
 =============================================  ==========================================================================
 request                                        answer
@@ -11,21 +10,21 @@ request                                        answer
 ("range", key, range_end, revision, limit)     RangeResult; range_end None: one key, b"\\\\0": from key on; revision 0: now
 ("count", key, range_end)                      int, the live keys of the range
 ("put", key, value, lease)                     the new revision
-("put_if", key, value, mod_revision, lease)    the new revision; 0: the mod revision is another (0 asks for "absent")
-("delete_if", key, mod_revision)               the new revision; 0: the mod revision is another, or no such key
+("put_if", key, value, mod_revision, lease)    the new revision; 0 if the key's mod revision differs (0: it is absent)
+("delete_if", key, mod_revision)               the new revision; 0 if the key's mod revision differs, or it is absent
 ("delete_range", key, range_end)               DeleteResult
 ("txn", TxnRequest)                            TxnResponse; ``txn.py``
 ("compact", revision)                          None
-("grant", ttl_seconds, lease)                  the lease's number; the shell replaces a missing or zero ``lease``
+("grant", ttl_seconds, lease)                  the lease's ID; the server chooses one if ``lease`` is missing or 0
 ("keep_alive", lease)                          the TTL in seconds; 0: no such lease
 ("revoke", lease)                              the revision
 ("time_to_live", lease)                        (seconds left, granted TTL, keys); (-1, 0, []): no such lease
 ("put_each", writes)                           a list: for each (key, value, mod_revision, lease), in turn, what ``put_if``
                                                answers, or its error
-("api", message, encoded)                      a message of etcd's own API, answered by a message; ``replicated.py``
+("api", message, encoded)                      the response to a message of the gRPC API; see ``replicated.py``
 =============================================  ==========================================================================
 
-Trailing zeros may be left out. Errors are those of ``errors.py``; a shell throws them into the generator.
+Trailing zeros may be left out. The errors are in ``errors.py``.
 """
 
 from collections.abc import Callable
@@ -38,11 +37,13 @@ from kubesim.etcd.state import State
 from kubesim.etcd.txn import TxnRequest, TxnResponse, check_txn, execute_txn
 
 Request = tuple[Any, ...]
-READS = frozenset(("get", "range", "count", "time_to_live"))  # the others are for the log of a quorum
+READS = frozenset(("get", "range", "count", "time_to_live"))  # all other requests go through a quorum's log
 
 
 def execute(state: State, now_ns: int, request: Request) -> Any:
-    """Execute one request at a time and return its answer. Raises what ``errors.py`` lists, ValueError for an unknown request."""
+    """Execute a request at the time ``now_ns`` and return its result. Raises the errors of ``errors.py``, and ValueError for an unknown
+    one.
+    """
     handler = HANDLERS.get(request[0])
     if handler is None:
         raise ValueError(f"unknown etcd request {request[0]!r}: expected one of {', '.join(HANDLERS)}")
@@ -79,7 +80,7 @@ def put_if(state: State, key: bytes, value: Any, mod_revision: int, lease: int) 
     """Compare and put with a lease; the new revision, or 0. Raises LeaseNotFound."""
     store, found = state.store, state.leases.get(lease)
     if found is None:
-        record = store.get(key)  # etcd looks at the lease only in the branch that it takes
+        record = store.get(key)  # etcd checks the lease only if the compare succeeds
         if mod_revision == (record.mod_revision if record else 0):
             raise LeaseNotFound
         return 0
@@ -126,7 +127,7 @@ def _time_to_live(state: State, now_ns: int, lease: int) -> tuple[int, int, list
 def _put_each(state: State, now_ns: int, writes: tuple[tuple[bytes, Any, int, int], ...]) -> list[Any]:
     put, leases = state.store.put_if, state.leases
     answers: list[Any] = []
-    number, found = 0, None  # the lease of the write before: nearly always this one's, too
+    number, found = 0, None  # the previous write's lease, which is nearly always this one's too
     for key, value, mod_revision, lease in writes:
         if lease != number:
             number, found = lease, leases.get(lease)

@@ -1,12 +1,13 @@
-"""What a member does with a request: read, propose, forward, or do itself as the leader.
+"""Routes a member's requests: it reads locally, proposes, forwards to the leader, or acts as the leader.
 
-- ``get``, ``range``, ``count``, a ``txn`` that only reads: after a round of ReadIndex, or at once when asked for a serializable read;
-- ``keep_alive``, ``time_to_live``: at the leader, which alone knows when leases end; other members forward them;
-- ``member_add``, ``member_remove``, ``member_promote``: a change of the configuration; ``move_leader``: at the leader;
+- ``get``, ``range``, ``count`` and a read-only ``txn``: after a round of ReadIndex, or at once if serializable;
+- ``keep_alive``, ``time_to_live``: forwarded to the leader, which alone knows the deadlines of leases;
+- ``member_add``, ``member_remove``, ``member_promote``, ``member_update``: proposed as a configuration change;
+- ``move_leader``: only at the leader;
 - ``member_list``, ``status``: at once;
-- everything else is a write: proposed, and answered by its application.
+- any other request is a write: it is proposed, and answered when it is applied.
 
-A write that finds no leader waits for one. Nothing is answered after 7 s but an error.
+A write waits while there is no leader. Every request times out after 7 s.
 Upstream: etcd ``server/etcdserver/v3_server.go``, ``server.go``.
 """
 
@@ -44,14 +45,14 @@ READS = frozenset(("get", "range", "count"))
 APPLY_BEHIND_MAX = 5_000
 PUBLISH_RETRY_NS = 200 * MILLISECOND
 LEARNER_READY_PERCENT = 90
-ENTRY_BYTES = 64  # what an entry takes beside keys and values
-OBJECT_BYTES = 256  # what a value that is no bytes is taken for
+ENTRY_BYTES = 64  # the overhead of an entry, beyond its keys and values
+OBJECT_BYTES = 256  # the assumed size of a value that is a Python object
 
 Done = Callable[[Any, Exception | None], object]
 
 
 def size_of(request: Request) -> int:
-    """Return about how many bytes a request takes in the log."""
+    """Estimate the size of a request in the log."""
     if request[:1] == ("put_each",):
         return sum(ENTRY_BYTES + OBJECT_BYTES + len(write[0]) for write in request[1])
     size_bytes = ENTRY_BYTES
@@ -67,7 +68,7 @@ def size_of(request: Request) -> int:
 
 
 def is_read_only(txn: TxnRequest) -> bool:
-    """Whether no branch of a transaction, at any depth, may write: then it needs no place in the log."""
+    """Whether no branch of a transaction, at any depth, writes. Then it need not go through the log."""
     return all(
         isinstance(operation, RangeRequest) or (isinstance(operation, TxnRequest) and is_read_only(operation))
         for operation in txn.success + txn.failure
@@ -75,7 +76,7 @@ def is_read_only(txn: TxnRequest) -> bool:
 
 
 class Service:
-    """The requests of one member. ``submit`` is its whole surface."""
+    """Serves the requests of one member, through ``submit``."""
 
     def __init__(self, member: Member, token: str = "", client_urls: tuple[str, ...] = ()) -> None:
         self.member = member
@@ -84,14 +85,14 @@ class Service:
         self._token = token
         self._last_lease_id = 0
         self._number = 0
-        self._waiting: dict[tuple[int, int, int], tuple[Done, int]] = {}  # number -> who waits, and the handle of the timeout
-        self._held: list[tuple[tuple[int, int, int], Any, int]] = []  # writes that wait for a leader
+        self._waiting: dict[tuple[int, int, int], tuple[Done, int]] = {}  # number -> (callback, handle of the timeout)
+        self._unsent: list[tuple[tuple[int, int, int], Any, int]] = []  # writes that wait for a leader
         self._leader_since_ns = 0
         member.on_leader.append(self._leader_changed)
         member.on_stop.append(self._stopped)
 
     def submit(self, request: Request, done: Done, serializable: bool = False) -> None:
-        """Work on a request and call ``done(answer, None)`` or ``done(None, error)`` once, now or later.
+        """Handle a request, and call ``done(answer, None)`` or ``done(None, error)`` once, now or later.
 
         Raises ValueError for a request that does not exist.
         """
@@ -162,7 +163,7 @@ class Service:
             if request[0] == "grant":
                 lease_id = request[2] if len(request) > 2 and request[2] else self.free_lease_id()
                 request = ("grant", request[1], lease_id)
-            number = self._await(done)
+            number = self._register(done)
             self._propose(number, Proposal(number, request), size_bytes)
 
     def free_lease_id(self) -> int:
@@ -174,8 +175,8 @@ class Service:
             if lease_id and lease_id not in self.member.state.leases:
                 return lease_id
 
-    def _await(self, done: Done) -> tuple[int, int, int]:
-        """Give the request a number, and ``done`` an end."""
+    def _register(self, done: Done) -> tuple[int, int, int]:
+        """Register a proposal's callback and start its timeout. Returns the number by which its log entry will be recognised."""
         member = self.member
         self._number += 1
         number = (member.member_id, member.epoch, self._number)
@@ -187,7 +188,7 @@ class Service:
     def _propose(self, number: tuple[int, int, int], data: Any, size_bytes: int) -> None:
         member = self.member
         if member.node.raft.lead == NONE:
-            self._held.append((number, data, size_bytes))
+            self._unsent.append((number, data, size_bytes))
             return
         taken = member.propose_change(data) if isinstance(data, ConfChange) else member.propose(data, size_bytes)
         if not taken:
@@ -196,7 +197,7 @@ class Service:
     def _end(self, number: tuple[int, int, int], answer: Any, error: Exception | None) -> None:
         found = self._waiting.pop(number, None)
         if found is None:
-            return  # a timeout that came while the process was paused, and after the answer
+            return  # a timeout that was queued during a pause, behind the result
         done, handle = found
         self.member.cancel(handle)
         self.member.on_apply.pop(number, None)
@@ -210,17 +211,18 @@ class Service:
         if self.member.node.raft.lead == NONE:
             return
         self._leader_since_ns = self.member.clock.now_ns
-        if self._held:
-            self.member.after(0, self._release)  # not from inside the step that brought the news
+        if self._unsent:
+            self.member.after(0, self._release)  # not from inside the Raft step that has found the leader
 
     def _release(self) -> None:
-        held, self._held = self._held, []
-        for number, data, size_bytes in held:
+        unsent, self._unsent = self._unsent, []
+        for number, data, size_bytes in unsent:
             if number in self._waiting:
                 self._propose(number, data, size_bytes)
 
     def _stopped(self, power_lost: bool) -> None:
-        waiting, self._waiting, self._held = self._waiting, {}, []
+        waiting, self._waiting = self._waiting, {}
+        self._unsent = []
         rounds = self.member.reads.drop()
         if not power_lost:
             for done, _ in waiting.values():
@@ -231,14 +233,16 @@ class Service:
     # -- members
 
     def _change_members(self, request: Request, done: Done) -> None:
-        """("member_add", host, is_learner), ("member_remove", id), ("member_promote", id), ("member_update", id, host)."""
+        """Propose ("member_add", host, is_learner), ("member_remove", id), ("member_promote", id) or ("member_update", id, host)."""
         members = self.member.members
         try:
             if request[0] == "member_add":
-                host, is_learner = request[1], len(request) > 2 and request[2]
+                host = request[1]
+                is_learner = len(request) > 2 and request[2]
                 info = MemberInfo(member_id_of(host, self._token, self.member.clock.wall_ns), host, "", bool(is_learner))
                 members.check_add(info)
-                request, change = ("member_add", info), ("learner" if is_learner else "voter", info.member_id)
+                request = ("member_add", info)
+                change = ("learner" if is_learner else "voter", info.member_id)
             elif request[0] == "member_remove":
                 members.check_remove(request[1])
                 change = ("remove", request[1])
@@ -252,11 +256,11 @@ class Service:
         except EtcdError as error:
             done(None, error)
             return
-        number = self._await(done)
+        number = self._register(done)
         self._propose(number, ConfChange((change,), context=Proposal(number, request)), 0)
 
     def _check_caught_up(self, member_id: int) -> None:
-        """Only the leader knows how far a learner is. Raises NotLeader, LearnerNotReady."""
+        """Check that a learner has caught up, which only the leader knows. Raises NotLeader, NotLearner, LearnerNotReady."""
         raft = self.member.node.raft
         if not self.member.is_leader:
             raise NotLeader
@@ -276,21 +280,21 @@ class Service:
             done(None, BadTransferee())
             return
         member.transfer_leader(target)
-        self._look_at_transfer(target, done, member.clock.now_ns + member.settings.request_timeout_ns)
+        self._poll_transfer(target, done, member.clock.now_ns + member.settings.request_timeout_ns)
 
-    def _look_at_transfer(self, target: int, done: Done, deadline_ns: int) -> None:
+    def _poll_transfer(self, target: int, done: Done, deadline_ns: int) -> None:
         member = self.member
         if member.node.raft.lead == target:
             done(None, None)
         elif member.clock.now_ns >= deadline_ns:
             done(None, TransferTimeout())
         else:
-            member.after(member.settings.heartbeat_ns, self._look_at_transfer, target, done, deadline_ns)
+            member.after(member.settings.heartbeat_ns, self._poll_transfer, target, done, deadline_ns)
 
     # -- status
 
     def status(self) -> dict[str, Any]:
-        """What this member believes: no quorum is asked."""
+        """This member's own view, without asking a quorum."""
         member = self.member
         raft = member.node.raft
         return {
@@ -305,7 +309,7 @@ class Service:
         }
 
     def publish(self) -> None:
-        """Tell the cluster under which name this member has started, until the cluster knows."""
+        """Propose this member's name and client URLs, again and again until they are applied."""
         member = self.member
         info = member.members.by_id.get(member.member_id)
         is_known = info is not None and info.name == member.name and info.client_urls == self.client_urls

@@ -1,11 +1,11 @@
-"""The file that ``snapshot save`` leaves: a whole member as one plain value, and the SHA-256 of all before it. Pure: bytes in, bytes out.
+"""The format of the file that ``etcdctl snapshot save`` writes: a member's state and members, followed by a SHA-256.
 
 ::
 
     magic: 9 bytes | length: u64 | the value (``wire/plain.py``) | zeros up to a multiple of 512 | SHA-256
 
-By the multiple of 512 clients know that the hash follows; a file without it is a copy that nobody has checked, and is refused unless that
-is what is wanted. Upstream: etcd ``etcdutl/snapshot/v3_snapshot.go``. Differs: etcd's file is its backend's.
+Clients recognise the hash by the 32 bytes beyond a multiple of 512. A file without it is refused, unless the check is turned off.
+Upstream: etcd ``etcdutl/snapshot/v3_snapshot.go``. Differs: etcd's file is a copy of its bbolt database.
 """
 
 from hashlib import sha256
@@ -20,15 +20,15 @@ MAGIC = b"KSIMETCD\x01"
 LENGTH_BYTES = 8
 SECTOR_BYTES = 512
 HASH_BYTES = 32
-BOLT_MAGIC = b"\xed\xda\x0c\xed"  # at byte 16 of a page of etcd's own file, in the byte order of nearly all machines
+BOLT_MAGIC = b"\xed\xda\x0c\xed"  # at byte 16 of a bbolt file, little-endian
 
 
 class BadSnapshot(Exception):
-    """A file that holds no snapshot; the message says why, and is the end of a sentence that begins with the file's name."""
+    """The file is not a valid snapshot. The message completes a sentence that begins with the file's name."""
 
 
 class SnapshotStatus(NamedTuple):
-    """What ``snapshot status`` tells: a hash of the content, the revision, how many records and how many bytes."""
+    """The output of ``snapshot status``: a hash of the content, the revision, and the numbers of records and bytes."""
 
     hash: int
     revision: int
@@ -47,9 +47,9 @@ def blob_of(data: bytes) -> bytes:
 
 
 def read_file(file: bytes, checks_hash: bool = True) -> SnapshotData:
-    """Return what a snapshot's file holds. Raises BadSnapshot."""
+    """Decode a snapshot file. Raises BadSnapshot."""
     from kubesim.etcd.wire.codec import DecodeError
-    from kubesim.etcd.wire.plain import unpack  # it knows all records, also those that are made of what is here
+    from kubesim.etcd.wire.plain import unpack  # imported late, to avoid a cycle
 
     try:
         found = unpack(_value_of(file, checks_hash))
@@ -61,7 +61,7 @@ def read_file(file: bytes, checks_hash: bool = True) -> SnapshotData:
 
 
 def status_of_file(file: bytes, checks_hash: bool = True) -> SnapshotStatus:
-    """Return what can be told of a snapshot's file. Raises BadSnapshot."""
+    """Return the status of a snapshot file. Raises BadSnapshot."""
     state: StateDump = read_file(file, checks_hash).state
     return SnapshotStatus(google_crc32c.value(_value_of(file, checks_hash)), state.revision, len(state.records), len(file))
 

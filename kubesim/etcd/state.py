@@ -1,7 +1,6 @@
-"""What an etcd member replicates: the store, the leases on its keys, users and roles, and alarms.
+"""The state machine that etcd replicates: the store, leases, users and roles, and alarms.
 
-Beside it stands what every member reckons by itself while it applies the same requests: hashes of compactions, who is logged in, and how
-large its backend would be.
+It also has what each member derives for itself from the same requests: cached hashes, login tokens, and the size of the backend.
 """
 
 from typing import Any, NamedTuple
@@ -17,7 +16,7 @@ from kubesim.etcd.lease import LeaseRecord, Leases
 
 
 class StateDump(NamedTuple):
-    """Everything in a State, to fill another with. The records are shared, not copied."""
+    """The replicated part of a State, for snapshots. The records are shared, not copied."""
 
     records: list[KeyValue]
     revision: int
@@ -28,7 +27,7 @@ class StateDump(NamedTuple):
 
 
 class State:
-    """A store with its leases, which ``put`` keeps in step, users and alarms."""
+    """One member's state. Writes go through ``put``, which attaches keys to their leases."""
 
     __slots__ = ("alarms", "auth", "backend", "hashes", "leases", "store", "tokens")
 
@@ -53,13 +52,13 @@ class State:
         return revision
 
     def dump(self) -> StateDump:
-        """Return everything in it. O(records)."""
+        """Return the replicated part. O(records)."""
         store = self.store
         auth, alarms = self.auth.dump(), tuple(self.alarms.listed())
         return StateDump(store.dump(), store.revision, store.compact_revision, self.leases.dump(), auth, alarms)
 
     def load(self, dump: StateDump, now_ns: int) -> None:
-        """Fill this fresh state with a dump. Raises ValueError when it is not fresh."""
+        """Fill a new state from a dump. Raises ValueError if it is not new."""
         self.store.load(dump.records, dump.revision, dump.compact_revision)
         self.leases.load(dump.leases, now_ns)
         if dump.auth is not None:

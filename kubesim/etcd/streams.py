@@ -1,7 +1,7 @@
-"""Watch streams that a member serves to hosts of the network: ordered, and resumable from a revision.
+"""The watch streams that a member serves to clients on the simulated network.
 
-A stream is numbered by its client. Its messages are numbered from 1, so a client that misses one opens the stream anew from the revision
-after the last that it has, here or at another member: nothing is lost, repeated or out of order. A batch holds whole revisions.
+The client chooses a stream's ID. The messages of a stream are numbered from 1. A client that sees a gap reopens the stream after its last
+revision, at any member, so that no event is lost, repeated or reordered. A message holds whole revisions.
 
 ======================================================  ================================================================
 message to the member                                   answer
@@ -41,7 +41,7 @@ class Stream:
         self.range_end = range_end
         self.next_revision = next_revision
         self.number = 0
-        self.is_idle = False  # nothing was sent since the last look
+        self.is_idle = False  # nothing was sent since the last round of progress notifications
         self.watcher: Watcher | None = None
 
 
@@ -110,7 +110,7 @@ class Streams:
         self._reply(stream, "watched", [], stream.next_revision - 1)
 
     def _send(self, stream: Stream) -> None:
-        """Send what there is, in batches; a watcher behind its store is not told again, so go on until it is not."""
+        """Send all pending changes, in batches. A watcher is notified again only after it has caught up."""
         watcher = stream.watcher
         while watcher is not None and not watcher.is_over:
             try:
@@ -128,13 +128,13 @@ class Streams:
         self._close(stream.client, stream.stream)
         self._reply(stream, "watch_ended", error.compact_revision if isinstance(error, Compacted) else 0, error)
 
-    def _reply(self, stream: Stream, kind: str, what: Any, more: Any) -> None:
+    def _reply(self, stream: Stream, kind: str, payload: Any, revision_or_error: Any) -> None:
         stream.number += 1
         stream.is_idle = False
-        self.member.send(stream.client, (kind, stream.stream, stream.number, what, more))
+        self.member.send(stream.client, (kind, stream.stream, stream.number, payload, revision_or_error))
 
     def _move(self) -> None:
-        """Go on in another state: the member has started, or got a snapshot. Each stream reads on from where it is."""
+        """Move the streams to the member's new store, after a snapshot. Each continues from its next revision."""
         self._hub = None
         for stream in list(self._streams.values()):
             if stream.watcher is not None:
@@ -162,7 +162,7 @@ class Streams:
             self.member.start_timer(self._progress_timer, self.member.settings.progress_ns, self._send_progress)
 
     def _send_progress(self) -> None:
-        """Tell quiet streams how far they are; it also shows their clients that nothing was lost."""
+        """Send each idle stream its revision. That also lets the client notice a lost message."""
         self._schedule_progress()
         for stream in list(self._streams.values()):
             watcher = stream.watcher
@@ -171,7 +171,8 @@ class Streams:
             stream.is_idle = True
 
     def _stopped(self, power_lost: bool) -> None:
-        streams, self._streams, self._hub = self._streams, {}, None
+        streams, self._streams = self._streams, {}
+        self._hub = None
         self._monitor = 0
         self._sends_progress = False
         for stream in streams.values():

@@ -1,7 +1,7 @@
-"""Transactions: compares, then one of two branches of operations, all or nothing, as one revision.
+"""Transactions: compares, and then one of two branches of operations, atomically and as one revision.
 
-All compares, those of nested transactions included, look at the state before the transaction, so the branches to take are chosen
-first; then the operations on them are checked against that state, and only then is anything written.
+All compares, including those of nested transactions, see the state before the transaction. So the branches are chosen first, then their
+operations are checked against that state, and only then is anything written.
 
 Upstream: etcd ``server/etcdserver/txn/txn.go`` and ``api/v3rpc/key.go`` (limits, duplicate keys).
 """
@@ -31,7 +31,7 @@ from kubesim.etcd.state import State
 
 OPERATIONS_MAX = 128
 
-Operation = Union[RangeRequest, PutRequest, DeleteRequest, "TxnRequest", None]  # None: a request with no member set
+Operation = Union[RangeRequest, PutRequest, DeleteRequest, "TxnRequest", None]  # None: an empty RequestOp
 Response = Union[RangeResponse, PutResponse, DeleteResponse, "TxnResponse"]
 
 
@@ -69,11 +69,11 @@ class Path(NamedTuple):
     nested: "tuple[Path, ...]"
 
 
-# -- checks of the request alone ------------------------------------------------------------------------------------------------
+# -- validation
 
 
 def check_txn(request: TxnRequest, operations_max: int = OPERATIONS_MAX) -> None:
-    """Refuse what etcd refuses at its door, in its order. Raises TooManyOperations, KeyNotProvided, DuplicateKey and others."""
+    """Validate a transaction, in the order of etcd's checks. Raises TooManyOperations, KeyNotProvided, DuplicateKey and others."""
     _check_operations(request, operations_max)
     _written_keys(request.success)
     _written_keys(request.failure)
@@ -122,13 +122,13 @@ def _add_puts(puts: set[bytes], more: set[bytes], deletes: list[DeleteRequest]) 
 
 
 def _covers(delete: DeleteRequest, key: bytes) -> bool:
-    """Whether etcd sees the conflict. It does not for a delete of all keys from one on, whose end it takes for the key ``\\0``."""
+    """Whether etcd finds that a delete covers a key. It misses that for a ``range_end`` of ``\\0``, which it compares as a plain key."""
     if not delete.range_end:
         return key == delete.key
     return delete.key <= key < delete.range_end
 
 
-# -- execution ------------------------------------------------------------------------------------------------------------------
+# -- execution
 
 
 def execute_txn(state: State, request: TxnRequest) -> TxnResponse:
@@ -186,8 +186,9 @@ def _relates(found: Any, compare: Compare) -> bool:
 
 
 def _require(state: State, path: Path) -> None:
-    """Check the operations of the path against the state before. A negative revision is not "now" here."""
-    store, nested = state.store, iter(path.nested)
+    """Check the chosen operations against the state before the transaction. Here a negative revision does not mean "now"."""
+    store = state.store
+    nested = iter(path.nested)
     for operation in path.operations:
         match operation:
             case RangeRequest():
@@ -203,7 +204,8 @@ def _require(state: State, path: Path) -> None:
 
 
 def _apply(state: State, path: Path) -> list[Response]:
-    nested, responses = iter(path.nested), list[Response]()
+    nested = iter(path.nested)
+    responses: list[Response] = []
     for operation in path.operations:
         match operation:
             case RangeRequest():

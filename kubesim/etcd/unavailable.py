@@ -1,7 +1,7 @@
-"""The errors that only a cluster gives: no leader, no quorum, no such member, and what changes of membership refuse.
+"""The errors of a cluster: timeouts, lost connections, a missing leader, and refused membership changes.
 
-Upstream: etcd ``api/v3rpc/rpctypes/error.go`` and ``server/etcdserver/errors``. A write whose error has ``is_unknown`` may still
-take effect later, or have taken effect; after every other error it has not and never will.
+A write whose error has ``is_unknown`` may have taken effect, or may still do so. After any other error it has not and never will.
+Upstream: etcd ``api/v3rpc/rpctypes/error.go`` and ``server/etcdserver/errors``.
 """
 
 from kubesim.etcd.errors import FAILED_PRECONDITION, NOT_FOUND, EtcdError
@@ -27,26 +27,26 @@ class RequestTimeout(ClusterError):
 
 
 class TimeoutLeaderFailure(RequestTimeout):
-    """The same, and a leader was lost meanwhile."""
+    """The request timed out, and the leader changed meanwhile."""
 
     message = "etcdserver: request timed out, possibly due to previous leader failure"
 
 
 class ConnectionLost(ClusterError):
-    """The connection broke while the request was under way: whether it was executed is not known."""
+    """The connection broke while the request was in flight, so it may have been executed."""
 
     message = "error reading from server: EOF"
     is_unknown = True
 
 
 class ConnectionRefused(ClusterError):
-    """Nobody listens: the request was not executed."""
+    """No member accepted the connection, so the request was not executed."""
 
     message = "there is no connection available"
 
 
 class DeadlineExceeded(ClusterError):
-    """The client's own patience ended."""
+    """The client's timeout has passed."""
 
     code = DEADLINE_EXCEEDED
     message = "context deadline exceeded"
@@ -54,14 +54,14 @@ class DeadlineExceeded(ClusterError):
 
 
 class ProposalDropped(ClusterError):
-    """The leader is handing over, or has been removed."""
+    """The leader is transferring its leadership, or has been removed."""
 
     code = UNKNOWN
     message = "raft proposal dropped"
 
 
 class LeaderChanged(ClusterError):
-    """A linearizable read met a change of leader."""
+    """The leader changed during a linearizable read."""
 
     message = "etcdserver: leader changed"
 
@@ -87,27 +87,27 @@ class RequestTooLarge(ClusterError):
 
 
 class NotLeader(ClusterError):
-    """Only the leader does this."""
+    """The request must be sent to the leader."""
 
     code = FAILED_PRECONDITION
     message = "etcdserver: not leader"
 
 
 class BadTransferee(ClusterError):
-    """The member to hand over to is unknown or a learner."""
+    """The target of a leadership transfer is unknown or a learner."""
 
     code = FAILED_PRECONDITION
     message = "etcdserver: bad leader transferee"
 
 
 class TransferTimeout(ClusterError):
-    """The handing over took too long."""
+    """A leadership transfer has timed out."""
 
     message = "etcdserver: request timed out, leader transfer took too long"
 
 
 class LearnerRefuses(ClusterError):
-    """A learner serves only local reads and its status."""
+    """A learner serves only serializable reads and its status."""
 
     code = FAILED_PRECONDITION
     message = "etcdserver: rpc not supported for learner"
@@ -121,21 +121,21 @@ class MemberNotFound(ClusterError):
 
 
 class MemberExists(ClusterError):
-    """A member with this ID is there."""
+    """A member with this ID exists."""
 
     code = FAILED_PRECONDITION
     message = "etcdserver: member ID already exist"
 
 
 class PeerExists(ClusterError):
-    """A member with this address is there."""
+    """A member with this peer URL exists."""
 
     code = FAILED_PRECONDITION
     message = "etcdserver: Peer URLs already exists"
 
 
 class NotLearner(ClusterError):
-    """Only a learner is promoted."""
+    """The member to promote is not a learner."""
 
     code = FAILED_PRECONDITION
     message = "etcdserver: can only promote a learner member"
@@ -156,7 +156,7 @@ class TooManyLearners(ClusterError):
 
 
 class NotEnoughStarted(ClusterError):
-    """The members that have started would be no quorum of the new cluster."""
+    """After the change, the members that have started would not be a quorum."""
 
     code = FAILED_PRECONDITION
     message = "etcdserver: re-configuration failed due to not enough started members"

@@ -1,10 +1,10 @@
-r"""The write-ahead log as bytes: records behind checksums; a torn tail is dropped, corruption is refused. Pure: no files.
+r"""The encoding of the write-ahead log: records with checksums. A torn tail is dropped, and corruption is an error. There is no I/O here.
 
 A segment is a header of 16 bytes and records. A record is 12 bytes and its payload::
 
     length: u32 | type: u8, check: u24 | crc: u32 | payload
 
-``crc`` is the CRC-32 of type and payload, begun with the crc of the record before, so a record that is lost, moved or repeated is noticed
+``crc`` is the CRC-32 of type and payload, seeded with the previous record's, so a record that is lost, moved or repeated is noticed
 at the next one; ``check`` is that of the length and the type, so a length that has changed is not taken for a short file.
 What follows the last good record is *torn*, a write that a crash cut short, if the bytes end before the record does or a disk sector of it
 holds only zeros: the system had not written that sector yet. Everything else is *corruption*: data that may have been acknowledged has
@@ -26,7 +26,7 @@ RECORD_BYTES_MAX = 1 << 30
 HARD_STATE = 1  # term, vote, commit: three u64
 ENTRY = 2  # term, index: two u64, then kind: u8, then data
 SNAPSHOT = 3  # index, term: two u64; the data is in its own file
-METADATA = 4  # whose log this is: opaque
+METADATA = 4  # opaque; identifies the owner of the log
 
 _SEGMENT = struct.Struct("<8sII")  # magic, segment number, crc that the first record begins with
 _RECORD = struct.Struct("<III")
@@ -37,7 +37,7 @@ _TWO = struct.Struct("<QQ")
 
 
 class Corrupt(Exception):
-    """A segment holds bytes that nobody wrote there; ``offset`` says where."""
+    """A segment's data has changed since it was written. ``offset`` says where."""
 
     def __init__(self, offset: int, reason: str) -> None:
         super().__init__(f"the write-ahead log is corrupt at byte {offset}: {reason}")
@@ -62,12 +62,12 @@ class Segment(NamedTuple):
 
 
 def begin(number: int, crc: int = 0) -> bytes:
-    """Return the header of segment ``number`` that goes on after one that ended with ``crc``."""
+    """Return the header of a segment. ``crc`` is the last checksum of the previous one."""
     return _SEGMENT.pack(MAGIC, number, crc)
 
 
 def encode(records: Iterable[Record], crc: int) -> tuple[bytes, int]:
-    """Return the bytes of some records after one with ``crc``, and the crc to go on with. Raises ValueError above 1 GiB."""
+    """Encode records that follow the checksum ``crc``; return their bytes and the last checksum. Raises ValueError above 1 GiB."""
     parts = []
     for record in records:
         length = len(record.payload)
@@ -128,7 +128,7 @@ def _fault(data: bytes, offset: int, crc: int) -> str:
 
 
 def _is_torn(data: bytes, offset: int) -> bool:
-    """Whether a crash can have left these bytes from ``offset`` on: too few, or with a sector that was never written."""
+    """Whether a crash explains the bad record at ``offset``: it is cut short, or has a sector of zeros."""
     stop = len(data)
     if offset + _RECORD.size > stop:
         return True

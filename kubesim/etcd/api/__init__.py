@@ -1,5 +1,7 @@
-"""etcd's v3 API on one member: every call as a function from a message to a message, the streams as objects. Pure: no sockets, no clock.
+"""etcd's v3 API on one member, without sockets: a unary call is a coroutine from a message to a message, and a stream is an object.
 
-``calls`` how a call waits without an event loop · ``context`` what all calls share · ``kv`` ``lease`` ``cluster`` ``maintenance`` ``auth``
-``concurrency`` the services · ``watch_stream`` ``lease_stream`` ``snapshot_stream`` the streams · ``server`` the table of all methods.
+- ``kv``, ``lease``, ``cluster``, ``maintenance``, ``auth``, ``concurrency``: the services.
+- ``watch_stream``, ``lease_stream``, ``snapshot_stream``: the streaming calls.
+- ``server``: the table of methods. ``exchange``: the interface to transports.
+- ``context``: what all calls share. ``calls``: runs coroutines without an event loop.
 """

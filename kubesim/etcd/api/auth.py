@@ -11,10 +11,10 @@ from kubesim.etcd.wire.codec import Fields
 
 
 def proposed(kind: str) -> Callable[[Context, Call, Fields], Coroutine[Any, Any, Fields]]:
-    """Return a handler that only puts its message through the log."""
+    """Return a handler that only proposes its request."""
 
     async def handler(context: Context, call: Call, message: Fields) -> Fields:
-        return context.headed(await context.propose(call, kind, message))
+        return context.with_header(await context.propose(call, kind, message))
 
     return handler
 
@@ -29,23 +29,23 @@ async def authenticate(context: Context, call: Call, message: Fields) -> Fields:
         if not matches(password, stored):
             raise LoginFailed
         prefix = "".join(LETTERS[context.random.below(len(LETTERS))] for _ in range(PREFIX_LENGTH))
-        answer = await context.propose(call, "authenticate", {"name": name, "simple_token": prefix}, asks=False)
+        answer = await context.propose(call, "authenticate", {"name": name, "simple_token": prefix}, as_user=False)
         if context.state.auth.revision == revision:
-            return context.headed(answer)
+            return context.with_header(answer)
 
 
 async def user_add(context: Context, call: Call, message: Fields) -> Fields:
     """Add a user, with or without a password."""
     if not message.get("options", {}).get("no_password"):
         message = _hashed(context, message)
-    return context.headed(await context.propose(call, "auth_user_add", message))
+    return context.with_header(await context.propose(call, "auth_user_add", message))
 
 
 async def user_change_password(context: Context, call: Call, message: Fields) -> Fields:
     """Change a password."""
     if message.get("password"):
         message = _hashed(context, message)
-    return context.headed(await context.propose(call, "auth_user_change_password", message))
+    return context.with_header(await context.propose(call, "auth_user_change_password", message))
 
 
 def _hashed(context: Context, message: Fields) -> Fields:

@@ -1,4 +1,4 @@
-"""Calls that wait: coroutines over ``Answer``, stepped by whoever gives the answer. No event loop is needed, and none is in the way.
+"""Runs coroutines without an event loop: a coroutine awaits an ``Answer``, and is resumed by the call that gives it.
 
 >>> answer = Answer()
 >>> async def call():
@@ -15,7 +15,7 @@ Done = Callable[[Any, Exception | None], object]
 
 
 class Answer:
-    """Something that will be known: ``give`` it once, ``await`` it from one call."""
+    """A minimal future: it is given once, and awaited by one coroutine."""
 
     __slots__ = ("_error", "_is_given", "_value", "_waiter")
 
@@ -26,7 +26,7 @@ class Answer:
         self._waiter: Callable[[], object] | None = None
 
     def give(self, value: Any = None, error: Exception | None = None) -> None:
-        """Give the value or the error; whoever waits goes on at once. Only the first counts."""
+        """Set the value or the error, and resume the waiting coroutine at once. Later calls are ignored."""
         if self._is_given:
             return
         self._is_given, self._value, self._error = True, value, error
@@ -45,12 +45,12 @@ class Answer:
         return self._value
 
 
-def _nobody(value: Any, error: Exception | None) -> None:
-    """Whom to tell once it is told: a call that is over holds nobody, so that it leaves no cycle for the collector."""
+def _ignore(value: Any, error: Exception | None) -> None:
+    """Replaces the callback of a finished call, so that no reference cycle is left."""
 
 
 class Running:
-    """A call under way."""
+    """A running coroutine."""
 
     __slots__ = ("_coroutine", "_done")
 
@@ -59,7 +59,7 @@ class Running:
         self._done = done
 
     def step(self) -> None:
-        """Run to the next answer that is not there yet."""
+        """Run until the coroutine ends or awaits an Answer that is not given yet."""
         coroutine = self._coroutine
         if coroutine is None:
             return
@@ -71,18 +71,18 @@ class Running:
             self._end(None, error)
 
     def _end(self, value: Any, error: Exception | None) -> None:
-        done, self._done, self._coroutine = self._done, _nobody, None
+        done, self._done, self._coroutine = self._done, _ignore, None
         done(value, error)
 
     def cancel(self) -> None:
-        """End the call where it waits; nobody is told. What it has proposed may still happen."""
-        coroutine, self._coroutine, self._done = self._coroutine, None, _nobody
+        """Close the coroutine without calling back. What it has proposed may still be applied."""
+        coroutine, self._coroutine, self._done = self._coroutine, None, _ignore
         if coroutine is not None:
             coroutine.close()
 
     @property
     def is_over(self) -> bool:
-        """Whether there is nothing left to wait for."""
+        """Whether it has ended or was cancelled."""
         return self._coroutine is None
 
 

@@ -1,6 +1,6 @@
-"""The Cluster service: who the members are, and changes of that.
+"""The Cluster service: listing and changing the members.
 
-A member's host is its peer addresses, joined by commas. Upstream: etcd ``server/etcdserver/api/v3rpc/member.go``, ``server.go``.
+A member's ``host`` is its peer URLs, joined by commas. Upstream: etcd ``server/etcdserver/api/v3rpc/member.go``, ``server.go``.
 """
 
 from collections.abc import Iterable
@@ -66,9 +66,9 @@ async def list_(context: Context, call: Call, message: Fields) -> Fields:
 
 
 async def promote(context: Context, call: Call, message: Fields) -> Fields:
-    """Make a learner a voter; only the leader knows whether it has caught up. The members are those that the leader knows then.
+    """Promote a learner. The request goes to the leader, which alone knows whether the learner has caught up.
 
-    It is answered when the new voter knows that it is one, so that a client can go on there: until then it refuses most calls.
+    The response waits until the new voter has applied its promotion, since until then it refuses most calls.
     """
     context.require_admin(call)
     member_id = message.get("ID", 0)

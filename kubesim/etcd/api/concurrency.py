@@ -1,4 +1,4 @@
-"""The Lock and Election services: queues of keys under a prefix, each on a lease; the oldest has the lock, or leads.
+"""The Lock and Election services. Each contender puts a leased key under a prefix, and the oldest key holds the lock or leads.
 
 Upstream: etcd ``server/etcdserver/api/v3lock``, ``v3election``, ``client/v3/concurrency``.
 """
@@ -17,28 +17,28 @@ SESSION_TTL_SECONDS = 60
 
 
 class SessionExpired(EtcdError):
-    """The lease ended while the call waited for its turn."""
+    """The lease expired while the call waited for the lock."""
 
     code = 2
     message = "mutex: session is expired"
 
 
 class NotElected(EtcdError):
-    """Whoever proclaims or asks for it does not lead (any more)."""
+    """The caller is not, or no longer, the leader."""
 
     code = 2
     message = "election: not leader"
 
 
 class NoElectionLeader(EtcdError):
-    """Nobody has campaigned."""
+    """The election has no candidate."""
 
     code = 2
     message = "election: no leader"
 
 
 class MissingLeaderKey(EtcdError):
-    """The request does not say whose leadership it speaks of."""
+    """The request has no leader key."""
 
     message = '"leader" field must be provided'
 
@@ -56,13 +56,16 @@ async def lock(context: Context, call: Call, message: Fields) -> Fields:
 
 
 async def unlock(context: Context, call: Call, message: Fields) -> Fields:
-    """Let a lock go."""
+    """Release a lock."""
     answer = await kv.delete_range(context, call, {"key": message.get("key", b"")})
     return {"header": answer["header"]}
 
 
 async def _queue(context: Context, call: Call, prefix: bytes, lease: int, value: bytes) -> tuple[KeyValue, bytes, Fields]:
-    """Put a key in the queue and wait until it is the oldest; return it, its name and a header."""
+    """Put a key under the prefix and wait until it is the oldest. Return its key-value, the key, and a response header.
+
+    If the call is cancelled, the key stays until its lease ends.
+    """
     if not lease:
         lease = (await leases.grant(context, call, {"TTL": SESSION_TTL_SECONDS}))["ID"]
     key = prefix + b"%x" % lease
@@ -75,10 +78,7 @@ async def _queue(context: Context, call: Call, prefix: bytes, lease: int, value:
     record = answer["responses"][-1]["response_range"]["kvs"][0]
     if not answer["succeeded"] and value and record.value != value:
         await kv.put(context, call, {"key": key, "value": value, "lease": lease})
-    try:
-        await _wait_for_turn(context, call, prefix, record.create_revision - 1)
-    except GeneratorExit:
-        raise  # the client has gone: its key goes with its lease
+    await _wait_for_turn(context, call, prefix, record.create_revision - 1)
     mine = await kv.range_(context, call, {"key": key})
     if not mine["kvs"]:
         raise SessionExpired
@@ -86,7 +86,7 @@ async def _queue(context: Context, call: Call, prefix: bytes, lease: int, value:
 
 
 async def _wait_for_turn(context: Context, call: Call, prefix: bytes, create_revision_max: int) -> None:
-    """Return once no key of the queue is older than that."""
+    """Wait until no key under the prefix was created at or before this revision."""
     newest_before: Fields = {
         "key": prefix,
         "range_end": prefix_end(prefix),
@@ -103,24 +103,28 @@ async def _wait_for_turn(context: Context, call: Call, prefix: bytes, create_rev
 
 
 async def _deletion(context: Context, key: bytes, revision: int) -> None:
-    """Return when a key that was there at a revision is deleted."""
+    """Wait until a key that existed at this revision is deleted."""
     while True:
-        changed = Answer()
-        watcher = context.hub.watch(key, None, revision + 1, changed.give)
-        listener = changed.give
-        context.on_state.append(listener)
-        try:
-            await changed
-        finally:
-            watcher.cancel()
-            context.on_state.remove(listener)
+        await _change(context, key, None, revision)
         record = context.state.store.get(key)
         if record is None:
             return
         revision = context.state.store.revision
 
 
-# -- elections ------------------------------------------------------------------------------------------------------------------
+async def _change(context: Context, key: bytes, range_end: bytes | None, revision: int) -> None:
+    """Wait until a range changes after this revision, or a snapshot replaces the member's state."""
+    changed = Answer()
+    watcher = context.hub.watch(key, range_end, revision + 1, changed.give)
+    context.on_state.append(changed.give)
+    try:
+        await changed
+    finally:
+        watcher.cancel()
+        context.on_state.remove(changed.give)
+
+
+# -- elections
 
 
 async def campaign(context: Context, call: Call, message: Fields) -> Fields:
@@ -138,7 +142,7 @@ async def proclaim(context: Context, call: Call, message: Fields) -> Fields:
 
 
 async def resign(context: Context, call: Call, message: Fields) -> Fields:
-    """Lead no more; whoever did not lead does nothing."""
+    """Give up the leadership. Does nothing if the caller is not the leader."""
     leader = _leader_of(message)
     return await _as_leader(context, call, leader, {"request_delete_range": {"key": leader.get("key", b"")}}, must_lead=False)
 
@@ -164,7 +168,7 @@ def _oldest(name: bytes) -> Fields:
 
 
 async def leader(context: Context, call: Call, message: Fields) -> Fields:
-    """Return who leads."""
+    """Return the leader's key."""
     answer = await kv.range_(context, call, _oldest(message.get("name", b"")))
     if not answer["kvs"]:
         raise NoElectionLeader
@@ -172,7 +176,7 @@ async def leader(context: Context, call: Call, message: Fields) -> Fields:
 
 
 async def observe(context: Context, call: Call, message: Fields, send: Callable[[Fields], object]) -> None:
-    """Send the leader's key at every change of it, for ever."""
+    """Send the leader's key whenever it changes, until the call is cancelled."""
     name = message.get("name", b"")
     prefix = name + b"/"
     sent_revision = 0
@@ -182,12 +186,4 @@ async def observe(context: Context, call: Call, message: Fields, send: Callable[
         if answer["kvs"] and answer["kvs"][0].mod_revision > sent_revision:
             sent_revision = answer["kvs"][0].mod_revision
             send({"header": header, "kv": answer["kvs"][0]})
-        changed = Answer()
-        watcher = context.hub.watch(prefix, prefix_end(prefix), header["revision"] + 1, changed.give)
-        listener = changed.give
-        context.on_state.append(listener)
-        try:
-            await changed
-        finally:
-            watcher.cancel()
-            context.on_state.remove(listener)
+        await _change(context, prefix, prefix_end(prefix), header["revision"])

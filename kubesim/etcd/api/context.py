@@ -1,4 +1,4 @@
-"""What every call of the API shares: the member, its settings, who asks, headers, and the ways into the log.
+"""What all calls of the API share: the member and its settings, authentication, response headers, proposals and read barriers.
 
 Upstream: etcd ``server/etcdserver/v3_server.go`` (processInternalRaftRequestOnce, linearizableReadNotify), ``api/v3rpc/header.go``.
 """
@@ -29,13 +29,13 @@ from kubesim.kernel.time import SECOND
 
 VERSION = "3.6.13"
 CLUSTER_VERSION = "3.6"
-OVERHEAD_BYTES = 512 << 10  # what a message may have beside its request
+OVERHEAD_BYTES = 512 << 10  # a gRPC message may exceed the request limit by so much
 INTERNAL = MESSAGES["InternalRaftRequest"]
 
 
 @dataclass(frozen=True, slots=True)
 class ApiSettings:
-    """What a server's flags say about requests; the defaults are etcd's."""
+    """The settings of the API; the defaults are etcd's."""
 
     operations_max: int = OPERATIONS_MAX
     request_bytes_max: int = 3 << 19
@@ -46,12 +46,12 @@ class ApiSettings:
 
     @property
     def message_bytes_max(self) -> int:
-        """How large a message may be before it is looked at; answers to watches are cut there."""
+        """The largest gRPC message that is accepted. Fragmented watch responses are split at this size."""
         return self.request_bytes_max + OVERHEAD_BYTES
 
 
 class Call:
-    """Who calls: the token, the name in the client's certificate, and whether it wants a leader. ``rpc`` is the method's path."""
+    """The metadata of a call: its auth token, whether it requires a leader, and the common name of the client's certificate."""
 
     __slots__ = ("common_name", "needs_leader", "token")
 
@@ -73,10 +73,10 @@ class Context:
         self.passwords = Passwords(settings.password_cost, self.random)
         self.forward = Forward(member, service)
         self.hub: WatchHub
-        self.on_state: list[Callable[[], object]] = []  # called after the state has become another one
-        self.storage_old_until_ns = 0  # a member that joins takes its storage for one of v3.5 until etcd's monitor looks at it
+        self.on_state: list[Callable[[], object]] = []  # called after a start or a snapshot has replaced the state
+        self.storage_old_until_ns = 0  # as in etcd, a member that joins reports storage v3.5 at first
         self.leader_changes = 0
-        self.disk_error: EtcdError | None = None  # why nothing can be written at present
+        self.disk_error: EtcdError | None = None  # set while the log cannot be written
         self._lead = NONE
         self._request_number = 0
         self._proposed: dict[int, Answer] = {}
@@ -98,7 +98,7 @@ class Context:
             self.leader_changes += 1
 
     def refuse_writes(self, error: EtcdError | None) -> None:
-        """Answer all writes with an error, those under way too, until this is called with None."""
+        """Fail all writes with an error, including those in flight, until this is called with None."""
         self.disk_error = error
         if error is not None:
             for answer in list(self._proposed.values()):
@@ -109,10 +109,10 @@ class Context:
         """What the member has applied."""
         return self.member.state
 
-    # -- who asks
+    # -- authentication
 
     def caller(self, call: Call) -> Caller:
-        """Return who asks; nobody when authentication is off or nothing was given. Raises InvalidToken."""
+        """Return the user of a call; an anonymous one if authentication is off or there are no credentials. Raises InvalidToken."""
         auth = self.state.auth
         if not auth.enabled:
             return Caller()
@@ -126,24 +126,24 @@ class Context:
         return Caller()
 
     def require_user(self, call: Call) -> None:
-        """Let only users who are logged in. Raises InvalidToken, UserEmpty."""
+        """Require an authenticated user, if authentication is on. Raises InvalidToken, UserEmpty."""
         if self.state.auth.enabled and not self.caller(call).name:
             raise UserEmpty
 
     def require_admin(self, call: Call) -> None:
-        """Let only root. Raises InvalidToken, UserEmpty, PermissionDenied."""
+        """Require the root role, if authentication is on. Raises InvalidToken, UserEmpty, PermissionDenied."""
         if self.state.auth.enabled:
             self.state.auth.check_admin(self.caller(call))
 
     def check_member(self, call: Call, serves_learner: bool) -> None:
-        """Refuse what a learner does not serve, and calls that want a leader where there is none."""
+        """Raise LearnerRefuses for a call that learners do not serve, and NoLeader for one that requires a leader if there is none."""
         raft = self.member.node.raft
         if raft.learner and not serves_learner:
             raise LearnerRefuses
         if call.needs_leader and raft.lead == NONE:
             raise NoLeader
 
-    # -- answers
+    # -- responses
 
     @property
     def storage_version(self) -> str:
@@ -155,8 +155,8 @@ class Context:
         member = self.member
         return {"cluster_id": self.cluster_id, "member_id": member.member_id, "raft_term": member.node.raft.term}
 
-    def headed(self, answer: Fields) -> Fields:
-        """Complete the header of an answer; the revision is that of now unless it has one."""
+    def with_header(self, answer: Fields) -> Fields:
+        """Complete the header of a response. Unless it has a revision, it gets the store's."""
         header = answer.get("header")
         revision = header.get("revision") if header else 0
         answer["header"] = {**self.identity(), "revision": revision or self.state.store.revision}
@@ -164,15 +164,15 @@ class Context:
 
     # -- the log
 
-    async def propose(self, call: Call, kind: str, message: Fields, asks: bool = True) -> Any:
-        """Put a request through the log and return its answer. Raises RequestTooLarge, and what applying it raises.
+    async def propose(self, call: Call, kind: str, message: Fields, as_user: bool = True) -> Any:
+        """Propose a request and return its response. Raises RequestTooLarge, and the errors of applying it.
 
-        ``asks`` False: who asks does not matter (a login).
+        With ``as_user`` false the request has no user, as for a login or an internal one.
         """
         self._request_number += 1
         number = (self.member.member_id & 0xFFFF) << 48 | (self.member.epoch & 0xFFFF) << 32 | self._request_number & 0xFFFFFFFF
         header: Fields = {"ID": number | 1 << 63}
-        caller = self.caller(call) if asks and self.state.auth.enabled else None
+        caller = self.caller(call) if as_user and self.state.auth.enabled else None
         if caller is not None and caller.revision:
             header["username"], header["auth_revision"] = caller
         request = {"header": header, kind: message}
@@ -189,10 +189,10 @@ class Context:
             del self._proposed[number]
 
     async def read_barrier(self) -> None:
-        """Return once what this member has applied is what was committed when this was called.
+        """Wait until this member has applied everything that is committed now, so that a local read is linearizable.
 
-        While the log cannot be written, no member can tell: the error is told at once, where waiting for a quorum would end in a timeout.
-        A new leader is asked again for as long as a request may take; etcd leaves that to its clients.
+        While the log cannot be written, the disk's error is raised at once and not after a timeout. After a leader change the read is
+        retried until the request times out; etcd leaves that to its clients.
         """
         member, start_ns = self.member, self.member.clock.now_ns
         while True:
@@ -209,7 +209,7 @@ class Context:
                 return
 
     async def ask(self, request: tuple[Any, ...]) -> Any:
-        """Have the member's service work on a request of its own and return the answer."""
+        """Submit a request tuple to the member's ``Service`` and return the result."""
         answer = Answer()
         self.service.submit(request, answer.give)
         return await answer

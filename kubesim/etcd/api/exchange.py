@@ -1,6 +1,6 @@
-"""One call of any kind, as a transport carries it: messages in, messages out, an end. The transport is a ``Sink``.
+"""The interface between the API and its transports: an ``Exchange`` takes a call's requests, and sends the responses to a ``Sink``.
 
-So gRPC, the JSON gateway and WebSockets share everything but their bytes.
+So gRPC, the JSON gateway and WebSockets differ only in their framing.
 """
 
 from collections.abc import Callable
@@ -21,20 +21,20 @@ NO_LEADER_ELECTIONS = 3
 
 
 class Sink(Protocol):
-    """Where answers go."""
+    """The transport's side of a call."""
 
     def send(self, message: Fields) -> None:
         """Send a message."""
 
     def end(self, error: Exception | None) -> None:
-        """End the call, well or with an error."""
+        """End the call, with an error or None."""
 
     def is_full(self) -> bool:
-        """Whether the client does not read; the exchange is resumed when it does again."""
+        """Whether the send buffer is full. The transport calls ``resume`` once it has room."""
 
 
 class Exchange:
-    """A call under way. It takes ``receive``, ``half_close``, ``resume`` and ``close``; answers go to its sink."""
+    """A call in progress. The transport calls its methods."""
 
     def __init__(self, sink: Sink) -> None:
         self._sink = sink
@@ -43,17 +43,17 @@ class Exchange:
         """Take a message of the client."""
 
     def half_close(self) -> None:
-        """Take note that the client sends no more."""
+        """The client has sent its last message."""
 
     def resume(self) -> None:
-        """Go on sending."""
+        """Continue sending: the sink has room again."""
 
     def close(self) -> None:
         """Drop the call: the client has gone."""
 
 
 class Unary(Exchange):
-    """One message in, one out."""
+    """A call with one request and one response."""
 
     def __init__(self, context: Context, call: Call, method: Method, sink: Sink) -> None:
         super().__init__(sink)
@@ -68,7 +68,7 @@ class Unary(Exchange):
         self._message = message
 
     def half_close(self) -> None:
-        """Start: the request is whole."""
+        """Start the call, now that the request is complete."""
         message, self._message = self._message, None
         self._running = start(unary(self._context, self._call, self._method, message or {}), self._done)
 
@@ -84,7 +84,7 @@ class Unary(Exchange):
 
 
 class Watching(Exchange):
-    """A watch stream. It ends when the client goes, or with the leader when the client asked for one."""
+    """A Watch stream."""
 
     def __init__(self, context: Context, call: Call, sink: Sink) -> None:
         super().__init__(sink)
@@ -95,7 +95,7 @@ class Watching(Exchange):
 
 
 class KeepingAlive(Exchange):
-    """A stream of renewals."""
+    """A LeaseKeepAlive stream."""
 
     def __init__(self, context: Context, call: Call, sink: Sink) -> None:
         super().__init__(sink)
@@ -106,7 +106,7 @@ class KeepingAlive(Exchange):
 
 
 class Snapshotting(Exchange):
-    """A snapshot."""
+    """A Snapshot stream."""
 
     def __init__(self, context: Context, call: Call, sink: Sink) -> None:
         super().__init__(sink)
@@ -117,7 +117,7 @@ class Snapshotting(Exchange):
 
 
 class Observing(Exchange):
-    """The leaders of an election."""
+    """An Observe stream, which follows the leader of an election."""
 
     def __init__(self, context: Context, call: Call, sink: Sink) -> None:
         super().__init__(sink)
@@ -150,7 +150,7 @@ STREAMS: dict[str, Callable[[Context, Call, Sink], Exchange]] = {
 
 
 def open_exchange(context: Context, call: Call, method: Method, sink: Sink) -> Exchange:
-    """Begin a call. Raises what refuses it: LearnerRefuses, NoLeader, and errors of authentication."""
+    """Begin a call. Raises LearnerRefuses, NoLeader, or an authentication error."""
     opener = STREAMS.get(method.path)
     if opener is None:
         return Unary(context, call, method, sink)
@@ -159,7 +159,7 @@ def open_exchange(context: Context, call: Call, method: Method, sink: Sink) -> E
 
 
 class LeaderMonitor:
-    """Ends streams that want a leader when the member has had none for three election timeouts."""
+    """Ends the streams that require a leader, once the member has had none for three election timeouts."""
 
     def __init__(self, context: Context) -> None:
         self._context = context
@@ -168,25 +168,25 @@ class LeaderMonitor:
         self._handle = 0
 
     def add(self, sink: Sink) -> None:
-        """Watch over a stream."""
+        """Monitor a stream."""
         self._sinks[sink] = None
         if not self._handle:
             self._leaderless_count = 0
-            self._begin()
+            self._schedule()
 
     def drop(self, sink: Sink) -> None:
-        """Forget a stream."""
+        """Stop monitoring a stream."""
         self._sinks.pop(sink, None)
 
-    def _begin(self) -> None:
+    def _schedule(self) -> None:
         member = self._context.member
-        self._handle = member.after_standing(member.settings.election_ns, self._look)
+        self._handle = member.after_standing(member.settings.election_ns, self._check)
 
-    def _look(self) -> None:
+    def _check(self) -> None:
         self._handle = 0
         self._leaderless_count = 0 if self._context.member.node.raft.lead else self._leaderless_count + 1
         if self._leaderless_count >= NO_LEADER_ELECTIONS:
             for sink in list(self._sinks):
                 sink.end(NoLeader())
         if self._sinks:
-            self._begin()
+            self._schedule()

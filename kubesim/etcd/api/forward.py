@@ -1,6 +1,6 @@
-"""Requests that only another member can answer, asked of it by the member that got them.
+"""Forwards requests that only another member can serve.
 
-Upstream: etcd ``server/etcdserver/server.go`` (PromoteMember), which asks the leader's peer address until the request times out.
+Upstream: etcd ``server/etcdserver/server.go`` (PromoteMember), which retries at the leader's peer URL until the request times out.
 """
 
 from contextlib import suppress
@@ -13,11 +13,11 @@ from kubesim.etcd.raft import NONE
 from kubesim.etcd.service import Service
 from kubesim.etcd.unavailable import NotLeader, RequestTimeout
 
-LOOK_ELECTION_PART = 10  # how often to look for a leader, as a part of the election timeout
+RETRIES_PER_ELECTION = 10  # while there is no leader, retry so many times per election timeout
 
 
-class Told(EtcdError):
-    """An error that another member has told of."""
+class ForwardedError(EtcdError):
+    """An error that another member has returned."""
 
     def __init__(self, code: int, message: str) -> None:
         self.code = code
@@ -26,18 +26,18 @@ class Told(EtcdError):
 
 
 class Forward:
-    """Asks the leader, here or on another member, or a member that something has been decided about."""
+    """Sends requests to the leader or to another member, and serves those that arrive from others."""
 
     def __init__(self, member: Member, service: Service) -> None:
         self._member = member
         self._service = service
         self._number = 0
         self._waiting: dict[int, Answer] = {}
-        member.on_message["ask"] = self._asked
-        member.on_message["told"] = self._told
+        member.on_message["ask"] = self._on_request
+        member.on_message["told"] = self._on_response
 
     async def ask(self, request: tuple[Any, ...]) -> Any:
-        """Return the leader's answer. Raises its error, and RequestTimeout when there is none in 7 s."""
+        """Return the leader's response. Raises its error, or RequestTimeout after 7 s."""
         member = self._member
         deadline_ns = member.clock.now_ns + member.settings.request_timeout_ns
         while member.clock.now_ns < deadline_ns:
@@ -45,7 +45,7 @@ class Forward:
                 return await self._ask_once(request, deadline_ns)
             except NotLeader:
                 answer = Answer()
-                member.after(member.settings.election_ns // LOOK_ELECTION_PART, answer.give)
+                member.after(member.settings.election_ns // RETRIES_PER_ELECTION, answer.give)
                 await answer
         raise RequestTimeout
 
@@ -61,7 +61,7 @@ class Forward:
         return await self._ask_host(host, request, deadline_ns)
 
     async def catch_up(self, member_id: int) -> None:
-        """Return once a member has applied all that is committed now, or after an election timeout."""
+        """Wait until a member has applied all that is committed now, for at most an election timeout."""
         member = self._member
         host = member.members.host_of(member_id)
         if host is not None:
@@ -82,7 +82,7 @@ class Forward:
             member.cancel(timer)
             self._waiting.pop(number, None)
 
-    def _asked(self, source: str, number: int, request: tuple[Any, ...]) -> None:
+    def _on_request(self, source: str, number: int, request: tuple[Any, ...]) -> None:
         def done(answer: Any, error: Exception | None) -> None:
             self._member.send(source, ("told", number, None if error is None else status_of(error), answer))
 
@@ -91,7 +91,7 @@ class Forward:
         elif request[0] == "catch_up":
             self._member.reads.add(lambda error: done(None, error))
 
-    def _told(self, source: str, number: int, error: tuple[int, str] | None, value: Any = None) -> None:
+    def _on_response(self, source: str, number: int, error: tuple[int, str] | None, value: Any = None) -> None:
         answer = self._waiting.get(number)
         if answer is None:
             return
@@ -100,4 +100,4 @@ class Forward:
         elif error[1] == NotLeader.message:
             answer.give(None, NotLeader())
         else:
-            answer.give(None, Told(*error))
+            answer.give(None, ForwardedError(*error))

@@ -17,10 +17,10 @@ def has_room(context: Context, kind: str, message: Fields) -> bool:
 
 
 async def refuse_for_space(context: Context, call: Call) -> None:
-    """Refuse what does not fit any more, once all members know. Raises NoSpace."""
+    """Raise NoSpace, after activating this member's NOSPACE alarm if it is not active yet."""
     member = context.member.member_id
     if (NOSPACE, member) not in context.state.alarms.raised:
-        await context.propose(call, "alarm", {"action": "ACTIVATE", "alarm": NOSPACE, "memberID": member}, asks=False)
+        await context.propose(call, "alarm", {"action": "ACTIVATE", "alarm": NOSPACE, "memberID": member}, as_user=False)
     raise NoSpace
 
 
@@ -33,7 +33,7 @@ async def range_(context: Context, call: Call, message: Fields) -> Fields:
     state = context.state
     if state.auth.enabled:
         rules.check_range(state.auth, context.caller(call), message)
-    return context.headed(records.range_message(kv.execute_range(state, request), message))
+    return context.with_header(records.range_message(kv.execute_range(state, request), message))
 
 
 async def put(context: Context, call: Call, message: Fields) -> Fields:
@@ -42,13 +42,13 @@ async def put(context: Context, call: Call, message: Fields) -> Fields:
         await refuse_for_space(context, call)
     request = records.put_record(message)
     kv.check_put(request)
-    return context.headed(await context.propose(call, "put", {**message, RECORD: request}))
+    return context.with_header(await context.propose(call, "put", {**message, RECORD: request}))
 
 
 async def delete_range(context: Context, call: Call, message: Fields) -> Fields:
     """Delete a range."""
     kv.check_delete(records.delete_record(message))
-    return context.headed(await context.propose(call, "delete_range", message))
+    return context.with_header(await context.propose(call, "delete_range", message))
 
 
 async def txn(context: Context, call: Call, message: Fields) -> Fields:
@@ -58,7 +58,7 @@ async def txn(context: Context, call: Call, message: Fields) -> Fields:
     request = records.txn_record(message)
     check_txn(request, context.settings.operations_max)
     if not _only_reads(request):
-        return context.headed(await context.propose(call, "txn", {**message, RECORD: request}))
+        return context.with_header(await context.propose(call, "txn", {**message, RECORD: request}))
     if not _is_serializable(message):
         await context.read_barrier()
     state = context.state
@@ -67,7 +67,7 @@ async def txn(context: Context, call: Call, message: Fields) -> Fields:
     answer = records.txn_message(execute_txn(state, request), message)
     if caller.revision and caller.revision != state.auth.revision:
         raise OldAuthRevision
-    return context.headed(answer)
+    return context.with_header(answer)
 
 
 def _only_reads(request: TxnRequest) -> bool:
@@ -88,6 +88,6 @@ def _is_serializable(message: Fields) -> bool:
 
 
 async def compact(context: Context, call: Call, message: Fields) -> Fields:
-    """Compact. It is done when it is answered, ``physical`` or not."""
+    """Compact the store. That is finished before the response, with or without ``physical``."""
     context.require_admin(call)
-    return context.headed(await context.propose(call, "compaction", message))
+    return context.with_header(await context.propose(call, "compaction", message))

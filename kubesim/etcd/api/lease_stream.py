@@ -1,4 +1,4 @@
-"""One stream of keep-alives: a request, an answer, in order. Upstream: etcd ``server/etcdserver/api/v3rpc/lease.go`` (LeaseKeepAlive)."""
+"""A LeaseKeepAlive stream. Upstream: etcd ``server/etcdserver/api/v3rpc/lease.go``."""
 
 from collections import deque
 from collections.abc import Callable
@@ -11,7 +11,7 @@ from kubesim.etcd.wire.codec import Fields
 
 
 class LeaseStream:
-    """Answers renewals one after the other; ``end(error)`` is called when one fails, or None when all that came are answered."""
+    """Handles renewals in order. ``end(error)`` is called if one fails, and ``end(None)`` after the client's last one."""
 
     def __init__(self, context: Context, call: Call, send: Callable[[Fields], object], end: Callable[[Exception | None], object]) -> None:
         self._context = context
@@ -28,7 +28,7 @@ class LeaseStream:
         self._work()
 
     def half_close(self) -> None:
-        """Take note that no more requests come."""
+        """The client has sent its last request."""
         self._is_half_closed = True
         self._work()
 

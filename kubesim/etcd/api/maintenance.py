@@ -1,4 +1,4 @@
-"""The Maintenance service, but for the snapshot, which is a stream. Upstream: etcd ``server/etcdserver/api/v3rpc/maintenance.go``."""
+"""The Maintenance service; Snapshot is in ``snapshot_stream``. Upstream: etcd ``server/etcdserver/api/v3rpc/maintenance.go``."""
 
 import re
 
@@ -12,42 +12,42 @@ _VERSION = re.compile(r"(\d+)\.(\d+)(?:\.\d+(?:-[0-9A-Za-z.-]+)?)?")
 
 
 class BadVersionFormat(EtcdError):
-    """The version to downgrade to is none."""
+    """The target of a downgrade is not a version."""
 
     message = "etcdserver: wrong downgrade target version format"
 
 
 class BadDowngradeVersion(EtcdError):
-    """The version to downgrade to is not the one before."""
+    """The target of a downgrade is not the previous minor version."""
 
     message = "etcdserver: invalid downgrade target version"
 
 
 class DowngradeUnsupported(EtcdError):
-    """kubesim has one version of its log."""
+    """kubesim has no older data format to downgrade to."""
 
     code = 9
     message = "kubesim: a downgrade is not supported: there is no older format of the data"
 
 
 async def alarm(context: Context, call: Call, message: Fields) -> Fields:
-    """Show, raise or end alarms."""
+    """List, activate or deactivate alarms."""
     if message.get("action", "GET") == "GET":
         context.require_user(call)
     else:
         context.require_admin(call)
-    return context.headed(await context.propose(call, "alarm", message))
+    return context.with_header(await context.propose(call, "alarm", message))
 
 
 async def status(context: Context, call: Call, message: Fields) -> Fields:
-    """Tell how this member is."""
+    """Return this member's status."""
     context.require_user(call)
     member, state = context.member, context.state
     raft = member.node.raft
     errors = ["etcdserver: no leader"] if raft.lead == NONE else []
     errors += [f"memberID:{number} alarm:{kind} " for kind, number in state.alarms.listed()]
     return {
-        "header": context.headed({})["header"],
+        "header": context.with_header({})["header"],
         "version": VERSION,
         "dbSize": state.backend.file_bytes,
         "leader": raft.lead,
@@ -64,35 +64,35 @@ async def status(context: Context, call: Call, message: Fields) -> Fields:
 
 
 async def defragment(context: Context, call: Call, message: Fields) -> Fields:
-    """Give back what is not in use."""
+    """Shrink the backend to the size in use."""
     context.require_admin(call)
     context.state.backend.defragment()
     return {}
 
 
 async def hash_(context: Context, call: Call, message: Fields) -> Fields:
-    """Hash everything."""
+    """Hash the whole store."""
     context.require_admin(call)
     found = context.state.hashes.at(context.state.store)
-    return context.headed({"hash": found.hash})
+    return context.with_header({"hash": found.hash})
 
 
 async def hash_kv(context: Context, call: Call, message: Fields) -> Fields:
     """Hash all keys up to a revision."""
     context.require_admin(call)
     found = context.state.hashes.at(context.state.store, message.get("revision", 0))
-    return context.headed({"hash": found.hash, "compact_revision": found.compact_revision, "hash_revision": found.revision})
+    return context.with_header({"hash": found.hash, "compact_revision": found.compact_revision, "hash_revision": found.revision})
 
 
 async def move_leader(context: Context, call: Call, message: Fields) -> Fields:
-    """Have another member lead."""
+    """Transfer the leadership."""
     context.require_admin(call)
     await context.ask(("move_leader", message.get("targetID", 0)))
     return {}
 
 
 async def downgrade(context: Context, call: Call, message: Fields) -> Fields:
-    """Look whether a downgrade is possible, or end one (there never is one)."""
+    """Validate a downgrade, refuse to enable one, or cancel one, which does nothing."""
     context.require_admin(call)
     action = message.get("action", "VALIDATE")
     if action != "CANCEL":
@@ -104,4 +104,4 @@ async def downgrade(context: Context, call: Call, message: Fields) -> Fields:
             raise BadDowngradeVersion
         if action == "ENABLE":
             raise DowngradeUnsupported
-    return context.headed({"version": CLUSTER_VERSION})
+    return context.with_header({"version": CLUSTER_VERSION})

@@ -1,4 +1,4 @@
-"""The table of all methods of the API: what a transport needs to serve them."""
+"""The API's methods, by their gRPC and gateway paths."""
 
 from collections.abc import Callable, Coroutine
 from typing import Any
@@ -66,7 +66,7 @@ BY_GATEWAY_PATH: dict[str, Method] = {path: method for method in METHODS for pat
 
 
 async def unary(context: Context, call: Call, method: Method, message: Fields) -> Fields:
-    """Answer a call that is one message. Raises EtcdError, Compacted, FutureRevision, DecodeError."""
+    """Handle a unary call. Raises EtcdError, Compacted, FutureRevision, DecodeError."""
     raft = context.member.node.raft
     if raft.learner or call.needs_leader:
         is_local_read = method.name == "Status" or (method.path == "/etcdserverpb.KV/Range" and message.get("serializable", False))

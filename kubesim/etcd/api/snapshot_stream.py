@@ -1,7 +1,6 @@
-"""The snapshot of a whole member as a stream of blobs, with the SHA-256 of all of it at the end.
+"""A Snapshot stream: the member's state in the format of ``snapshot_file``, in chunks, and then its SHA-256.
 
-The blob is that of ``snapshot_file``: state and members at one index. Upstream: etcd ``server/etcdserver/api/v3rpc/maintenance.go``
-(Snapshot). Differs: etcd sends its backend file.
+Upstream: etcd ``server/etcdserver/api/v3rpc/maintenance.go``. Differs: etcd sends its bbolt database.
 """
 
 from collections.abc import Callable
@@ -25,7 +24,7 @@ class SnapshotStream:
         is_full: Callable[[], bool],
         end: Callable[[Exception | None], object],
     ) -> None:
-        from kubesim.etcd.wire.plain import pack  # it knows all records, also those that are made of what is here
+        from kubesim.etcd.wire.plain import pack  # imported late, to avoid a cycle
 
         self._send = send
         self._is_full = is_full
@@ -37,7 +36,7 @@ class SnapshotStream:
         self._is_over = False
 
     def resume(self) -> None:
-        """Send what the client reads."""
+        """Send chunks until the send buffer is full."""
         while not self._is_over and not self._is_full():
             if self._sent == len(self._blob):
                 self._is_over = True
@@ -49,5 +48,5 @@ class SnapshotStream:
             self._send({"remaining_bytes": len(self._blob) - self._sent, "blob": part, "version": self._version})
 
     def close(self) -> None:
-        """Send nothing any more."""
+        """Stop sending."""
         self._is_over = True

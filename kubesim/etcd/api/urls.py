@@ -1,4 +1,4 @@
-"""Lists of addresses as etcd takes them. Upstream: etcd ``client/pkg/types/urls.go``."""
+"""Validation of peer and client URLs. Upstream: etcd ``client/pkg/types/urls.go``."""
 
 from urllib.parse import urlsplit
 
@@ -8,13 +8,13 @@ SCHEMES = ("http", "https", "unix", "unixs")
 
 
 class BadUrls(EtcdError):
-    """The addresses of a member are none."""
+    """A member's URLs are missing or invalid."""
 
     message = "etcdserver: given member URLs are invalid"
 
 
 def check_url(url: str) -> str:
-    """Return an address as it is. Raises ValueError in a sentence for one that is not scheme://host:port."""
+    """Return a URL unchanged. Raises ValueError, with a message for the user, unless it is scheme://host:port."""
     try:
         parts = urlsplit(url)
         port = parts.port
@@ -30,7 +30,7 @@ def check_url(url: str) -> str:
 
 
 def sorted_urls(urls: list[str]) -> tuple[str, ...]:
-    """Return a member's addresses in order. Raises BadUrls for none at all or one that is no address."""
+    """Return a member's URLs, sorted. Raises BadUrls if there are none, or one is invalid."""
     if not urls:
         raise BadUrls
     try:

@@ -1,7 +1,7 @@
-"""One watch stream: requests in, messages out, in etcd's order and grouping.
+"""A Watch stream of the gRPC API, with etcd's order and grouping of responses.
 
-A watch that is in step gets one message per revision, one that catches up gets batches of at most 1,000 revisions. When the client does
-not read (``is_full``), nothing is taken from the store for it: its watches fall behind and catch up later, and nothing is lost.
+A synced watch gets one response per revision; one that catches up gets batches of at most 1,000 revisions. While the client's send buffer
+is full, nothing is read from the store for it: its watches fall behind and catch up later, and no event is lost.
 
 Upstream: etcd ``server/etcdserver/api/v3rpc/watch.go``, ``server/storage/mvcc/watchable_store.go``. Differs: a watch catches up at once and
 not every 100 ms.
@@ -31,7 +31,7 @@ COMPACTED = "etcdserver: mvcc: required revision has been compacted"
 
 
 class Watch:
-    """One watch of a stream. ``watcher`` None: compacted, and not cancelled by the client yet."""
+    """One watch of a stream. Its ``watcher`` is None once it is compacted, until the client cancels it."""
 
     __slots__ = ("fragments", "history", "is_behind", "number", "request", "start_revision", "wants_previous", "wants_progress", "watcher")
 
@@ -41,14 +41,15 @@ class Watch:
         self.watcher = watcher
         self.start_revision = request.get("start_revision", 0)
         self.history: Iterator[list[Change]] | None = None  # batches that are to be sent before anything else
-        self.is_behind = False  # it catches up: what it gets comes in batches
+        self.is_behind = False  # it is catching up, so its events are sent in batches
         self.wants_previous = request.get("prev_kv", False)
         self.fragments = request.get("fragment", False)
-        self.wants_progress: bool | None = True if request.get("progress_notify") else None  # False: it got events since the last tick
+        # None: not requested. False: it has had events since the last tick.
+        self.wants_progress: bool | None = True if request.get("progress_notify") else None
 
 
 class WatchStream:
-    """The watches of one stream. ``send(message)`` sends; ``is_full()`` says that the client does not read, then ``resume()`` is called."""
+    """The watches of one stream. The transport supplies ``send`` and ``is_full``, and calls ``resume`` when it has room again."""
 
     def __init__(self, context: Context, call: Call, send: Callable[[Fields], object], is_full: Callable[[], bool] = bool) -> None:
         self._context = context
@@ -58,20 +59,20 @@ class WatchStream:
         self._watches: dict[int, Watch] = {}
         self._next_number = 0
         self._is_open = True
-        self._waiting: dict[int, None] = {}  # watches that have something and could not send it
+        self._waiting: dict[int, None] = {}  # watches with events that did not fit into the send buffer
         self._ticker = 0
         context.on_state.append(self._move)
 
     # -- requests
 
     def receive(self, message: Fields) -> None:
-        """Take a request. One that is none is passed over, as in etcd."""
+        """Take a request. An empty one is ignored, as in etcd."""
         if "create_request" in message:
             self._create(message["create_request"])
         elif "cancel_request" in message:
             self._cancel(message["cancel_request"].get("watch_id", 0))
         elif "progress_request" in message:
-            self._tell_progress(REFUSED_ID, list(self._watches.values()))
+            self._send_progress(REFUSED_ID, list(self._watches.values()))
 
     def close(self) -> None:
         """End all watches."""
@@ -118,7 +119,7 @@ class WatchStream:
             self._deliver(watch)
 
     def _number_of(self, request: Fields) -> int:
-        """Return the watch's number. Raises KeyError for one in use; WatchRangeEmpty comes before that."""
+        """Return the new watch's ID. Raises WatchRangeEmpty, and otherwise KeyError for an ID that is in use."""
         range_end = request.get("range_end")
         if range_end and range_end != b"\0" and request["key"] >= range_end:
             raise WatchRangeEmpty
@@ -164,17 +165,17 @@ class WatchStream:
         self._send({"header": self._header(), "watch_id": number, "canceled": True})
 
     def _header(self) -> Fields:
-        return self._context.headed({})["header"]
+        return self._context.with_header({})["header"]
 
     # -- events
 
     def _flush(self, watch: Watch) -> None:
-        """Send what was written before a cancel came: in etcd the synchronous delivery is before it."""
+        """Send the events that precede a cancellation, as etcd's synchronous delivery would have."""
         if not watch.is_behind and not self._is_full():
             self._deliver(watch)
 
     def resume(self) -> None:
-        """Go on after the client has read."""
+        """Continue sending, now that the buffer has room."""
         waiting, self._waiting = self._waiting, {}
         for number in waiting:
             watch = self._watches.get(number)
@@ -182,7 +183,7 @@ class WatchStream:
                 self._deliver(watch)
 
     def _deliver(self, watch: Watch) -> None:
-        """Send what there is for a watch, as long as the client reads."""
+        """Send a watch's pending events, until the send buffer is full."""
         watcher = watch.watcher
         while self._is_open and watcher is not None and not watcher.is_over:
             if self._is_full():
@@ -221,13 +222,13 @@ class WatchStream:
             self._send(message)
 
     def _end_compacted(self, watch: Watch) -> None:
-        """Tell that the history is gone. The watch stays in the stream, dead, until the client cancels it."""
+        """Report that the watch's revision is compacted. Its ID stays in use until the client cancels it."""
         watch.watcher = None
         revision = self._context.state.store.compact_revision
         self._send({"header": self._context.identity(), "watch_id": watch.number, "canceled": True, "compact_revision": revision})
 
     def _move(self) -> None:
-        """Go on in another state: the member got a snapshot. Each watch reads on from where it is."""
+        """Move the watches to the member's new store, after a snapshot. Each continues from its next revision."""
         for watch in list(self._watches.values()):
             if watch.watcher is None:
                 continue
@@ -242,8 +243,8 @@ class WatchStream:
 
     # -- progress
 
-    def _tell_progress(self, number: int, watches: list[Watch]) -> bool:
-        """Tell how far the stream is, if all these watches are in step and none waits for a revision to come."""
+    def _send_progress(self, number: int, watches: list[Watch]) -> bool:
+        """Send a progress notification if all these watches are synced and none starts in the future. Return whether it was sent."""
         revision = self._context.state.store.revision
         for watch in watches:
             if watch.watcher is None or watch.start_revision > revision:
@@ -265,12 +266,12 @@ class WatchStream:
         self._ticker = self._context.member.after_standing(interval_ns, self._tick, interval_ns)
         for watch in list(self._watches.values()):
             if watch.wants_progress and not self._is_full():
-                self._tell_progress(watch.number, [watch])
+                self._send_progress(watch.number, [watch])
             if watch.wants_progress is not None:
                 watch.wants_progress = True
 
 
-# -- messages -------------------------------------------------------------------------------------------------------------------
+# -- messages
 
 
 def batches(changes: list[Change]) -> Iterator[list[Change]]:
@@ -290,7 +291,7 @@ def batches(changes: list[Change]) -> Iterator[list[Change]]:
 
 
 def event_of(change: Change, wants_previous: bool) -> Fields:
-    """Return a change as an Event. The key before is left out for a creation, and when compaction has dropped it."""
+    """Return a change as an Event. It has no ``prev_kv`` for a creation, or if that is compacted."""
     event: dict[str, Any] = {"type": "DELETE", "kv": change} if change.is_delete else {"kv": change}
     if wants_previous and (change.is_delete or change.create_revision != change.mod_revision):
         previous = change.previous
@@ -302,7 +303,7 @@ def event_of(change: Change, wants_previous: bool) -> Fields:
 
 
 def fragments(message: Fields, bytes_max: int) -> Iterator[Fields]:
-    """Cut a message between events so that each part is below ``bytes_max``, with one event at least; all but the last say so."""
+    """Split a response between events into parts below ``bytes_max``, each with at least one event. All but the last have ``fragment``."""
     events = message["events"]
     sizes = [len(encode(EVENT, event)) for event in events]
     sizes = [1 + len(varint(size)) + size for size in sizes]

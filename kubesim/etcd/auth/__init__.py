@@ -1,5 +1,5 @@
-"""Who may do what: users, roles and the ranges they may read and write, and the tokens that stand for users. Pure.
+"""etcd's authentication and role-based access control.
 
-``errors`` what is refused · ``intervals`` unions of ranges · ``store`` users and roles, replicated · ``tokens`` who is logged in ·
-``rules`` which request needs which permission.
+``store`` has the replicated users and roles, ``rules`` the permissions that each request needs, and ``intervals`` the key ranges that roles
+grant. ``passwords`` and ``tokens`` are for logins.
 """

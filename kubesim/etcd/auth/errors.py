@@ -8,31 +8,31 @@ UNAUTHENTICATED = 16
 
 
 class AuthError(EtcdError):
-    """An error of the state of users and roles."""
+    """The base of the errors about users and roles."""
 
     code = FAILED_PRECONDITION
 
 
 class RootUserMissing(AuthError):
-    """Authentication is enabled without the user root."""
+    """Authentication cannot be enabled without a user called root."""
 
     message = "etcdserver: root user does not exist"
 
 
 class RootRoleMissing(AuthError):
-    """Authentication is enabled without the role root of the user root."""
+    """Authentication cannot be enabled unless the user root has the role root."""
 
     message = "etcdserver: root user does not have root role"
 
 
 class UserExists(AuthError):
-    """A user of this name is there."""
+    """A user of this name exists."""
 
     message = "etcdserver: user name already exists"
 
 
 class UserEmpty(EtcdError):
-    """The name of a user is empty, or nobody is logged in."""
+    """A user's name is empty, or the call has no credentials."""
 
     message = "etcdserver: user name is empty"
 
@@ -44,7 +44,7 @@ class UserNotFound(AuthError):
 
 
 class RoleExists(AuthError):
-    """A role of this name is there."""
+    """A role of this name exists."""
 
     message = "etcdserver: role name already exists"
 
@@ -68,21 +68,21 @@ class LoginFailed(EtcdError):
 
 
 class NoPasswordUser(EtcdError):
-    """A user who has no password gave one. etcd forgot to give this one a code."""
+    """A user without a password has tried to log in with one. As in etcd, the gRPC code is Unknown."""
 
     code = UNKNOWN
     message = "auth: authentication failed, password was given for no password user"
 
 
 class PasswordTooLong(EtcdError):
-    """bcrypt looks at 72 bytes only, so Go's refuses more. This one has no code either."""
+    """The password exceeds bcrypt's limit of 72 bytes. As in etcd, the gRPC code is Unknown."""
 
     code = UNKNOWN
     message = "bcrypt: password length exceeds 72 bytes"
 
 
 class PermissionNotGiven(EtcdError):
-    """A grant says nothing of what it grants."""
+    """A grant has no permission in it."""
 
     message = "etcdserver: permission not given"
 
@@ -113,14 +113,14 @@ class AuthNotEnabled(AuthError):
 
 
 class InvalidToken(EtcdError):
-    """A token that nobody has, or that is over."""
+    """The token is unknown or has expired."""
 
     code = UNAUTHENTICATED
     message = "etcdserver: invalid auth token"
 
 
 class InvalidManagement(EtcdError):
-    """What would take the root user or role away, or a range that ends before it begins."""
+    """The request would remove the root user or role, or has a range that ends before it begins."""
 
     message = "etcdserver: invalid auth management"
 

@@ -1,6 +1,6 @@
-"""Unions of ranges of keys: whether the ranges granted to a user, taken together, cover one that is asked for.
+"""Unions of key ranges, to decide whether the ranges granted to a user cover a requested one.
 
-A range is (start, stop); stop None is without end. Adjacent and overlapping ranges are one. O(log n) per question.
+A range is (start, stop), and a stop of None is no end. Adjacent and overlapping ranges are merged. A query is O(log n).
 Upstream: etcd ``pkg/adt/interval_tree.go`` (Contains), ``server/auth/range_perm_cache.go``.
 """
 
@@ -11,7 +11,7 @@ Interval = tuple[bytes, bytes | None]
 
 
 def interval_of(key: bytes, range_end: bytes | None) -> Interval:
-    """Return the range that a request spells: no end is one key, ``\\0`` no end at all.
+    """Return the range of a request. An empty ``range_end`` means one key, and ``\\0`` all keys from ``key`` on.
 
     >>> interval_of(b"a", None)
     (b'a', b'a\\x00')
@@ -45,7 +45,7 @@ class Union:
                 self.stops.append(stop)
 
     def covers(self, interval: Interval) -> bool:
-        """Whether every key of a range is in the union; of a range that ends before it begins, as in etcd, whether its start is."""
+        """Whether every key of a range is in the union. For a range that ends before it begins only its start counts, as in etcd."""
         start, stop = interval
         position = bisect_right(self.starts, start) - 1
         if position < 0:

@@ -1,6 +1,6 @@
-"""Passwords as they are stored: salted and stretched. Upstream uses bcrypt; here PBKDF2, because it is in Python's library.
+"""Password hashing. etcd uses bcrypt; this uses PBKDF2, which is in Python's standard library.
 
-The cost is bcrypt's, a power of two, so that the flag means about the same.
+The cost is an exponent of two, as bcrypt's, so that ``--bcrypt-cost`` means about the same.
 """
 
 from hashlib import pbkdf2_hmac
@@ -24,7 +24,7 @@ class Random(Protocol):
 
 
 class Passwords:
-    """Hashes passwords at a cost; one that is no cost is the default."""
+    """Hashes passwords. A cost that is out of range is replaced by the default."""
 
     def __init__(self, cost: int, random: Random) -> None:
         self._rounds = ROUNDS_PER_UNIT << (cost if COST_MIN <= cost <= COST_MAX else COST)
@@ -39,7 +39,7 @@ class Passwords:
 
 
 def matches(password: str, stored: str) -> bool:
-    """Whether a password is the one that was stored."""
+    """Whether a password matches a stored hash."""
     rounds, _, rest = stored.partition("$")
     salt, _, expected = rest.partition("$")
     return bool(expected) and compare_digest(_stretch(password, bytes.fromhex(salt), int(rounds)).hex(), expected)

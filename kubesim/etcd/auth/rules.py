@@ -1,4 +1,4 @@
-"""Which request needs which permission. The rules that are checked where a request is applied, so that every member decides alike.
+"""The permissions that each request needs. Writes are checked when they are applied, so that all members decide alike.
 
 Upstream: etcd ``server/etcdserver/apply/apply_auth.go``, ``server/etcdserver/txn``.
 """
@@ -8,7 +8,7 @@ from kubesim.etcd.auth.store import READ, WRITE, AuthStore, Caller
 from kubesim.etcd.lease import Leases
 from kubesim.etcd.wire.codec import Fields
 
-# Requests through the log that only root may make. ``auth_user_get`` and ``auth_role_get`` have a rule of their own.
+# The proposed requests that need the root role. ``auth_user_get`` and ``auth_role_get`` have rules of their own.
 ADMIN_ONLY = frozenset(
     (
         "auth_enable",
@@ -35,7 +35,7 @@ def check_range(auth: AuthStore, caller: Caller, message: Fields) -> None:
 
 
 def check_put(auth: AuthStore, leases: Leases, caller: Caller, message: Fields) -> None:
-    """Check a put: the key, the keys of the lease (which would go with it), and reading what was there."""
+    """Check a put: write access to the key and to all keys of its lease, and read access if it asks for the previous value."""
     key = message.get("key", b"")
     auth.check(caller, WRITE, key)
     check_lease_keys(auth, leases, caller, WRITE, message.get("lease", 0))
@@ -83,13 +83,13 @@ def check_lease_keys(auth: AuthStore, leases: Leases, caller: Caller, kind: str,
 
 
 def check_user_get(auth: AuthStore, caller: Caller, message: Fields) -> None:
-    """Let a user see itself, and root all."""
+    """A user may get itself; any other needs the root role."""
     if not caller.name or message.get("name", "") != caller.name:
         auth.check_admin(caller)
 
 
 def check_role_get(auth: AuthStore, caller: Caller, message: Fields) -> None:
-    """Let a user see the roles it has, and root all."""
+    """A user may get its own roles; any other needs the root role."""
     user = auth.users.get(caller.name)
     if user is None or message.get("role", "") not in user.roles:
         auth.check_admin(caller)

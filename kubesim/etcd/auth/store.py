@@ -1,6 +1,6 @@
-"""Users, roles and permissions: the part of etcd's state that says who may do what. Replicated; passwords come in hashed.
+"""Users, roles and permissions, as part of the replicated state. Passwords arrive hashed.
 
-Every change makes a new revision of its own (``revision``, begins at 1), and a request that was checked against an older one is refused.
+Every change raises the auth ``revision``, which starts at 1. A request that was authenticated at an older revision is refused.
 Upstream: etcd ``server/auth/store.go``.
 """
 
@@ -50,7 +50,7 @@ class User(NamedTuple):
 
 
 class Caller(NamedTuple):
-    """Who asks, and the revision at which that was known; nobody is ("", 0)."""
+    """The user of a request, and the auth revision at which it was authenticated. An anonymous caller is ("", 0)."""
 
     name: str = ""
     revision: int = 0
@@ -75,7 +75,7 @@ class AuthStore:
         self.revision = 1
         self.users: dict[str, User] = {}
         self.roles: dict[str, list[Permission]] = {}
-        self.logouts: list[str] = []  # whose tokens are void, "" for all: whoever keeps the tokens takes them
+        self.logouts: list[str] = []  # users whose tokens the caller must invalidate; "" for all
         self._ranges: dict[str, tuple[Union, Union]] = {}  # user -> what it may read and write
 
     # -- on and off
@@ -92,7 +92,7 @@ class AuthStore:
         self.enabled = True
 
     def disable(self) -> None:
-        """Require no login any more; all tokens are void."""
+        """Turn authentication off, which invalidates all tokens."""
         if self.enabled:
             self.enabled = False
             self.logouts.append("")
@@ -137,7 +137,7 @@ class AuthStore:
         self._changed()
 
     def grant_role(self, name: str, role: str) -> None:
-        """Give a role to a user; twice is once. Raises UserNotFound, RoleNotFound."""
+        """Give a role to a user, unless it has it. Raises UserNotFound, RoleNotFound."""
         user = self.user(name)
         if role != ROOT and role not in self.roles:
             raise RoleNotFound
@@ -185,13 +185,13 @@ class AuthStore:
         self._changed()
 
     def grant_permission(self, name: str, permission: Permission | None) -> None:
-        """Let a role do more, or something else with a range it has. Raises PermissionNotGiven, InvalidManagement, RoleNotFound."""
+        """Add a permission to a role, or replace the one for that range. Raises PermissionNotGiven, InvalidManagement, RoleNotFound."""
         if permission is None:
             raise PermissionNotGiven
         if not _is_range(permission):
             raise InvalidManagement
         permissions = self._role(name)
-        # Only the first permission of its key is looked at: etcd finds it by bisection over keys alone.
+        # Only the first permission with this key is compared, because etcd bisects over the keys alone.
         place = bisect_left(permissions, permission.key, key=lambda other: other.key)
         if place < len(permissions) and permissions[place][:2] == permission[:2]:
             permissions[place] = permission
@@ -227,7 +227,7 @@ class AuthStore:
         return user.password_hash
 
     def check_login(self, name: str) -> None:
-        """Refuse a login that was checked before the user went. Raises AuthNotEnabled, LoginFailed."""
+        """Check a login again when it is applied, since the user may have been deleted. Raises AuthNotEnabled, LoginFailed."""
         if not self.enabled:
             raise AuthNotEnabled
         user = self.users.get(name)
@@ -235,7 +235,7 @@ class AuthStore:
             raise LoginFailed
 
     def check_admin(self, caller: Caller) -> None:
-        """Let only root do it. Raises UserEmpty, UserNotFound (the name of a certificate), PermissionDenied."""
+        """Require the root role. Raises UserEmpty, UserNotFound (for a certificate's common name), PermissionDenied."""
         if not self.enabled:
             return
         if not caller.name:
@@ -244,7 +244,7 @@ class AuthStore:
             raise PermissionDenied
 
     def check(self, caller: Caller, kind: str, key: bytes, range_end: bytes | None = None) -> None:
-        """Let only those do it who may READ or WRITE the whole range. Raises UserEmpty, OldAuthRevision, PermissionDenied."""
+        """Require READ or WRITE permission for the whole range. Raises UserEmpty, OldAuthRevision, PermissionDenied."""
         if not self.enabled:
             return
         if not caller.revision:
@@ -267,12 +267,12 @@ class AuthStore:
     # -- whole stores
 
     def dump(self) -> AuthDump:
-        """Return everything in it."""
+        """Return the users and roles, for a snapshot."""
         roles = tuple((name, tuple(self.roles[name])) for name in sorted(self.roles))
         return AuthDump(self.enabled, self.revision, tuple(self.users[name] for name in sorted(self.users)), roles)
 
     def load(self, dump: AuthDump) -> None:
-        """Become what was dumped; nobody is logged in."""
+        """Replace the users and roles by those of a dump."""
         self.enabled, self.revision = dump.enabled, dump.revision
         self.users = {user.name: user for user in dump.users}
         self.roles = {name: list(permissions) for name, permissions in dump.roles}

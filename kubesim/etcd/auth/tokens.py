@@ -1,6 +1,6 @@
-"""Simple tokens: who is logged in on one member. A token is some letters and the index of the entry that gave it out.
+"""etcd's "simple" auth tokens: random letters, a dot, and the ID of the login request.
 
-Tokens are not in the log: every member gives out the same ones when it applies the login, and each keeps its own time of when they end.
+Every member derives the same token when it applies the login, and expires it by its own clock.
 Upstream: etcd ``server/auth/simple_token.go``.
 """
 
@@ -10,26 +10,26 @@ PREFIX_LENGTH = 16
 
 
 class Tokens:
-    """Tokens by their text, each with its user and the time when it ends unless it is used."""
+    """The valid tokens of one member. A token expires when it has not been used for ``ttl_ns``."""
 
     __slots__ = ("_ends_ns", "_users", "ttl_ns")
 
     def __init__(self, ttl_ns: int = TOKEN_TTL_NS) -> None:
         self.ttl_ns = ttl_ns
         self._users: dict[str, str] = {}
-        self._ends_ns: dict[str, int] = {}  # in order of the ends: a token that is used moves to the end
+        self._ends_ns: dict[str, int] = {}  # by expiry: a token that is used moves to the end
 
     def __len__(self) -> int:
         return len(self._users)
 
     def give(self, token: str, user: str, now_ns: int) -> None:
-        """Let a token stand for a user."""
+        """Add a user's token."""
         self._drop_ended(now_ns)
         self._users[token] = user
         self._ends_ns[token] = now_ns + self.ttl_ns
 
     def user_of(self, token: str, now_ns: int) -> str | None:
-        """Return whose token it is, None: nobody's (any more). It is good for a whole TTL again."""
+        """Return a token's user and restart its TTL; None if it is unknown or has expired."""
         self._drop_ended(now_ns)
         user = self._users.get(token)
         if user is not None:
@@ -38,7 +38,7 @@ class Tokens:
         return user
 
     def log_out(self, user: str) -> None:
-        """Void the tokens of a user, those of all for ""."""
+        """Invalidate the tokens of a user, or all tokens for ""."""
         for token in [token for token, owner in self._users.items() if owner == user or not user]:
             del self._users[token], self._ends_ns[token]
 

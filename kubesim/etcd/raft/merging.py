@@ -1,7 +1,6 @@
-"""Messages of one step that say the same in fewer: what arrives together need not be taken apart again.
+"""Merges the Raft messages of one Ready, so that the receiver reaches the same state with fewer steps and responses.
 
-Appends that follow one another are one append; of acknowledgements without a rejection the last says all. The receiver comes to the same
-state, and answers once.
+Consecutive appends become one append. Of consecutive acknowledgements only the last is kept.
 """
 
 from collections.abc import Iterable
@@ -12,7 +11,7 @@ from kubesim._core.raft.messages import APPEND, APPEND_RESPONSE, Message
 def merged(messages: Iterable[Message]) -> list[Message]:
     """Return messages that have the effect of these, in the same order for each receiver. O(messages + entries)."""
     found: list[Message] = []
-    last: dict[int, int] = {}  # receiver -> the place of the last message to it
+    last: dict[int, int] = {}  # receiver -> the index in ``found`` of the last message to it
     for message in messages:
         place = last.get(message.to)
         if place is not None:

@@ -1,6 +1,7 @@
-"""etcd's messages on the wire: a table of their fields, protobuf bytes and the JSON of its gateway. Pure; no generated code.
+"""The encodings of etcd's messages, driven by a table and without generated code.
 
-``table`` the facts · ``schema`` the table read · ``codec`` bytes · ``json_text`` JSON.
+``table`` lists the messages and their fields, and ``schema`` parses it. ``codec`` is protobuf, ``json_text`` the gateway's JSON, and
+``records`` converts to and from the store's request types. ``plain`` encodes what members send to peers and write to disk.
 
-A message is a dict of its fields that are not at their default, by etcd's names. A key-value may also be a record of the store.
+A message is a dict of its fields that are not at their defaults, by etcd's names. A KeyValue may also be a record of the store.
 """

@@ -1,4 +1,4 @@
-"""Messages as protobuf bytes, by the tables of ``schema``. The work is done by ``_core/protobuf.pyx``.
+"""Messages as protobuf bytes, by the tables of ``schema``. The work is done by ``_core/support/protobuf.pyx``.
 
 ``decode(encode(message))`` is the message without its defaults. A KeyValue is encoded from a dict or straight from a record of the store.
 """
@@ -7,14 +7,14 @@ from typing import TYPE_CHECKING, Any
 
 from kubesim._core.support.protobuf import DEPTH_MAX, DecodeError, encode_key_value
 
-if TYPE_CHECKING:  # the tables are read by who has a message, not by every cluster in this process
+if TYPE_CHECKING:  # parsing the tables takes time, and most simulations do not need them
     from kubesim.etcd.wire.schema import Message
 
 Fields = dict[str, Any]
 
 
 def encode(message: "Message", value: Fields) -> bytes:
-    """Return the bytes of a message. Raises KeyError never: what is not a field of it is an error of the caller, not looked for."""
+    """Encode a message. Keys that are not its fields are ignored."""
     return message.layout.encode(value)
 
 

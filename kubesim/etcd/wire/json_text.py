@@ -21,10 +21,10 @@ LIMITS = {"int64": (-(1 << 63), (1 << 63) - 1), "uint64": (0, (1 << 64) - 1), "u
 
 
 class JsonError(ValueError):
-    """JSON that is no such message."""
+    """The JSON is not a valid message of this type."""
 
 
-# -- writing --------------------------------------------------------------------------------------------------------------------
+# -- writing
 
 
 def to_json(message: Message, value: Fields) -> bytes:
@@ -33,7 +33,7 @@ def to_json(message: Message, value: Fields) -> bytes:
 
 
 def to_plain(message: Message, value: Fields) -> Fields:
-    """Return a message as what JSON is made of."""
+    """Return a message as dicts, lists and scalars, ready for ``json.dumps``."""
     plain = {}
     for field in message.fields:
         item = value.get(field.name)
@@ -83,7 +83,7 @@ def _plain_record(record: KeyValue) -> Fields:
     return plain
 
 
-# -- reading --------------------------------------------------------------------------------------------------------------------
+# -- reading
 
 
 def from_json(message: Message, text: bytes) -> Fields:
@@ -98,9 +98,9 @@ def from_json(message: Message, text: bytes) -> Fields:
 
 
 def concatenated(message: Message, text: str) -> Iterator[tuple[Fields, int]]:
-    """Yield the messages of a text in which they follow one another, and where each ends; stops at one that is not complete yet.
+    """Yield each complete JSON message at the start of a text, with the position of its end.
 
-    Raises JsonError for what cannot become one.
+    Raises JsonError if the rest cannot be the start of a message.
     """
     decoder, at = JSONDecoder(), 0
     while True:

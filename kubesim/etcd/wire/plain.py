@@ -1,7 +1,7 @@
-"""Plain values as bytes: what members tell one another and write to their disks, beside the messages of the API.
+"""A binary encoding of plain values, for the messages between members and for their logs and snapshots.
 
-None, booleans, integers of any size, bytes, text, tuples, lists, and the records that are listed in ``RECORDS``, each by its number. A
-reader takes nothing else, whatever it is sent. The numbers never change; fields are only added at the end of a record, with a default.
+It covers None, booleans, integers of any size, bytes, strings, tuples, lists, and the named tuples in ``RECORDS``. Unlike pickle, the
+decoder builds nothing else. For compatibility the numbers of the records never change, and new fields go at the end, with a default.
 """
 
 from functools import lru_cache
@@ -41,7 +41,7 @@ INTERNAL = MESSAGES["InternalRaftRequest"]
 
 
 def pack(value: Any) -> bytes:
-    """Return a value as bytes. Raises TypeError for what is no plain value."""
+    """Encode a value. Raises TypeError for an unsupported type."""
     if type(value) is Proposal and value.number is not None and len(value.request) == 3 and value.request[0] == "api":
         return _pack_api_proposal(value)
     out: list[bytes] = []
@@ -50,7 +50,7 @@ def pack(value: Any) -> bytes:
 
 
 def _pack_api_proposal(proposal: Proposal) -> bytes:
-    """What nearly all entries of a log are; the same bytes as ``_pack``'s, in one go."""
+    """A fast path for nearly all log entries. It gives the same bytes as ``_pack``."""
     assert proposal.number is not None
     member_id, epoch, count = proposal.number
     encoded = proposal.request[2]
@@ -92,7 +92,7 @@ def _pack(out: list[bytes], value: Any) -> None:
 
 
 def _pack_record(out: list[bytes], record: KeyValue) -> None:
-    """What a snapshot has most of; its numbers but the lease's are never negative."""
+    """A fast path for key-values, which are most of a snapshot. Only the lease can be negative."""
     out += (b"\x0a\x05", varint(len(record.key)), record.key)
     _pack(out, record.value)
     out += (b"\x03", varint(record.create_revision), b"\x03", varint(record.mod_revision), b"\x03", varint(record.version))
@@ -105,7 +105,7 @@ def _big(number: int) -> bytes:
 
 
 def unpack(data: bytes) -> Any:
-    """Return the value that bytes stand for. Raises DecodeError."""
+    """Decode a value. Raises DecodeError."""
     try:
         value, at = _unpack(data, 0, 0)
     except (IndexError, TypeError, UnicodeDecodeError) as error:

@@ -1,4 +1,4 @@
-"""Messages of the KV service as the records that ``kv.py`` and ``txn.py`` execute, and their answers as messages."""
+"""Converts the KV service's messages to the named tuples that ``kv.py`` and ``txn.py`` execute, and the results back to messages."""
 
 from typing import Any
 
@@ -10,7 +10,7 @@ from kubesim.etcd.wire.codec import DEPTH_MAX, DecodeError, Fields
 OPERANDS = {"VERSION": "version", "CREATE": "create_revision", "MOD": "mod_revision", "LEASE": "lease"}
 
 
-# -- requests -------------------------------------------------------------------------------------------------------------------
+# -- requests
 
 
 def range_record(message: Fields) -> RangeRequest:
@@ -73,7 +73,7 @@ def _operation(message: Fields, depth: int) -> Operation:
     return None
 
 
-# -- answers --------------------------------------------------------------------------------------------------------------------
+# -- answers
 
 
 def without_value(record: KeyValue) -> Fields:

@@ -1,7 +1,4 @@
-"""The table of messages, read once: what a codec needs to know of each field.
-
-``schema(text, enums)`` reads any table of that form, so the cluster's own messages (peers, log) have one too.
-"""
+"""Parses ``table`` into the descriptions of messages, fields and methods that the codecs use."""
 
 from typing import NamedTuple
 
@@ -22,7 +19,7 @@ class Field:
         self.name = name
         self.number = number
         self.kind = kind
-        self.in_union = in_union  # sent at its default too, because being there says something
+        self.in_union = in_union  # a member of a oneof is sent even at its default value
         self.is_repeated = is_repeated
         self.enum: tuple[str, ...] = ()
         self.enum_numbers: dict[str, int] = {}
@@ -41,7 +38,7 @@ class Message:
         self.fields: list[Field] = []
         self.by_tag: dict[int, Field] = {}
         self.by_name: dict[str, Field] = {}
-        self.union: list[str] = []  # the names of which at most one is there; no message has two unions
+        self.union: list[str] = []  # the fields of its oneof; no message has two
 
     def __repr__(self) -> str:
         return f"<Message {self.name}>"

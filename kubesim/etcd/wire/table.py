@@ -1,6 +1,6 @@
-"""The messages and services of etcd's v3 API: names, numbers and types of fields. Facts of the wire, one line per message.
+"""The messages and services of etcd's v3 API: names, numbers and types of fields. One line per message.
 
-A field is ``name=number type``; ``type*`` is repeated, a leading ``?`` marks a member of a union, which is sent at its default too.
+A field is ``name=number type``; ``type*`` is repeated, a leading ``?`` marks a member of a oneof, which is sent even at its default value.
 Upstream: ``api/etcdserverpb/{rpc,raft_internal}.proto``, ``api/mvccpb/kv.proto``, ``api/authpb/auth.proto``, ``v3lock.proto``,
 ``v3election.proto``.
 """

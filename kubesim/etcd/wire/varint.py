@@ -20,7 +20,7 @@ def varint(number: int) -> bytes:
 
 @lru_cache(1024)
 def long_varint(number: int) -> bytes:
-    """Return a number of any size that is not negative. Some are kept: a member says its own ID and its cluster's with every answer."""
+    """Return a non-negative number of any size as a varint. Cached, since every response has the IDs of the member and the cluster."""
     out = bytearray()
     while number > 0x7F:
         out.append(number & 0x7F | 0x80)

@@ -51,7 +51,7 @@ class Directory:
                 raise BadDataDir(f"the data directory {self.path} is in use by another process")
             time.sleep(RELEASE_LOOK_SECONDS)
         for part in (*self.path.glob("*.part"), *self.wal.glob("*.part"), *self.snap.glob("*.part")):
-            self.files.delete(part)  # what a crash left half written
+            self.files.delete(part)  # half-written by a crash
 
     def close(self) -> None:
         """Unlock it."""
@@ -64,7 +64,7 @@ class Directory:
         return sorted((int(path.stem, 16), path) for path in self.wal.glob(f"{NUMBERED}.wal"))
 
     def segment_path(self, number: int) -> Path:
-        """Return where a segment is."""
+        """Return the path of a segment."""
         return self.wal / f"{number:016x}.wal"
 
     def snapshots(self) -> list[tuple[int, Path]]:
@@ -72,15 +72,15 @@ class Directory:
         return sorted((int(path.stem, 16), path) for path in self.snap.glob(f"{NUMBERED}.snap"))
 
     def snapshot_bytes(self) -> int:
-        """Return how large the newest snapshot is, 0 when there is none."""
+        """Return the size of the newest snapshot, or 0 without one."""
         return max(self.snapshots())[1].stat().st_size if self.snapshots() else 0
 
     def save_snapshot(self, index: int, data: bytes) -> None:
-        """Write a snapshot: whole, or not at all."""
+        """Write a snapshot atomically."""
         self.files.write_whole(self.snap / f"{index:016x}.snap", SNAPSHOT_MAGIC + crc32(data).to_bytes(4, "big") + data)
 
     def read_snapshot(self, path: Path) -> bytes:
-        """Return what a snapshot holds. Raises BadDataDir."""
+        """Return the payload of a snapshot. Raises BadDataDir."""
         data = path.read_bytes()
         head = len(SNAPSHOT_MAGIC)
         if data[: head - 1] == SNAPSHOT_MAGIC[:-1] and data[head - 1 : head] > SNAPSHOT_MAGIC[-1:]:
@@ -96,7 +96,7 @@ class Directory:
 
 
 def _lock(handle: int) -> bool:
-    """Lock a file for this process; False when another one has."""
+    """Lock a file; False if another process holds the lock."""
     try:
         fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except OSError:

@@ -1,5 +1,8 @@
-"""An etcd member as a process: ``kubesim etcd``. The member is ``kubesim.etcd``'s; here are its disk, sockets and flags.
+"""``kubesim etcd``: the member of ``kubesim.etcd`` as a real process, with files, sockets and flags.
 
-``files`` the data directory · ``disk`` log and snapshots in it · ``peers`` the other members ·
-``front`` connections of clients · ``grpc`` ``gateway`` ``pages`` what they are served · ``flags`` ``process`` how it starts and ends.
+- ``flags``, ``process``: configuration, start and shutdown.
+- ``files``, ``disk``, ``restore``: the data directory, with its log and snapshots.
+- ``peers``: connections to the other members.
+- ``front``: connections of clients, served by ``grpc``, or by ``http1`` with ``gateway`` and ``pages``.
+- ``client``: a gRPC client, for an apiserver with an external etcd.
 """

@@ -1,9 +1,9 @@
-"""A client of etcd's v3 API over gRPC, for an apiserver whose store is elsewhere: one connection, to the endpoint that answers.
+"""A gRPC client of etcd's v3 API, for an apiserver with an external etcd. It uses one endpoint at a time.
 
-A request that certainly was not executed (nobody listened) is sent to the next endpoint, and a read always is; a write whose answer does
-not come is an error, because it may have happened. A watch goes on at the next endpoint after the last revision that it has.
+A read is retried at the next endpoint. A write is retried only if the connection was refused; without a response it fails, since it may
+have taken effect. A watch resumes at the next endpoint after the last revision that it has received.
 
-Why not grpcio: see ARCHITECTURE.md, "Libraries". Upstream: etcd ``client/v3``.
+For why this is not grpcio, see "Libraries" in ARCHITECTURE.md. Upstream: etcd ``client/v3``.
 """
 
 import asyncio
@@ -23,17 +23,18 @@ from kubesim.server.http.http2_client import ClientConnection, ClientStream
 
 TIMEOUT_SECONDS = 10.0
 CONNECT_SECONDS_MAX = 2.0
-AGAIN_SECONDS = 0.05  # after a round of all endpoints
+RETRY_SECONDS = 0.05  # after a round of all endpoints
 PING_SECONDS = 5.0
-UNAVAILABLE, UNKNOWN_CODE = 14, 2
+UNAVAILABLE, UNKNOWN_CODE = 14, 2  # gRPC status codes
+HTTP2_CANCEL = 8
 
 
 class BadEndpoint(ValueError):
-    """An endpoint that is none; the message names it."""
+    """An endpoint is not a valid URL; the message names it."""
 
 
 class Endpoint(NamedTuple):
-    """Where a member of etcd listens for clients."""
+    """The client address of an etcd member."""
 
     host: str
     port: int
@@ -41,7 +42,7 @@ class Endpoint(NamedTuple):
 
 
 class RemoteError(EtcdError):
-    """An error that etcd answered with."""
+    """An error that etcd has returned."""
 
     def __init__(self, code: int, message: str) -> None:
         self.code = code
@@ -50,7 +51,7 @@ class RemoteError(EtcdError):
 
 
 def read_endpoints(text: str) -> list[Endpoint]:
-    """The endpoints of a list such as ``http://127.0.0.1:2379,https://...``. Raises BadEndpoint."""
+    """Parse a list such as ``http://127.0.0.1:2379,https://...``. Raises BadEndpoint."""
     found = []
     for url in text.split(","):
         parts = urlsplit(url.strip())
@@ -64,17 +65,17 @@ def read_endpoints(text: str) -> list[Endpoint]:
     return found
 
 
-class _Wire(asyncio.Protocol):
+class _Connection(asyncio.Protocol):
     """One connection."""
 
-    def __init__(self, on_lost: Callable[["_Wire"], object]) -> None:
+    def __init__(self, on_lost: Callable[["_Connection"], object]) -> None:
         self.transport: asyncio.Transport
         self.http: ClientConnection
         self.has_heard = True
         self._on_lost = on_lost
 
     def connection_made(self, transport: Any) -> None:
-        """Begin."""
+        """Send the HTTP/2 preface."""
         self.transport = transport
         self.http = ClientConnection(transport.write)
         self.http.begin()
@@ -87,13 +88,13 @@ class _Wire(asyncio.Protocol):
             self.transport.close()
 
     def connection_lost(self, error: Exception | None) -> None:
-        """Tell everybody who waits."""
+        """Fail all calls on this connection."""
         self.http.lost()
         self._on_lost(self)
 
 
 class _Call:
-    """One call: cuts messages out of the bytes; ``on_message`` gets them, ``on_end`` None or the error, once."""
+    """One gRPC call. ``on_message`` gets each response, and then ``on_end`` None or the error, once."""
 
     __slots__ = ("_is_over", "_messages", "_method", "_on_end", "_on_message", "stream")
 
@@ -106,12 +107,12 @@ class _Call:
         self.stream: ClientStream
 
     def data(self, data: bytes) -> None:
-        """Take a part of the answer."""
+        """Take bytes of the response."""
         for _, message in self._messages.take(data):
             self._on_message(decode(self._method.response, message))
 
     def end_of_request(self) -> None:
-        """The answer is whole: its trailers say how it went."""
+        """The response is complete; its trailers have the status."""
         headers = self.stream.headers
         self.stream.close()
         status = headers.get("grpc-status", "")
@@ -126,7 +127,7 @@ class _Call:
         self._over(ConnectionRefused() if self.stream.was_refused else ConnectionLost())
 
     def writable(self) -> None:
-        """Nothing waits."""
+        """Does nothing: requests are queued without flow control."""
 
     def _over(self, error: EtcdError | None) -> None:
         if not self._is_over:
@@ -134,137 +135,139 @@ class _Call:
             self._on_end(error)
 
     def cancel(self) -> None:
-        """Want no answer any more."""
+        """Cancel the call, without further callbacks."""
         self._is_over = True
         if not self.stream.is_closed:
-            self.stream.reset(8)
+            self.stream.reset(HTTP2_CANCEL)
 
 
 class RemoteEtcd:
-    """A client of the etcd behind ``endpoints``. Lives in one event loop; ``context`` is for https."""
+    """A client of the etcd cluster at ``endpoints``, for use in one event loop. ``context`` is for https."""
 
     def __init__(self, endpoints: Sequence[Endpoint], context: ssl.SSLContext | None = None) -> None:
         self.endpoints = list(endpoints)
         self.timeout = TIMEOUT_SECONDS
         self._context = context
-        self._turn = 0
-        self._wire: _Wire | None = None
-        self._wires: set[_Wire] = set()  # with those that only finish their calls
-        self._connecting: asyncio.Task[_Wire] | None = None
-        self._blocks: dict[tuple[str, str], bytes] = {}
+        self._position = 0
+        self._current: _Connection | None = None
+        self._connections: set[_Connection] = set()  # including old ones that are finishing their calls
+        self._connecting: asyncio.Task[_Connection] | None = None
+        self._header_blocks: dict[tuple[str, str], bytes] = {}
         self._pinging: asyncio.Task[None] | None = None
         self._is_closed = False
 
     # -- connections
 
-    async def _connected(self) -> _Wire:
-        """The connection, opened where there is none. Raises ConnectionRefused when nobody listens at any endpoint."""
-        if self._wire is not None and not self._wire.http.is_spent:
-            return self._wire
-        if self._wire is not None:
-            self._leave(self._wire)
+    async def _connected(self) -> _Connection:
+        """Return the connection, opening one if needed. Raises ConnectionRefused if no endpoint accepts it."""
+        if self._current is not None and not self._current.http.is_spent:
+            return self._current
+        if self._current is not None:
+            self._switch_from(self._current)
         if self._connecting is None:
             self._connecting = asyncio.get_running_loop().create_task(self._connect())
             self._connecting.add_done_callback(self._has_connected)
-        wire = await asyncio.shield(self._connecting)
-        if wire.http.is_spent:
+        connection = await asyncio.shield(self._connecting)
+        if connection.http.is_spent:
             raise ConnectionRefused
-        return wire
+        return connection
 
-    def _has_connected(self, task: "asyncio.Task[_Wire]") -> None:
+    def _has_connected(self, task: "asyncio.Task[_Connection]") -> None:
         self._connecting = None
         if not task.cancelled():
-            task.exception()  # everybody who waits has it
+            task.exception()  # marks it as retrieved; the waiting calls raise it
 
-    async def _connect(self) -> _Wire:
+    async def _connect(self) -> _Connection:
         loop = asyncio.get_running_loop()
         for _ in self.endpoints:
-            endpoint = self.endpoints[self._turn % len(self.endpoints)]
+            endpoint = self.endpoints[self._position % len(self.endpoints)]
             context = self._context if endpoint.is_secure else None
             try:
                 async with asyncio.timeout(CONNECT_SECONDS_MAX):
-                    _, wire = await loop.create_connection(lambda: _Wire(self._lost), endpoint.host, endpoint.port, ssl=context)
+                    _, connection = await loop.create_connection(lambda: _Connection(self._lost), endpoint.host, endpoint.port, ssl=context)
             except (OSError, TimeoutError):
-                self._turn += 1
+                self._position += 1
                 continue
-            self._wire = wire
-            self._wires.add(wire)
+            self._current = connection
+            self._connections.add(connection)
             if self._pinging is None:
                 self._pinging = loop.create_task(self._ping())
-            return wire
+            return connection
         raise ConnectionRefused
 
-    def _lost(self, wire: _Wire) -> None:
-        self._wires.discard(wire)
-        if self._wire is wire:
-            self._wire = None
-            self._turn += 1
+    def _lost(self, connection: _Connection) -> None:
+        self._connections.discard(connection)
+        if self._current is connection:
+            self._current = None
+            self._position += 1
 
-    def _leave(self, wire: _Wire) -> None:
-        """Use another endpoint from now on; what is under way here may still be answered."""
-        if self._wire is wire:
-            self._wire = None
-            self._turn += 1
-        self._close_if_idle(wire)
+    def _switch_from(self, connection: _Connection) -> None:
+        """Switch to the next endpoint. Calls in flight on this connection may still finish."""
+        if self._current is connection:
+            self._current = None
+            self._position += 1
+        self._close_if_idle(connection)
 
-    def _close_if_idle(self, wire: _Wire) -> None:
-        if wire is not self._wire and not wire.http.streams:
-            wire.transport.close()
+    def _close_if_idle(self, connection: _Connection) -> None:
+        if connection is not self._current and not connection.http.streams:
+            connection.transport.close()
 
     async def _ping(self) -> None:
-        """Notice an endpoint that has gone without a word."""
+        """Close connections that do not respond to pings."""
         while not self._is_closed:
-            for wire in self._wires:
-                wire.has_heard = False
-                wire.http.ping()
+            for connection in self._connections:
+                connection.has_heard = False
+                connection.http.ping()
             await asyncio.sleep(PING_SECONDS)
-            for wire in [each for each in self._wires if not each.has_heard]:
-                wire.transport.abort()
+            for connection in [each for each in self._connections if not each.has_heard]:
+                connection.transport.abort()
 
     def _headers(self, method: Method, endpoint: str) -> bytes:
         key = (method.path, endpoint)
-        block = self._blocks.get(key)
+        block = self._header_blocks.get(key)
         if block is None:
             headers = [(":method", "POST"), (":scheme", "http"), (":path", method.path), (":authority", endpoint)]
             headers += [("content-type", "application/grpc"), ("te", "trailers"), ("user-agent", "kubesim")]
             if method.path == WATCH:
                 headers.append(("hasleader", "true"))
-            block = self._blocks[key] = hpack.encode(headers)
+            block = self._header_blocks[key] = hpack.encode(headers)
         return block
 
-    def _open(self, wire: _Wire, method: Method, on_message: Callable[[Fields], object], on_end: Callable[..., object]) -> _Call:
+    def _open(
+        self, connection: _Connection, method: Method, on_message: Callable[[Fields], object], on_end: Callable[..., object]
+    ) -> _Call:
         call = _Call(method, on_message, on_end)
-        endpoint = self.endpoints[self._turn % len(self.endpoints)]
-        call.stream = wire.http.open(self._headers(method, f"{endpoint.host}:{endpoint.port}"), call)
+        endpoint = self.endpoints[self._position % len(self.endpoints)]
+        call.stream = connection.http.open(self._headers(method, f"{endpoint.host}:{endpoint.port}"), call)
         return call
 
     # -- calls
 
     async def call(self, path: str, message: Fields, *, is_repeatable: bool = False) -> Fields:
-        """Make a call and return its answer. Raises EtcdError: ConnectionLost, DeadlineExceeded (it may have happened), or etcd's own."""
+        """Make a unary call. Raises etcd's error, or ConnectionLost or DeadlineExceeded, after which it may have taken effect."""
         loop = asyncio.get_running_loop()
         method = BY_PATH[path]
         deadline = loop.time() + self.timeout
         data = packed(encode(method.request, message))
         while True:
             try:
-                wire = await self._connected()
+                connection = await self._connected()
             except ConnectionRefused:
-                if loop.time() + AGAIN_SECONDS >= deadline:
+                if loop.time() + RETRY_SECONDS >= deadline:
                     raise
-                await asyncio.sleep(AGAIN_SECONDS)
+                await asyncio.sleep(RETRY_SECONDS)
                 continue
             try:
-                return await self._ask(wire, method, data, deadline)
+                return await self._ask(connection, method, data, deadline)
             except EtcdError as error:
                 if isinstance(error, DeadlineExceeded) or error.code == UNAVAILABLE:
-                    self._leave(wire)
+                    self._switch_from(connection)
                 may_retry = isinstance(error, ConnectionRefused) or (is_repeatable and error.code == UNAVAILABLE)
-                if not may_retry or loop.time() + AGAIN_SECONDS >= deadline:
+                if not may_retry or loop.time() + RETRY_SECONDS >= deadline:
                     raise
-            await asyncio.sleep(AGAIN_SECONDS)
+            await asyncio.sleep(RETRY_SECONDS)
 
-    async def _ask(self, wire: _Wire, method: Method, data: bytes, deadline: float) -> Fields:
+    async def _ask(self, connection: _Connection, method: Method, data: bytes, deadline: float) -> Fields:
         loop = asyncio.get_running_loop()
         answered: asyncio.Future[Fields] = loop.create_future()
         found: list[Fields] = []
@@ -279,7 +282,7 @@ class RemoteEtcd:
             else:
                 answered.set_exception(ConnectionLost())
 
-        call = self._open(wire, method, found.append, on_end)
+        call = self._open(connection, method, found.append, on_end)
         call.stream.send(data)
         call.stream.finish()
         try:
@@ -290,19 +293,19 @@ class RemoteEtcd:
         finally:
             if not answered.done() or answered.cancelled():
                 call.cancel()
-            self._close_if_idle(wire)
+            self._close_if_idle(connection)
 
     async def watch(self, start_revision: int, on_events: Callable[[list[Fields], int], object]) -> int:
-        """Watch all keys from a revision on, for ever; ``on_events`` gets whole revisions in order, and how far the watch has come.
+        """Watch all keys from a revision on. ``on_events(events, revision)`` gets whole revisions, in order.
 
-        Returns the compacted revision when the place to go on from is compacted.
+        Returns the compaction revision if the next revision is compacted, and 0 once the client is closed.
         """
         next_revision = start_revision
         while not self._is_closed:
             try:
-                wire = await self._connected()
+                connection = await self._connected()
             except ConnectionRefused:
-                await asyncio.sleep(AGAIN_SECONDS)
+                await asyncio.sleep(RETRY_SECONDS)
                 continue
             ended: asyncio.Future[int] = asyncio.get_running_loop().create_future()
 
@@ -321,7 +324,7 @@ class RemoteEtcd:
                 if not ended.done():
                     ended.set_result(0)
 
-            call = self._open(wire, BY_PATH[WATCH], on_message, on_end)
+            call = self._open(connection, BY_PATH[WATCH], on_message, on_end)
             request = {"create_request": {"key": b"\0", "range_end": b"\0", "start_revision": next_revision}}
             call.stream.send(packed(encode(BY_PATH[WATCH].request, request)))
             try:
@@ -332,8 +335,8 @@ class RemoteEtcd:
             if compacted:
                 return compacted
             call.cancel()
-            self._leave(wire)
-            await asyncio.sleep(AGAIN_SECONDS)
+            self._switch_from(connection)
+            await asyncio.sleep(RETRY_SECONDS)
         return 0
 
     def close(self) -> None:
@@ -341,5 +344,5 @@ class RemoteEtcd:
         self._is_closed = True
         if self._pinging is not None:
             self._pinging.cancel()
-        for wire in list(self._wires):
-            wire.transport.abort()
+        for connection in list(self._connections):
+            connection.transport.abort()

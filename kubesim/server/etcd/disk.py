@@ -1,11 +1,11 @@
-"""A member's disk as files: the log with one fsync for all that came meanwhile, and snapshots beside it.
+"""A member's real disk: a write-ahead log with group commit, and snapshot files.
 
-It has the face of ``kubesim.etcd.disk.Disk``, so the member does not know the difference. One write is under way at a time, in a thread,
-and everything proposed in the meantime is in the next: concurrent writers share an fsync. A commit index alone is not worth a write: it
-goes with the next one, and a restart finds out anew.
+It has the interface of ``kubesim.etcd.disk.Disk``. One write at a time runs in a thread, and all that is proposed meanwhile goes into the
+next, so concurrent writers share an fsync. A new commit index alone is not written: it goes with the next write, and Raft recovers it after
+a restart.
 
-A write that fails (no space, a bad disk) is told to who waits by ``on_trouble`` and tried again, from where the last good one ended:
-nothing is acknowledged before it is durable, and nothing is lost.
+A write that fails, for lack of space or on a bad disk, is reported to ``on_trouble`` and retried from the end of the last good one. Nothing
+is acknowledged before it is durable.
 """
 
 import errno
@@ -26,9 +26,9 @@ SEGMENT_BYTES = 64 << 20
 RETRY_SECONDS = 0.5
 CHILD_NICENESS = 10
 HANDLES_KEPT, HANDLES_MAX = 3, 1 << 20
-LOG_BYTES_MIN = 1 << 20  # no snapshot file is worth it for a shorter log
-CHILD_LOOK_SECONDS = 0.05
-FORGOTTEN_MAX = 500  # entries at a time
+LOG_BYTES_MIN = 1 << 20  # a shorter log is not worth a snapshot file
+CHILD_POLL_SECONDS = 0.05
+DROPPED_MAX = 500  # entries at a time
 ENTRY_KINDS = (NORMAL, CONF_CHANGE, CONF_CHANGE_V2)
 
 Done = Callable[[], object]
@@ -39,10 +39,10 @@ class FileDisk:
 
     def __init__(self, directory: DataDir, loop: AbstractEventLoop, wake: Done, *, is_synced: bool = True) -> None:
         self.storage = DiskStorage()  # its snapshot has no data: one for a follower is made when it is needed
-        self.on_trouble: Callable[[OSError | None], object] = lambda error: None  # None: it works again
+        self.on_trouble: Callable[[OSError | None], object] = lambda error: None  # called with None when writes succeed again
         self._directory = directory
         self._loop = loop
-        self._wake = wake  # to be called before anything that comes from outside: the time is another one
+        self._wake = wake  # brings the member's clock up to date; called before each callback into the member
         self._is_synced = is_synced
         self._executor = ThreadPoolExecutor(1, "etcd-disk")
         self._log = SegmentLog(directory, is_synced)
@@ -65,7 +65,7 @@ class FileDisk:
     def write(
         self, snapshot: Snapshot | None, entries: tuple[Entry, ...], hard_state: HardState | None, must_sync: bool, done: Done
     ) -> bool:
-        """Write in this order; True: ``done()`` is called when it is durable, False: it need not be and is written."""
+        """Append the snapshot, the entries and the hard state. Returns True if ``done()`` will be called once they are durable."""
         if hard_state is not None:
             self._hard_state = hard_state
             self.storage.hard_state = hard_state
@@ -142,10 +142,10 @@ class FileDisk:
             try:
                 self._begin_segment([])
             except OSError:
-                self._segment_bytes_max = self._log.segment_bytes + SEGMENT_BYTES  # no room for a new one now: this one goes on
+                self._segment_bytes_max = self._log.segment_bytes + SEGMENT_BYTES  # keep using this segment, and try again later
 
     def _begin_segment(self, records: list[wal.Record]) -> None:
-        """Go on in a new segment, which begins with the hard state. Raises OSError, and then the present one goes on."""
+        """Start a new segment with these records and the hard state. After an OSError the present one stays in use."""
         self._log.rotate([*records, _hard_state_record(self._written_hard_state)])
         self._segment_bytes_max = SEGMENT_BYTES
 
@@ -156,36 +156,36 @@ class FileDisk:
     # -- snapshots
 
     def save_snapshot(self, index: int, make: Callable[[], Snapshot], keep_count: int) -> None:
-        """Forget entries that few followers still need; write a file when the log since the last one is as long as that was.
+        """Drop old entries from memory, and write a snapshot file once the log has grown by the size of the last one.
 
-        A child process makes it and writes it: it has the state as it was at the fork for as long as it takes.
+        A forked child makes and writes the snapshot, so the member goes on while the child sees the state as of the fork.
         """
         storage = self.storage
         if not storage.snapshot_state.index < index <= storage.last_index:
             return
         storage.snapshot_state = Snapshot(index, storage.term(index), storage.snapshot_state.conf_state)
-        self._forget(index - keep_count)
+        self._drop_entries(index - keep_count)
         if self._child is None and self._log.total_bytes >= max(self._file_bytes, LOG_BYTES_MIN) and not self._in_trouble:
             self._log.total_bytes = 0
             self._write_file(index, make)
 
-    def _forget(self, index: int) -> None:
-        """Drop entries up to ``index`` from memory, some in each turn of the loop: ten thousand at once take 10 ms."""
+    def _drop_entries(self, index: int) -> None:
+        """Drop the entries up to ``index`` from memory, a few per iteration of the event loop: ten thousand at once take 10 ms."""
         storage = self.storage
         if index > storage.first_index:
-            storage.compact(min(index, storage.first_index + FORGOTTEN_MAX))
+            storage.compact(min(index, storage.first_index + DROPPED_MAX))
             if index > storage.first_index:
-                self._call_soon(lambda: self._forget(index))
+                self._call_soon(lambda: self._drop_entries(index))
 
     def _write_file(self, index: int, make: Callable[[], Snapshot]) -> None:
         try:
             process = os.fork()
         except OSError:
-            return  # no room for a process: the log has everything
+            return  # the log still has everything
         if process == 0:
             status = 1
             try:
-                # When the member is killed, nothing of it may stay: its lock, its addresses, its clients' connections.
+                # If the member is killed, the child must not keep its lock, its ports or its clients' connections open.
                 os.closerange(HANDLES_KEPT, HANDLES_MAX)
                 if hasattr(os, "SCHED_BATCH"):  # Linux: give up the member's real-time priority, if it has one
                     os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
@@ -195,30 +195,30 @@ class FileDisk:
             finally:
                 os._exit(status)
         self._child = (process, index)
-        self._loop.call_later(CHILD_LOOK_SECONDS, self._look_at_child)
+        self._loop.call_later(CHILD_POLL_SECONDS, self._poll_child)
 
-    def _look_at_child(self) -> None:
+    def _poll_child(self) -> None:
         if self._child is None:
             return
         process, index = self._child
         found, status = os.waitpid(process, os.WNOHANG)
         if not found:
-            self._loop.call_later(CHILD_LOOK_SECONDS, self._look_at_child)
+            self._loop.call_later(CHILD_POLL_SECONDS, self._poll_child)
             return
         self._child = None
         if status == 0:
             self._prune(min((number for number, last in self._last_index.items() if last > index), default=self._log.number))
             self._file_bytes = self._directory.snapshot_bytes()
 
-    # -- the beginning and the end
+    # -- starting and stopping
 
     def format(self, entries: Iterable[Entry], hard_state: HardState) -> None:
-        """Write the log that a new member of a new cluster begins with."""
+        """Write the initial log of a member of a new cluster."""
         data, _ = wal.encode([*(_entry_record(entry) for entry in entries), _hard_state_record(hard_state)], 0)
         self._directory.files.write_whole(self._directory.segment_path(1), wal.begin(1) + data)
 
     def recover(self) -> Recovered:
-        """Read what there is, cut a torn tail off, and set ``storage`` to it. Raises BadDataDir for damaged data."""
+        """Read the snapshot and the log, cut off a torn tail, and load them into ``storage``. Raises BadDataDir for damaged data."""
         snapshots = self._read_snapshots()
         records: list[Record] = []
         seen = -1
@@ -276,7 +276,7 @@ class FileDisk:
         self.close()
 
     def close(self) -> None:
-        """Wait for the write under way and close the files."""
+        """Wait for the write in progress and for the snapshot's child, and close the files."""
         if not self._is_open:
             return
         self._is_open = False

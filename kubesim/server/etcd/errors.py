@@ -1,4 +1,4 @@
-"""What a client is told of an error: the gRPC code and message, and the HTTP status of the gateway."""
+"""Maps errors to gRPC codes and messages, and those codes to the gateway's HTTP statuses."""
 
 import sys
 import traceback
@@ -45,7 +45,7 @@ def too_large(size: int, size_max: int) -> Refused:
 
 
 def code_and_message(error: Exception) -> tuple[int, str]:
-    """Return what to tell a client. An error of ours is told as such and printed: the server lives on."""
+    """Return the gRPC code and message for a client. An unexpected exception is also printed, and becomes INTERNAL."""
     if isinstance(error, (EtcdError, Compacted, FutureRevision)):
         return status_of(error)
     if isinstance(error, JsonError):

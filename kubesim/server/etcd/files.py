@@ -18,7 +18,7 @@ class DataDir(Directory):
         super().open()
 
     def identity(self) -> dict[str, Any] | None:
-        """Return who the data belongs to, None for a new directory. Raises BadDataDir."""
+        """Return the IDs of the member and its cluster, and ``is_first``; None for a new directory. Raises BadDataDir."""
         path = self.path / "kubesim-etcd.json"
         if not path.exists():
             if self.segments():
@@ -36,7 +36,7 @@ class DataDir(Directory):
         return {"member_id": member, "cluster_id": cluster, "is_first": is_first}
 
     def identify(self, member_id: int, cluster_id: int, is_first: bool) -> None:
-        """Write down whose data it is; ``is_first``: its log begins with the first members of the cluster."""
+        """Store the IDs, unless they are stored. ``is_first``: the member is one of the cluster's initial members."""
         if (self.path / "kubesim-etcd.json").exists():
             return
         text = json.dumps({"format": FORMAT, "member_id": f"{member_id:x}", "cluster_id": f"{cluster_id:x}", "is_first": is_first})

@@ -1,4 +1,4 @@
-"""What the flags of ``kubesim etcd`` say, checked: etcd's names, etcd's defaults, and one sentence for what cannot be.
+"""The flags of ``kubesim etcd``, with etcd's names and defaults, and their validation.
 
 Upstream: etcd ``server/embed/config.go``.
 """
@@ -16,20 +16,20 @@ from kubesim.etcd.auth.passwords import COST
 from kubesim.etcd.txn import OPERATIONS_MAX
 from kubesim.kernel.time import HOUR, MILLISECOND, SECOND, parse_duration
 
-if TYPE_CHECKING:  # the command's help needs the flags and not the member
+if TYPE_CHECKING:  # --help should not import the member
     from kubesim.etcd.api.context import ApiSettings
     from kubesim.etcd.member import MemberSettings
 
 CLIENT_URL = "http://localhost:2379"
 PEER_URL = "http://localhost:2380"
 ELECTION_MS_MAX = 50_000
-APPLY_BYTES = 4096  # what a request may have beside its encoding in a member's own reckoning
-SNAPSHOT_TIMEOUT_NS = 60 * SECOND  # a million keys take 10 s on an idle machine; a connection loses nothing but its end
+APPLY_BYTES = 4096  # the member's estimate of a request's size may exceed its encoding by so much
+SNAPSHOT_TIMEOUT_NS = 60 * SECOND  # a snapshot of a million keys takes 10 s on an idle machine
 PERIODIC, REVISION = "periodic", "revision"
 
 
 class BadFlags(Exception):
-    """Flags that no member can start with; the message is for the user."""
+    """The flags are invalid; the message is for the user."""
 
 
 @dataclass(slots=True)
@@ -47,7 +47,7 @@ class Tls:
         return bool(self.cert_file or self.key_file)
 
     def check(self, prefix: str) -> None:
-        """Refuse half a certificate. Raises BadFlags."""
+        """Raise BadFlags for an incomplete set of certificate flags."""
         if bool(self.cert_file) != bool(self.key_file):
             raise BadFlags(f"--{prefix}cert-file and --{prefix}key-file belong together; one is missing")
         if self.client_cert_auth and not (self.trusted_ca_file and self.is_given):
@@ -56,7 +56,7 @@ class Tls:
 
 @dataclass(slots=True)
 class Flags:
-    """All flags, as given; ``check`` makes sense of them."""
+    """All flags as they were given; ``check`` validates them."""
 
     name: str = "default"
     data_dir: str = ""
@@ -86,11 +86,11 @@ class Flags:
 
     @property
     def directory(self) -> Path:
-        """Where the data is."""
+        """The data directory."""
         return Path(self.data_dir or f"{self.name}.etcd")
 
     def check(self) -> None:
-        """Refuse what cannot be. Raises BadFlags."""
+        """Validate the flags. Raises BadFlags."""
         for name in ("listen_client_urls", "listen_peer_urls", "initial_advertise_peer_urls", "advertise_client_urls"):
             if getattr(self, name) or name != "advertise_client_urls":
                 found = urls(getattr(self, name), name.replace("_", "-"))
@@ -122,7 +122,7 @@ class Flags:
             raise BadFlags(f"--election-timeout is {self.election_timeout} ms; expected at most {ELECTION_MS_MAX}")
 
     def members(self) -> dict[str, tuple[str, ...]]:
-        """Return the first members: name -> peer addresses. Raises BadFlags when this member is not among them as it should be."""
+        """Return the initial members: name -> peer URLs. Raises BadFlags unless this member is among them with its advertised URLs."""
         own = urls(self.initial_advertise_peer_urls, "initial-advertise-peer-urls")
         if not self.initial_cluster:
             return {self.name: own}
@@ -145,11 +145,11 @@ class Flags:
         return {name: tuple(sorted(addresses)) for name, addresses in found.items()}
 
     def advertised_client_urls(self) -> tuple[str, ...]:
-        """Return where clients find this member."""
+        """Return the URLs at which clients reach this member."""
         return urls(self.advertise_client_urls or self.listen_client_urls, "advertise-client-urls")
 
     def compaction(self) -> tuple[str, int] | None:
-        """Return (mode, retention): nanoseconds or revisions; None: there is none. Raises BadFlags."""
+        """Return the mode of automatic compaction and its retention, in nanoseconds or revisions; None if it is off. Raises BadFlags."""
         text = self.auto_compaction_retention
         if self.auto_compaction_mode == REVISION:
             if not text.isascii() or not text.isdigit():
@@ -159,7 +159,7 @@ class Flags:
         return (PERIODIC, duration_ns) if duration_ns else None
 
     def api_settings(self) -> "ApiSettings":
-        """Return what the flags say about requests."""
+        """Return the settings of the API."""
         from kubesim.etcd.api.context import ApiSettings
 
         return ApiSettings(
@@ -172,7 +172,7 @@ class Flags:
         )
 
     def member_settings(self) -> "MemberSettings":
-        """Return what the flags say about the member."""
+        """Return the settings of the member."""
         from kubesim.etcd.member import MemberSettings
 
         return MemberSettings(
@@ -185,7 +185,7 @@ class Flags:
 
 
 def urls(text: str, flag: str) -> tuple[str, ...]:
-    """Return the addresses of a list with commas, in order. Raises BadFlags."""
+    """Parse a comma-separated list of URLs, and sort it. Raises BadFlags."""
     try:
         found = tuple(sorted(check_url(url.strip()) for url in text.split(",")))
     except ValueError as error:
@@ -197,7 +197,7 @@ def urls(text: str, flag: str) -> tuple[str, ...]:
 
 
 def _check_bound(found: Iterable[str], flag: str) -> None:
-    """Refuse names where this machine's own addresses belong: which one a name means may change. Raises BadFlags."""
+    """Raise BadFlags for a host name in a URL to listen on, since the address that it resolves to may change."""
     for url in found:
         host = urlsplit(url).hostname or ""
         try:

@@ -1,4 +1,4 @@
-"""A client's connection: HTTP/2 with gRPC, HTTP/1.1 with the gateway and the pages, or a WebSocket, by its first bytes, on one port."""
+"""Client connections. One port serves gRPC over HTTP/2, and the gateway over HTTP/1.1 or a WebSocket; the first bytes decide which."""
 
 import asyncio
 import socket
@@ -16,7 +16,7 @@ WRITE_BYTES_HIGH = 1 << 20
 
 
 class Clock(Protocol):
-    """Runs the member's kernel: ``drive.guest.Guest``, or a simulation. It calls ``flush`` at the end of a turn."""
+    """Runs the member's kernel: ``drive.guest.Guest``, or a simulation. It calls ``flush`` after each batch of input."""
 
     flush: list[Callable[[], object]]
 
@@ -24,7 +24,7 @@ class Clock(Protocol):
         """Bring the member up to date, before it gets input."""
 
     def soon(self) -> None:
-        """End the turn soon."""
+        """End the present batch of input soon."""
 
 
 class Front:
@@ -45,12 +45,12 @@ class Front:
         return ClientConnection(self)
 
     def flush_soon(self, connection: "ClientConnection") -> None:
-        """Send what the connection has at the end of the turn."""
+        """Flush a connection at the end of this batch of input."""
         self._dirty.append(connection)
         self._soon()
 
     def flush(self) -> None:
-        """Send what all connections have."""
+        """Flush all connections that have output."""
         dirty, self._dirty = self._dirty, []
         for connection in dirty:
             connection.flush()
@@ -62,7 +62,7 @@ class Front:
 
 
 class ClientConnection(asyncio.Protocol):
-    """One connection. What is written in one turn of the loop leaves in one piece."""
+    """One connection. Its output is buffered, and sent once per iteration of the event loop."""
 
     def __init__(self, front: Front) -> None:
         self.front = front
@@ -70,7 +70,7 @@ class ClientConnection(asyncio.Protocol):
         self._common_name = ""
         self._buffer = b""
         self._out: list[bytes] = []
-        self._is_paused = False  # the client does not read
+        self._is_paused = False  # the send buffer is full
         self._http2: http2.Connection | None = None
         self._http1: Http1 | None = None
 
@@ -101,7 +101,7 @@ class ClientConnection(asyncio.Protocol):
             self._http1.lost()
 
     def data_received(self, data: bytes) -> None:
-        """Take bytes. An error of ours that they set off ends this connection and no other; a broken invariant ends the process."""
+        """Take bytes. An unexpected exception closes only this connection; a failed assertion ends the process."""
         self.front.wake()
         try:
             if self._http2 is not None:
@@ -109,7 +109,7 @@ class ClientConnection(asyncio.Protocol):
             elif self._http1 is not None:
                 self._http1.receive(data)
             else:
-                self._decide(data)
+                self._choose_protocol(data)
         except AssertionError:
             raise
         except Exception as error:
@@ -117,11 +117,11 @@ class ClientConnection(asyncio.Protocol):
             self._transport.abort()
 
     def pause_writing(self) -> None:
-        """The client does not read."""
+        """The send buffer is full."""
         self._is_paused = True
 
     def resume_writing(self) -> None:
-        """The client reads again."""
+        """The send buffer has room again."""
         self._is_paused = False
         self.front.wake()
         if self._http2 is not None:
@@ -129,7 +129,7 @@ class ClientConnection(asyncio.Protocol):
         if self._http1 is not None:
             self._http1.writable()
 
-    def _decide(self, data: bytes) -> None:
+    def _choose_protocol(self, data: bytes) -> None:
         buffer = self._buffer = self._buffer + data
         preface = http2.PREFACE
         if buffer[: len(preface)] == preface[: len(buffer)]:
@@ -149,11 +149,11 @@ class ClientConnection(asyncio.Protocol):
     # -- writing
 
     def is_full(self) -> bool:
-        """Whether the client does not read."""
+        """Whether the send buffer is full."""
         return self._is_paused
 
     def write(self, data: bytes) -> None:
-        """Send bytes, with all others of this turn of the loop."""
+        """Buffer bytes until the next flush."""
         if not self._out:
             self.front.flush_soon(self)
         self._out.append(data)
@@ -165,7 +165,7 @@ class ClientConnection(asyncio.Protocol):
             self._transport.write(out[0] if len(out) == 1 else b"".join(out))
 
     def pause_reading(self, is_paused: bool) -> None:
-        """Take nothing from the client for a while, or go on."""
+        """Stop or resume reading from the client."""
         if not self._transport.is_closing():
             (self._transport.pause_reading if is_paused else self._transport.resume_reading)()
 

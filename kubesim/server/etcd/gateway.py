@@ -19,13 +19,13 @@ NOT_ALLOWED = b'{"code":12,"message":"Method Not Allowed","details":[]}'
 
 
 def error_body(error: Exception) -> tuple[int, bytes]:
-    """Return the HTTP status and the body that tell an error."""
+    """Return the HTTP status and the body for an error."""
     code, message = code_and_message(error)
     return HTTP_STATUS.get(code, 500), orjson.dumps({"code": code, "message": message, "details": []})
 
 
 def call_of(headers: dict[str, str]) -> Call:
-    """Return who calls. A gateway's call never has the name of a certificate: it would be the server's own."""
+    """Return the metadata of a call. As in etcd, a client certificate does not identify the user of the gateway."""
     token = headers.get("grpc-metadata-token", headers.get("authorization"))
     if token is None and headers.get("sec-websocket-protocol", "").startswith("Bearer"):
         token = headers["sec-websocket-protocol"].partition(",")[2].strip()
@@ -33,7 +33,7 @@ def call_of(headers: dict[str, str]) -> Call:
 
 
 class Plain:
-    """A call with one answer."""
+    """A unary call."""
 
     def __init__(self, context: Context, method: Method, headers: dict[str, str], answer: Callable[[int, bytes], object]) -> None:
         self._context = context
@@ -45,7 +45,7 @@ class Plain:
         self._is_over = False
 
     def start(self, body: bytes) -> None:
-        """Begin, the body being whole."""
+        """Start the call with its complete body."""
         try:
             message = from_json(self._method.request, body)
             size, size_max = len(encode(self._method.request, message)), self._context.settings.message_bytes_max
@@ -58,11 +58,11 @@ class Plain:
             self.end(error)
 
     def send(self, message: Fields) -> None:
-        """Keep the answer until the call has ended."""
+        """Hold the response until the call has ended."""
         self._message = message
 
     def end(self, error: Exception | None) -> None:
-        """Answer."""
+        """Send the response or the error."""
         if self._is_over:
             return
         self._is_over = True
@@ -72,7 +72,7 @@ class Plain:
             self._answer(*error_body(error))
 
     def is_full(self) -> bool:
-        """Never: there is one answer."""
+        """Never, since there is only one response."""
         return False
 
     def close(self) -> None:
@@ -83,9 +83,9 @@ class Plain:
 
 
 class Lines:
-    """A stream: requests as JSON objects one after the other, answers as lines. ``write(status, line)``; ``finish()``.
+    """A streaming call. The requests are concatenated JSON objects, and each response is a line.
 
-    The status counts with the first line only.
+    It calls ``write(status, line)``, of which only the first status counts, and at the end ``finish()``.
     """
 
     def __init__(
@@ -110,7 +110,7 @@ class Lines:
         self._is_over = False
 
     def start(self) -> None:
-        """Begin."""
+        """Start the call."""
         try:
             call = call_of(self._headers)
             self._exchange = open_exchange(self._context, call, self._method, self)
@@ -120,7 +120,7 @@ class Lines:
             self.end(error)
 
     def take(self, data: bytes) -> None:
-        """Take a part of the requests."""
+        """Take bytes of the requests."""
         text = self._text + data.decode("utf-8", "replace")
         taken = 0
         try:
@@ -136,19 +136,19 @@ class Lines:
         self._text = text[taken:]
 
     def half_close(self) -> None:
-        """Take note that no more requests come."""
+        """The client has sent its last request."""
         if self._text.strip():
             self.end(JsonError("proto: syntax error: unexpected end of the request"))
         elif self._exchange is not None:
             self._exchange.half_close()
 
     def resume(self) -> None:
-        """Go on sending."""
+        """Continue sending."""
         if self._exchange is not None:
             self._exchange.resume()
 
     def send(self, message: Fields) -> None:
-        """Send an answer."""
+        """Send a response."""
         if not self._is_over:
             self._write(200, b'{"result":' + to_json(self._method.response, message) + b"}")
 

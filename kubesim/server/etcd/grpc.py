@@ -23,19 +23,19 @@ TIMEOUT_UNITS_NS = {"H": 3600 * 10**9, "M": 60 * 10**9, "S": 10**9, "m": 10**6, 
 
 
 def call_of(headers: dict[str, str], common_name: str) -> Call:
-    """Return who calls, by the headers of the call."""
+    """Return the metadata of a call, from its headers."""
     token = headers.get("token", headers.get("authorization"))
     return Call(None if token is None else token.removeprefix("Bearer "), headers.get("hasleader") == "true", common_name)
 
 
 def trailers_of(error: Exception) -> list[tuple[str, str]]:
-    """Return the trailers that tell an error."""
+    """Return the trailers for an error."""
     code, message = code_and_message(error)
     return [("grpc-status", str(code)), ("grpc-message", quote(message, safe=" !\"#$&'()*+,/:;<=>?@[\\]^_`{|}"))]
 
 
 def timeout_ns_of(text: str) -> int:
-    """Return a ``grpc-timeout``; 0 for one that is none.
+    """Parse a ``grpc-timeout`` header; 0 if it is invalid.
 
     >>> timeout_ns_of("5S")
     5000000000
@@ -45,7 +45,7 @@ def timeout_ns_of(text: str) -> int:
 
 
 class GrpcCall:
-    """One stream that is a call: it cuts messages out of the bytes, and is the sink of the exchange."""
+    """One gRPC call on an HTTP/2 stream. It splits the bytes into messages, and is the ``Sink`` of its exchange."""
 
     __slots__ = ("_context", "_exchange", "_has_answered", "_is_over", "_messages", "_method", "_monitor", "_stream", "_timer")
 
@@ -77,7 +77,7 @@ class GrpcCall:
 
     def _take(self, data: bytes, is_compressed: int) -> None:
         if self._exchange is None:
-            return  # an earlier one has ended the call
+            return  # an earlier message has ended the call
         try:
             if is_compressed:
                 data = self._decompressed(data)
@@ -98,7 +98,7 @@ class GrpcCall:
         return unpacked
 
     def end_of_request(self) -> None:
-        """Take note that the request is whole."""
+        """The client has sent its last message."""
         if not self._is_over and self._exchange is not None:
             self._exchange.half_close()
 
@@ -107,14 +107,14 @@ class GrpcCall:
         self._close()
 
     def writable(self) -> None:
-        """Go on sending."""
+        """Continue sending."""
         if not self._is_over and self._exchange is not None:
             self._exchange.resume()
 
     # -- the exchange's side
 
     def send(self, message: Fields) -> None:
-        """Send an answer."""
+        """Send a response."""
         data = packed(encode(self._method.response, message))
         if not self._method.has_response_stream:
             self._is_over = True
@@ -138,7 +138,7 @@ class GrpcCall:
         self._close()
 
     def is_full(self) -> bool:
-        """Whether the client does not read."""
+        """Whether the send buffer is full."""
         return self._stream.is_full
 
     def _timed_out(self) -> None:
@@ -157,7 +157,7 @@ class GrpcCall:
 
 
 class Refusal:
-    """The handler of a stream that was answered at once."""
+    """The handler of a stream that was refused at once; it ignores the rest of the request."""
 
     def __init__(self) -> None:
         self.data = self.reset = self.end_of_request = self.writable = _nothing

@@ -1,4 +1,4 @@
-"""The plain pages of a member: health, readiness, version, metrics. Upstream: etcd ``server/etcdserver/api/etcdhttp``."""
+"""A member's HTTP endpoints for health, readiness, version and metrics. Upstream: etcd ``server/etcdserver/api/etcdhttp``."""
 
 from collections.abc import Callable
 from urllib.parse import parse_qs
@@ -26,28 +26,28 @@ def health(context: Context, query: str, answer: Answer) -> None:
     options = parse_qs(query)
     excluded = options.get("exclude", [])
 
-    def tell(reason: str) -> None:
+    def report(reason: str) -> None:
         body = orjson.dumps({"health": "false" if reason else "true", "reason": reason})
         answer(503 if reason else 200, body, JSON)
 
     for kind, _ in context.state.alarms.listed():
         if kind not in excluded:
-            tell(f"ALARM {kind}")
+            report(f"ALARM {kind}")
             return
     if options.get("serializable") == ["true"]:
-        tell("")
+        report("")
         return
     if context.member.node.raft.lead == NONE:
-        tell("RAFT NO LEADER")
+        report("RAFT NO LEADER")
         return
     if context.member.node.raft.learner:
-        tell("")  # what a learner serves, it serves without a quorum
+        report("")  # a learner serves only requests that need no quorum
         return
-    start(context.read_barrier(), lambda _, error: tell(f"QGET ERROR:{error}" if error is not None else ""))
+    start(context.read_barrier(), lambda _, error: report(f"QGET ERROR:{error}" if error is not None else ""))
 
 
 def livez(context: Context, query: str, answer: Answer) -> None:
-    """Answer that the process lives."""
+    """Report that the process is alive."""
     _checks(query, answer, [("serializable_read", "")])
 
 
@@ -56,13 +56,13 @@ def readyz(context: Context, query: str, answer: Answer) -> None:
     corrupt = any(kind == "CORRUPT" for kind, _ in context.state.alarms.listed())
     checks = [("data_corruption", "alarm activated: CORRUPT" if corrupt else ""), ("serializable_read", "")]
 
-    def tell(error: Exception | None) -> None:
+    def report(error: Exception | None) -> None:
         _checks(query, answer, [*checks, ("linearizable_read", str(error) if error is not None else "")])
 
     if context.member.node.raft.learner or corrupt:
         _checks(query, answer, checks)
     else:
-        start(context.read_barrier(), lambda _, error: tell(error))
+        start(context.read_barrier(), lambda _, error: report(error))
 
 
 def _checks(query: str, answer: Answer, checks: list[tuple[str, str]]) -> None:
@@ -75,7 +75,7 @@ def _checks(query: str, answer: Answer, checks: list[tuple[str, str]]) -> None:
 
 
 def metrics(context: Context, query: str, answer: Answer) -> None:
-    """Answer with what can be measured, under etcd's names."""
+    """Report the metrics, under etcd's names."""
     member, state = context.member, context.state
     raft, store = member.node.raft, state.store
     rows: list[tuple[str, str, str, float]] = [

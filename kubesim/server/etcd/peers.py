@@ -1,7 +1,7 @@
-"""The other members, over gRPC: each sends what it has to say to another on one stream, a plain value a message.
+"""The transport between members: one gRPC stream in each direction, with messages in the encoding of ``wire.plain``.
 
-The headers of the stream say which cluster the sender belongs to and where it listens; a member of another cluster is refused. What cannot
-be sent now is dropped: Raft sends again what matters. A stranger may ask who the members are, which is how a new member finds its way.
+A stream's headers name the sender's cluster and its peer URLs; a member of another cluster is refused. A message that cannot be sent at
+once is dropped, since Raft retransmits. A second method lists the members, so that a new one can learn its ID and the cluster's.
 """
 
 import asyncio
@@ -45,8 +45,8 @@ def _request(path: str, **headers: str) -> bytes:
     return hpack.encode([*fixed, ("content-type", "application/grpc"), *headers.items()])
 
 
-class Heard:
-    """The messages of one stream; ``take`` gets each as a value. What is no value ends the connection by ``fail``."""
+class MessageReader:
+    """Decodes the messages of one stream and passes each to ``take``. ``fail`` is called for a malformed one, and when the stream ends."""
 
     def __init__(self, take: Callable[[Any], object], fail: Callable[[], object]) -> None:
         self._messages = Messages()
@@ -54,7 +54,7 @@ class Heard:
         self._fail = fail
 
     def data(self, data: bytes) -> None:
-        """Hand messages on."""
+        """Take bytes."""
         try:
             for _, message in self._messages.take(data):
                 self._take(unpack(message))
@@ -62,32 +62,32 @@ class Heard:
             self._fail()
 
     def end_of_request(self) -> None:
-        """Take note that the other side has no more to say."""
+        """The other side has ended the stream."""
         self._fail()
 
     reset = end_of_request
 
     def writable(self) -> None:
-        """Nothing waits: what cannot be sent is dropped."""
+        """Does nothing: messages are dropped, not queued."""
 
 
 class Incoming(asyncio.Protocol):
-    """A connection that another member has made."""
+    """A connection from another member."""
 
     def __init__(self, peers: "Peers") -> None:
         self._peers = peers
-        self._begun = b""
+        self._preface = b""
         self._http: Connection | None = None
         self._transport: asyncio.Transport
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Remember the connection."""
+        """Register the connection."""
         assert isinstance(transport, asyncio.Transport)
         self._transport = transport
         self._peers.incoming[self] = None
 
     def connection_lost(self, error: Exception | None) -> None:
-        """Forget the connection."""
+        """Unregister the connection."""
         self._peers.incoming.pop(self, None)
 
     def close(self) -> None:
@@ -95,22 +95,22 @@ class Incoming(asyncio.Protocol):
         self._transport.close()
 
     def data_received(self, data: bytes) -> None:
-        """Take bytes: first the preface of HTTP/2."""
+        """Take bytes, which begin with the HTTP/2 preface."""
         if self._http is None:
-            self._begun += data
-            if not PREFACE.startswith(self._begun[: len(PREFACE)]):
+            self._preface += data
+            if not PREFACE.startswith(self._preface[: len(PREFACE)]):
                 self.close()
                 return
-            if len(self._begun) < len(PREFACE):
+            if len(self._preface) < len(PREFACE):
                 return
-            data = self._begun[len(PREFACE) :]
+            data = self._preface[len(PREFACE) :]
             self._http = Connection(self._open, self._transport.write)
             self._http.begin()
         self._http.receive(data)
         if self._http.is_over:
             self.close()
 
-    def _open(self, stream: Stream) -> Heard | None:
+    def _open(self, stream: Stream) -> MessageReader | None:
         peers, headers = self._peers, stream.headers
         path, source = headers.get(":path"), headers.get("sender", "")
         if path == MEMBERS:
@@ -122,12 +122,12 @@ class Incoming(asyncio.Protocol):
         elif headers.get("cluster") != f"{peers.cluster_id:x}":
             stream.end(HEADERS + REFUSED)
         else:
-            return Heard(lambda value: peers.receive(source, value), self.close)
+            return MessageReader(lambda value: peers.receive(source, value), self.close)
         return None
 
 
 class Outgoing(asyncio.Protocol):
-    """The connection to another member, made again when it breaks."""
+    """The connection to another member. It is dialled again when it breaks."""
 
     def __init__(self, peers: "Peers", host: str) -> None:
         self._peers = peers
@@ -165,19 +165,19 @@ class Outgoing(asyncio.Protocol):
         self._http.begin()
         peers = self._peers
         request = _request(SEND, cluster=f"{peers.cluster_id:x}", sender=peers.host)
-        self._stream = self._http.open(request, Heard(lambda value: None, transport.close))
+        self._stream = self._http.open(request, MessageReader(lambda value: None, transport.close))
 
     def data_received(self, data: bytes) -> None:
-        """Take what HTTP/2 has to say; the other member answers nothing."""
+        """Take HTTP/2's control frames; the other member sends no messages on this connection."""
         self._http.receive(data)
 
     def connection_lost(self, error: Exception | None) -> None:
         """Dial again."""
         self._transport = None
         if self._is_open:
-            self._task = self._peers.loop.create_task(self._again())
+            self._task = self._peers.loop.create_task(self._redial())
 
-    async def _again(self) -> None:
+    async def _redial(self) -> None:
         await asyncio.sleep(REDIAL_SECONDS)
         await self._dial()
 
@@ -201,7 +201,7 @@ class Outgoing(asyncio.Protocol):
 
 
 class Peers:
-    """All connections to other members. ``receive(source, message)`` is called for what comes."""
+    """All connections to other members. ``receive(source, message)`` is called for each incoming message."""
 
     def __init__(
         self,
@@ -218,23 +218,24 @@ class Peers:
         self.receive = receive
         self.members = members
         self.client_tls = client_tls
-        self.on_refused: Callable[[str], object] = lambda host: None  # the machine is there, the process is not
+        self.on_refused: Callable[[str], object] = lambda host: None  # called when a host refuses the connection: its process is gone
         self.incoming: dict[Incoming, None] = {}
         self._outgoing: dict[str, Outgoing] = {}
-        self._local: list[Any] = []
 
     def send(self, host: str, message: Any) -> None:
-        """Send a message to a member by its addresses; one to oneself goes round the loop."""
+        """Send a message to the member with these peer URLs. One to this member itself is delivered through the event loop."""
         if host == self.host:
             self.loop.call_soon(self.receive, host, message)
             return
         if type(message) is Message and message.snapshot is not None:
-            self.loop.run_in_executor(None, _data_of, message).add_done_callback(lambda done: self._send_late(host, done))
+            self.loop.run_in_executor(None, _encode, message).add_done_callback(lambda done: self._send_encoded(host, done))
         else:
-            self.connection(host).send(_data_of(message))
+            self.connection(host).send(_encode(message))
 
-    def _send_late(self, host: str, done: "asyncio.Future[bytes]") -> None:
-        """Send a snapshot. A second for each 200,000 keys: a leader that made it in the loop would be deposed meanwhile."""
+    def _send_encoded(self, host: str, done: "asyncio.Future[bytes]") -> None:
+        """Send a snapshot that a thread has encoded. That takes a second per 200,000 keys, during which a leader must go on sending
+        heartbeats.
+        """
         if host in self._outgoing:
             self._outgoing[host].send(done.result())
 
@@ -260,7 +261,7 @@ class Peers:
             incoming.close()
 
 
-def _data_of(message: Any) -> bytes:
+def _encode(message: Any) -> bytes:
     return packed(pack(message))
 
 
@@ -271,7 +272,7 @@ def _no_delay(transport: asyncio.Transport) -> None:
 
 
 def ask_members(url: str, tls: ssl.SSLContext | None = None) -> tuple[int, list[MemberInfo]] | None:
-    """Ask one member who the members are; (cluster, members), None when it does not answer. Blocks for 3 s at most."""
+    """Ask a member for the cluster's ID and its members; None if it does not respond. Blocks for at most 3 s."""
     host, port = address_of(url)
     found: list[tuple[int, list[MemberInfo]]] = []
     ended: list[None] = []
@@ -281,7 +282,7 @@ def ask_members(url: str, tls: ssl.SSLContext | None = None) -> tuple[int, list[
             connection = tls.wrap_socket(plain, server_hostname=host) if tls is not None and url.startswith("https") else plain
             http = ClientConnection(connection.sendall)
             http.begin()
-            http.open(_request(MEMBERS), Heard(found.append, lambda: ended.append(None))).finish()
+            http.open(_request(MEMBERS), MessageReader(found.append, lambda: ended.append(None))).finish()
             while not found and not ended and (data := connection.recv(1 << 16)):
                 http.receive(data)
     except (OSError, ValueError):

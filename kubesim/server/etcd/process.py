@@ -1,4 +1,4 @@
-"""A member as a process: from flags to sockets, and back to nothing. It runs until it is told to stop, or is removed from its cluster."""
+"""The process of ``kubesim etcd``: it recovers a member, opens its sockets, and serves until it gets a signal or is removed."""
 
 import asyncio
 import contextlib
@@ -35,26 +35,26 @@ from kubesim.server.etcd.peers import Incoming, Peers, ask_members
 JOIN_SECONDS_MAX = 20.0
 JOIN_RETRY_SECONDS = 0.3
 BACKLOG = 1024
-PUBLISH_LOOK_SECONDS = 0.01
+PUBLISH_POLL_SECONDS = 0.01
 READY_SECONDS_MAX = 5.0
 CRASHED = 70
 VERSION_MONITOR_NS = 5_000_000_000
-YOUNG_OBJECTS_MAX = 20_000  # a call leaves no cycle; what is young is in the log, and looking at it is a pause of some milliseconds
+YOUNG_OBJECTS_MAX = 20_000  # requests leave no cycles, and each collection is a pause of milliseconds
 YOUNG_COLLECTIONS_MAX = 250
 
 
 class CannotStart(Exception):
-    """Why there will be no member; the message is one sentence for the user."""
+    """The member cannot start; the message is one sentence for the user."""
 
 
 class Process:
-    """One member and everything around it."""
+    """One member, with its data directory, its clock and its connections."""
 
-    def __init__(self, flags: Flags, loop: asyncio.AbstractEventLoop, door: FileSystem | None = None) -> None:
+    def __init__(self, flags: Flags, loop: asyncio.AbstractEventLoop, filesystem: FileSystem | None = None) -> None:
         self.flags = flags
         self.loop = loop
         self.stopped = asyncio.Event()
-        self.directory = DataDir(flags.directory, door)
+        self.directory = DataDir(flags.directory, filesystem)
         self.clock: Guest
         self.member: Member
         self.context: Context
@@ -63,24 +63,24 @@ class Process:
         self._disk: FileDisk
         self._servers: list[asyncio.Server] = []
 
-    # -- who this is
+    # -- identity
 
     def _identify(self) -> tuple[int, int, list[MemberInfo], bool]:
-        """Return (member, cluster, the members that are known, whether it is one of the first). Raises CannotStart."""
-        flags, known = self.flags, self.directory.identity()
+        """Return the member's ID, the cluster's ID, the known members, and whether it is an initial member. Raises CannotStart."""
+        flags = self.flags
+        known = self.directory.identity()
         members = flags.members()
         token = flags.initial_cluster_token
+        infos = [MemberInfo(member_id_of(",".join(hosts), token), ",".join(hosts), name) for name, hosts in members.items()]
         if known is not None:
-            infos = [MemberInfo(member_id_of(",".join(hosts), token), ",".join(hosts), name) for name, hosts in members.items()]
             return known["member_id"], known["cluster_id"], infos, known["is_first"]
         if flags.initial_cluster_state == "existing":
             return self._join(members)
-        infos = [MemberInfo(member_id_of(",".join(hosts), token), ",".join(hosts), name) for name, hosts in members.items()]
         own = next(info.member_id for info in infos if info.name == flags.name)
         return own, cluster_id_of([info.member_id for info in infos]), infos, True
 
     def _join(self, members: dict[str, tuple[str, ...]]) -> tuple[int, int, list[MemberInfo], bool]:
-        """Find this member among those of a cluster that runs. Raises CannotStart."""
+        """Ask a running cluster for this member's ID; the result is as for ``_identify``. Raises CannotStart."""
         own = ",".join(members[self.flags.name])
         tls = client_tls_of(self.flags.peer_tls)
         deadline = time.monotonic() + JOIN_SECONDS_MAX
@@ -114,7 +114,7 @@ class Process:
         host = ",".join(urls(flags.initial_advertise_peer_urls, "initial-advertise-peer-urls"))
         own = next((info for info in infos if info.member_id == member_id), MemberInfo(member_id, host))
         self.member = Member(self.clock.kernel, own._replace(name=flags.name), self._disk, self._send, flags.member_settings())  # type: ignore[arg-type]
-        # Numbers of requests hold the epoch: one that was given in an earlier life must never come again.
+        # A proposal's number includes the epoch, and must not repeat one from before a restart.
         self.member.epoch = int(time.time()) & 0xFFFFFFFF
         self.member.defer = self.clock.soon
         self.clock.work.append(self.member.end_turn)
@@ -144,7 +144,10 @@ class Process:
         gc.set_threshold(YOUNG_OBJECTS_MAX, YOUNG_COLLECTIONS_MAX, 100)
 
     async def _publish(self, service: Service) -> None:
-        """Tell the cluster about this member; clients are served once it knows, or after 5 s, as etcd does: then reads need no quorum."""
+        """Publish this member's name and client URLs, and wait until that is applied.
+
+        As in etcd, clients are served after 5 s in any case, so that serializable reads work without a quorum.
+        """
         member = self.member
         wanted = service.client_urls
         deadline = time.monotonic() + READY_SECONDS_MAX
@@ -154,10 +157,10 @@ class Process:
             info = member.members.by_id.get(member.member_id)
             if info is not None and (info.name, info.client_urls) == (member.name, wanted) and self._knows_leader():
                 return
-            await asyncio.sleep(PUBLISH_LOOK_SECONDS)
+            await asyncio.sleep(PUBLISH_POLL_SECONDS)
 
     def _knows_leader(self) -> bool:
-        """Whether requests can be served; a restarted member has published itself in an earlier life already."""
+        """Whether there is a leader. That the member is published does not show it, since that may date from before a restart."""
         member = self.member
         return member.begun_term == member.node.raft.term if member.is_leader else member.node.raft.lead != NONE
 
@@ -176,7 +179,7 @@ class Process:
         self.member.lost(host)
 
     def _keep_peers(self) -> None:
-        """Have connections to all members, and to no other."""
+        """Keep connections to exactly the present members."""
         self.peers.keep({info.host for info in self.member.members.by_id.values()})
         self.member.after_standing(self.member.settings.heartbeat_ns * 5, self._keep_peers)
 
@@ -187,8 +190,8 @@ class Process:
             self.context.refuse_writes(None)
             return
         print(f"kubesim etcd: cannot write the log: {error}", file=sys.stderr, flush=True)
-        told: EtcdError = NoSpace() if is_full(error) else Refused(UNAVAILABLE, f"etcdserver: cannot write the log: {error.strerror}")
-        self.context.refuse_writes(told)
+        refusal: EtcdError = NoSpace() if is_full(error) else Refused(UNAVAILABLE, f"etcdserver: cannot write the log: {error.strerror}")
+        self.context.refuse_writes(refusal)
 
     # -- sockets
 
@@ -220,10 +223,10 @@ class Process:
                 self._servers.append(server)
                 return
 
-    # -- end
+    # -- shutdown
 
     async def run(self) -> None:
-        """Serve until told to stop."""
+        """Serve until a signal arrives or the member is removed."""
         for number in (signal.SIGINT, signal.SIGTERM):
             self.loop.add_signal_handler(number, self.stopped.set)
         await self.stopped.wait()
@@ -231,7 +234,7 @@ class Process:
         await asyncio.sleep(0)
 
     def stop(self) -> None:
-        """End all connections, hand leadership to nobody, and close the files."""
+        """Close all connections and files. The leadership is not transferred."""
         for server in self._servers:
             server.close()
         if hasattr(self, "front"):
@@ -248,11 +251,13 @@ class Process:
 
 
 def _reason(error: OSError) -> str:
-    return "address already in use" if error.errno == errno.EADDRINUSE else os.strerror(error.errno) if error.errno else str(error)
+    if error.errno == errno.EADDRINUSE:
+        return "address already in use"
+    return os.strerror(error.errno) if error.errno else str(error)
 
 
 def server_tls_of(tls: Tls, prefix: str, protocols: list[str]) -> ssl.SSLContext:
-    """Return the TLS of a listener. Raises BadFlags."""
+    """Return the TLS context of a listener. Raises BadFlags."""
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     _load(context, tls, prefix)
     if tls.client_cert_auth:
@@ -264,7 +269,7 @@ def server_tls_of(tls: Tls, prefix: str, protocols: list[str]) -> ssl.SSLContext
 
 
 def client_tls_of(tls: Tls) -> ssl.SSLContext | None:
-    """Return the TLS of connections to other members, None without certificates. Raises BadFlags."""
+    """Return the TLS context for connections to other members, or None without certificates. Raises BadFlags."""
     if not tls.is_given:
         return None
     context = ssl.create_default_context(ssl.Purpose.SERVER_AUTH)
@@ -285,7 +290,7 @@ def _load(context: ssl.SSLContext, tls: Tls, prefix: str) -> None:
 
 
 def _crash(loop: asyncio.AbstractEventLoop, fault: dict[str, object]) -> None:
-    """End the process: an invariant is broken, and going on could break more. What was acknowledged is on the disk."""
+    """End the process after an unexpected exception, since going on could corrupt data. All acknowledged writes are on disk."""
     error = fault.get("exception")
     print(f"kubesim etcd: a fault of its own, the process ends: {fault.get('message')}", file=sys.stderr)
     if isinstance(error, BaseException):

@@ -1,7 +1,8 @@
-"""``snapshot restore``: a data directory from a snapshot's file, for one member of a new cluster that begins with the snapshot's content.
+"""``snapshot restore``: creates the data directory of one member of a new cluster from a snapshot file.
 
-Members, cluster ID and log are new, as after a first start with the same flags; keys with all their revisions, leases, users, roles and
-alarms are the snapshot's. Every member restores the same file under its own name. Upstream: etcd ``etcdutl/snapshot/v3_snapshot.go``.
+The members, the cluster ID and the log are new, as after a first start with the same flags. The keys with their history, and the leases,
+users, roles and alarms come from the snapshot. Each member restores the same file under its own name.
+Upstream: etcd ``etcdutl/snapshot/v3_snapshot.go``.
 """
 
 from pathlib import Path
@@ -19,7 +20,7 @@ from kubesim.server.etcd.flags import Flags
 FIRST_TERM = 1
 
 
-def restore(file: Path, flags: Flags, checks_hash: bool = True, door: FileSystem | None = None) -> None:
+def restore(file: Path, flags: Flags, checks_hash: bool = True, filesystem: FileSystem | None = None) -> None:
     """Write the data directory of the member that ``flags`` name. Raises BadSnapshot, BadFlags, BadDataDir; then nothing was written."""
     flags.check()
     members = flags.members()
@@ -30,10 +31,10 @@ def restore(file: Path, flags: Flags, checks_hash: bool = True, door: FileSystem
     token = flags.initial_cluster_token
     infos = [MemberInfo(member_id_of(",".join(hosts), token), ",".join(hosts), name) for name, hosts in members.items()]
     own = next(info.member_id for info in infos if info.name == flags.name)
-    directory = DataDir(path, door)
+    directory = DataDir(path, filesystem)
     directory.open()
     try:
-        # The log would begin with one entry per member; the snapshot stands for all of them.
+        # A new cluster's log begins with one entry per member; the snapshot takes their place.
         voters = tuple(sorted(info.member_id for info in infos))
         content = SnapshotData(data.state, Members(infos).dump())
         snapshot = Snapshot(len(infos), FIRST_TERM, ConfState(voters), content)
@@ -46,7 +47,7 @@ def restore(file: Path, flags: Flags, checks_hash: bool = True, door: FileSystem
 
 
 def status(file: Path, checks_hash: bool = True) -> SnapshotStatus:
-    """Return what can be told of a snapshot's file. Raises BadSnapshot."""
+    """Return the status of a snapshot file. Raises BadSnapshot."""
     return status_of_file(_read(file), checks_hash)
 
 

@@ -2,9 +2,10 @@
 
 import pytest
 
-from kubesim.etcd.lease import EXPIRED_PER_SECOND_MAX, SECOND_NS
+from kubesim.etcd.lease import EXPIRED_PER_SECOND_MAX
 from kubesim.etcd.requests import execute
 from kubesim.etcd.state import State
+from kubesim.kernel.time import SECOND
 
 
 def filled() -> State:
@@ -42,13 +43,13 @@ def test_only_a_fresh_state_is_loaded() -> None:
 
 def test_a_promotion_starts_leases_over() -> None:
     leases = filled().leases
-    assert leases.expired(10 * SECOND_NS) == [7]
-    leases.promote(12 * SECOND_NS, SECOND_NS)
-    assert leases.expired(23 * SECOND_NS - 1) == []
-    assert leases.expired(23 * SECOND_NS) == [7]
-    leases.look_again(7, 26 * SECOND_NS)
-    assert leases.expired(26 * SECOND_NS) == [7]
-    assert leases.expired(33 * SECOND_NS) == [8]
+    assert leases.expired(10 * SECOND) == [7]
+    leases.promote(12 * SECOND, SECOND)
+    assert leases.expired(23 * SECOND - 1) == []
+    assert leases.expired(23 * SECOND) == [7]
+    leases.check_again(7, 26 * SECOND)
+    assert leases.expired(26 * SECOND) == [7]
+    assert leases.expired(33 * SECOND) == [8]
 
 
 def test_a_promotion_spreads_leases_that_would_end_together() -> None:
@@ -56,7 +57,7 @@ def test_a_promotion_spreads_leases_that_would_end_together() -> None:
     for number in range(1, 4 * EXPIRED_PER_SECOND_MAX + 1):
         execute(state, 0, ("grant", 60, number))
     state.leases.promote(0, 0)
-    ended = [len(state.leases.expired((60 + second) * SECOND_NS)) for second in range(5)]
+    ended = [len(state.leases.expired((60 + second) * SECOND)) for second in range(5)]
     assert sum(ended) == 4 * EXPIRED_PER_SECOND_MAX
     assert ended[0] <= EXPIRED_PER_SECOND_MAX + 1
     assert max(ended[1:]) <= EXPIRED_PER_SECOND_MAX + 1
