@@ -1,6 +1,6 @@
 """The jobs of a batch queue in their order. A decision takes them one by one, and leaves out those that a ``Sieve`` rules out.
 
-Dimension key: J jobs, Q members, O owners, X columns of a job's size, T nodes of a tree.
+Dimension key: J jobs, Q members, O owners, X columns of a job's size, R resources, F levels of a front, T nodes of a tree.
 """
 
 cimport cython
@@ -15,18 +15,63 @@ import numpy as np
 
 cdef enum:
     MOVES_PER_ITEM = 32
+    FRONT_MAX = 32  # further levels are merged into the last, which only makes the bound looser
+
+
+@cython.final
+cdef class Front:
+    """The Pareto front of the nodes' free amounts: a Pod fits some node only if it fits one of these few levels."""
+
+    def __init__(self, largest_R):
+        self.largest_R = largest_R
+        self.width = len(largest_R)
+        self.level_FR = np.zeros((FRONT_MAX + 1, self.width), np.int64)
+        self.total_R = np.zeros(self.width, np.int64)
+
+    cdef void clear(self) noexcept:
+        cdef Py_ssize_t column
+        self.count = 0
+        for column in range(self.width):
+            self.total_R[column] = 0
+
+    cdef void add(self, const int64_t *level) noexcept:
+        cdef int64_t *new = &self.level_FR[FRONT_MAX, 0]
+        cdef Py_ssize_t column, place, kept = 0
+        for column in range(self.width):
+            new[column] = min(max(level[column], 0), self.largest_R[column])
+            self.total_R[column] += min(max(level[column], 0), INT64_MAX - self.total_R[column])
+        if self.holds(new, False):
+            return
+        for place in range(self.count):
+            if not is_within(&self.level_FR[place, 0], new, self.width):
+                memmove(&self.level_FR[kept, 0], &self.level_FR[place, 0], self.width * sizeof(int64_t))
+                kept += 1
+        self.count = min(kept + 1, <Py_ssize_t> FRONT_MAX)
+        for column in range(self.width):
+            self.level_FR[self.count - 1, column] = new[column] if kept < FRONT_MAX else max(new[column], self.level_FR[kept - 1, column])
+
+    cdef bint holds(self, const int64_t *size, bint has_totals) noexcept:
+        """Whether some level holds a Pod, and all together the totals that follow its requests."""
+        cdef Py_ssize_t place
+        if has_totals and not is_within(size + self.width, &self.total_R[0], self.width):
+            return False
+        for place in range(self.count):
+            if is_within(size, &self.level_FR[place, 0], self.width):
+                return True
+        return False
 
 
 @cython.final
 cdef class Sieve:
     """Bounds that a job must meet to start. A profile passes if a larger one does, so it can also be the minimum of many jobs."""
 
-    def __init__(self, size_JX, Quota quota):
+    def __init__(self, size_JX, Py_ssize_t resource_count, Quota quota):
         self.size_JX = size_JX
         self.quota = quota
         self.size_width = size_JX.shape[1]
         self.width = self.size_width + (0 if quota is None else quota.width)
-        self.short_X, self.long_X = np.zeros((2, self.size_width), np.int64)
+        largest_R = size_JX[:, 1 : 1 + resource_count].max(axis=0)
+        self.present, self.lasting = Front(largest_R), Front(largest_R)
         self.closed_O = np.zeros(0 if quota is None else quota.left_OK.shape[0], np.int64)
         self.round = 1
 
@@ -52,7 +97,10 @@ cdef class Sieve:
             return False
         if not self.checks_room:
             return True
-        return is_within(profile, &self.short_X[0], self.size_width) or is_within(profile, &self.long_X[0], self.size_width)
+        cdef bint has_totals = self.size_width > 1 + self.present.width
+        if profile[0] <= self.short_ns:
+            return self.present.holds(profile + 1, has_totals)
+        return self.lasting.holds(profile + 1, has_totals)
 
 
 cdef inline bint is_within(const int64_t *values, const int64_t *bounds, Py_ssize_t width) noexcept:

@@ -112,7 +112,7 @@ cdef class Timeline:
         """
         cdef Py_ssize_t row, count = 0
         cdef int64_t total = 0, start_ns = self.now_ns + 1
-        self.level_NC[:, :] = self.room.free_NC
+        memcpy(&self.level_NC[0, 0], &self.room.free_NC[0, 0], self.row_count * self.width * sizeof(int64_t))
         for row in range(self.row_count):
             self.tracks[row].cursor = self.tracks[row].copies = 0
             if need.allowed_N[row]:

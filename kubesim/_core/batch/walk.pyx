@@ -6,10 +6,10 @@ With borrowing, a first pass takes the jobs within their owner's quota, and a se
 """
 
 cimport cython
-from libc.stdint cimport INT64_MAX, int64_t
+from libc.stdint cimport int64_t
 
 from kubesim._core.batch.jobs cimport ENDLESS, WAITING
-from kubesim._core.batch.order cimport Order
+from kubesim._core.batch.order cimport Order, Sieve
 from kubesim._core.batch.room cimport ANYWHERE, NOWHERE, WITHIN_LIMITS, Need, Room
 from kubesim._core.batch.strategy cimport FINISHED, TRIAL_ALWAYS, Strategy
 from kubesim._core.batch.timeline cimport Timeline
@@ -19,7 +19,7 @@ import numpy as np
 
 @cython.final
 cdef class Walk(Strategy):
-    """The sieve's columns are a job's estimate, the requests of its smallest Pod, and optionally those of a whole unit."""
+    """``timeline`` is None without backfilling. ``preempts_J`` says which jobs the scheduler may preempt for."""
 
     def __init__(self, Room room, Order order, trials, needs_trial_J, bint blocking, Timeline timeline, bint reserves_for_all, preempts_J):
         Strategy.__init__(self, room, order, trials, needs_trial_J, blocking and timeline is None)
@@ -105,27 +105,17 @@ cdef Py_ssize_t take_job(Walk walk) except -2:
 cdef void set_bounds(Walk walk) noexcept:
     """A job passes the sieve if it fits the free room and ends by the first reservation, or fits what that reservation leaves."""
     cdef int64_t first_ns = ENDLESS if walk.timeline is None else walk.timeline.first_ns
-    measure(walk, &walk.sieve.short_X[0], 0)
-    measure(walk, &walk.sieve.long_X[0], 0 if first_ns == ENDLESS else first_ns + 1)
-    walk.sieve.short_X[0] = ENDLESS if first_ns == ENDLESS else first_ns - walk.timeline.now_ns
-    walk.sieve.long_X[0] = ENDLESS
-    walk.sieve.checks_room = True
-    walk.is_stale = False
-
-
-cdef void measure(Walk walk, int64_t *bounds, int64_t until_ns) noexcept:
-    """Set the bounds to the most that one node has free until a time (0: now), and to the sum of all nodes."""
-    cdef Py_ssize_t row, column, count = walk.room.resource_count
-    cdef bint has_totals = walk.sieve.size_width > 1 + count
-    cdef const int64_t *level
-    for column in range(1, walk.sieve.size_width):
-        bounds[column] = 0
+    cdef Sieve sieve = walk.sieve
+    cdef Py_ssize_t row
+    sieve.present.clear()
+    sieve.lasting.clear()
     for row in range(walk.room.row_count):
-        level = walk.timeline.lowest(row, until_ns) if until_ns else &walk.room.free_NC[row, 0]
-        for column in range(count):
-            bounds[1 + column] = max(bounds[1 + column], level[column])
-            if has_totals and level[column] > 0:
-                bounds[1 + count + column] += min(level[column], INT64_MAX - bounds[1 + count + column])
+        sieve.present.add(&walk.room.free_NC[row, 0])
+        if first_ns != ENDLESS:
+            sieve.lasting.add(walk.timeline.lowest(row, first_ns + 1))
+    sieve.short_ns = ENDLESS if first_ns == ENDLESS else first_ns - walk.timeline.now_ns
+    sieve.checks_room = True
+    walk.is_stale = False
 
 
 cdef int hold(Walk walk, Py_ssize_t unit) except -1:

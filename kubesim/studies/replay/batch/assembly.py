@@ -28,6 +28,7 @@ from kubesim.types import Object
 
 PATIENCE_NS = 15 * MINUTE  # for nodes that may still come, before a job that does not fit an idle cluster is given up
 TOTAL_MAX = 2.0**62
+Z_BITS = 9  # of each column
 
 
 class Surroundings(NamedTuple):
@@ -51,7 +52,7 @@ class Timing(NamedTuple):
 
 def attach_gate(player: Player, columns: JobColumns, quota: Quota) -> None:
     """Hold jobs back only for their quota, by priority and then by arrival."""
-    sieve = Sieve(np.zeros((player.trace.job_count, 0), np.int64), quota)
+    sieve = Sieve(np.zeros((player.trace.job_count, 0), np.int64), 0, quota)
     rank_J = Keys(BatchQueue(), columns).rank_J
     assert rank_J is not None
     QuotaGate(player, Index(sieve, rank_J, np.lexsort((rank_J, player.trace.owner_J))))
@@ -68,7 +69,7 @@ def attach_queue(
     nodes = Nodes(player, columns, may_change=may_change, has_other_pods=others.has_other_pods, may_pool=not is_opaque)
     keys = Keys(queue, columns)
     trial_J = np.where(is_opaque, TRIAL_ALWAYS, TRIAL_IF_TIGHT * (nodes.is_uneven_J & player.trace.gang_J)).astype(np.uint8)
-    order = _order(queue, keys, _sizes(queue, columns, nodes), quota, player.trace.owner_J)
+    order = _order(queue, keys, _sizes(queue, columns, nodes), nodes.least_JR.shape[1], quota, player.trace.owner_J)
     strategy: Strategy
     if queue.suspend:
         strategy = Reshuffle(nodes.room, order, Trials(player), trial_J, queue.blocking, quota)
@@ -97,7 +98,7 @@ def _timing(player: Player, queue: BatchQueue, config: ClusterConfig, keys: Keys
 
 
 def _sizes(queue: BatchQueue, columns: JobColumns, nodes: Nodes) -> Ints:
-    """The columns by which a walk rules jobs out; see ``Walk``. A queue that looks only at its first job needs none."""
+    """The columns by which a walk rules jobs out; see ``Sieve``. A queue that looks only at its first job needs none."""
     if queue.suspend or (queue.blocking and not queue.backfill):
         return np.zeros((len(nodes.least_JR), 0), np.int64)
     parts = [columns.estimate_ns_J[:, None], nodes.least_JR]
@@ -107,12 +108,23 @@ def _sizes(queue: BatchQueue, columns: JobColumns, nodes: Nodes) -> Ints:
     return np.ascontiguousarray(np.hstack(parts))
 
 
-def _order(queue: BatchQueue, keys: Keys, size_JX: Ints, quota: Quota | None, owner_J: Ints) -> Order:
-    sieve = Sieve(size_JX, None if queue.suspend else quota)
+def _order(queue: BatchQueue, keys: Keys, size_JX: Ints, resource_count: int, quota: Quota | None, owner_J: Ints) -> Order:
+    sieve = Sieve(size_JX, resource_count, None if queue.suspend else quota)
     if keys.rank_J is None or queue.suspend or queue.backfill == CONSERVATIVE:  # these go through all jobs at each decision
         return Ranking(sieve, keys)
     owners = () if quota is None else (owner_J,)
-    return Index(sieve, keys.rank_J, np.lexsort((keys.rank_J, *size_JX.T, *owners)))
+    return Index(sieve, keys.rank_J, np.lexsort((keys.rank_J, _z_order(size_JX), *owners)))
+
+
+def _z_order(size_JX: Ints) -> Ints:
+    """A key under which jobs that are close in every column are neighbours: the interleaved bits of their quantiles."""
+    varied = [column_J for column_J in size_JX.T[::-1] if (column_J != column_J[0]).any()][: 63 // Z_BITS]
+    quantiles = [(np.searchsorted(np.sort(column_J), column_J) << Z_BITS) // len(column_J) for column_J in varied]
+    key_J = np.zeros(len(size_JX), np.int64)
+    for bit in reversed(range(Z_BITS)):
+        for quantile_J in quantiles:
+            key_J = key_J << 1 | quantile_J >> bit & 1
+    return key_J
 
 
 def _has_other_filters(player: Player, config: ClusterConfig) -> bool:

@@ -95,7 +95,7 @@ class Nodes:
         size_NR = np.column_stack((table.allocatable_NR[:count, columns], table.pod_count_max_N[:count]))
         size_NC = np.hstack((size_NR - self._used_by_others(count), self._gpu_sizes(size_NR)))
         allowed_MN = np.array([self._allowed_N(job) for job in self._sample_jobs], bool).reshape(len(self._sample_jobs), count)
-        size_NC *= allowed_MN.any(axis=0)[:, None]
+        size_NC *= np.reshape(allowed_MN.any(axis=0), (-1, 1))
         missing = (0, 0 if count else 1)
         return np.ascontiguousarray(np.pad(size_NC, (missing, (0, 0))), np.int64), np.pad(allowed_MN, ((0, 0), missing))
 
