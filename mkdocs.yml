@@ -47,6 +47,7 @@ nav:
   - guides/replay.md
   - guides/batch-queues.md
   - guides/policies.md
+  - guides/reproduce.md
   - guides/studies.md
   - guides/gpu-study.md
   - guides/scheduler-plugins.md

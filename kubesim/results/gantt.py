@@ -45,7 +45,7 @@ def jobs_on_nodes(pods: Table, nodes: Table, series: Table) -> list[Section]:
         if len(boxes) <= BOXES_MAX or count <= BOXES_MAX // 4:
             break
         count //= 2
-    used = np.count_nonzero(nodes.array("pods"))
+    used = int(np.count_nonzero(nodes.array("pods")))
     notes = [f"{len(names):,} of {counted(used, 'used node')}"] if len(names) < used else []
     notes += [f"{duration(min(stop, end) - start)} around the longest queue"] if len(part) < len(attempts) else []
     title = f"Jobs by their share of each node's {resource}" + (f" ({'; '.join(notes)})" if notes else "")

@@ -173,3 +173,16 @@ def test_compare_warns_of_default_nodes_and_lost_options_as_run_does():
     assert "Nodes are added to 10 generated ones" in warning
     Cluster(nodes=1, scheduler_config=PACKING).save("saved.json")
     assert "saved with its own scheduler_config" in " ".join(compare(variants, snapshot="saved.json", **once).warnings)
+
+
+def test_a_metric_of_the_users_own_is_compared_and_saved(tmp_path):
+    jobs = [{"arrival": second, "duration": duration, "cpu": 8} for second, duration in enumerate((100, 100, 1))]
+    metrics = {"last_start": (lambda results: results.jobs["started"][-1], "higher"), "first": lambda results: results.jobs["started"][1]}
+    variants = {name: {"queue": name} for name in ("fifo", "sjf")}
+    compare(variants, trace=jobs, nodes=1, metrics=metrics, seeds=2, executor="serial", output=tmp_path / "study", progress=False)
+    comparison = Comparison.load(tmp_path / "study")
+    verdicts = {row["metric"]: (row["mean"], row["verdict"]) for row in comparison.table if row["variant"] == "sjf"}
+    assert (verdicts["last_start"], verdicts["first"]) == ((100, "worse"), (101, "higher"))
+    assert "worse in last_start" in comparison.answer()
+    with pytest.raises(ValueError, match="'cost' is taken"):
+        compare(variants, trace=jobs, nodes=1, metrics={"cost": len})

@@ -90,3 +90,69 @@ def test_the_environment_takes_a_seed_and_refuses_a_fraction_as_action():
     with pytest.raises(ValueError, match="expected a whole number from 0 to 4"):
         plain.step(1.7)
     assert not plain.step(np.array([4]))[4]["invalid_action"]
+
+
+def job(arrival, duration, cpu, **more):
+    return {"arrival": arrival, "duration": duration, "cpu": cpu, **more}
+
+
+def test_a_policy_places_each_pod_of_a_gang_and_sees_the_earlier_ones():
+    seen = []
+
+    def policy(decision):
+        seen.append((decision.index, decision.pod_count.tolist(), decision.pod_rows.tolist()))
+        return last(decision)
+
+    jobs = [job(0, 10, 2), job(1, 10, 3, instances=3, gang=True)]
+    direct = kubesim.replay(jobs, 3, policy=policy)
+    assert direct.pods["node"] == ["node-3", "node-3", "node-3", "node-2"]
+    assert seen[1:3] == [(1, [0, 0, 1], [2, -1, -1, -1]), (2, [0, 0, 2], [2, -1, -1, -1])]
+    assert_equal_results(direct, kubesim.replay(jobs, 3, policy=policy, mode="cluster"))
+
+
+def test_a_stepped_replay_takes_a_window_and_a_load():
+    options = {"window": "100..3000", "load": 2, "until": "20m"}
+    assert finished(kubesim.SteppedReplay(TRACE, 4, **options), lambda decision: None) == kubesim.replay(TRACE, 4, **options)
+
+
+def test_choosing_the_shortest_job_that_fits_is_that_queue():
+    def shortest(decision):
+        return np.where(decision.feasible, decision.jobs.duration, np.inf).argmin()
+
+    jobs = [job(second, 5 + second * 7 % 23, 1 + second * 5 % 8) for second in range(30)]
+    stepped = finished(kubesim.SteppedReplay(jobs, 2, decisions="job"), shortest)
+    assert stepped == kubesim.replay(jobs, 2, queue=kubesim.BatchQueue(rank="sjf", blocking=False))
+
+
+def test_a_job_decision_can_wait_while_something_is_still_to_happen():
+    stepped = kubesim.SteppedReplay([job(0, 100, 8), job(10, 5, 8)], 1, decisions="job")
+    stepped.reset()
+    decision = stepped.step("wait")
+    assert (decision.time, decision.jobs.index.tolist(), decision.can_wait, stepped.total_wait_seconds) == (10, [0, 1], False, 10)
+    for wrong, message in (("wait", "can_wait"), (2, "no feasible job")):
+        with pytest.raises(ValueError, match=message):
+            stepped.step(wrong)
+    assert stepped.step(1).time == 15
+    assert stepped.step(0) is None and stepped.results().jobs["started"] == [15, 10]
+
+
+def test_the_job_environment_shows_the_queue_and_draws_a_slice_for_each_episode():
+    checker = pytest.importorskip("gymnasium.utils.env_checker")
+    from kubesim.studies.environment import SchedulingEnv
+
+    checker.check_env(environment := SchedulingEnv(TRACE, 2, decisions="job", slots=4, episode_jobs=10), skip_render_check=True)
+    assert len({environment.reset()[1]["jobs"] for _ in range(5)}) > 1
+    environment = SchedulingEnv([job(0, 7200, 8), job(3600, 1800, 2)], 1, decisions="job", slots=2)
+    environment.reset(seed=0)
+    observation, reward, *_ = environment.step(2)
+    shown = {name: observation[name].tolist() for name in ("wait", "duration", "time", "action_mask")}
+    assert (shown, reward) == ({"wait": [1, 0], "duration": [2, 0.5], "time": [1], "action_mask": [1, 1, 0]}, -1)
+
+
+def test_an_episode_that_until_cuts_off_is_truncated_and_charged_to_its_end():
+    pytest.importorskip("gymnasium")
+    from kubesim.studies.environment import SchedulingEnv
+
+    environment = SchedulingEnv([job(0, 7200, 8), job(0, 10, 8)], 1, until="1h")
+    environment.reset(seed=0)
+    assert environment.step(0)[1:4] == (pytest.approx(-1, abs=1e-5), False, True)

@@ -1,6 +1,6 @@
 """The scheduling decisions of a replay, offered one by one to a caller.
 
-Dimension key: N rows of the node table, R resources, Q waiting jobs.
+Dimension key: N rows of the node table, R resources, P Pods of the trace, Q waiting jobs.
 """
 
 from collections.abc import Callable
@@ -86,9 +86,17 @@ class Decision:
         trace = self._player.trace
         return share_of(trace.templates[trace.template_J[trace.job_P[self.index]]].labels)
 
-    def pods_on(self, row: int) -> list[int]:
-        """Return the places in the trace of the Pods on a node, in the order in which they came."""
-        return [pod for pod, _ in self._player.infos_on(row)][::-1]
+    @property
+    def pod_rows(self) -> Ints:
+        """The row of the node of each Pod of the trace, or -1; int64 (P,). The Pods of a gang count once all of them are bound."""
+        return _read_only(self._player.row_P.view())
+
+    def requests(self, resource: str) -> Ints:
+        """Return what each Pod of the trace requests, in the units of ``request``; int64 (P,)."""
+        trace = self._player.trace
+        if resource not in trace.resources:
+            return np.zeros(trace.pod_count, np.int64)
+        return _read_only(trace.requests_PR[:, trace.resources.index(resource)])
 
     def _column(self, resource: str) -> int:
         column = self._table.columns.find(resource)
@@ -197,7 +205,7 @@ class Decisions:
 
 def _is_feasible(choice: Any, feasible: Any) -> bool:
     is_index = isinstance(choice, int | np.integer) and not isinstance(choice, bool) and 0 <= choice < len(feasible)
-    return is_index and bool(feasible[choice])
+    return bool(is_index and feasible[choice])
 
 
 def _read_only(array: Any) -> Any:

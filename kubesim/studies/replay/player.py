@@ -4,6 +4,8 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import cached_property
 from typing import Any
 
+import numpy as np
+
 from kubesim._core.replay.feed import Feed
 from kubesim.report.units import counted
 from kubesim.results import Results
@@ -56,6 +58,17 @@ class Player(Feed):
     def offers(self) -> Offers:
         """The Pods that the scheduler holds for a caller or a batch queue."""
         return Offers(self.scheduler, self._pod_of, self.unit_pods)
+
+    @cached_property
+    def row_P(self) -> Ints:
+        """The row in the node table of each Pod, or -1. It is kept up to date from its first use on."""
+        table, row_P = self.engine.table, np.full(self.trace.pod_count, -1, np.int64)
+        for row in range(table.row_count):
+            bound = set(self.pods_of_node(str(table.names[row]))) if table.names[row] and table.pods[row] else set()
+            row_P[list(bound)] = row
+        self.on_bind.append(lambda pod, node_name: row_P.put(pod, table.find(node_name)))
+        self.on_end.append(lambda pod, state: row_P.put(pod, -1))
+        return row_P
 
     @property
     def now_ns(self) -> int:
