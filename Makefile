@@ -59,6 +59,7 @@ soak: $(STAMPS)/dev   ## the long tests, SOAK seconds each: fault schedules, pro
 	@$(BIN)/python -m tools.soak_properties --seconds $(SOAK)
 	@$(BIN)/python -m tools.soak --seconds 60 --bugs
 	@$(BIN)/python -m kubesim.selftest.failover
+	@$(BIN)/python examples/availability.py
 	@KUBESIM_RAFT_RUNS=4000 KUBESIM_IDLE_RUNS=1500 KUBESIM_IDLE_PLANE_RUNS=150 $(BIN)/pytest tests/etcd/raft/test_reference.py \
 		tests/etcd/cluster/test_idle.py tests/cluster/test_idle_plane.py
 	@KUBESIM_EXPLORE_FULL=1 $(BIN)/pytest tests/testing tests/cli/test_explore.py tests/go

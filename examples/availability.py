@@ -6,7 +6,7 @@ import statistics
 from kubesim import Cluster
 from kubesim.testing import builders
 
-SEEDS, HOURS = 200, 12
+HOURS = 12
 MTBF_HOURS, MTTR_HOURS = 4, 1
 
 
@@ -20,15 +20,15 @@ def computed() -> float:
     return 1 - statistics.mean((u * (1 - math.exp(-r * minute / 60))) ** 2 for minute in range(HOURS * 60))
 
 
-def main() -> None:
+def main(seeds: int = 200) -> None:
     web = builders.deployment("web", 2, cpu="6")  # one Pod fits on a node
     web["spec"]["template"]["spec"]["tolerations"] = [{"operator": "Exists"}]  # and waits there for the repair
     cluster = Cluster(nodes=2)
     cluster.apply(web, builders.service("web"))
     cluster.run_until_converged().inject("random-failures", mtbf=f"{MTBF_HOURS}h", mttr=f"{MTTR_HOURS}h")
 
-    samples = cluster.branches(availability, seeds=SEEDS)
-    mean, error = statistics.mean(samples), statistics.stdev(samples) / math.sqrt(SEEDS)
+    samples = cluster.branches(availability, seeds)
+    mean, error = statistics.mean(samples), statistics.stdev(samples) / math.sqrt(seeds)
     print(f"simulated {mean:.2%} ± {1.96 * error:.2%}, computed {computed():.2%}")
     assert abs(mean - computed()) < 3 * error
 

@@ -20,7 +20,6 @@ from kubesim.cluster.journal import Journal, recorded
 from kubesim.cluster.options import ClusterOptions
 from kubesim.drive.branching import Branching
 from kubesim.errors import ForkError
-from kubesim.kernel.durations import Nanoseconds
 from kubesim.kernel.loop import Kernel
 from kubesim.scheduler import SchedulerConfig
 from kubesim.snapshot.archives import BYTES_MAX
@@ -80,8 +79,7 @@ class Copies(Branching):
             snapshot = paths[0]
         else:
             snapshot = read_snapshot(*sources, hold=hold, replace_pods=replace_pods, bytes_max=bytes_max, progress=progress)
-        saved = {name: Nanoseconds(value) if name == "watch_latency" else value for name, value in snapshot.options.items()}
-        arguments: dict[str, Any] = {"nodes": 0, "start_ns": snapshot.now_ns, **saved, **options}
+        arguments: dict[str, Any] = {"nodes": 0, "start_ns": snapshot.now_ns, **snapshot.arguments, **options}
         config = configure(**arguments, snapshot=snapshot)
         if progress is not None:
             progress(f"starting {len(snapshot.all('nodes')):,} nodes with {len(snapshot.all('pods')):,} Pods")

@@ -48,7 +48,8 @@ def answer(services: Table, metrics: Row) -> str:
 def _demand_sentence(loaded: list[Row]) -> str:
     row = loaded[0]
     ready = f"{row['ready_min']:,} to {row['ready_max']:,}" if row["ready_min"] < row["ready_max"] else f"{row['ready_max']:,}"
-    outcome = f"left {_shown('unserved_demand', row)} of its demand unserved" if row["unserved_demand"] else "served all its demand"
+    share = _shown("unserved_demand", row) if row["unserved_demand"] >= 1e-5 else "under 0.001 %"
+    outcome = f"left {share} of its demand unserved" if row["unserved_demand"] else "served all its demand"
     others = f", the most of {counted(len(loaded), 'workload')}" if len(loaded) > 1 and row["unserved_demand"] else ""
     return f"{name_of(row)} {outcome}{others}, with {ready} ready replicas and {_shown('replica_hours', row)} replica-hours."
 

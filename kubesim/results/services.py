@@ -52,6 +52,7 @@ def _summary(group: Group, rows: Sequence[Row]) -> dict[str, Any]:
     wanted = [(row, span_ns) for row, span_ns in spans[first:] if row.desired]
     wanted_ns = sum(span_ns for _, span_ns in wanted)
     down_ns = sum(span_ns for row, span_ns in wanted if not row.ready)
+    started = next((index for index, row in enumerate(rows) if row.ready >= max(row.replicas, 1)), first)  # all its Pods serve
     is_up = [float(row.ready > 0) for row, _ in wanted[-1:]]  # for a run that ends at the instant in which the first Pod serves
     return {
         **_identity(group),
@@ -59,7 +60,7 @@ def _summary(group: Group, rows: Sequence[Row]) -> dict[str, Any]:
         "downtime_seconds": down_ns / SECOND,
         "outages": sum(bool(row.ready and after.desired and not after.ready) for row, after in pairwise(rows)),
         "ready_mean": sum(row.ready * span_ns for row, span_ns in wanted) / wanted_ns if wanted_ns else float(rows[-1].ready),
-        "ready_min": min((row.ready for row, _ in wanted), default=0),
+        "ready_min": min((row.ready for row in rows[started:] if row.desired), default=0),
         "ready_max": max(row.ready for row in rows),
         "replica_hours": sum(row.replicas * span_ns for row, span_ns in spans) / HOUR,
     }

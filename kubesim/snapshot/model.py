@@ -7,6 +7,7 @@ from kubesim.api.kinds import KINDS
 from kubesim.api.meta import key, key_of
 from kubesim.apiserver.allocators import SERVICE_CIDR
 from kubesim.errors import Error
+from kubesim.kernel.durations import Nanoseconds
 from kubesim.kernel.rng import Stream
 from kubesim.kernel.time import EPOCH_NS, format_time
 from kubesim.types import Object
@@ -60,6 +61,11 @@ class Snapshot:
 
     def __repr__(self) -> str:
         return f"<Snapshot {self.source}: {len(self.all('nodes')):,} nodes, {len(self.all('pods')):,} Pods>"
+
+    @property
+    def arguments(self) -> Object:
+        """The saved ``options`` as arguments of ``Cluster``. The file has the watch latency in nanoseconds."""
+        return {name: Nanoseconds(value) if name == "watch_latency" else value for name, value in self.options.items()}
 
     def all(self, *resources: str) -> list[Object]:
         """The objects of some resources."""

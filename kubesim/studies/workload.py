@@ -112,7 +112,7 @@ class Workload(Contents):
         own = {name: options[name] for name in dispatch.OPTIONS if name in options}
         if own and self.trace is None:
             raise ValueError(f"{' and '.join(own)} can only be used with a trace, and there is none")
-        arguments = {"timeline_entries_max": 0, **(self.snapshot.options if self.snapshot else {})}
+        arguments = {"timeline_entries_max": 0, **(self.snapshot.arguments if self.snapshot else {})}
         arguments |= {name: value for name, value in options.items() if name not in own}
         arguments |= self._machines(options.get("nodes"), options.get("pools") is not None)
         arguments |= variant.scheduler_arguments(options, self.trace, self.warnings.append)

@@ -106,9 +106,12 @@ def _only_series(metric: str, grid: Grid) -> Steps:
 
 def _cells(grid: Grid, column: int, read: Callable[[str], Any]) -> list[Any]:
     found = []
+    has_decimal_commas = grid.separator != "," and any(cells.has(",") for cells in grid.columns)
     for line, text in zip(grid.lines, grid.columns[column].texts()):
-        is_decimal_comma = grid.separator != "," and re.fullmatch(r"\d+,\d+", text)
+        is_decimal_comma = has_decimal_commas and re.fullmatch(r"\d+,\d+", text)
         try:
+            if has_decimal_commas and re.fullmatch(r"\d+\.\d{3}", text):
+                raise ValueError("beside decimal commas, the point may group thousands; expected a number without it")
             found.append(read(text.replace(",", ".") if is_decimal_comma else text))
         except ValueError as error:
             raise ValueError(f"{grid.source}:{line}: {grid.header[column]} is {text!r:.60}; {error}") from None

@@ -184,6 +184,12 @@ def test_a_wrong_demand_is_refused(arguments, message):
         shop(0, nodes=0).set_demand("Deployment", "web", **arguments)
 
 
+def test_a_point_that_may_group_thousands_is_refused(tmp_path):
+    (tmp_path / "load.csv").write_text("time;cpu\n0;1,5\n3.600;2\n")
+    with pytest.raises(ValueError, match=r"load\.csv:3: time is '3\.600'; beside decimal commas"):
+        shop(0, nodes=0).set_demand("Deployment", "web", cpu=tmp_path / "load.csv")
+
+
 def test_a_demand_needs_a_workload():
     with pytest.raises(ApiError, match="not found"):
         Cluster(nodes=0).set_demand("Deployment", "web", cpu=1)
