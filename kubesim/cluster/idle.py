@@ -155,8 +155,9 @@ class IdlePlane:
         self._holders |= {elector.name: elector for elector in self._electors() if elector.is_leader}
         for link in self._links():
             link.before_send = self._wake
-        for part in (*self._electors(), *self._open_links(), *self._balancers()):
-            part.suspend_timers()
+        for parts in (self._electors(), self._open_links(), self._balancers()):
+            for part in parts:
+                part.suspend_timers()
         for machine in plane.etcd_cluster.machines.values():
             machine.streams.suspend_timers()
         for process in plane.apiservers.values():

@@ -106,7 +106,7 @@ class IdleSkipper:
             host = leader.members.host_of(member_id)
             if member_id == raft.id:
                 continue
-            if host not in self._machines:  # added, and never started
+            if host is None or host not in self._machines:  # added, and never started
                 if progress.recently_active:
                     return None
                 continue

@@ -144,7 +144,7 @@ class PodClasses:
         open_N = found.filters.verdicts.of(found.pod).open_N[: table.row_count]
         if found.topology is None:
             # The first matching node makes the reported reason wrong, so these Pods get an attempt even if that node is full.
-            is_outdated = before is not None and 1 not in before and open_N.any()
+            is_outdated = before is not None and 1 not in before and bool(open_N.any())
         elif not (is_outdated := not found.topology.is_current()):
             open_N = open_N & found.topology.open_rows(self._changes, verdicts)
         if is_outdated:
@@ -164,7 +164,7 @@ class PodClasses:
             rows = rows[open_N[rows]]
             closed = rows[~passes((plugin,), found.pod, rows)]
             if may_evict and plugin.filter_scope is Scope.ROW:
-                closed = [row for row in closed.tolist() if all(pod.facts.priority >= priority for pod in table.pods[row].values())]
+                closed = closed[[all(pod.facts.priority >= priority for pod in table.pods[row].values()) for row in closed.tolist()]]
             open_N[closed] = False
         return open_N.tobytes()
 

@@ -554,7 +554,7 @@ class App:
     def _is_redefined(self, call: Call) -> bool:
         """Whether a watch converts by a definition that has changed since. It ends, as upstream, and the client resumes it."""
         route = call.route
-        if route.view is None or "definition" not in route.row:
+        if route is None or route.view is None or "definition" not in route.row:
             return False
         current = self.routes.find(route.group, route.version, route.plural)
         return current is not None and current.view is not route.view

@@ -8,6 +8,7 @@ from typing import Any, Self
 
 from kubesim.api.errors import ApiError
 from kubesim.apiserver.requests import Request
+from kubesim.apiserver.server import ApiServer
 from kubesim.cluster.cluster import Cluster, NotConverged
 from kubesim.cluster.config import ClusterConfig, Duration, duration_ns
 from kubesim.cluster.custom.contract import Controller, OperatorError
@@ -68,7 +69,8 @@ class ExploredCluster(Cluster):
         """See ``Cluster.add_operator``."""
         controller = super().add_operator(*arguments, **options)
         if isinstance(controller, ExternalProgram):
-            self.apiserver.compactor.interval_ns = 1000 * HOUR  # its steps take minutes, and a stale restart has to reach across them
+            if isinstance(self.apiserver, ApiServer):  # a program's steps take minutes, and a stale restart has to reach across them
+                self.apiserver.compactor.interval_ns = 1000 * HOUR
             if controller.wall_clock_ns is not None and self.config.start_ns == EPOCH_NS and self.config.snapshot is None:
                 raise NeedsWallClock(controller.wall_clock_ns)
         return controller

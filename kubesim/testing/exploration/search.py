@@ -17,7 +17,7 @@ from kubesim.testing.exploration.trial import Outcome
 from kubesim.testing.exploration.workers import Runner
 
 if TYPE_CHECKING:
-    from kubesim.studies.executors import ExecutorSpec
+    from kubesim.studies.sweep.executors import ExecutorSpec
 
 POOL_MAX = 2_000
 GENERATION = 25  # combinations that are drawn together, so that workers can try them at once
