@@ -5,6 +5,7 @@ import datetime
 import os
 import queue
 import random
+import select
 import subprocess
 import sys
 import threading
@@ -323,3 +324,15 @@ def test_a_forked_child_is_told_that_the_threads_are_missing(processes):
         finally:
             os._exit(1)
     assert os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]) == 7
+
+
+def test_select_without_files_sleeps_and_ctime_follows(processes):
+    seen = []
+
+    def run():
+        seen.extend([select.select([], [], [], 3600), time.ctime(), time.asctime(), time.ctime(0)])
+
+    processes.spawn(run)
+    run_for(processes, 3601)
+    expected = time.ctime((EPOCH_NS + HOUR) // SECOND)
+    assert seen == [([], [], []), expected, expected, time.ctime(0)]

@@ -3,6 +3,7 @@
 import asyncio
 import os
 import random
+import time
 import uuid
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
@@ -75,7 +76,17 @@ def _random_bytes(thread: ProcessThread, real: Function, count: int) -> bytes:
     return thread.runtime.entropy.randbytes(count)
 
 
+def _format_time(thread: ProcessThread, real: Function, seconds: float | None = None) -> Any:
+    return real(time.time() if seconds is None else seconds)
+
+
+def _format_local_time(thread: ProcessThread, real: Function, *local_time: Any) -> Any:
+    return real(*local_time or [time.localtime()])
+
+
 REPLACEMENTS: list[Replacement] = [
+    (time, "ctime", _format_time),  # time-machine leaves these two out
+    (time, "asctime", _format_local_time),
     (asyncio, "new_event_loop", _new_event_loop),
     (asyncio.events, "new_event_loop", _new_event_loop),  # asyncio.run
     (_os_of_uuid, "urandom", _random_bytes),

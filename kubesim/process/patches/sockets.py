@@ -2,6 +2,7 @@
 
 import select
 import socket
+import time
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import partial
@@ -72,6 +73,9 @@ def _connect(thread: ProcessThread, real: Function, sock: socket.socket, address
             _connections[runtime] = WeakSet()
             runtime.leftovers.callback(_disconnect, runtime)
         _connections[runtime].add(sock)
+        if sock.type == socket.SOCK_STREAM:
+            # Nagle's algorithm holds a second write back for 40 real ms, in which the virtual clock would run to the client's timeout.
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     return real(sock, address)
 
 
@@ -112,6 +116,9 @@ def _send_parts(thread: ProcessThread, real: Function, *arguments: Any) -> Any:
 
 
 def _select(thread: ProcessThread, real: Function, readers: Any, writers: Any, errors: Any, timeout: float | None = None) -> Any:
+    if timeout is not None and timeout > 0 and not (readers or writers or errors):  # an idiom for sleeping
+        time.sleep(timeout)
+        return [], [], []
     if timeout == 0 or not _has_simulated(thread, [*readers, *writers]):
         return real(readers, writers, errors, timeout)
     _wait_for_server(thread, lambda: any(real(readers, writers, errors, 0)), timeout)
