@@ -40,6 +40,14 @@ def test_a_rule_matches_the_start_of_a_command_in_some_pods(cluster):
     assert [each.command[1:] for each in rule.calls] == [["ping", "-x"], ["ping"]]
 
 
+def test_env_and_timeout_run_their_command(cluster):
+    cluster.on_exec("psql", ExecResult(stdout="1", exit_code=3))
+    assert run(cluster, "web", "env", "PGUSER=a", "psql") == run(cluster, "web", "timeout", "5s", "psql") == (b"1", b"", 3)
+    assert run(cluster, "web", "env", "redis-cli")[2] == 127
+    assert run(cluster, "web", "sh", "-c", "env A=1 env | grep ^A=; printenv A") == (b"A=1\n", b"", 1)
+    assert run(cluster, "web", "env", "-i", "psql")[2] == run(cluster, "web", "timeout", "psql")[2] == 2
+
+
 def test_a_later_rule_wins_unless_it_returns_none(cluster):
     cluster.on_exec("psql", "old")
     cluster.on_exec("", lambda call: call.stdin.upper() or None)

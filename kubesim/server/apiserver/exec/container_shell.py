@@ -12,7 +12,7 @@ from kubesim.server.apiserver.exec.container_files import Files
 from kubesim.server.apiserver.exec.programs import MISUSED, NOT_FOUND, PROGRAMS, Outcome, Session, failure
 
 SHELLS = ("sh", "bash", "ash")
-BUILT_INS = ("command", "exec", "type", "which")
+BUILT_INS = ("command", "env", "exec", "timeout", "type", "which")
 DEPTH_MAX = 16
 READERS = frozenset((*SHELLS, "cat", "grep", "head", "tail", "tar"))
 _TOKEN = re.compile(
@@ -73,11 +73,34 @@ class Shell(Session):
             ruled = [rule.prefix[0] for rule in self._rules if rule.prefix and rule.matches(self._call(rule.prefix))]
             found = [word for word in asked if word in (*SHELLS, *BUILT_INS, *PROGRAMS, *ruled)]
             return Outcome("".join(f"/bin/{word}\n" for word in found).encode(), code=int(found != asked))
+        if name == "env":
+            return self._env(arguments, given)
+        if name == "timeout":
+            return self._timeout(arguments, given)
         if not arguments:
             return Outcome()
         done = self.run(arguments, given)
         self.has_ended |= name == "exec" and not self.wants_session
         return done
+
+    def _env(self, arguments: list[str], given: bytes) -> Outcome:
+        """Run a command with further variables; without one, print them all."""
+        outer, self.variables = self.variables, dict(self.variables)
+        try:
+            while arguments and (assigned := _ASSIGNMENT.fullmatch(arguments[0])):
+                self.variables[assigned[1]] = assigned[2]
+                del arguments[0]
+            if arguments and arguments[0].startswith("-"):
+                return failure("env: expected '[NAME=VALUE]... [COMMAND]'", MISUSED)
+            return self.run(arguments or ["printenv"], given)
+        finally:
+            self.variables = outer
+
+    def _timeout(self, arguments: list[str], given: bytes) -> Outcome:
+        """Commands take no time, so none is stopped."""
+        if len(arguments) < 2 or not re.fullmatch(r"[\d.]+[smhd]?", arguments[0]):
+            return failure("timeout: expected 'DURATION COMMAND'", MISUSED)
+        return self.run(arguments[1:], given)
 
     def script(self, text: str) -> Outcome:
         """Run the text of a script."""

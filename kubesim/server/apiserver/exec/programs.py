@@ -112,9 +112,10 @@ def _export(session: Session, arguments: list[str], given: bytes) -> Outcome:
     return Outcome()
 
 
-def _env(session: Session, arguments: list[str], given: bytes) -> Outcome:
+def _printenv(session: Session, arguments: list[str], given: bytes) -> Outcome:
     if arguments:
-        return _text("".join(f"{session.variables[name]}\n" for name in arguments if name in session.variables))
+        values = [session.variables[name] for name in arguments if name in session.variables]
+        return Outcome("".join(f"{value}\n" for value in values).encode(), code=int(len(values) < len(arguments)))
     return _text("".join(f"{name}={value}\n" for name, value in session.variables.items()))
 
 
@@ -229,8 +230,8 @@ def _unpacked(session: Session, directory: str, given: bytes) -> Outcome:
 
 
 PROGRAMS: Mapping[str, Program] = {
-    "[": _test, "cat": _cat, "cd": _cd, "env": _env, "exit": _exit, "export": _export, "grep": _grep, "head": _some_lines("head"),
-    "ls": _ls, "printenv": _env, "rm": _rm, "tail": _some_lines("tail"), "tar": _tar, "test": _test, "touch": _touch,
+    "[": _test, "cat": _cat, "cd": _cd, "exit": _exit, "export": _export, "grep": _grep, "head": _some_lines("head"),
+    "ls": _ls, "printenv": _printenv, "rm": _rm, "tail": _some_lines("tail"), "tar": _tar, "test": _test, "touch": _touch,
     "date": lambda session, arguments, given: _text(f"{session.now_text}\n"),
     "echo": _echo,
     "false": lambda session, arguments, given: Outcome(code=FAILED),
