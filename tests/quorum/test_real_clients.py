@@ -1,6 +1,8 @@
 """Real etcd clients, unchanged, against simulated members with faults in force."""
 
 import asyncio
+import http.client
+import socket
 import time
 from contextlib import suppress
 
@@ -158,3 +160,32 @@ def test_what_cannot_be_served_is_refused():
     assert quorum.run_for("1h").client().put("a", "1") == 2
     with pytest.raises(RuntimeError, match="cannot be served"):
         Cluster(nodes=1, control_planes=3).quorum.serve()
+
+
+@virtual
+def test_a_client_that_leaves_nagles_algorithm_on_does_not_time_out(kubesim_etcd):
+    def run():
+        endpoint = kubesim_etcd.endpoint("etcd-1")
+        connection = http.client.HTTPConnection(endpoint.host, endpoint.port)
+        with socket.create_connection((endpoint.host, endpoint.port), timeout=3) as connection.sock:
+            for _ in range(20):
+                connection.request("POST", "/v3/kv/put", b'{"key": "YQ=="}')  # one write for the headers, one for the body
+                connection.getresponse().read()
+
+    kubesim_etcd.spawn(run).join("1s")
+    assert kubesim_etcd.client().get("a").version == 20
+
+
+@virtual
+def test_the_member_list_has_the_ports_of_the_callers_host(kubesim_etcd):
+    quorum = kubesim_etcd
+    first = quorum.endpoint("etcd-1", client="alice")
+    quorum.add_member()
+    quorum.run_for("2s")
+
+    def discover():
+        client = gateway(first)
+        with client.session:
+            return {url for each in client.members() for url in each["clientURLs"]}
+
+    assert quorum.spawn(discover, name="alice").join() == {quorum.endpoint(name, client="alice").url for name in quorum.members}

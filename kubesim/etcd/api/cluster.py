@@ -59,10 +59,14 @@ async def update(context: Context, call: Call, message: Fields) -> Fields:
 
 async def list_(context: Context, call: Call, message: Fields) -> Fields:
     """List the members."""
+    urls = context.caller_urls()
     if message.get("linearizable"):
         await context.read_barrier()
     context.require_user(call)
-    return _answer(context)
+    response = _answer(context)
+    for member in response["members"]:
+        member["clientURLs"] = [urls.get(url, url) for url in member["clientURLs"]]
+    return response
 
 
 async def promote(context: Context, call: Call, message: Fields) -> Fields:

@@ -188,6 +188,10 @@ class Context:
         finally:
             del self._proposed[number]
 
+    def caller_urls(self) -> dict[str, str]:
+        """The URLs that the present caller must use in place of the members' published ones. Call it before the first ``await``."""
+        return {}
+
     async def read_barrier(self) -> None:
         """Wait until this member has applied everything that is committed now, so that a local read is linearizable.
 

@@ -25,10 +25,15 @@ class RecordedContext(Context):
     def __init__(self, machine: Machine, cluster_id: int, history: History | None) -> None:
         super().__init__(machine.member, machine.service, ApiSettings(password_cost=PASSWORD_COST), cluster_id)
         self.client = ""
+        self.urls_by_client: dict[str, dict[str, str]] = {}
         self.history = history
         if history is not None:
             self.service = cast(Service, _RecordedService(machine.service, self, history))
         self._take_state()
+
+    def caller_urls(self) -> dict[str, str]:
+        """The ports of the caller's host, so that a client which discovers the members stays subject to that host's faults."""
+        return self.urls_by_client.get(self.client, {})
 
     async def read_barrier(self) -> None:
         """Wait for the member to catch up, and record the revision that the read then sees."""

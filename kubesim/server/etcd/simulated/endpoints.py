@@ -24,6 +24,7 @@ class Endpoints:
         self._cluster_id = cluster_id_of([machine.member.member_id for machine in environment.etcd.machines.values()])
         self._apis: dict[str, MemberApi] = {}  # by member
         self._servers: dict[tuple[str, str], asyncio.Server] = {}  # by member and client host
+        self._urls: dict[str, dict[str, str]] = {EXTERNAL: {}}  # by client host and published URL
         for place in environment.places:
             self.add_member(place)
 
@@ -31,7 +32,10 @@ class Endpoints:
         """Serve a member, and have it publish its URL, which clients find in the member list."""
         machine, name = self._environment.etcd.machines[place], member_name(place)
         self._apis[name] = MemberApi(machine, self._loop, self._cluster_id, self._environment.history)
-        machine.service.client_urls = (self.endpoint(name, EXTERNAL).url,)
+        self._apis[name].context.urls_by_client = self._urls
+        for client in self._urls:
+            self._listen(name, client)
+        machine.service.client_urls = (self._address(name, EXTERNAL).url,)
         machine.network.announce_fault()
         machine.member.enter(machine.service.publish)
 
@@ -48,13 +52,22 @@ class Endpoints:
 
     def endpoint(self, member: str, client: str) -> Endpoint:
         """The address at which a client on this host reaches a member."""
-        server = self._servers.get((member, client))
-        if server is None:
-            place = self._environment.client_host(client).place
-            connect = partial(Connection, self._loop, self._environment.etcd.network, self._apis[member], client, place)
-            with outside():
-                server = self._servers[member, client] = self._loop.listen(connect)
-        host, port = server.sockets[0].getsockname()
+        if client not in self._urls:
+            self._environment.client_host(client)  # raises for a member's name
+            self._urls[client] = {}
+            for each in self._apis:
+                self._listen(each, client)
+        return self._address(member, client)
+
+    def _listen(self, member: str, client: str) -> None:
+        place = self._environment.client_host(client).place
+        connect = partial(Connection, self._loop, self._environment.etcd.network, self._apis[member], client, place)
+        with outside():
+            self._servers[member, client] = self._loop.listen(connect)
+        self._urls[client][self._address(member, EXTERNAL).url] = self._address(member, client).url
+
+    def _address(self, member: str, client: str) -> Endpoint:
+        host, port = self._servers[member, client].sockets[0].getsockname()
         return Endpoint(member, host, port)
 
     def follow_real_time(self) -> None:
