@@ -45,6 +45,8 @@ class Contents:
 
     def parse(self, pod: Object) -> PodInfo:
         """Return a Pod as plugins see it. Raises ValueError for a malformed Pod."""
+        if (kind := pod.get("kind") or "Pod") != "Pod":
+            raise ValueError(f"expected a Pod, not a {kind}; for a workload, make a Pod from its template")
         pod = self._own(pod)
         try:
             return self.memo.info(pod)

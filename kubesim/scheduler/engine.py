@@ -140,6 +140,12 @@ class SchedulingEngine(Contents):
         other._set_draws(*self._draws())
         return other
 
+    def __copy__(self) -> "SchedulingEngine":
+        return self.copy()
+
+    def __deepcopy__(self, memo: dict[int, object]) -> "SchedulingEngine":
+        return self.copy()
+
     def save_draws(self) -> None:
         """Record the state of the tie-break and of node sampling in the undo log."""
         self.table.undo_log.record(self._set_draws, *self._draws())

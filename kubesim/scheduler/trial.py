@@ -172,11 +172,17 @@ class Trial:
         return [str(names[row]) for row in np.flatnonzero(self._engine.feasible_N(info))]
 
     def copies(self, pod: Object, limit: int = COPIES_MAX) -> Counter[str]:
-        """Return how many more copies of a Pod each node would get, if they were scheduled until one fails or ``limit`` are placed."""
+        """Return how many more copies of a Pod each node would get, if they were scheduled until one fails or ``limit`` are placed.
+
+        The Pod's ``spec.nodeName`` is ignored. Raises ValueError if no profile has its ``schedulerName``.
+        """
         self._check_innermost()
         if limit < 0:
             raise ValueError(f"limit is {limit}; expected at least 0")
-        pod = as_pending(self._engine.parse(pod).obj)
+        info = self._engine.parse(pod)
+        if info.facts.scheduler_name not in self._engine.frameworks:
+            raise ValueError(f"pod {info.key}: there is no profile {info.facts.scheduler_name!r}")
+        pod = as_pending(info.obj)
         counts: Counter[str] = Counter()
         with Trial(self._engine):
             for start in range(0, limit, COPIES_PER_BATCH):

@@ -2,6 +2,8 @@
 
 import random
 from collections import Counter
+from copy import copy as shallow_copy
+from copy import deepcopy
 
 import pytest
 
@@ -195,3 +197,19 @@ def test_only_the_innermost_open_trial_can_be_used():
     with pytest.raises(RuntimeError, match="not open"):
         outer.remove_node("a")
     assert len(engine.nodes()) == 2
+
+
+@pytest.mark.parametrize("copy", [shallow_copy, deepcopy])
+def test_the_copy_module_makes_an_independent_engine(copy):
+    engine = two_nodes()
+    other = copy(engine)
+    other.remove_node("a")
+    assert (len(engine.nodes()), len(other.nodes())) == (2, 1)
+
+
+def test_copies_refuses_what_it_cannot_count():
+    with two_nodes().trial() as trial:
+        with pytest.raises(ValueError, match="there is no profile 'volcano'"):
+            trial.copies(pod("web", "1", schedulerName="volcano"))
+        with pytest.raises(ValueError, match="expected a Pod, not a Deployment"):
+            trial.copies({"kind": "Deployment", "metadata": {"name": "web"}, "spec": {"template": pod("web", "1")}})

@@ -256,7 +256,10 @@ class DynamicResources(Plugin):
         for claim, allocation in pairs:
             if allocation is not None:
                 assumed.append({**claim, "status": {**(claim.get("status") or {}), "allocation": allocation}})
-                self.objects.assume("resourceclaims", assumed[-1])
+            elif self.objects.is_assumed("resourceclaims", claim):  # keep the devices if the Pod that allocated them is unreserved
+                assumed.append(claim)
+        for claim in assumed:
+            self.objects.assume("resourceclaims", claim)
         self._reserved[pod.uid] = Reserved(pairs, tuple(assumed))
         return None
 

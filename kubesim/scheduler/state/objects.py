@@ -35,12 +35,14 @@ NAMESPACE_LABEL = "kubernetes.io/metadata.name"
 class Objects:
     """Objects by resource and "namespace/name" (or name); every operation is O(1)."""
 
-    __slots__ = ("_assumed", "_by_resource", "_groups", "_version", "observers", "selectors", "signature_version")
+    __slots__ = ("_added", "_assumed", "_by_resource", "_groups", "_ranks", "_version", "observers", "selectors", "signature_version")
 
     def __init__(self) -> None:
         self._by_resource: dict[str, dict[str, Object]] = {}
         self._version: dict[str, int] = {}
-        self._assumed: dict[tuple[str, str], tuple[Object, Object]] = {}  # (resource, key) -> (as assumed, as it was)
+        self._assumed: dict[tuple[str, str], list[Object]] = {}  # (resource, key) -> the object as it was, then each Pod's assumption
+        self._ranks: dict[tuple[str, str], int] = {}
+        self._added = 0
         self._groups: dict[str, dict[Callable[[Object], Hashable], Groups]] = {}  # by resource, and what they are grouped by
         self.observers: dict[str, list[Callable[[Object | None, Object | None], None]]] = {}  # by resource; called with (old, new)
         self.selectors: dict[str, SelectorIndex[str]] = {resource: SelectorIndex() for resource in SELECTING}  # of Pods, by key
@@ -54,30 +56,51 @@ class Objects:
         key = key_of(resource, obj)
         before = known.get(key)
         known[key] = obj
+        if before is None:
+            self._added += 1
+            self._ranks[resource, key] = self._added
         self._index(resource, key, before, obj)
         if before is None or _relevant_part(resource, before) != _relevant_part(resource, obj):
             self._bump_version(resource)
 
     def assume(self, resource: str, obj: Object) -> None:
-        """Store an object ahead of its write, until the watch delivers a newer state or ``restore`` is called."""
+        """Store an object ahead of its write, until the watch delivers a newer state or ``restore`` is called.
+
+        Pods that share a claim each assume it. It returns to its former state when the last of them has restored it.
+        """
         key = key_of(resource, obj)
-        known = self._by_resource.get(resource, NOTHING).get(key)
+        known = self.get(resource, key)
         if known is not None:
-            self._assumed[resource, key] = (obj, known)
+            if not self.is_assumed(resource, known):
+                self._assumed[resource, key] = [known]
+            self._assumed[resource, key].append(obj)
         self.set(resource, obj)
 
+    def is_assumed(self, resource: str, obj: Object) -> bool:
+        """Return whether this very object is the latest assumption for its key."""
+        states = self._assumed.get((resource, key_of(resource, obj)))
+        return states is not None and states[-1] is obj
+
     def restore(self, resource: str, obj: Object) -> None:
-        """Undo ``assume``, unless the watch has delivered a newer state."""
+        """Undo one ``assume``, unless the watch has delivered a newer state."""
         key = key_of(resource, obj)
-        assumed, before = self._assumed.pop((resource, key), (None, None))
-        if assumed is obj and before is not None and self.get(resource, key) is obj:
-            self.set(resource, before)
+        states = self._assumed.get((resource, key), [])
+        position = next((at for at in range(len(states) - 1, 0, -1) if states[at] is obj), None)
+        if position is None:
+            return
+        is_current = self.get(resource, key) is states[-1]
+        del states[position]
+        if len(states) == 1:
+            del self._assumed[resource, key]
+        if is_current:
+            self.set(resource, states[-1])
 
     def remove(self, resource: str, obj: Object) -> None:
         """Remove an object; an unknown one is ignored."""
         key = key_of(resource, obj)
         before = self._by_resource.get(resource, {}).pop(key, None)
         if before is not None:
+            del self._ranks[resource, key]
             self._index(resource, key, before, None)
             self._bump_version(resource)
 
@@ -108,6 +131,10 @@ class Objects:
     def all(self, resource: str) -> Iterator[Object]:
         """Every object of a resource, in the order they came."""
         return iter(self._by_resource.get(resource, NOTHING).values())
+
+    def rank(self, resource: str, obj: Object) -> int:
+        """Return a number that sorts objects as ``all`` does. Unlike the order within a group, it survives ``assume`` and ``restore``."""
+        return self._ranks[resource, key_of(resource, obj)]
 
     def grouped(self, resource: str, group_of: Callable[[Object], Hashable]) -> Mapping[Hashable, Mapping[str, Object]]:
         """Return a resource's objects grouped by a key function. O(objects) the first time, then updated incrementally."""

@@ -153,14 +153,15 @@ def _offer_of(volume: Object) -> tuple[str, str, str]:
 def volumes_for(objects: Objects, claim: Mapping[str, Any]) -> list[Object]:
     """Return the volumes that a claim can bind, ignoring topology: the one pre-bound to it, or else the matching free ones.
 
-    They are sorted by size, then by how long they have been free. O(free volumes of its class).
+    They are sorted by size, then in the order in which they were added. O(free volumes of its class).
     """
     offers, class_name, metadata = objects.grouped("persistentvolumes", _offer_of), class_name_of(claim), claim["metadata"]
     for volume in offers.get((class_name, metadata.get("namespace") or "default", metadata["name"]), {}).values():
         if is_promised_to(volume, claim) and _holds(volume, claim):
             return [volume]
     free = offers.get((class_name, "", ""), {}).values()
-    return sorted([volume for volume in free if _holds(volume, claim) and _suits(volume, claim)], key=_size_bytes)
+    matching = [volume for volume in free if _holds(volume, claim) and _suits(volume, claim)]
+    return sorted(matching, key=lambda volume: (_size_bytes(volume), objects.rank("persistentvolumes", volume)))
 
 
 def _size_bytes(volume: Mapping[str, Any]) -> int:
