@@ -56,7 +56,7 @@ cdef class Dispatcher:
     cdef Timeline timeline         # or None
     cdef list ended                # Pods that have ended since the last decision, and ~unit for a unit that has to start again
     cdef bint is_due               # something has happened since the last decision began
-    cdef bint is_deciding, is_step_set, nodes_change, is_pooled
+    cdef bint is_deciding, is_step_set, nodes_change, has_one_row
     cdef int64_t alarm_ns          # the last one that was set
     cdef Py_ssize_t released       # the unit that the scheduler is placing, or -1
     cdef int64_t stuck_ns          # since when a unit is held although no running unit will end, or -1
@@ -68,7 +68,8 @@ cdef class Dispatcher:
         self.player, self.nodes, self.timing = player, nodes, timing
         self.kernel, self.origin_ns = player.kernel, player.origin_ns
         self.latency_ns, self.cycle_ns, self.interval_ns = timing.latency_ns, timing.cycle_ns, timing.interval_ns
-        self.nodes_change, self.is_pooled = nodes.may_change, nodes.is_pooled
+        self.nodes_change = nodes.may_change
+        self.has_one_row = strategy.room.row_count == 1 and not nodes.may_change
         self.strategy, self.quota = strategy, quota
         self.jobs, self.room, self.order = strategy.jobs, strategy.room, strategy.order
         self.walk = strategy if isinstance(strategy, Walk) else None
@@ -111,7 +112,7 @@ cdef class Dispatcher:
         cdef Py_ssize_t unit = self.jobs.unit_of(pod), job = self.jobs.job_P[pod]
         if self.room.row_P[pod] >= 0:
             return
-        cdef Py_ssize_t row = 0 if self.is_pooled else self.nodes.row_of(node_name)
+        cdef Py_ssize_t row = 0 if self.has_one_row else self.nodes.row_of(node_name)
         self.room.enter(pod, row, self.nodes.devices_of(pod, row) if self.room.width > self.room.resource_count else ())
         if self.timeline is not None:
             self.timeline.enter(pod, min(self.now_ns() + self.jobs.estimate_ns_J[job], ENDLESS))

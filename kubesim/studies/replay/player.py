@@ -96,7 +96,7 @@ class Player(Feed):
     def unit_pods(self, pod: int) -> range:
         """Return the Pods that start together with a Pod: its gang, or it alone."""
         trace = self.trace
-        job = trace.job_P[pod]
+        job = trace.job_P.item(pod)
         return range(first := trace.first_pod_J[job], first + trace.size_J[job]) if trace.gang_J[job] else range(pod, pod + 1)
 
     def confine(self, pod: int, limit_N: Ints) -> None:

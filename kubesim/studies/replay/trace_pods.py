@@ -68,8 +68,8 @@ class TracePods:
 
     def resume_after(self, pods: range, done_ns: int) -> None:
         """Shorten the next attempts of some Pods of one job by the work that they have done."""
-        job, span = self._trace.job_P[pods[0]], slice(pods.start, pods.stop)
-        duration_ns, deadline_ns = int(self.duration_ns_J[job]), int(self.deadline_ns_J[job])
+        job, span = self._trace.job_P.item(pods.start), slice(pods.start, pods.stop)
+        duration_ns, deadline_ns = self.duration_ns_J.item(job), self.deadline_ns_J.item(job)
         if deadline_ns != NEVER:
             self.deadline_ns_P[span] = left_ns = max(-((done_ns - deadline_ns) // SECOND), 1) * SECOND
             self.duration_ns_P[span] = left_ns + duration_ns - deadline_ns

@@ -44,8 +44,7 @@ class Nodes:
         mask_J, self._sample_jobs = _masks(player)
         self._size_NC, self._allowed_MN = self._measure()
         pool_size = self._pool_size() if may_pool and not may_change else None
-        self.is_pooled = pool_size is not None
-        if self.is_pooled:
+        if pool_size is not None:
             self.request_PR = np.ones((trace.pod_count, 1), np.int64)
             self._size_NC, self._allowed_MN = np.array([[pool_size]], np.int64), np.ones((len(self._allowed_MN), 1), bool)
         most_JR, self.least_JR = self.request_PR[trace.first_pod_J], self.request_PR[trace.first_pod_J + trace.size_J - 1]
