@@ -6,7 +6,7 @@ import pytest
 from world import DEPLOYMENTS, REPLICA_SETS, World, deployment
 
 from kubesim.controllers.deployment import DeploymentController
-from kubesim.controllers.deployment.revisions import rollback_request
+from kubesim.controllers.deployment.revisions import former_revision, rolled_back
 from kubesim.controllers.deployment.rollout import replicas_of, status_of
 from kubesim.controllers.replicaset import ReplicaSetController
 from kubesim.kernel import SECOND
@@ -231,7 +231,7 @@ def test_going_back_to_a_template_reuses_its_replica_set_with_a_new_revision() -
     assert world.get(DEPLOYMENTS, "web")["metadata"]["annotations"]["deployment.kubernetes.io/revision"] == "5"
 
 
-def test_rollback_sends_the_former_template() -> None:
+def test_rollback_restores_the_former_template() -> None:
     world = make_world()
     world.create(DEPLOYMENTS, deployment("web", 2))
     rolled_out(world)
@@ -240,13 +240,9 @@ def test_rollback_sends_the_former_template() -> None:
         rolled_out(world)
     obj, replica_sets = world.get(DEPLOYMENTS, "web"), world.all(REPLICA_SETS)
     for to_revision, image in ((0, NEW), (2, NEW), (1, "registry.example/app:1")):
-        request = rollback_request(obj, replica_sets, to_revision)
-        assert request is not None and request.options == {"patchType": "json"}
-        value = request.obj[0]["value"]
+        value = rolled_back(obj, former_revision(replica_sets, to_revision))["spec"]["template"]
         assert value["spec"]["containers"][0]["image"] == image and value["metadata"]["labels"] == {"app": "web"}
-    assert rollback_request(obj, replica_sets, 3) is None
-    with pytest.raises(ValueError, match="unable to find specified revision 9 in history"):
-        rollback_request(obj, replica_sets, 9)
+    assert former_revision(replica_sets, 9) is None
 
 
 @pytest.mark.parametrize(

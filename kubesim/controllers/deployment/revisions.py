@@ -7,14 +7,12 @@ cleanupDeployment), kubectl's rollback.go.
 from collections.abc import Iterable, Sequence
 
 from kubesim.api.meta import controller_reference
-from kubesim.apiserver.requests import Request, delete, patch
+from kubesim.apiserver.requests import Request, delete
 from kubesim.controllers.deployment.rollout import (
-    DEPLOYMENTS,
     HASH_LABEL,
     NO_LIMIT,
     REPLICA_SETS,
     by_age,
-    equal_ignoring_hash,
     max_surge,
     replicas_of,
     status_of,
@@ -132,24 +130,6 @@ def history_to_delete(deployment: Object, old: Sequence[Object]) -> list[Request
         and replicas_of(replica_set) == 0
         and replica_set["metadata"].get("generation", 0) <= status_of(replica_set, "observedGeneration")
     ]
-
-
-def rollback_request(deployment: Object, replica_sets: Iterable[Object], to_revision: int = 0) -> Request | None:
-    """What ``kubectl rollout undo`` sends: the template and annotations of a former revision (0: the last one before).
-
-    None when the template is that one already. Raises ValueError when the revision is not in the history.
-    """
-    former = former_revision(replica_sets, to_revision)
-    if former is None:
-        raise ValueError(f"unable to find specified revision {to_revision} in history" if to_revision else "no rollout history found")
-    if equal_ignoring_hash(former["spec"]["template"], deployment["spec"]["template"]):
-        return None
-    wanted = rolled_back(deployment, former)
-    body = [
-        {"op": "replace", "path": "/spec/template", "value": wanted["spec"]["template"]},
-        {"op": "replace", "path": "/metadata/annotations", "value": annotations_of(wanted)},
-    ]
-    return patch(DEPLOYMENTS, deployment["metadata"]["namespace"], deployment["metadata"]["name"], body, "json")
 
 
 def rolled_back(deployment: Object, former: Object) -> Object:

@@ -1,0 +1,195 @@
+"""One controller at work: its event handlers, work queue, expectations and Event recorder.
+
+A key is not reconciled until the caches show the writes of its last reconcile (``client/expectations.py``).
+
+Upstream: processNextWorkItem of each controller.
+"""
+
+from __future__ import annotations  # else each closure evaluates and keeps its own
+
+from collections.abc import Callable, Container, Mapping
+from functools import partial
+from types import SimpleNamespace
+from typing import TYPE_CHECKING, Generic, TypeVar
+
+from kubesim._core.support.delivery import KeyHandler
+from kubesim.client.events import EventRecorder
+from kubesim.client.expectations import Expectations
+from kubesim.client.informer import ADDED, GONE, Informer, told_by
+from kubesim.client.workqueue import WorkQueue
+from kubesim.controllers.contract import Controller, Mapper
+from kubesim.controllers.discovery import Discovery
+from kubesim.controllers.execution import Execution
+from kubesim.controllers.ration import Ration
+from kubesim.kernel import Wakeup
+from kubesim.types import Object
+
+if TYPE_CHECKING:
+    from kubesim.controllers.runner import ControllerManager
+
+T = TypeVar("T")
+AddKey = Callable[[str], object]
+
+
+class _Lazy(Generic[T]):
+    """An attribute of a worker that is built on first use, since most controllers of a small cluster never run.
+
+    Python 3.11's ``cached_property`` takes a lock, and makes all attributes of the worker slower to read.
+    """
+
+    def __init__(self, make: Callable[[Worker], T]) -> None:
+        self._make = make
+
+    def __set_name__(self, owner: type, name: str) -> None:
+        self._name = name
+
+    def __get__(self, worker: Worker, owner: type) -> T:
+        setattr(worker, self._name, part := self._make(worker))
+        return part
+
+
+class Worker:
+    """One controller with its queue, its expectations and its recorder."""
+
+    def __init__(self, manager: ControllerManager, controller: Controller) -> None:
+        self.manager = manager
+        self.controller = controller
+        self.kernel = manager.kernel
+        self.link = manager.link
+        self.user = controller.name
+        self._watched: set[str] = set()  # for membership only
+        self.reads_own_writes = manager.reads_own_writes
+        self.reserved: set[str] = set()  # keys that hold a token of the rate limiter for their next status update
+        self.reconcile_count = 0
+        self._gathered: dict[str, int] = {}  # the timers of keys that ``gather`` delays
+        self._going = self._is_connected = False
+
+    wakeup: _Lazy[Wakeup] = _Lazy(lambda self: Wakeup(self.kernel, self.process))
+    queue: _Lazy[WorkQueue] = _Lazy(lambda self: WorkQueue(self.kernel, self.wakeup.set))
+    recorder: _Lazy[EventRecorder] = _Lazy(lambda self: EventRecorder(self.link, self.controller.component or self.user, user=self.user))
+    expectations: _Lazy[Expectations] = _Lazy(lambda self: Expectations(self._watched_informer, patient=self.reads_own_writes))
+    ration: _Lazy[Ration] = _Lazy(lambda self: self.manager.new_ration())
+
+    def _watched_informer(self, resource: str) -> Informer | None:
+        return self.manager.caches.cached(resource) if resource in self._watched else None
+
+    def wire(self) -> None:
+        """Connect the controller to its caches. A dormant controller is connected at the first object that may give it work."""
+        if self.controller.indexes:  # other controllers may read them too
+            self.manager.caches.when_needed(self.controller.indexes, self._index)
+        resources: tuple[str, ...] = getattr(self.controller, "dormant_without", ())
+        if not resources or not self.manager.informers.can_defer:
+            self._connect()
+            return
+        if Discovery in self.controller.derives:
+            self.manager.caches.derived(Discovery)
+        self.manager.caches.when_needed(resources, self._wake_with)
+
+    def _wake_with(self, informer: Informer) -> None:
+        informer.add_keyed_handler(self._wake)
+
+    @told_by(ADDED)
+    def _wake(self, key: str, old: Object | None, new: Object | None) -> None:
+        self._connect()
+
+    def _connect(self) -> None:
+        """Build the controller's derived indexes and add its event handlers."""
+        if self._is_connected:
+            return
+        self._is_connected = True
+        caches, controller = self.manager.caches, self.controller
+        for build in controller.derives:
+            caches.derived(build)
+        self.watch(controller.watches, self.queue.add)
+        if controller.late_watches:
+            self.watch(controller.late_watches, self.gather)
+        if controller.resource in self._watched:
+            caches.when_needed((controller.resource,), self._forget_with)
+
+    def _index(self, informer: Informer) -> None:
+        for name, function in self.controller.indexes[informer.resource].items():
+            informer.add_index(name, function)
+
+    def watch(self, mappers: Mapping[str, Mapper], add: AddKey) -> None:
+        """Add handlers that map each resource's changes to keys, and pass those to ``add``."""
+        self._watched.update(mappers)
+        self.manager.caches.when_needed(mappers, partial(self._listen, mappers, add))
+        self.manager.note_watched(mappers)
+
+    def _listen(self, mappers: Mapping[str, Mapper], add: AddKey, informer: Informer) -> None:
+        caches, mapper = self.manager.caches, mappers[informer.resource]
+        condition: str | None = getattr(mapper, "only_while_any", None)
+        declared: object = mapper
+        if informer.resource in self.controller.only_deleted:
+            declared = SimpleNamespace(told_by=GONE, only_for=getattr(mapper, "only_for", None))
+        while_any = None if condition is None else caches.informer(condition).objects
+        informer.add_handler(KeyHandler(mapper, caches, add), while_any, declared)
+
+    def _forget_with(self, informer: Informer) -> None:
+        informer.add_keyed_handler(self._forget)
+
+    @told_by(GONE)
+    def _forget(self, key: str, old: Object | None, new: Object | None) -> None:
+        """Drop the expectations of a deleted object of the controller's own resource."""
+        self.expectations.forget(key)
+
+    def go(self) -> None:
+        """Begin to reconcile; the caches have synced."""
+        self._going = True
+        if self._is_connected and len(self.queue):
+            self.wakeup.set()
+
+    def keep_only(self, keys: Container[str]) -> None:
+        """Drop all other keys that wait for their first reconcile."""
+        for key in [key for key in self._gathered if key not in keys]:
+            self.kernel.cancel(self._gathered.pop(key))
+        for _ in range(len(self.queue)):
+            self.queue.done(key := self.queue.get())
+            if key in keys:
+                self.queue.add(key)
+
+    def stop(self) -> None:
+        """Stop reconciling and close the queue."""
+        self._going = False
+        self.wakeup.cancel()
+        self.queue.close()
+
+    def process(self) -> None:
+        """Reconcile the keys that are ready now."""
+        if not self._going:
+            return
+        queue = self.queue
+        for _ in range(len(queue)):
+            self._work(queue.get())
+        if len(queue):
+            self.wakeup.set()
+
+    def gather(self, key: str) -> None:
+        """Queue a key after the controller's ``late_ns``, so that changes in that time cause one reconcile."""
+        # Not the queue's own delay: that is replaced when a reconcile ends, and this change may have come after it began.
+        if key not in self._gathered:
+            self._gathered[key] = self.kernel.after(self.controller.late_ns, self._gathered_up, key)
+
+    def _gathered_up(self, key: str) -> None:
+        del self._gathered[key]
+        self.queue.add(key)
+
+    def _work(self, key: str) -> None:
+        now_ns = self.kernel.now_ns
+        resource = self.expectations.waits_for(key, now_ns)
+        if resource is not None:
+            self.manager.blocked[resource][self.user, key] = self.queue.add
+            self.queue.done(key)
+            return
+        self.reconcile_count += 1
+        for observe in self.manager.observers:
+            observe(now_ns, self.user, self.controller.resource, key)
+        result = self.controller.reconcile(key, self.manager.caches, now_ns)
+        has_turn = key in self.reserved
+        self.reserved.discard(key)
+        if result.intents:
+            Execution(self, key, result, has_turn).step()
+        else:
+            self.queue.forget(key)
+            self.queue.set_after(key, result.requeue_after_ns, result.is_standing)
+            self.queue.done(key)
