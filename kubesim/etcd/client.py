@@ -244,6 +244,11 @@ class EtcdClient:
         if self._watches.pop(watch.stream, None) is not None:
             self._send(watch.endpoint, ("unwatch", watch.stream))
 
+    def reopen_watches(self) -> None:
+        """Open each watch anew from its next revision, without waiting to notice that its member has lost it."""
+        for watch in list(self._watches.values()):
+            self._open(watch)
+
     def _open(self, watch: Watch) -> None:
         self.unwatch(watch)
         self._number += 1

@@ -46,6 +46,11 @@ class ClientHost:
         self._clients.append(client)
         return client
 
+    def reopen_watches(self) -> None:
+        """Open the watches of all its clients anew."""
+        for client in self._clients:
+            client.reopen_watches()
+
     def _send(self, high_bits: int, destination: str, message: tuple[Any, ...]) -> None:
         self._etcd.network.send(self.place, destination, (message[0], high_bits | message[1], *message[2:]))
 

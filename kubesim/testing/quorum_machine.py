@@ -35,7 +35,7 @@ class QuorumMachine(HealingMachine):
         fault_kinds: The kinds of faults to draw; None for all that ``strategies.quorum_faults`` has.
         changes_members: Whether members are added and removed.
         compacts: Whether the history is compacted, which ends the watches that lag.
-        settle_time: How long the functions run on after the quorum has recovered.
+        settle_time: How long the functions run on after the quorum has recovered. Raise it above their longest sleep or timeout.
     """
 
     members = 3
@@ -135,6 +135,8 @@ class QuorumMachine(HealingMachine):
             return quorum.leader is not None and all(each.revision >= revision for each in statuses)
 
         quorum.run_until(has_recovered, RECOVERY)
+        for host in quorum._environment.client_hosts.values():
+            host.reopen_watches()  # noticing a silent one would take up to 30 s
         quorum.run_for(self.settle_time)
 
     def _finish(self) -> None:

@@ -96,3 +96,16 @@ def test_an_unknown_kind_is_refused():
 
     with pytest.raises(ValueError, match="fault_kinds has 'fail-node'; expected some of pause-host"):
         Wrong()
+
+
+@pytest.mark.parametrize("member", ["etcd-1", "etcd-2", "etcd-3"])
+def test_watches_have_caught_up_after_the_healing(member):
+    """A power cut ends a watch without a reset, and the client would notice the silence only after the settle time."""
+    machine = QuorumMachine()
+    with machine.quorum as quorum:
+        watch = quorum.client().watch("a")
+        quorum.run_for("1s")
+        machine.inject({"kind": "fail-host", "host": member, "duration": "5s"})
+        quorum.run_for("4s").client().put("a", "1")
+        machine.heal()
+        assert [event.value for event in watch.poll()] == [b"1"]
