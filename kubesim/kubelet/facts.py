@@ -64,8 +64,8 @@ class ContainerFacts:
 
     __slots__ = (
         "config_error", "creating", "ending", "environment", "field_path", "has_post_start", "has_pre_stop", "has_probes", "image",
-        "image_error", "index", "is_doubtful", "kind", "name", "present_message", "probes", "pull_policy", "restart", "rules", "running",
-        "spec",
+        "image_error", "index", "is_doubtful", "kind", "name", "pre_stop_sleep_ns", "present_message", "probes", "pull_policy", "restart",
+        "rules", "running", "spec",
     )  # fmt: skip
 
     def __init__(self, index: int, kind: int, spec: Object, pod_restart: str, has_init: bool) -> None:
@@ -85,6 +85,7 @@ class ContainerFacts:
         lifecycle = spec.get("lifecycle") or {}
         self.has_post_start = bool(lifecycle.get("postStart"))
         self.has_pre_stop = bool(lifecycle.get("preStop"))
+        self.pre_stop_sleep_ns = _sleep_ns(lifecycle["preStop"]) if self.has_pre_stop else 0
         self.environment = tuple(_environment_needs(spec))
         self.ending = ending_of([*(spec.get("command") or ()), *(spec.get("args") or ())])
         self.config_error = ""  # set by TemplateFacts, because it depends on the Pod's securityContext
@@ -104,6 +105,13 @@ class RestartRule(NamedTuple):
     action: str
     is_in: bool
     codes: frozenset[int]
+
+
+def _sleep_ns(hook: Object) -> int:
+    """How long a lifecycle hook sleeps, by its ``sleep`` action or an obvious command; otherwise 0."""
+    ending = ending_of((hook.get("exec") or {}).get("command") or ())
+    seconds: int = (hook.get("sleep") or {}).get("seconds") or 0
+    return ending.after_ns if ending else seconds * SECOND
 
 
 def _restart_rule(rule: Object) -> RestartRule:

@@ -78,3 +78,14 @@ def test_init_containers_and_probes_fail_by_their_commands():
 def test_a_container_that_cannot_be_configured_waits(container):
     cluster = started(container, securityContext={"runAsNonRoot": True}, volumes=[{"name": "v", "emptyDir": {}}])
     assert status(cluster)["state"]["waiting"]["reason"] == "CreateContainerConfigError"
+
+
+@pytest.mark.parametrize(
+    ("hook", "seconds"),
+    [({"sleep": {"seconds": 20}}, 20), ({"exec": {"command": ["sh", "-c", "sleep 20"]}}, 20), ({"exec": {"command": ["sleep", "1h"]}}, 30)],
+)
+def test_a_pre_stop_sleep_delays_termination_up_to_the_grace_period(hook, seconds):
+    cluster = started({"lifecycle": {"preStop": hook}}, restartPolicy="Always")
+    cluster.delete("pods", "p")
+    assert cluster.run_for(f"{seconds - 1}s").list("pods")
+    assert not cluster.run_for("5s").list("pods")

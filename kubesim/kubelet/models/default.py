@@ -35,7 +35,7 @@ class Latencies:
         start_ns: Starting a container.
         resolve_ns: Resolving an image tag.
         stop_ns: From SIGTERM to exit.
-        hook_ns: A postStart or preStop hook.
+        hook_ns: A postStart or preStop hook. A preStop hook's sleep is added.
         init_run_ns: The run time of an init container.
         work_run_ns: The run time of a container that is expected to finish.
         bandwidth_bytes: A node's image pull rate, in bytes per second.
@@ -146,7 +146,7 @@ class DefaultModel:
 
     def stop(self, stream: Stream, behaviour: ContainerBehaviour, container: ContainerFacts) -> tuple[int, int, int]:
         """Exit shortly after SIGTERM with 0, or with 143 if ``run-for`` is set. ``stop-delay`` and ``stop-exit-code`` override this."""
-        hook_ns = stream.between(*self.latencies.hook_ns) if container.has_pre_stop else 0
+        hook_ns = stream.between(*self.latencies.hook_ns) + container.pre_stop_sleep_ns if container.has_pre_stop else 0
         delay_ns = stream.between(*self.latencies.stop_ns) if behaviour.stop_delay_ns is None else behaviour.stop_delay_ns
         code = 0 if behaviour.run_for_ns is None else 128 + SIGTERM
         return hook_ns, delay_ns, code if behaviour.stop_exit_code is None else behaviour.stop_exit_code
