@@ -77,6 +77,8 @@ def _placed(pods: Table, metrics: Mapping[str, Any]) -> str:
     if "attempt" in pods.names and (pods.array("attempt") > 1).any():
         keys = zip(pods.array("namespace")[has_node], pods.array("name")[has_node])
         bound, attempts = len(set(keys)), f" in {len(pods):,} attempts"
+        if bound + metrics["pods_unscheduled"] > count:  # some lost their node and wait again
+            attempts = f" at least once{attempts}"
     return f"{'All' if bound == count > 1 else f'{bound:,} of'} {counted(count, 'Pod')} scheduled{attempts}"
 
 

@@ -116,3 +116,9 @@ def test_only_a_saturating_replay_takes_a_table_without_times():
     assert list(replay(pods, nodes=2, saturate=120).pods) == list(replay(timed, nodes=2, saturate=120).pods)
     with pytest.raises(ValueError, match="'arrival' is missing"):
         replay(pods, nodes=2)
+
+
+def test_the_answer_tells_that_a_waiting_pod_was_scheduled_before():
+    jobs = [{"arrival": 0, "duration": 900, "cpu": 4}, {"arrival": 10, "duration": 900, "cpu": 4, "priority": 9}]
+    results = replay(jobs, [{"name": "only", "cpu": 4, "memory": "8Gi"}], until="5m")
+    assert "scheduled at least once in 3 attempts, on 1 of 1 node; 1 still without a node" in results.answer()
