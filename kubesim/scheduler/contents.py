@@ -121,6 +121,8 @@ class Contents:
 
     def node(self, name: str) -> Object:
         """Return one node. Raises KeyError for an unknown name."""
+        if not isinstance(name, str):
+            raise TypeError(f"expected the name of a node, got a {type(name).__name__}")
         row = self.table.find(name)
         node = self.table.nodes[row] if row >= 0 else None
         if node is None:

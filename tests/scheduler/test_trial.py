@@ -213,3 +213,8 @@ def test_copies_refuses_what_it_cannot_count():
             trial.copies(pod("web", "1", schedulerName="volcano"))
         with pytest.raises(ValueError, match="expected a Pod, not a Deployment"):
             trial.copies({"kind": "Deployment", "metadata": {"name": "web"}, "spec": {"template": pod("web", "1")}})
+
+
+def test_a_node_is_given_by_its_name():
+    with two_nodes().trial() as trial, pytest.raises(TypeError, match="expected the name of a node, got a dict"):
+        trial.remove_node(node("a"))
