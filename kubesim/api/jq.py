@@ -2,7 +2,7 @@
 
     parse('.status.conditions.[] | select(.type == "Ready") | .status').run(node)     # ["True"]
 
-An expression has any number of outputs, as in jq. Raises at the door (``JqError`` of ``parse``) what it does not know: definitions,
+An expression has any number of outputs, as in jq. ``parse`` raises ``JqError`` for unsupported syntax: definitions,
 variables, reductions, formats, assignments. Specification: jq's manual, version 1.7.
 """
 

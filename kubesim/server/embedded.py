@@ -1,4 +1,4 @@
-"""A served cluster inside somebody's process: the API server in a thread, the cluster beside it, its clock and its faults at hand.
+"""A served cluster inside the caller's process. The API server runs in a thread, and the caller controls its clock and faults.
 
 For tests of clients and operators (``kubesim.testing.plugin`` makes a fixture of it). The thread has an event loop of its own; everything
 that touches the cluster happens there (``call``), so that the caller needs no locks.

@@ -1,4 +1,4 @@
-"""Secret: bytes by key with a type; stringData is written into data at the door. Upstream: ValidateSecret."""
+"""Secret: bytes by key with a type; stringData is merged into data on input. Upstream: ValidateSecret."""
 
 import base64
 from collections.abc import Sequence

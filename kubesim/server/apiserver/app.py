@@ -62,7 +62,7 @@ DEPRECATED = {  # kinds whose every use is answered with a warning
 
 
 class App:
-    """The server's door. ``wake`` brings the kernel's time up to date before anything is asked of it."""
+    """The ASGI application. ``wake`` advances the kernel's clock before each request is handled."""
 
     def __init__(
         self, server: ApiServer, wake: Callable[[], object], routes: Routes, authenticator: Authenticator, authorizer: Rbac | AlwaysAllow

@@ -94,7 +94,7 @@ def bootstrap(server: ApiServer, requests: Iterable[Request]) -> list[str]:
 
 
 def keep_service(server: ApiServer, service_cidr: str, address: str, port: int) -> None:
-    """Every ten seconds from now on make again what somebody has deleted: the Service of the server itself and what is behind it."""
+    """Every ten seconds, recreate the ``kubernetes`` Service and its endpoints if they were deleted."""
     server.kernel.after(KEEP_NS, keep_service, server, service_cidr, address, port, priority=PRIORITY_STANDING)
     services = (request for request in common_requests(service_cidr) if request.resource == "services")
     for request in (*services, *network_requests(service_cidr, address, port)):

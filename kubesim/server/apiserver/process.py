@@ -375,7 +375,7 @@ class Process:
     async def run(self, on_ready: Callable[[], object] | None = None) -> None:
         """Serve until told to stop. Raises CannotStart, BadFlags.
 
-        A process of its own says where it is, takes the signals and the collector; in somebody else's, ``on_ready`` is called.
+        A standalone server prints its address, handles signals and tunes the collector. An embedded one calls ``on_ready``.
         """
         self.flags.check()
         _warn(self.flags.warnings(bool(self._sources)))

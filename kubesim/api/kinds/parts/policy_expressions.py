@@ -1,6 +1,6 @@
 """The expressions of admission policies and match conditions, compiled and type-checked when their object is created.
 
-What they are about is not known then (``dyn``), unless somebody gives its type; the request, the namespace and the policy's variables are.
+The object has the type ``dyn`` unless the caller gives one. The request, the namespace and the policy's variables are typed.
 
 Upstream: pkg/apis/admissionregistration/validation/validation.go, apiserver/pkg/admission/plugin/cel (compile.go, composition.go) and
 apiserver/pkg/cel/mutation.

@@ -32,7 +32,7 @@ def api_service_requests(user: str) -> Iterator[Request]:
 
 
 class CustomServices:
-    """Keeps one APIService for each version of custom resources. One that somebody else has made is left alone."""
+    """Keeps one APIService for each version of custom resources. One that a client has created is left alone."""
 
     def __init__(self, server: ApiServer, user: str) -> None:
         self._server = server

@@ -1,4 +1,4 @@
-"""HTTP to somebody outside: one connection per request, HTTP/1.1 by h11, the answer as it comes or as a whole.
+"""Outbound HTTP/1.1 over h11, with one connection per request. The response is streamed or read whole.
 
 What goes wrong is told in Go's words, for it becomes part of what the client of the apiserver reads. Upstream: net/http.
 """
@@ -32,7 +32,7 @@ Dial = Callable[[str, int, ssl.SSLContext | None, str | None], Awaitable[Connect
 
 
 class Exchange(NamedTuple):
-    """A request to somebody outside. ``server_name`` is whose certificate is expected."""
+    """An outbound request. The server's certificate must be valid for ``server_name``."""
 
     method: str
     url: str

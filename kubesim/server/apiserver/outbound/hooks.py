@@ -47,7 +47,7 @@ class HttpHooks:
 
     @property
     def functions(self) -> Callables:
-        """The Python functions that answer in place of somebody on the network."""
+        """The Python functions that stand in for remote servers."""
         return self._functions
 
     def _answering(self, question: Question) -> Callables | None:
